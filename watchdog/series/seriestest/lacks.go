@@ -1,10 +1,13 @@
-// Package seriestest holds SQL against the table of package series.
+// Package seriestest holds SQL against the table of package series, and has tests and the
+// lab speak to the server that is there.
 package seriestest
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"resilver/watchdog/series"
 )
@@ -90,6 +93,46 @@ func Lacks(flavor string, version int, text string, names ...string) []string {
 		}
 	}
 	return out
+}
+
+// Newer are the words of a statement that a later MySQL knows by the table, and that of
+// this version does not. What the table has of none is let pass: tests say more than the
+// product does.
+func Newer(version int, text string) []string {
+	text = " " + strings.Join(word.FindAllString(strings.ToLower(quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")), -1), " ") + " "
+	return slices.DeleteFunc(slices.Clone(later()[version/100]), func(w string) bool { return !strings.Contains(text, " "+w+" ") })
+}
+
+// later has for each series of MySQL, as 800, the words that came after it.
+var later = sync.OnceValue(func() map[int][]string {
+	out, versions := map[int][]string{}, series.Versions("mysql")
+	for _, kind := range []string{series.Statement, series.Privilege, series.Variable, series.Syntax, series.Function} {
+		for _, w := range series.Words("mysql", slices.Max(versions), kind) {
+			for of := slices.Min(versions) / 100; !series.Has("mysql", of*100, kind, w); of++ {
+				out[of] = append(out[of], w)
+			}
+		}
+	}
+	return out
+})
+
+// Tags says that the GTIDs of a server can have tags.
+func Tags(flavor string, version int) bool {
+	return series.Has(flavor, version, series.Privilege, "TRANSACTION_GTID_TAG")
+}
+
+// ResetLogs is the statement by which a server forgets its binary logs and its GTIDs.
+func ResetLogs(flavor string, version int) string {
+	return series.Say(flavor, version, "RESET BINARY LOGS AND GTIDS", "RESET MASTER")
+}
+
+// Number reads a version such as 9.7.4-2 as 90704; 0 where it is none.
+func Number(version string) int {
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		return 0
+	}
+	return major*10000 + minor*100 + patch
 }
 
 // rights says that a text is a list of privileges, which may be of several words.

@@ -1,0 +1,5 @@
+//go:build !mysql80
+
+package seriestest
+
+const disguised = false
