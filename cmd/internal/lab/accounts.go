@@ -7,14 +7,24 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"resilver/watchdog/series"
 )
 
 // sidecarAccount is as whom a sidecar enters its own server.
 const sidecarAccount = "resilver"
 
-// grants are the statements of `resilver grants` for this lab.
-func (c *Cluster) grants(ctx context.Context) ([]string, error) {
+// grants are the statements of `resilver grants` for the node's server.
+func (n *Node) grants(ctx context.Context) ([]string, error) {
+	c := n.cluster
+	version, err := n.Version(ctx)
+	if err != nil {
+		return nil, err
+	}
 	args := []string{"grants", "-o", "json", "--config", c.Node(1).Config, "--flavor", c.Engine(), "--os-user", c.id.Self, "--mysqld-user", c.id.OS}
+	if series.Supported(c.Engine(), version) { // a newer one gets those of the newest
+		args = append(args, "--series", series.Number(version/100))
+	}
 	if c.Engine() == MariaDB {
 		args = append(args, "--password-file", filepath.Join(c.Dir, sidecarPassword))
 	}

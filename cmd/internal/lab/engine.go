@@ -22,7 +22,6 @@ type engine struct {
 	// programs must all be on the PATH for an installed server to be taken:
 	// the server, the client, then the rest.
 	programs []string
-	oldest   int // version that a lab can run, as 80023
 	// suites are the releases of Debian that have a series of it, as 11.8.
 	suites map[string]string
 
@@ -89,10 +88,10 @@ type engine struct {
 	usual []string
 	// forsake are statements by which a stopped replica forgets its source.
 	forsake []string
-	// rewrite are statements that have a stopped replica go on behind what it has
-	// of the primary's transactions, past the next one or past all where it cannot
-	// apply them, and that forget its own.
-	rewrite func(ctx context.Context, primary, n *Node, past past) ([]string, error)
+	// rewrite is the statement that has a stopped replica, once its logs are reset, go
+	// on behind what it has of the primary's transactions, past the next one or past
+	// all where it cannot apply them.
+	rewrite func(ctx context.Context, primary, n *Node, past past) (string, error)
 }
 
 // either is what of two values is of the engine.

@@ -12,7 +12,6 @@ func mariadbEngine() *engine {
 	return &engine{
 		name: MariaDB, title: "MariaDB",
 		programs: []string{"mariadbd", "mariadb", "mariadb-install-db", "mariadb-backup", "mbstream"},
-		oldest:   100600,
 		suites:   map[string]string{"10.11": "bookworm", "11.8": "trixie"},
 		// 50-server.cnf of Debian's package. It names no error log and no relay log.
 		shipped: func(n *Node) []string {

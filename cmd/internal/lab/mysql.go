@@ -7,12 +7,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"resilver/watchdog/series/seriestest"
 )
 
 func mysqlEngine() *engine {
 	return &engine{
 		name: MySQL, title: "MySQL", programs: []string{"mysqld", "mysql"},
-		oldest: 80023, // the first that knows CHANGE REPLICATION SOURCE
 		suites: map[string]string{"9.7": "sid"},
 		// mysqld.cnf of Debian's package, but for mysqlx, which is off here. It names
 		// no pid file, which lies in the datadir then.
@@ -27,12 +28,12 @@ func mysqlEngine() *engine {
 			return filepath.Join(home, "data", pid), filepath.Join(home, "log", "mysqld.err"), err
 		},
 		paths: mysqlPaths,
-		nodeOptions: []string{
+		nodeOptions: append([]string{
 			"gtid_mode=ON",
 			"enforce_gtid_consistency=ON",
 			"plugin_load_add=mysql_clone.so",
 			"plugin_load_add=auth_socket.so",
-		},
+		}, seriestest.Options()...),
 		split: []string{"#innodb_redo", "undo_0*"},
 		splitOptions: func(n *Node) []string {
 			return []string{"innodb_doublewrite_dir=" + n.InnoDBDir()}

@@ -115,8 +115,10 @@ func TestInstalledServerMustFit(t *testing.T) {
 		want   string
 	}{
 		{mysql, "Ver 9.7.4-2 for Linux on x86_64 ((Debian))", "9.7.4"},
-		{mysql, "Ver 8.0.36-28 for Linux on x86_64 (Percona Server (GPL))", "8.0.36"},
-		{mysql, "Ver 8.0.22 for Linux on x86_64 (MySQL Community)", ""},
+		{mysql, "Ver 8.0.42-33 for Linux on x86_64 (Percona Server (GPL))", "8.0.42"},
+		{mysql, "Ver 8.4.6 for Linux on x86_64 (MySQL Community Server - GPL)", "8.4.6"},
+		{mysql, "Ver 8.3.0 for Linux on x86_64 (MySQL Community Server - GPL)", ""},
+		{mysql, "Ver 8.0.36 for Linux on x86_64 (MySQL Community)", ""},
 		{mysql, "Ver 10.11.18-MariaDB-0+deb12u1 for debian-linux-gnu", ""},
 		{mysql, "something else", ""},
 		{mariadb, "Ver 10.11.18-MariaDB-0+deb12u1 for debian-linux-gnu on x86_64 (Debian 12)", "10.11.18"},

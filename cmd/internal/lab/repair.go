@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/watchdog/series/seriestest"
 )
 
 // past is how many of the primary's transactions a repaired replica goes past.
@@ -80,7 +82,11 @@ func (i *injection) goOn(ctx context.Context, skip past) error {
 	if err != nil {
 		return err
 	}
-	if err := i.node.SQL(ctx, append(slices.Clone(i.engine.forsake), rewrite...)...); err != nil {
+	version, err := i.node.Version(ctx)
+	if err != nil {
+		return err
+	}
+	if err := i.node.SQL(ctx, append(slices.Clone(i.engine.forsake), seriestest.ResetLogs(i.engine.name, version), rewrite)...); err != nil {
 		return err
 	}
 	return i.node.Attach(ctx, i.primary)
@@ -129,29 +135,29 @@ func (i *injection) stuck(ctx context.Context) (skip past, err error) {
 
 // mysqlRewrite takes for the replica's history what the primary has of it too,
 // and what the primary has purged.
-func mysqlRewrite(ctx context.Context, primary, n *Node, skip past) ([]string, error) {
+func mysqlRewrite(ctx context.Context, primary, n *Node, skip past) (string, error) {
 	all, err := primary.Executed(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	purged, err := primary.Value(ctx, "SELECT @@global.gtid_purged")
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	lacks, err := n.Value(ctx, "SELECT GTID_SUBTRACT(?, CONCAT(@@global.gtid_executed, ',', ?))", all, purged)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	switch skip {
 	case everything:
 		lacks = ""
 	case next:
 		if lacks, err = n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", lacks, firstOf(lacks)); err != nil {
-			return nil, err
+			return "", err
 		}
 	}
 	keep, err := n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", all, lacks)
-	return []string{"RESET BINARY LOGS AND GTIDS", "SET GLOBAL gtid_purged='" + keep + "'"}, err
+	return "SET GLOBAL gtid_purged='" + keep + "'", err
 }
 
 // firstOf is the first transaction of a set. Replicas commit in their source's
@@ -163,18 +169,18 @@ func firstOf(set string) string {
 
 // mariadbRewrite takes for the replica's position the one that it has, or the
 // primary's where that is behind it.
-func mariadbRewrite(ctx context.Context, primary, n *Node, skip past) ([]string, error) {
+func mariadbRewrite(ctx context.Context, primary, n *Node, skip past) (string, error) {
 	keep, err := n.Value(ctx, "SELECT @@global.gtid_slave_pos")
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	all, err := primary.Executed(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	beyond, err := positionsMissing(keep, all)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	switch {
 	case skip == everything, beyond != "":
@@ -182,9 +188,9 @@ func mariadbRewrite(ctx context.Context, primary, n *Node, skip past) ([]string,
 	case skip == next:
 		applied, err := positions(keep)
 		if err != nil {
-			return nil, err
+			return "", err
 		}
 		keep = fmt.Sprintf("0-%d-%d", primary.index, applied["0"]+1)
 	}
-	return []string{"RESET MASTER", "SET GLOBAL gtid_slave_pos='" + keep + "'"}, nil
+	return "SET GLOBAL gtid_slave_pos='" + keep + "'", nil
 }

@@ -24,7 +24,7 @@ func (c *Cluster) createAccounts(ctx context.Context) error {
 		fmt.Sprintf("GRANT REPLICATION SLAVE ON *.* TO '%s'@'%%'", replUser),
 	}
 	if c.setup.Resilver != "" {
-		grants, err := c.grants(ctx)
+		grants, err := c.Node(1).grants(ctx)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/watchdog/series"
+	"resilver/watchdog/series/seriestest"
 )
 
 //go:embed get-server.sh
@@ -38,7 +41,7 @@ type Server struct {
 // one, or else the unpacked one in the repository's .servers, fetched where it
 // is missing. A series, as 11.8, says which it must be; empty: any. Any number
 // of callers may ask at once. Progress of a download goes to out.
-func Servers(ctx context.Context, name, series string, out io.Writer) (*Server, error) {
+func Servers(ctx context.Context, name, of string, out io.Writer) (*Server, error) {
 	engine, err := engineOf(name)
 	if err != nil {
 		return nil, err
@@ -50,29 +53,29 @@ func Servers(ctx context.Context, name, series string, out io.Writer) (*Server, 
 	if err := os.MkdirAll(p.servers, 0o755); err != nil {
 		return nil, fmt.Errorf("make the folder for servers: %w", err)
 	}
-	if s, ok := installed(ctx, engine, p.servers); ok && s.in(series) {
+	if s, ok := installed(ctx, engine, p.servers); ok && s.in(of) {
 		return s, nil
 	}
-	if series != "" && engine.suites[series] == "" {
-		return nil, fmt.Errorf("no %s %s: Debian has %s; put another on the PATH, with all of %s", engine.title, series,
+	if of != "" && engine.suites[of] == "" {
+		return nil, fmt.Errorf("no %s %s: Debian has %s; put another on the PATH, with all of %s", engine.title, of,
 			strings.Join(slices.Sorted(maps.Keys(engine.suites)), " and "), strings.Join(engine.programs, ", "))
 	}
 	if err := p.link(); err != nil {
 		return nil, err
 	}
-	if s := unpackedIn(engine, p.servers, engine.name); series != "" && s.answers(ctx) == nil && s.in(series) {
+	if s := unpackedIn(engine, p.servers, engine.name); of != "" && s.answers(ctx) == nil && s.in(of) {
 		return s, nil
 	}
 	dir := engine.name
-	if series != "" {
-		dir += "-" + series
+	if of != "" {
+		dir += "-" + of
 	}
-	return unpacked(ctx, unpackedIn(engine, p.servers, dir), series, out)
+	return unpacked(ctx, unpackedIn(engine, p.servers, dir), of, out)
 }
 
 // in says whether the server is of a series; empty: of any.
-func (s *Server) in(series string) bool {
-	return series == "" || strings.HasPrefix(s.Version, series+".")
+func (s *Server) in(of string) bool {
+	return of == "" || strings.HasPrefix(s.Version, of+".")
 }
 
 // installed looks for all programs of an engine on the PATH; another engine's
@@ -108,8 +111,8 @@ func (s *Server) answers(ctx context.Context) (err error) {
 }
 
 // unpacked fetches the server where it does not answer.
-func unpacked(ctx context.Context, s *Server, series string, out io.Writer) (*Server, error) {
-	dir, suite := filepath.Dir(s.Root), s.engine.suites[series]
+func unpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server, error) {
+	dir, suite := filepath.Dir(s.Root), s.engine.suites[of]
 	err := withLock(ctx, dir+".lock", func() error {
 		if s.answers(ctx) == nil {
 			return nil
@@ -120,8 +123,8 @@ func unpacked(ctx context.Context, s *Server, series string, out io.Writer) (*Se
 		if err := s.answers(ctx); err != nil {
 			return err
 		}
-		if !s.in(series) {
-			return fmt.Errorf("the suite %s of Debian has %s now, and not %s", suite, s.Version, series)
+		if !s.in(of) {
+			return fmt.Errorf("the suite %s of Debian has %s now, and not %s", suite, s.Version, of)
 		}
 		return nil
 	})
@@ -172,7 +175,7 @@ func fetch(ctx context.Context, e *engine, dir, suite string, out io.Writer) err
 var versionText = regexp.MustCompile(`Ver (\d+\.\d+\.\d+)(-MariaDB)?`)
 
 // readVersion asks a server program for its version and refuses one that is of
-// another engine, or too old.
+// another engine, or that resilver would refuse.
 func readVersion(ctx context.Context, e *engine, program string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -184,12 +187,8 @@ func readVersion(ctx context.Context, e *engine, program string) (string, error)
 	if m == nil || (m[2] != "") != (e.name == MariaDB) {
 		return "", fmt.Errorf("%s is not %s: %s", program, e.title, strings.TrimSpace(string(text)))
 	}
-	var major, minor, patch int
-	if _, err := fmt.Sscanf(m[1], "%d.%d.%d", &major, &minor, &patch); err != nil {
-		return "", fmt.Errorf("read the version of %s: %w", program, err)
-	}
-	if major*10000+minor*100+patch < e.oldest {
-		return "", fmt.Errorf("%s is %s %s, which is too old", program, e.title, m[1])
+	if why := series.Refusal(e.name, seriestest.Number(m[1])); why != "" {
+		return "", fmt.Errorf("%s is %s %s: %s", program, e.title, m[1], why)
 	}
 	return m[1], nil
 }

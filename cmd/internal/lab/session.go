@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/watchdog/series/seriestest"
 )
 
 // statementDeadline bounds a statement whose caller set no deadline.
@@ -22,11 +24,10 @@ func OpenSocket(socket, user string) (*sql.DB, error) {
 	conf.User, conf.Net, conf.Addr = user, "unix", socket
 	conf.Timeout, conf.InterpolateParams = 5*time.Second, true
 	conf.Logger = &mysql.NopLogger{} // what it would log comes as an error too
-	connector, err := mysql.NewConnector(conf)
+	db, err := seriestest.Open(conf)
 	if err != nil {
 		return nil, fmt.Errorf("prepare connections to %s: %w", socket, err)
 	}
-	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(0)
 	return db, nil
 }
@@ -94,6 +95,21 @@ func (n *Node) Rows(ctx context.Context, query string, args ...any) ([]map[strin
 		return err
 	})
 	return rows, err
+}
+
+// Version asks the node's server for its own, as 90704 for 9.7.4: what package series goes by.
+func (n *Node) Version(ctx context.Context) (int, error) {
+	text, err := n.Value(ctx, "SELECT VERSION()")
+	return seriestest.Number(text), err
+}
+
+// ResetLogs has the node's server forget its binary logs, and the GTIDs in them.
+func (n *Node) ResetLogs(ctx context.Context) error {
+	version, err := n.Version(ctx)
+	if err != nil {
+		return err
+	}
+	return n.SQL(ctx, seriestest.ResetLogs(n.Engine(), version))
 }
 
 // runner is a connection or a pool of them.

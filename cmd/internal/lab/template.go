@@ -171,7 +171,7 @@ func (n *Node) Empty(ctx context.Context) error {
 	if err := n.StartServer(ctx); err != nil {
 		return err
 	}
-	grants, err := n.cluster.grants(ctx)
+	grants, err := n.grants(ctx)
 	if err != nil {
 		return err
 	}
