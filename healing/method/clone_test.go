@@ -31,6 +31,7 @@ func cloned(t *testing.T, options ...string) *live {
 		{Flavor: "mysql", Account: replica.AccountSidecar, Name: "resilver", OSUser: me(t)},
 		{Flavor: "mysql", Account: replica.AccountClone, Name: "resilver_clone", OSUser: cloneUser(t)},
 	} {
+		o.Version = s.version()
 		grants, err := replica.Grants(o)
 		if err != nil {
 			t.Fatal(err)

@@ -334,7 +334,7 @@ func TestStageRefusesWhatIsNoBackup(t *testing.T) {
 // standInMethod is the method xtrabackup with the stand-in of the tool.
 func standInMethod(t *testing.T) *method.Physical {
 	t.Helper()
-	m, err := method.NewXtrabackup(method.PhysicalOptions{Dirs: []string{xtrabackupDir(t)}, StallTimeout: time.Minute, Logger: logger(t)})
+	m, err := method.NewXtrabackup(method.PhysicalOptions{Dirs: []string{xtrabackupDir(t, "9.7.4")}, StallTimeout: time.Minute, Logger: logger(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,10 +19,10 @@ import (
 // xtrabackup (testdata/xtrabackup says what it is and is not), and MariaDB's
 // mbstream, which speaks the same format, by the name of xbstream, and its
 // reader of option files.
-func xtrabackupDir(t *testing.T) string {
+func xtrabackupDir(t *testing.T, release string) string {
 	t.Helper()
 	dir := place(t)
-	if out, err := exec.Command("go", "build", "-o", dir+"/xtrabackup", "./testdata/xtrabackup").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags", "-X main.release="+release, "-o", dir+"/xtrabackup", "./testdata/xtrabackup").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 	bin, _ := mariaBin(t)
@@ -36,8 +36,9 @@ func xtrabackupDir(t *testing.T) string {
 // house: command line, stream, position and marks. Percona's own tool was not
 // run by it.
 func TestXtrabackupByItsStandIn(t *testing.T) {
-	dir := xtrabackupDir(t)
 	donor := newLive(t).start()
+	release, _, _ := strings.Cut(donor.read("SELECT VERSION()"), "-")
+	dir := xtrabackupDir(t, release)
 	name := ownerName(t)
 	donor.exec("CREATE USER IF NOT EXISTS `"+name+"`@localhost IDENTIFIED WITH auth_socket",
 		"GRANT BACKUP_ADMIN, RELOAD, PROCESS, REPLICATION CLIENT ON *.* TO `"+name+"`@localhost",

@@ -50,7 +50,7 @@ func (n *node) aged(t *testing.T) {
 // as are sessions of an account without a password.
 func (n *node) as(t *testing.T, account string) *sql.DB {
 	t.Helper()
-	db, err := sql.Open("mysql", account+"@unix("+n.socket+")/")
+	db, err := n.sessions(account)
 	if err != nil {
 		t.Fatal(err)
 	}

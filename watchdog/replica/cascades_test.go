@@ -1,13 +1,14 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 
 	"resilver/watchdog"
 )
 
 // TestCascadesAhead: where the log has what foreign keys have changed, the replica gets all
-// rows at once that the next transactions expect.
+// rows at once that the next transactions expect; elsewhere, as it stops for them.
 func TestCascadesAhead(t *testing.T) {
 	p := &lab.pair
 	_, replica := repairer(t, p)
@@ -18,13 +19,12 @@ func TestCascadesAhead(t *testing.T) {
 	p.behind(t, "DELETE FROM cmp.u")
 	p.source.must(t, "UPDATE cmp.u SET v = 4 WHERE id = 1", "DELETE FROM cmp.t WHERE id = 2", "UPDATE cmp.t SET id = 33 WHERE id = 3", "UPDATE cmp.u SET v = 5")
 	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
-	done, err := replica.Restore(t.Context(), 32<<10, func(Restored, string) error { return nil })
-	if err != nil || done.Added != 3 {
-		t.Errorf("%+v, %v", done, err)
-	}
-	if err := replica.StartApplier(t.Context()); err != nil {
+	first, err := replica.Restore(t.Context(), 32<<10, func(Restored, string) error { return nil })
+	if err := errors.Join(err, replica.StartApplier(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	p.healthy(t)
+	if later, _ := p.restored(t, replica); first.Added+later.Added != 3 || p.source.logsCascades(t) && later.Added > 0 {
+		t.Errorf("at first %+v, later %+v", first, later)
+	}
 	p.same(t, "cmp")
 }

@@ -114,7 +114,7 @@ func comparePair(t *testing.T, p *pair) (source, private *Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := GrantsOptions{Flavor: flavor, Account: AccountSidecar, Name: "compares", OSUser: me.Username, Checksum: true}
+	o := GrantsOptions{Flavor: flavor, Version: p.source.version, Account: AccountSidecar, Name: "compares", OSUser: me.Username, Checksum: true}
 	if maria {
 		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(ownPassword)
 	}

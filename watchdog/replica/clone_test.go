@@ -111,8 +111,7 @@ func rehearse(t *testing.T, n *node) Persisted {
 	if err != nil || want == "" {
 		t.Fatal(want, err)
 	}
-	tagged := want + ",11111111-1111-1111-1111-111111111111:tag:1-3"
-	for _, set := range []string{tagged, want} {
+	for _, set := range []string{want + "," + strangers(), want} {
 		if err := s.RestoreGTIDs(ctx, set); err != nil {
 			t.Fatal(err)
 		}

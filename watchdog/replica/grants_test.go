@@ -100,7 +100,7 @@ var mysqlChores = []chore{
 		return s.Attach(ctx, c)
 	}},
 	{"gtids", func(ctx context.Context, s *Server) error {
-		return errors.Join(stopReplica(ctx, s), s.RestoreGTIDs(ctx, "11111111-1111-1111-1111-111111111111:1-5:tag:1"))
+		return errors.Join(stopReplica(ctx, s), s.RestoreGTIDs(ctx, strangers()))
 	}},
 	{"events", func(ctx context.Context, s *Server) error { _, err := s.DisableEvents(ctx); return err }},
 	{"clients", func(ctx context.Context, s *Server) error {
@@ -134,7 +134,7 @@ func TestEveryGrantIsNeeded(t *testing.T) {
 	n.must(t, "CREATE DATABASE t", "CREATE USER gone@localhost", "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=1, SOURCE_USER='x', SOURCE_AUTO_POSITION=1",
 		"CREATE DEFINER=gone@localhost EVENT t.e1 ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE EVENT t.e2 ON SCHEDULE EVERY 1 DAY DO SELECT 1",
 		"DROP USER gone@localhost", "CREATE TABLE t.a (id INT)", "CREATE TRIGGER t.r BEFORE INSERT ON t.a FOR EACH ROW SET NEW.id=1", "CREATE PROCEDURE t.p() SELECT 1")
-	everyGrantIsNeeded(t, n, ofSeries(sidecarGrants, flavorMySQL, 0), mysqlChores, func() {
+	everyGrantIsNeeded(t, n, ofSeries(sidecarGrants, flavorMySQL, n.version), mysqlChores, func() {
 		n.must(t, "SET GLOBAL offline_mode=OFF", "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF", "ALTER EVENT t.e2 ENABLE",
 			"ALTER DEFINER=gone@localhost EVENT t.e1 ENABLE")
 	})

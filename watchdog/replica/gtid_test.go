@@ -10,6 +10,15 @@ import (
 
 func pw(text string) secret.Secret { return secret.New(text) }
 
+// strangers are transactions of no server here; some have a tag, where there are such.
+func strangers() string {
+	const set = "11111111-1111-1111-1111-111111111111:1-5"
+	if lab.source.tags() {
+		return set + ":tag:1-3"
+	}
+	return set
+}
+
 func TestGTIDFunctions(t *testing.T) {
 	const a, b = "11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"
 	s, ctx := lab.source.own, t.Context()
@@ -21,6 +30,9 @@ func TestGTIDFunctions(t *testing.T) {
 		{"two sources with line breaks", a + ":1-3,\n" + b + ":1-5", b + ":5,\n " + a + ":2", a + ":1:3," + b + ":1-4", a + ":1-3," + b + ":1-5"},
 		{"tagged", a + ":1-8:mytag:1-2", a + ":1-8:mytag:1", a + ":mytag:2", a + ":1-8:mytag:1-2"},
 	} {
+		if c.name == "tagged" && !lab.source.tags() {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			if got, err := s.GTIDSubtract(ctx, c.left, c.right); err != nil || got != c.minus {
 				t.Errorf("subtract: %q, %v; want %q", got, err, c.minus)

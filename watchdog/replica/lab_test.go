@@ -18,11 +18,12 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/go-sql-driver/mysql"
+	"github.com/go-sql-driver/mysql"
 	"go.uber.org/goleak"
 
 	"resilver/quote"
 	"resilver/watchdog"
+	"resilver/watchdog/series/seriestest"
 )
 
 // node is one real server of these tests.
@@ -32,6 +33,7 @@ type node struct {
 	args                 []string
 	program              func(args ...string) (*exec.Cmd, error)
 	maria                bool
+	version              int // as it says once it has started
 	cmd                  *exec.Cmd
 	done                 chan struct{}
 	root                 *sql.DB // as root, writing binary logs
@@ -129,7 +131,7 @@ func replicate() error {
 	}
 	var statements []string
 	for _, o := range []GrantsOptions{
-		{Flavor: "mysql", Account: AccountSidecar, Name: "resilver", OSUser: me.Username},
+		{Flavor: "mysql", Version: lab.source.version, Account: AccountSidecar, Name: "resilver", OSUser: me.Username},
 		{Flavor: "mysql", Account: AccountClone, Name: "resilver_clone", OSUser: me.Username},
 	} {
 		g, err := Grants(o)
@@ -147,7 +149,7 @@ func replicate() error {
 		}
 	}
 	// The replica has no account for us before it replicates.
-	for _, s := range []string{"RESET BINARY LOGS AND GTIDS", fmt.Sprintf(`CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1',
+	for _, s := range []string{seriestest.ResetLogs(flavorMySQL, lab.replica.version), fmt.Sprintf(`CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1',
 		SOURCE_PORT=%d, SOURCE_USER='repl', SOURCE_PASSWORD=%s, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1,
 		SOURCE_CONNECT_RETRY=1, SOURCE_RETRY_COUNT=3`, lab.source.port, quote.Literal(replPassword)), "START REPLICA", "SET GLOBAL super_read_only=ON"} {
 		if _, err := lab.replica.root.Exec(s); err != nil {
@@ -177,7 +179,7 @@ func newNode(name string, id int, extra ...string) (*node, error) {
 	}
 	// Not --no-defaults: that would leave mysqld-auto.cnf unread too.
 	options := filepath.Join(n.dir, "my.cnf")
-	if err := os.WriteFile(options, []byte("[mysqld]\n"), 0o644); err != nil {
+	if err := os.WriteFile(options, []byte(strings.Join(append([]string{"[mysqld]"}, seriestest.Options()...), "\n")+"\n"), 0o644); err != nil {
 		return nil, err
 	}
 	n.args = append([]string{"--defaults-file=" + options, "--datadir=" + n.datadir, "--socket=" + n.socket, "--tmpdir=" + n.dir,
@@ -211,12 +213,29 @@ func (n *node) place() error {
 
 // open prepares sessions as root, and as the sidecar's account.
 func (n *node) open(o Options) (err error) {
-	if n.root, err = sql.Open("mysql", "root@unix("+n.socket+")/"); err != nil {
+	if n.root, err = n.sessions("root"); err != nil {
 		return err
 	}
 	o.Socket, o.Timeout, o.Logger = n.socket, 5*time.Second, slog.New(slog.DiscardHandler)
 	n.own, err = Open(o)
 	return err
+}
+
+// sessions are those of an account without a password.
+func (n *node) sessions(account string) (*sql.DB, error) {
+	conf := mysql.NewConfig()
+	conf.User, conf.Net, conf.Addr = account, "unix", n.socket
+	return seriestest.Open(conf)
+}
+
+// tags says that the GTIDs of a MySQL can have tags.
+func (n *node) tags() bool { return seriestest.Tags(flavorMySQL, n.version) }
+
+// logsCascades says that what foreign keys change is in the server's binary log.
+func (n *node) logsCascades(t *testing.T) bool {
+	t.Helper()
+	return !n.maria && n.value(t, `SELECT COUNT(*) FROM performance_schema.global_variables
+		WHERE VARIABLE_NAME = 'innodb_native_foreign_keys' AND VARIABLE_VALUE = 'OFF'`) == "1"
 }
 
 // start starts the server and waits until it answers.
@@ -233,7 +252,8 @@ func (n *node) start(extra ...string) error {
 	n.cmd, n.done = cmd, make(chan struct{})
 	go func() { _ = cmd.Wait(); close(n.done) }()
 	deadline := time.After(60 * time.Second)
-	for n.root.Ping() != nil {
+	var version string
+	for n.root.QueryRow("SELECT VERSION()").Scan(&version) != nil {
 		select {
 		case <-n.done:
 			log, _ := os.ReadFile(filepath.Join(n.dir, "error.log"))
@@ -243,6 +263,7 @@ func (n *node) start(extra ...string) error {
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+	n.version = seriestest.Number(version)
 	return nil
 }
 

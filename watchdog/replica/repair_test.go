@@ -13,7 +13,7 @@ func repairer(t *testing.T, p *pair) (source, replica *Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := GrantsOptions{Flavor: "mysql", Account: AccountSidecar, Name: "repairs", OSUser: me.Username, Repair: true}
+	o := GrantsOptions{Flavor: "mysql", Version: p.source.version, Account: AccountSidecar, Name: "repairs", OSUser: me.Username, Repair: true}
 	if p != &lab.pair {
 		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(ownPassword)
 	}

@@ -11,6 +11,9 @@ import (
 // is applied already. Its rows are no obstacle then.
 func TestRestoreBesideTagged(t *testing.T) {
 	p := &lab.pair
+	if !p.source.tags() {
+		t.Skip("this series has no tags")
+	}
 	_, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1), (2, 2)")
 	p.healthy(t)

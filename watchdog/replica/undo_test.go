@@ -73,7 +73,8 @@ func (n *node) undoes(t *testing.T) {
 	}
 	at.File = filepath.Join(filepath.Dir(n.value(t, "SELECT @@GLOBAL.log_bin_basename")), log)
 	n.must(t, ownDeeds...)
-	if !n.maria {
+	logged := n.logsCascades(t)
+	if logged {
 		n.must(t, cascades...)
 	}
 	if rows() == was {
@@ -86,7 +87,7 @@ func (n *node) undoes(t *testing.T) {
 			t.Errorf("%s: %s", tx.GTID, tx.Cut)
 		}
 		for _, c := range tx.Changes {
-			if c.Table().Cascades == n.maria {
+			if c.Table().Cascades != logged {
 				t.Errorf("%s: the log has what foreign keys have changed: %t", tx.GTID, c.Table().Cascades)
 			}
 		}

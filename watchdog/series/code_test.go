@@ -65,6 +65,31 @@ func (c *code) lacks(flavor string, names []string) map[string][]int {
 	return out
 }
 
+// TestTheLabAndTests: neither says to a MySQL what only a later one knows, unless the series
+// chooses. GTIDs with tags are found by running them with the build tag mysql80.
+func TestTheLabAndTests(t *testing.T) {
+	found, chosen := 0, map[ast.Node]bool{}
+	hold := func(at, text string, _ ast.Decl, n ast.Node) {
+		if call, ok := n.(*ast.CallExpr); ok && calls(call, "Say") {
+			chooses(t, call, chosen)
+		}
+		if chosen[n] || !sql.MatchString(text) || series.Has("mysql", slices.Max(series.Versions("mysql")), series.Privilege, text) { // one that is looked for
+			return
+		}
+		found++
+		if newer := seriestest.Newer(slices.Min(series.Versions("mysql")), text); len(newer) > 0 {
+			t.Errorf("%s: not every MySQL knows %q", at, newer)
+		}
+	}
+	literals(t, "../../cmd/internal/lab", hold)
+	for _, dir := range []string{"../replica", "../../healing", "../../cmd"} {
+		literalsOf(t, dir, true, hold)
+	}
+	if found < 1000 {
+		t.Errorf("%d pieces of SQL were found", found)
+	}
+}
+
 // option is one on a command line. One that begins with loose is no matter, and of one that
 // ends with a hyphen the rest is said elsewhere.
 var option = regexp.MustCompile(`^--([a-z0-9-]*[a-z0-9])(=|$)`)
@@ -114,12 +139,17 @@ func sources(t *testing.T, dir string) (list []code, names []string) {
 
 // literals shows the texts in a package's code, and the calls before what is in them.
 func literals(t *testing.T, dir string, show func(at, text string, d ast.Decl, n ast.Node)) {
+	literalsOf(t, dir, false, show)
+}
+
+// literalsOf does so for its tests, or for all else.
+func literalsOf(t *testing.T, dir string, tests bool, show func(at, text string, d ast.Decl, n ast.Node)) {
 	files := token.NewFileSet()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.Name() == "testdata" {
 			return filepath.SkipDir
 		}
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") != tests {
 			return err
 		}
 		file, err := parser.ParseFile(files, path, nil, 0)

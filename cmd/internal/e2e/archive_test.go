@@ -24,6 +24,7 @@ import (
 	"resilver/healing/gtids"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/series/seriestest"
 )
 
 // bare starts servers that replicate, without sidecars.
@@ -230,9 +231,13 @@ func (e *errantCase) stray(from int) []string {
 		"SET SESSION binlog_format='STATEMENT'", "SET @note='by statement'", fmt.Sprintf("INSERT INTO mine.t%d VALUES (3, @note)", from), "SET SESSION binlog_format='ROW'",
 		"XA START 'x'", fmt.Sprintf("INSERT INTO mine.t%d VALUES (4, 'in two phases')", from), "XA END 'x'", "XA PREPARE 'x'", "XA COMMIT 'x'",
 	}
+	version, err := e.db2.Version(e.Context())
+	must(e.T, err)
+	if seriestest.Tags(e.db2.Engine(), version) {
+		list = append(list, "SET gtid_next='AUTOMATIC:mine'", fmt.Sprintf("INSERT INTO mine.t%d VALUES (5, 'tagged')", from), "SET gtid_next='AUTOMATIC'")
+	}
 	if e.db2.Engine() == lab.MySQL {
-		list = append(list, "SET gtid_next='AUTOMATIC:mine'", fmt.Sprintf("INSERT INTO mine.t%d VALUES (5, 'tagged')", from), "SET gtid_next='AUTOMATIC'",
-			"SET SESSION binlog_transaction_compression=1", fmt.Sprintf("INSERT INTO mine.t%d VALUES (6, REPEAT('compressed', 6))", from))
+		list = append(list, "SET SESSION binlog_transaction_compression=1", fmt.Sprintf("INSERT INTO mine.t%d VALUES (6, REPEAT('compressed', 6))", from))
 		return slices.Concat([]string{"SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"}, list)
 	}
 	return list

@@ -36,12 +36,11 @@ func lostHistory(t *testing.T, engine string) {
 	write(t, primary, 20)
 	caughtUp(t, c)
 
-	reset := map[string]string{lab.MySQL: "RESET BINARY LOGS AND GTIDS", lab.MariaDB: "RESET MASTER"}
 	for _, n := range c.Nodes {
 		must(t, n.StopSidecar(t.Context()))
 		must(t, os.Remove(filepath.Join(n.StateDir(), "witness.json")))
 	}
-	must(t, primary.SQL(t.Context(), reset[engine]))
+	must(t, primary.ResetLogs(t.Context()))
 	write(t, primary, 300)
 	for _, n := range c.Nodes {
 		_ = n.SQL(t.Context(), "START REPLICA")
@@ -63,7 +62,7 @@ func lostHistory(t *testing.T, engine string) {
 
 	write(t, primary, 20)
 	caughtUp(t, c)
-	must(t, primary.SQL(t.Context(), reset[engine]))
+	must(t, primary.ResetLogs(t.Context()))
 	write(t, primary, 300)
 	undecided(t, c, "logs were reset")
 	must(t, c.Promote(t.Context(), c.Node(2)))

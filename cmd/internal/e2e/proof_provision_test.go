@@ -150,7 +150,7 @@ func refusesWhatItHolds(t *testing.T, n *lab.Node) {
 // forget has the empty server forget its own transactions.
 func forget(t *testing.T, n *lab.Node) {
 	t.Helper()
-	must(t, n.SQL(t.Context(), map[string]string{lab.MySQL: "RESET BINARY LOGS AND GTIDS", lab.MariaDB: "RESET MASTER"}[n.Engine()]))
+	must(t, n.ResetLogs(t.Context()))
 }
 
 // madeMeanwhile: a person makes something while the rebuild is about to close

@@ -17,7 +17,13 @@ import (
 	"strings"
 
 	_ "github.com/go-sql-driver/mysql"
+
+	"resilver/watchdog/series"
+	"resilver/watchdog/series/seriestest"
 )
+
+// release is that of the server, which the test builds it for.
+var release string
 
 func main() {
 	f := flag.NewFlagSet("xtrabackup", flag.ExitOnError)
@@ -40,7 +46,7 @@ func main() {
 	var err error
 	switch {
 	case *version:
-		fmt.Println("xtrabackup version 9.7.4-1 based on MySQL server 9.7.4 Linux (x86_64) (revision id: 00000000)")
+		fmt.Printf("xtrabackup version %[1]s-1 based on MySQL server %[1]s Linux (x86_64) (revision id: 00000000)\n", release)
 		return
 	case *backup && *stream == "xbstream" && *socket != "" && *target != "":
 		err = takeBackup(*user, *socket, *target)
@@ -76,7 +82,7 @@ func takeBackup(user, socket, target string) error {
 	}
 	var file, gtids, ignored string
 	var at int64
-	if err := lock.QueryRowContext(ctx, "SHOW BINARY LOG STATUS").Scan(&file, &at, &ignored, &ignored, &gtids); err != nil {
+	if err := lock.QueryRowContext(ctx, series.Say("mysql", seriestest.Number(release), "SHOW BINARY LOG STATUS", "SHOW MASTER STATUS")).Scan(&file, &at, &ignored, &ignored, &gtids); err != nil {
 		return fmt.Errorf("read the position: %w", err)
 	}
 	if _, err := db.ExecContext(ctx, "CLONE LOCAL DATA DIRECTORY = '"+dir+"'"); err != nil {
