@@ -55,13 +55,16 @@ func NewClone(o CloneOptions) (*Clone, error) {
 // Name is the method's name in configuration, journal and history.
 func (c *Clone) Name() string { return "clone" }
 
-// Fit wants a MySQL whose CLONE is known.
+// Fit wants a MySQL whose CLONE is known, and kept from the live server's files.
 func (c *Clone) Fit(_ context.Context, f Facts) (bool, string) {
 	switch {
 	case f.Flavor != "mysql":
 		return false, fmt.Sprintf("clone is MySQL's, and this server is %s", cmp.Or(f.Flavor, "unknown"))
 	case series.Refusal(f.Flavor, f.VersionNumber) != "":
 		return false, series.Refusal(f.Flavor, f.VersionNumber)
+	}
+	if err := private.CheckScratch(f.VersionNumber); err != nil {
+		return false, err.Error()
 	}
 	if f.Scattered {
 		// CLONE puts them at the donor's very paths.

@@ -38,6 +38,25 @@ func CheckConfined() error {
 	return checkConfinedErr
 }
 
+// refusesPaths is the first version whose CLONE is known to refuse a tablespace in a
+// directory that the server was not told of (9.7.4: error 1525). That of 8.0.43 writes
+// it at the donor's absolute path, where the live server may have its own.
+const refusesPaths = 90700
+
+// CheckScratch says whether a scratch server of a version, such as 80043, is kept
+// from writing outside of the staging area: by itself, or by the kernel.
+func CheckScratch(version int) error {
+	if version >= refusesPaths || CheckConfined() == nil || CheckCover() == nil {
+		return nil
+	}
+	return fmt.Errorf("CLONE of this series may write tablespaces at the donor's paths, among the live server's files, and %w: "+
+		"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and let the sidecar's unit or container call landlock_*; "+
+		"or, from Linux 5.12 on, run the sidecar with CAP_SYS_ADMIN and mount namespaces; or put xtrabackup into rebuild.methods", ErrUnconfined)
+}
+
+// ErrUnconfined is the error of CheckScratch.
+var ErrUnconfined = errors.New("the kernel cannot keep it from that here")
+
 var (
 	checkConfined    sync.Once
 	checkConfinedErr error

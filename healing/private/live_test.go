@@ -158,7 +158,11 @@ func withTemplate(t *testing.T, o Options) Options {
 		t.Fatal(err)
 	}
 	defer func() { _ = area.Close() }()
-	name, err := template(t.Context(), area, o, "")
+	version, err := VersionOf(t.Context(), o.Program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name, err := template(t.Context(), area, o, version, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,8 +223,15 @@ func eventually(t *testing.T, limit time.Duration, what string, check func() boo
 // returns it with the server's number.
 func heldScratch(t *testing.T, o Options) (*exec.Cmd, int) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], holdCommand, o.Area, o.Program.Prefix[0])
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	return heldScratchAs(t, o, syscall.SysProcAttr{})
+}
+
+// heldScratchAs starts that process as another user, or in other namespaces.
+func heldScratchAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
+	t.Helper()
+	cmd := exec.Command("/proc/self/exe", holdCommand, o.Area, o.Program.Prefix[0]) // its directory is ours alone
+	as.Setpgid, as.Pdeathsig = true, syscall.SIGKILL
+	cmd.SysProcAttr = &as
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -57,16 +57,24 @@ const pageSize = "innodb_page_size"
 // Scratch boots an empty server with the clone plugin, as root@localhost
 // without a password on its socket. It reads no option file, and its datadir
 // is gone when it is. Settings are variables that it must share with the
-// donor. The server is ended by the caller, not by ctx.
+// donor. None is started that CheckScratch refuses. The server is ended by the
+// caller, not by ctx.
 func Scratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
 	if err := o.check(); err != nil {
+		return nil, fmt.Errorf("scratch server: %w", err)
+	}
+	version, err := VersionOf(ctx, o.Program)
+	if err == nil {
+		err = CheckScratch(numberOf(version))
+	}
+	if err != nil {
 		return nil, fmt.Errorf("scratch server: %w", err)
 	}
 	area, err := OpenArea(o.Area)
 	if err != nil {
 		return nil, fmt.Errorf("scratch server: %w", err)
 	}
-	from, err := template(ctx, area, o, settings[pageSize])
+	from, err := template(ctx, area, o, version, settings[pageSize])
 	if err == nil {
 		err = area.RemoveAll(nameScratch)
 	}

@@ -115,13 +115,14 @@ func (s *Server) fork(cmd *exec.Cmd, ended chan<- struct{}) error {
 // elsewhere than to covers and the writable directories.
 func (s *Server) seal() error {
 	writable := s.work.writable()
-	if len(s.covers) > 0 {
+	// What a scratch server writes where is up to the donor, and to none of its options.
+	if len(s.covers) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckCover() == nil {
 		if err := enclose(s.covers, writable); err != nil {
 			return err
 		}
 	}
 	if CheckConfined() != nil {
-		return nil // Seal has refused what options cannot keep away
+		return nil // Seal and CheckScratch have refused what options cannot keep away
 	}
 	for _, c := range s.covers {
 		writable = append(writable, c.Over)

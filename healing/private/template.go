@@ -20,11 +20,7 @@ var versionText = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
 // template returns the name of the initialised datadir that scratch servers
 // begin with, and makes it where it is missing: under another name first, so
 // that a crash leaves no half template.
-func template(ctx context.Context, area *os.Root, o Options, page string) (string, error) {
-	version, err := VersionOf(ctx, o.Program)
-	if err != nil {
-		return "", fmt.Errorf("make a template: %w", err)
-	}
+func template(ctx context.Context, area *os.Root, o Options, version, page string) (string, error) {
 	name := nameTemplate + version
 	if page != "" {
 		name += "-" + page
@@ -98,4 +94,13 @@ func VersionOf(ctx context.Context, p Program) (string, error) {
 		return "", fmt.Errorf("ask %s for its version: it says %q", p.Prefix[len(p.Prefix)-1], Reasons(out.String()))
 	}
 	return m[1], nil
+}
+
+// numberOf reads 8.0.43-1 as 80043, and what it does not understand as older than all.
+func numberOf(version string) int {
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		return 0
+	}
+	return major*10000 + minor*100 + patch
 }

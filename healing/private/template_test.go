@@ -39,7 +39,7 @@ done
 		t.Fatal(err)
 	}
 	defer func() { _ = area.Close() }()
-	made, err := template(t.Context(), area, o, "")
+	made, err := template(t.Context(), area, o, version, "")
 	if err != nil {
 		t.Fatal(err)
 	}
