@@ -34,7 +34,13 @@ func (e *StallError) Unwrap() error { return e.Line }
 
 // Error numbers of MySQL 9.7 (perror).
 const (
+	erCreateFile     = 1004
+	erCreateDir      = 1006
+	erOpenFile       = 1016
+	erDiskFull       = 1021
+	erWriteFile      = 1026
 	erAccessDenied   = 1045
+	erFileExists     = 1086
 	erNoPrivilege    = 1227
 	erPluginMissing  = 1524
 	erWrongValue     = 1525
@@ -46,7 +52,11 @@ const (
 	erCloneConfig    = 3868
 	erCloneCollation = 3867
 	erCloneVersion   = 3864
+	erCloneOS        = 3865
+	erClonePlatform  = 3866
 	erCloneSystem    = 3869
+	erCloneEncrypted = 3872
+	erCloneSpace     = 3873
 	erCloneRunning   = 3874
 )
 
@@ -57,14 +67,35 @@ var passing = map[int]string{
 	1203: "the donor has no connection left for the account (max_user_connections)",
 	1226: "the donor has no connection left for the account (its resource limits)",
 	1205: "the donor is locked, as by a backup",
-	1021: "the donor's disk is full",
 	1053: "the donor shuts down",
 	2002: "the donor's server does not answer",
 	2003: "the donor's server does not answer",
 	2006: "the connection to the donor was lost",
 	2013: "the connection to the donor was lost",
 
+	erDiskFull:      "the donor's disk is full",
 	erTooManyClones: "the donor serves another clone",
+}
+
+const (
+	strayHint = "the donor has a tablespace at a path of its own that was not known when the rebuild began"
+	strayCure = ": rebuild again, or, where the primary has none there, from another donor (`resilver rebuild --from NODE`)"
+	spaceHint = "the copy has no room in the staging area: free some, or choose another rebuild.staging_dir"
+	// A CLONE that does not refuse such a path itself (8.0) is stopped there by the kernel.
+	fileHint = "the scratch server cannot write a file of the copy: in the staging area, look at that disk and at what mysqld may do there; outside of it nothing is written, and " +
+		strayHint + strayCure
+)
+
+// ofFiles are the numbers by which the scratch server says that it cannot write the copy. Where
+// it quotes them, they are of the donor's files, and mean something else.
+var ofFiles = map[int]string{
+	erFileExists: "a file of the copy would replace one that is here, which stays as it is: " + strayHint + strayCure,
+	erCreateFile: fileHint,
+	erCreateDir:  fileHint,
+	erOpenFile:   fileHint,
+	erWriteFile:  fileHint,
+	erDiskFull:   spaceHint,
+	erCloneSpace: spaceHint,
 }
 
 // donorError is how the recipient quotes the donor's own error:
@@ -134,18 +165,23 @@ func (r *cloning) explain(err error) error {
 	case erPluginMissing:
 		hint = "the donor lacks a plugin: plugin_load_add=mysql_clone.so and auth_socket.so belong into its option file"
 	case erWrongValue: // of a path: the scratch server knows the covers alone
-		hint = "the donor has a tablespace at a path of its own that was not known when the rebuild began"
+		hint = strayHint + strayCure
 	case erClonePlugin:
 		hint = "the donor has a plugin that this server's plugin_dir does not have"
-	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem:
+	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem, erCloneOS, erClonePlatform:
 		hint = "donor and recipient do not match"
+	case erCloneEncrypted:
+		hint = "the donor has encrypted tablespaces, which are not copied: take another (`resilver rebuild --from NODE`)"
 	case erNetRead:
 		if line := r.relay.Err(); line != nil {
 			return fmt.Errorf("the connection to the donor was lost: %w (%w)", line, err)
 		}
 		hint = "the connection to the donor was lost"
 	}
-	if hint == "" && quotes(err) { // of the scratch server's own it says nothing
+	if own := ofFiles[number]; own != "" && !quotes(err) {
+		return &RefusedError{Errno: number, Hint: own, Text: text, Err: err, own: true}
+	}
+	if hint == "" && quotes(err) {
 		hint = passing[number]
 	}
 	if hint == "" {
@@ -163,17 +199,22 @@ type RefusedError struct {
 	Hint  string // what is wrong and what to do
 	Text  string // the server's words
 	Err   error
+
+	own bool // of the scratch server's files
 }
 
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s: error %d: %s", e.Hint, e.Errno, e.Text)
 }
 
-// Here says that the recipient is at fault, and another donor would not help.
-func (e *RefusedError) Here() bool { return e.Errno == erClonePlugin }
+// Here says that the recipient is at fault, and another donor would not help, or that
+// it may be so.
+func (e *RefusedError) Here() bool {
+	return e.Errno == erClonePlugin || e.own && e.Errno != erFileExists
+}
 
 // Passes says that the donor may give a copy in a moment.
-func (e *RefusedError) Passes() bool { return passing[e.Errno] != "" }
+func (e *RefusedError) Passes() bool { return !e.own && passing[e.Errno] != "" }
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
