@@ -81,7 +81,9 @@ func (g *guards) facts() {
 	}
 	g.answer("staging-place", f.Staging)
 	g.answer("starts-read-only", f.Closed)
-	g.answer("encryption", f.Encrypted)
+	if guard := g.answer("encryption", f.Encrypted); guard.Verdict == Fail && f.Rejoin.Crash.Text != "" && f.Errant.Text == "" && f.Rejoin.Lacks.Text == "" {
+		guard.Cure = withoutCopy
+	}
 	g.answer("engines", f.Engines)
 	g.answer("service", f.Service)
 	g.answer("source-account", f.Account)

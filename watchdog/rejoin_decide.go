@@ -59,6 +59,8 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 		return false, j.Crash.Text
 	case f.Errant.Text == "" && f.Strays.GTIDs == "":
 		return false, ""
+	case j.Crash.Open() != "":
+		return false, j.Crash.Open()
 	case j.Undo.Open() != "":
 		return false, j.Undo.Open()
 	case j.Undo.Text != "":
@@ -69,6 +71,9 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 	return true, ""
 }
 
+// withoutCopy is the way home of a server whose tables are in doubt, and that cannot be given a copy.
+const withoutCopy = "where encryption forbids a copy, give this server the primary as its source by hand: `resilver scan` then compares its rows"
+
 // follows are the guards of a node that simply follows the primary from now on.
 func (g *guards) follows() {
 	f := g.in.Facts
@@ -78,8 +83,12 @@ func (g *guards) follows() {
 	g.primaryAlive()
 	for _, a := range []Answer{f.Errant, f.Rejoin.Lacks, f.Rejoin.Crash} {
 		if open := a.Open(); open != "" {
-			if guard := g.unknown("errant", open); a == f.Rejoin.Lacks {
+			switch guard := g.unknown("errant", open); a {
+			case f.Rejoin.Lacks:
 				guard.Cure = "`resilver rebuild` copies all data anew"
+			case f.Errant:
+			default:
+				guard.Cure = "`resilver rebuild` copies all data anew; " + withoutCopy
 			}
 			break
 		}

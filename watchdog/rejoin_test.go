@@ -104,8 +104,12 @@ func TestTheMildestWayBack(t *testing.T) {
 		"not known":                {func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, RungFollow, false, "errant"},
 		"logs are gone":            {func(in *Input) { in.Facts.Rejoin.Lacks = some }, RungRebuild, false, ""},
 		"it may have lost commits": {func(in *Input) { in.Facts.Rejoin.Crash = Answer{Asked: true, Text: "sync_binlog=0"} }, RungRebuild, false, ""},
-		"transactions of its own":  {func(in *Input) { in.Facts.Errant = some }, RungRebuild, true, "errant"},
-		"they are archived":        {func(in *Input) { in.Facts.Errant, in.Policy.Archive = some, true }, RungRebuild, true, ""},
+		"a crash is not known":     {func(in *Input) { in.Facts.Rejoin.Crash = Answer{Err: "encrypted"} }, RungFollow, false, "errant"},
+		"nor with transactions of its own": {func(in *Input) {
+			in.Facts.Errant, in.Policy.Archive, in.Facts.Rejoin.Crash = some, true, Answer{Err: "encrypted"}
+		}, RungRebuild, false, ""},
+		"transactions of its own": {func(in *Input) { in.Facts.Errant = some }, RungRebuild, true, "errant"},
+		"they are archived":       {func(in *Input) { in.Facts.Errant, in.Policy.Archive = some, true }, RungRebuild, true, ""},
 		"they are archived, on a series that no drill has proven": {func(in *Input) {
 			in.Facts.Errant, in.Policy.Archive = some, true
 			in.Facts.Self.Flavor, in.Facts.Self.VersionNumber = "mysql", 80042

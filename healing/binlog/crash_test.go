@@ -1,7 +1,9 @@
 package binlog
 
 import (
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -58,8 +60,29 @@ func TestCrashed(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "binlog.index"), []byte(strings.Join(index, "\n")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := l.Crashed(t.Context(), own); err != nil || again.IsZero() == c.crashed {
+		if again, err := l.Crashed(t.Context(), own, nil); err != nil || again.IsZero() == c.crashed {
 			t.Errorf("%s: %s, %v", name, again, err)
+		}
+	}
+}
+
+// TestCrashedEncrypted: the server says which of its logs it has closed. A crash before the
+// newest of them may have been made up for there, which is not known.
+func TestCrashedEncrypted(t *testing.T) {
+	l := Logs{Datadir: t.TempDir(), Basename: "binlog", Index: "binlog.index"}
+	names := []string{"binlog.000001", "binlog.000002", "binlog.000003"}
+	for _, name := range names {
+		if err := os.WriteFile(filepath.Join(l.Datadir, name), append([]byte("\xfdbin"), make([]byte, 600)...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile(filepath.Join(l.Datadir, l.Index), []byte(strings.Join(names, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for open, want := range map[string]error{"": nil, names[1]: nil, names[0]: rowlog.ErrEncrypted} {
+		again, err := l.Crashed(t.Context(), func(string) bool { return false }, func(_ context.Context, log string) (bool, error) { return log != open, nil })
+		if !errors.Is(err, want) || again.IsZero() != (open == "") {
+			t.Errorf("with %q left open: %s, %v", open, again, err)
 		}
 	}
 }

@@ -332,3 +332,6 @@ func TestLeftClosed(t *testing.T) {
 		t.Errorf("closed: %t, noted as %+v, %v, %q\n%s", w.server.open.OfflineMode, note, err, w.faults, w.said.String())
 	}
 }
+
+// ClosedLog is asked of encrypted logs alone.
+func (server) ClosedLog(context.Context, string) (bool, error) { return false, errors.ErrUnsupported }

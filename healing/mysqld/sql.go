@@ -52,6 +52,7 @@ type Server interface {
 
 // Rewinder is what a server that is to follow another one is asked for; see replica.Server.
 type Rewinder interface {
+	ClosedLog(ctx context.Context, log string) (bool, error)
 	MayUndo(ctx context.Context, tables []replica.Changed) (string, error)
 	Undo(ctx context.Context, log, executed string, changes []rowlog.Change, again bool) error
 	Before(ctx context.Context, executed, own string, at rowlog.Place) (string, error)

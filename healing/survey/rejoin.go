@@ -44,15 +44,17 @@ func (g *gathering) crashed(own string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	again, err := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine)
-	switch {
-	case errors.Is(err, rowlog.ErrEncrypted):
-		return "whether it has crashed stands in its binary logs, which are encrypted", nil
-	case err != nil || again.IsZero():
+	again, err := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.s.Server.ClosedLog)
+	unsure := errors.Is(err, rowlog.ErrEncrypted)
+	if err != nil && !unsure || again.IsZero() {
 		return "", err
 	}
 	last, err := g.s.Last()
-	return last.MayLack(again), err
+	why := last.MayLack(again)
+	if err == nil && unsure && why != "" {
+		return "", fmt.Errorf("its binary logs are encrypted, and do not tell whether this was before it last served as the primary: %s", why)
+	}
+	return why, err
 }
 
 // undoable notes why the logs do not take back what only this node has, or which rows that
