@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,6 +21,9 @@ import (
 type judged struct {
 	Reason string        `json:"reason"`
 	Cure   watchdog.Rung `json:"cure"`
+	// Planned is the cure once the sidecar has asked the others, where one look at its own server
+	// says another.
+	Planned watchdog.Rung `json:"planned"`
 	// Heals is the reason under which a mild cure ends it, with nobody's help; empty where
 	// the cause stays, or a copy would be due.
 	Heals string `json:"heals"`
@@ -40,7 +44,11 @@ func TestFaults(t *testing.T) {
 	var all map[string]judged
 	must(t, json.Unmarshal(text, &all))
 	onEngines(t, func(t *testing.T, engine string) {
-		c := upOn(t, engine, map[string]string{"policy.broken_for": "1h", "policy.systemic_window": "2h", "policy.errant_confirm": "0s"})
+		// The lab's repair goes past what the replica cannot apply, so that it lacks tables and rows
+		// from then on. A census, whose first look is at a random time, or a scan would rightly say so
+		// during a later fault.
+		c := upOn(t, engine, map[string]string{"policy.broken_for": "1h", "policy.systemic_window": "2h", "policy.errant_confirm": "0s",
+			"verify.census": "0s", "scan.every": "0s"})
 		n, done := c.Node(2), 0
 		for _, f := range lab.Faults() {
 			if f.Only != "" && f.Only != engine || f.Name == "source-full" { // the sidecars take the one connection that it leaves
@@ -85,8 +93,8 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 				return false, err.Error()
 			}
 			refused := want.Refused == "" || slices.ContainsFunc(watchdog.Failing(plan.Guards), func(g watchdog.Guard) bool { return g.ID == want.Refused })
-			return string(plan.Diagnosis.Reason) == want.Reason && watchdog.Rung(plan.Rung) == want.Cure && refused,
-				fmt.Sprintf("%s, %s: %s", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail)
+			return string(plan.Diagnosis.Reason) == want.Reason && watchdog.Rung(plan.Rung) == cmp.Or(want.Planned, want.Cure) && refused,
+				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, watchdog.Failing(plan.Guards))
 		}))
 		must(t, c.Repair(t.Context(), n)) // the next fault is another one at once
 		t.Logf("%s in %.1f s", want.Reason, time.Since(began).Seconds())

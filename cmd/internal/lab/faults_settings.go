@@ -21,7 +21,7 @@ var settingFaults = []Fault{
 		receiverFails("13125", "1153"))},
 	{"errant-transaction", "a client writes on the replica, with a transaction of its own", "", errant},
 	{"ahead-of-source", "the replica says that it has more of its source's transactions than the source", "",
-		steps(onReplica("STOP REPLICA"), ahead, onReplica("START REPLICA"), logsLost)},
+		steps(newRow, onReplica("STOP REPLICA"), ahead, onReplica("START REPLICA"), logsLost)},
 	{"temporary-table-lost", "the replica restarts, and the primary copies from a temporary table by statement", "",
 		steps(newRow, onPrimary("CREATE TABLE lab.copied_%d (id INT NOT NULL PRIMARY KEY)"), temporaryLost)},
 	{"positions-missing", "the replica's table of positions is gone", MariaDB, steps(alone("RENAME TABLE mysql.gtid_slave_pos TO "+hiddenPositions),
@@ -77,7 +77,8 @@ func temporaryLost(ctx context.Context, i *injection) error {
 	})
 }
 
-// ahead is what a replica is whose source has lost its last transactions.
+// ahead is what a replica is whose source has lost its last transactions. On MySQL the
+// one has data: an empty one would be no loss, and its sidecar would take it back.
 func ahead(ctx context.Context, i *injection) error {
 	if i.engine.name == MariaDB {
 		return alone(careless+fmt.Sprintf("SET GLOBAL gtid_slave_pos='0-%d-999999'", i.primary.index))(ctx, i)
@@ -86,5 +87,5 @@ func ahead(ctx context.Context, i *injection) error {
 	if err != nil {
 		return err
 	}
-	return alone(careless+"SET gtid_next='"+uuid+":999999'; BEGIN; COMMIT; SET gtid_next=AUTOMATIC")(ctx, i)
+	return alone(careless+"SET gtid_next='"+uuid+":999999'; UPDATE lab.faults SET note='ahead' WHERE id=%d; SET gtid_next=AUTOMATIC")(ctx, i)
 }
