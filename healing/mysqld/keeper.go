@@ -136,6 +136,9 @@ func (k *Keeper) details(ctx context.Context) {
 		k.last.Paths, k.last.Program, k.last.Source, k.last.Opens, k.last.ReadAt = now.Paths, now.Program, now.Source, now.Opens, now.ReadAt
 		k.last.OurNetwork, k.last.Own, k.last.Flushes = now.OurNetwork, now.Own, now.Flushes
 		k.last.Scattered, k.last.ScatteredAt = now.Scattered, now.ScatteredAt
+		if now.Source != nil {
+			k.last.TLS = now.Source.SourceTLS
+		}
 	}
 }
 

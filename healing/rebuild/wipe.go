@@ -14,6 +14,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/replica"
 )
 
 // wipe closes the live server, looks once more, ends it, and removes its data.
@@ -49,6 +50,9 @@ func (r *Rebuild) beforeWipe(ctx context.Context) error {
 	if err == nil {
 		err = r.admitted(ctx)
 	}
+	if err == nil {
+		err = r.loggedIn(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -68,6 +72,23 @@ func (r *Rebuild) beforeWipe(ctx context.Context) error {
 		return err
 	}
 	return r.makePlaceholder(ctx)
+}
+
+// loggedIn wants the login that attach will use to succeed now. Where only the server can
+// try it, its receiver connects anew, which tells of the account that it has stored.
+func (r *Rebuild) loggedIn(ctx context.Context) error {
+	source := r.j.Source
+	source.Password = r.password
+	err := r.o.Server.TryLogin(ctx, source)
+	if errors.Is(err, replica.ErrUntried) && len(source.Changes(r.set)) == 0 {
+		if err = r.o.Server.Reconnect(ctx); err == nil {
+			err = replica.ReceiverLogin(ctx, r.o.Server.Observe)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: guard wipe-first: the login at the source: %w; the replica must replicate, or have stopped for its logs, with the password that it has stored", errCancelled, err)
+	}
+	return nil
 }
 
 // makePlaceholder makes what will stand in the datadir's place, and writes down all

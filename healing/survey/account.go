@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"reflect"
-	"strconv"
+	"slices"
 	"sync"
 	"time"
 
-	"resilver/config/secret"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 )
@@ -79,7 +77,7 @@ func (g *gathering) source() (source replica.SourceConfig, err error) {
 	why := "the server has no password stored for its source that can be read"
 	switch {
 	case g.provision || g.rejoin:
-		return g.s.NextSource(g.ctx, g.f.Self, g.f.Primary, g.view)
+		return g.s.nextSource(g.ctx, g.f.Self, g.f.Primary, g.view, sparing{g.s})
 	case g.last == nil:
 		source, err = g.s.Server.SourceConfig(g.ctx)
 	case g.last.Source == nil:
@@ -115,7 +113,11 @@ func (s *Survey) Refused(ctx context.Context, source replica.SourceConfig, self 
 	if s.OtherNetwork(ctx, self, dead) {
 		return ""
 	}
-	why, err := s.logins.ask(ctx, source, again, s.Server.TryLogin)
+	var by caller = sparing{s}
+	if again {
+		by = s.Server
+	}
+	why, err := s.logins.ask(ctx, source, again, by.TryLogin)
 	if err != nil {
 		s.Logger.Debug("login at the source not judged", "error", err)
 	}
@@ -136,7 +138,7 @@ type logins struct {
 }
 
 // ask tries a login where the last answer is too old, or again says so. A
-// refusal stands until the login succeeds, or is another; err is why nothing
+// refusal stands until the login succeeds, is another, or is for the server to try; err is why nothing
 // was learnt. What ended with the caller's ctx is no answer.
 func (l *logins) ask(ctx context.Context, source replica.SourceConfig, again bool, try func(context.Context, replica.SourceConfig) error) (why string, err error) {
 	l.mu.Lock()
@@ -158,6 +160,8 @@ func (l *logins) ask(ctx context.Context, source replica.SourceConfig, again boo
 		l.why, l.wait = "", 0
 		l.until = time.Now().Add(loginStands)
 		return "", nil
+	case errors.Is(err, replica.ErrUntried): // else nothing would end a refusal
+		l.why = ""
 	case refused:
 		if l.why == "" {
 			l.wait = 0
@@ -177,26 +181,51 @@ func (l *logins) said() string {
 	return fmt.Sprintf("%s (tried again after %s, or at `resilver rebuild`)", l.why, watchdog.StampOf(l.until))
 }
 
-// How a provisioned replica connects again, in seconds and attempts: soon after a restart of the
-// primary, and for 100 days. (MySQL's own are a minute, and since 8.4 only ten attempts.)
-const (
-	connectRetry = 10
-	retryCount   = 864_000
-)
+// sparing is the caller of plans, which are made every few seconds. A login that only the
+// server can try may break off here, and a source blocks the host after a hundred of these.
+// It is not tried again for a day; nor is the source asked for TLS again, which takes a login.
+type sparing struct{ s *Survey }
 
-// firstSource is what a server without a source is attached with: an account at the
-// primary's own address. TLS is used where the primary offers it, without a CA, because
-// none is configured.
-func (o *Options) firstSource(ctx context.Context, primary *watchdog.PeerState, user string, password secret.Secret) (replica.SourceConfig, error) {
-	source := replica.SourceConfig{User: user, Password: password, AutoPosition: true, TLS: true, ConnectRetry: connectRetry, RetryCount: retryCount}
-	host, port, err := net.SplitHostPort(primary.Observation.Address)
-	if err == nil {
-		source.Host = host
-		source.Port, err = strconv.Atoi(port)
+const sparedFor = 24 * time.Hour
+
+// spared are answers about sources that stand for sparedFor.
+type spared[T any] struct {
+	mu      sync.Mutex
+	answers []sparedAnswer[T]
+}
+
+type sparedAnswer[T any] struct {
+	source replica.SourceConfig
+	value  T
+	at     time.Time
+}
+
+// of is the answer that stands, or else that of ask, which says whether it is to stand.
+func (s *spared[T]) of(source replica.SourceConfig, ask func() (value T, stands bool)) T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answers = slices.DeleteFunc(s.answers, func(a sparedAnswer[T]) bool { return time.Since(a.at) > sparedFor })
+	if i := slices.IndexFunc(s.answers, func(a sparedAnswer[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
+		return s.answers[i].value
 	}
-	if err != nil {
-		return source, fmt.Errorf("the primary's address: %w", err)
+	value, stands := ask()
+	if stands {
+		s.answers = append(s.answers, sparedAnswer[T]{source, value, time.Now()})
 	}
-	source.TLS, err = o.Server.OffersTLS(ctx, source)
-	return source, err
+	return value
+}
+
+func (p sparing) TryLogin(ctx context.Context, source replica.SourceConfig) error {
+	return p.s.untried.of(source, func() (error, bool) { //nolint:staticcheck // the error is the value
+		err := p.s.Server.TryLogin(ctx, source)
+		return err, errors.Is(err, replica.ErrUntried)
+	})
+}
+
+func (p sparing) OffersTLS(ctx context.Context, source replica.SourceConfig) (offers bool, err error) {
+	offers = p.s.offers.of(source, func() (bool, bool) {
+		offers, err = p.s.Server.OffersTLS(ctx, source)
+		return offers, err == nil
+	})
+	return offers, err
 }

@@ -38,14 +38,16 @@ type Options struct {
 type Survey struct {
 	Options
 
-	mu     sync.Mutex
-	proved datadir.Ref // the datadir whose exchange has been proved
-	denied denied      // the staging area, to mysqld
-	traced traced      // what only this node has
-	local  local       // what was made by SQL here alone
-	logins logins      // what the source said to the account
-	looked looked      // who would keep the server from being closed
-	taken  map[datadir.Ref]taken
+	mu      sync.Mutex
+	proved  datadir.Ref   // the datadir whose exchange has been proved
+	denied  denied        // the staging area, to mysqld
+	traced  traced        // what only this node has
+	local   local         // what was made by SQL here alone
+	logins  logins        // what the source said to the account
+	untried spared[error] // logins that only the server can try
+	offers  spared[bool]  // whether a source offers TLS
+	looked  looked        // who would keep the server from being closed
+	taken   map[datadir.Ref]taken
 }
 
 // Gather asks what the guards of a rebuild must know: this node's server, the

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
 	"resilver/watchdog"
+	"resilver/watchdog/replica"
 )
 
 // wipe asks what only a rebuild that wipes first must know.
@@ -58,7 +59,8 @@ func (g *gathering) notFlat() (string, error) {
 }
 
 // login wants the login at the source to have succeeded. What guard
-// source-account lets pass because it cannot be judged is no here.
+// source-account lets pass because it cannot be judged is no here, but for what the
+// server itself can try: the step has it do so before anything is closed.
 func (g *gathering) login() watchdog.Answer {
 	source, err := g.source()
 	if err != nil {
@@ -67,5 +69,9 @@ func (g *gathering) login() watchdog.Answer {
 	if g.s.OtherNetwork(g.ctx, g.f.Self, g.last != nil) {
 		return watchdog.AnswerOf("", errors.New("it cannot be tried from here: the server is in another network"))
 	}
-	return watchdog.AnswerOf(g.s.logins.ask(g.ctx, source, true, g.s.Server.TryLogin))
+	why, err := g.s.logins.ask(g.ctx, source, true, g.s.Server.TryLogin)
+	if errors.Is(err, replica.ErrUntried) {
+		err = nil
+	}
+	return watchdog.AnswerOf(why, err)
 }

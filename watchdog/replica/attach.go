@@ -24,7 +24,7 @@ func (d mySQL) resetSource(ctx context.Context, ss *session) error {
 // configuration there was is gone. Positions are by GTID. That the threads
 // were started says nothing of whether they keep running: observe.
 func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
 		if err := ss.configure(ctx, c); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
 // Follow is Attach for the live server, which goes on from all that it has executed: where it
 // has written itself, MariaDB's gtid_slave_pos is old. It must be closed.
 func (s *Server) Follow(ctx context.Context, c SourceConfig) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}

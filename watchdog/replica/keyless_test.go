@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha1"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -23,6 +24,7 @@ type stranger struct {
 	key      *rsa.PrivateKey
 	greeting string // the plugin that it names
 	more     [][]byte
+	tls      *tls.Config // nil: it offers none
 	at       net.Listener
 	ended    chan struct{}
 	heard    [][]byte // payloads
@@ -62,6 +64,9 @@ func (s *stranger) start(t *testing.T) SourceConfig {
 
 func (s *stranger) talk(conn net.Conn) {
 	say := slices.Concat([][]byte{greet(s.greeting)}, s.more)
+	if s.tls != nil {
+		say[0][bytes.IndexByte(say[0], 0)+15] |= clientSSL >> 8
+	}
 	seq := byte(0)
 	for {
 		if len(say) > 0 {
@@ -70,6 +75,12 @@ func (s *stranger) talk(conn net.Conn) {
 				return
 			}
 			say = say[1:]
+		}
+		if s.tls != nil && seq == 0 {
+			if _, err := io.CopyN(io.Discard, conn, headerSize+sslRequestSize); err != nil {
+				return
+			}
+			conn = tls.Server(conn, s.tls)
 		}
 		head := make([]byte, 4)
 		if _, err := io.ReadFull(conn, head); err != nil {
@@ -154,6 +165,36 @@ func TestStrangerLearnsNoPassword(t *testing.T) {
 		lab.login(t, name, c, x.says)
 		if got := s.learns(t, replPassword); got != x.learns {
 			t.Errorf("%s: the stranger learns the password: %t", name, got)
+		}
+	}
+}
+
+// TestUnverifiedLearnsNoPassword: nor is it told over TLS where the server would verify that
+// by the password alone.
+func TestUnverifiedLearnsNoPassword(t *testing.T) {
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := certificates(t)
+	pair, err := tls.LoadX509KeyPair(files.cert, files.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, verify := range []bool{false, true} { // without, the replica itself tells: this is how the test can
+		for plugin, more := range map[string][][]byte{"sha256_password": nil, "caching_sha2_password": {{1, 4}}} {
+			for name, try := range map[string]func(SourceConfig){
+				"TryLogin":  func(c SourceConfig) { lab.login(t, plugin, c, "?") },
+				"OffersTLS": func(c SourceConfig) { _, _ = OffersTLS(t.Context(), c) },
+			} {
+				s := &stranger{key: key, greeting: "mysql_native_password", more: append([][]byte{switchTo(plugin)}, more...), tls: &tls.Config{Certificates: []tls.Certificate{pair}}}
+				c := s.start(t)
+				c.TLS, c.TLSVerify = true, verify
+				try(c)
+				if got := s.learns(t, replPassword); got == verify || len(s.heard) == 0 {
+					t.Errorf("%s, %s, verified %t: the stranger learns the password: %t, of %d packets", name, plugin, verify, got, len(s.heard))
+				}
+			}
 		}
 	}
 }

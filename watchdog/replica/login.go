@@ -14,13 +14,20 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 )
 
-// ErrRefused means that a source refuses an account as it is now.
-var ErrRefused = errors.New("the source refuses the account")
+// What comes of a login at a source.
+var (
+	// ErrRefused means that a source refuses an account as it is now.
+	ErrRefused = errors.New("the source refuses the account")
+	// ErrUntried means that nothing speaks against a login, and that only the server
+	// itself can try it: see ReceiverLogin.
+	ErrUntried = errors.New("only the server itself can try it")
+)
 
 // loginLimit bounds one attempt to log in, all in all.
 const loginLimit = 3 * time.Second
@@ -37,19 +44,24 @@ var refusals = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 41
 // REPLICATION SLAVE. It returns nil if so, and ErrRefused with the source's
 // words if the account or its password is definitely refused.
 //
-// Any other error means that nothing was learnt: the source is out of reach or
-// slow, or c has options that only the server itself has alike (another
-// network, ciphers, revocation lists, a file that is not to be read here), or
-// the password would have to be encrypted with a key of the answering host
-// (sha256_password without TLS; c.PublicKeyPath, which is not read here).
-// Attach goes by the server's own client, not by this one, so that such an
-// error is no reason against it. A few seconds at most.
+// ErrUntried is for what only the server's own client can do: another network,
+// ciphers, revocation lists, a file that is not to be read here, a certificate that
+// only Go's TLS may object to, a plugin such as PARSEC, or a password that would have
+// to be encrypted with a key of the answering host (sha256_password without TLS;
+// c.PublicKeyPath, which is not read here). Any other error says that the source is
+// out of reach, or slow. A few seconds at most.
 func TryLogin(ctx context.Context, c SourceConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
 	_, err := login(ctx, c, false)
-	if slices.Contains(refusals, errno(err)) {
+	switch deadline, _ := ctx.Deadline(); {
+	case slices.Contains(refusals, errno(err)):
 		err = fmt.Errorf("%w: %w", ErrRefused, err)
+	case err == nil, errors.Is(err, ErrRefused), OutOfReach(err), errors.Is(err, context.Canceled):
+	case time.Now().After(deadline): // of which the driver may say that the connection is invalid
+		err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
+	default:
+		err = fmt.Errorf("%w: %w", ErrUntried, err)
 	}
 	if err != nil {
 		return fmt.Errorf("log in at %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, scrub(err, c.Password))
@@ -64,7 +76,8 @@ var passing = []uint16{1040, 1053, 1203, 1226, 3032}
 // OutOfReach says of an error of TryLogin that nothing answers there, or not now: no
 // replica would get through either.
 func OutOfReach(err error) bool {
-	_, dialled := errors.AsType[*net.OpError](err)
+	op, dialled := errors.AsType[*net.OpError](err)
+	dialled = dialled && op.Op != "remote error" && op.Op != "local error" // alerts of TLS, which are answers
 	_, named := errors.AsType[*net.DNSError](err)
 	return dialled || named || errors.Is(err, context.DeadlineExceeded) || slices.Contains(passing, errno(err))
 }
@@ -81,7 +94,7 @@ func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
 	offers, err := login(ctx, c, true)
-	if err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) || errors.Is(err, errKeyless) {
+	if err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin) {
 		return offers, nil
 	}
 	return false, fmt.Errorf("ask %s for TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))
@@ -113,6 +126,10 @@ func login(ctx context.Context, c SourceConfig, plaintext bool) (overTLS bool, e
 	}
 	conf.AllowFallbackToPlaintext = plaintext
 	var plain *keyless
+	var below *unverified
+	if c.TLS && c.TLSVerify && c.TLSCA == "" {
+		below, conf.TLS = &unverified{conf: conf.TLS, plaintext: plaintext}, nil
+	}
 	dialer := net.Dialer{FallbackDelay: -1} // addresses in their order, as the server tries them
 	if c.Bind != "" {
 		ip := net.ParseIP(c.Bind)
@@ -124,9 +141,13 @@ func login(ctx context.Context, c SourceConfig, plaintext bool) (overTLS bool, e
 	conf.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, network, addr)
 		raw = conn
-		// The server prefers a key of its own to the source's; that file is not read here.
-		if err != nil || c.TLS && !plaintext || c.GetSourcePublicKey && c.PublicKeyPath == "" {
-			return conn, err
+		switch {
+		case err != nil:
+			return nil, err
+		case below != nil:
+			below.Conn, conn = conn, below
+		case c.TLS && !plaintext, c.GetSourcePublicKey && c.PublicKeyPath == "":
+			return conn, nil // the server prefers a key of its own to the source's; that file is not read here
 		}
 		plain = &keyless{Conn: conn}
 		return plain, nil
@@ -136,36 +157,35 @@ func login(ctx context.Context, c SourceConfig, plaintext bool) (overTLS bool, e
 		return false, err
 	}
 	conn, err := connector.Connect(ctx)
-	overTLS = c.TLS && (plain == nil || plain.tls)
+	overTLS = c.TLS && (plain == nil || plain.tls || below != nil && below.secured)
 	if err != nil {
 		switch {
 		case plain == nil || !plain.held:
 			return overTLS, err
-		case plain.wanted && c.PublicKeyPath == "":
+		case plain.wanted && !overTLS && c.PublicKeyPath == "":
 			return false, fmt.Errorf("%w: caching_sha2_password wants TLS or GET_SOURCE_PUBLIC_KEY for this password, or it is wrong", ErrRefused)
 		}
-		return false, errKeyless
+		return overTLS, errKeyless
 	}
 	if plain != nil {
 		plain.in = true
 	}
 	defer func() { _ = conn.Close() }()
+	if below != nil && !plaintext && below.offered&clientMySQL != 0 {
+		return overTLS, errors.New("the server is to verify a MySQL without a CA")
+	}
 	return overTLS, mayReplicate(ctx, conn)
 }
 
 // tls is what the server's client would use: with a CA the chain is verified,
-// with SOURCE_SSL_VERIFY_SERVER_CERT the name too; nil without TLS.
+// with SOURCE_SSL_VERIFY_SERVER_CERT the name too; nil without TLS. What a server
+// verifies without a CA is left to it: see unverified.
 func (c SourceConfig) tls() (*tls.Config, error) {
 	if !c.TLS {
 		return nil, nil
 	}
-	if c.TLSCAPath+c.TLSCRL+c.TLSCRLPath+c.TLSCipher+c.TLSVersion != "" || c.TLSCiphersuites != nil {
+	if c.TLSCAPath+c.TLSCRL+c.TLSCRLPath+c.TLSCipher != "" || c.TLSCiphersuites != nil {
 		return nil, errors.New("its TLS options are the server's own")
-	}
-	// MariaDB from 11.4 on, by default: the password proves the certificate. Who
-	// tries another way gives up before the login, which the source logs.
-	if c.TLSVerify && c.TLSCA == "" {
-		return nil, errors.New("the server verifies its source without a CA")
 	}
 	for _, path := range []string{c.TLSCA, c.TLSCert, c.TLSKey} {
 		if path != "" && !filepath.IsAbs(path) {
@@ -173,7 +193,15 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		}
 	}
 	// What a server without SOURCE_SSL_VERIFY_SERVER_CERT does not verify is not verified here.
-	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: c.Host, InsecureSkipVerify: !c.TLSVerify}
+	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: c.Host, InsecureSkipVerify: !c.TLSVerify || c.TLSCA == ""}
+	if versions := strings.ToLower(c.TLSVersion); versions != "" { // a list with commas
+		if !strings.Contains(versions, "tlsv1.2") {
+			conf.MinVersion = tls.VersionTLS13
+		}
+		if !strings.Contains(versions, "tlsv1.3") {
+			conf.MaxVersion = tls.VersionTLS12
+		}
+	}
 	if c.TLSCA != "" {
 		pem, err := os.ReadFile(c.TLSCA)
 		if err != nil {

@@ -20,8 +20,8 @@ import (
 	"resilver/quote"
 )
 
-// login tries an account; says is what a refusal must say, "" for a success
-// and "?" for an attempt that tells nothing.
+// login tries an account; says is what a refusal must say, "" for a success,
+// "?" for an attempt that tells nothing, and "server" for one that is left to it.
 func (p *pair) login(t *testing.T, name string, c SourceConfig, says string) {
 	t.Helper()
 	err := TryLogin(t.Context(), c)
@@ -35,6 +35,10 @@ func (p *pair) login(t *testing.T, name string, c SourceConfig, says string) {
 	case "?":
 		if err == nil || refused {
 			t.Errorf("%s: nothing can be known: %v", name, err)
+		}
+	case "server":
+		if !errors.Is(err, ErrUntried) || OutOfReach(err) {
+			t.Errorf("%s: only the server can try it: %v", name, err)
 		}
 	default:
 		if !refused || !strings.Contains(err.Error(), says) {
@@ -86,7 +90,13 @@ func TestMariaDBTryLogin(t *testing.T) {
 	c := SourceConfig{Host: "127.0.0.1", Port: p.source.port, User: "repl", Password: pw(replPassword)}
 	p.login(t, "by PUBLIC", c, "")
 	c.TLS = true
-	p.login(t, "TLS configured, the source has none", c, "?")
+	c.TLSVerify = true
+	if offers, err := OffersTLS(t.Context(), c); err != nil {
+		t.Error(err)
+	} else if !offers { // before 11.4
+		p.login(t, "TLS configured, the source has none", c, "server")
+	}
+	c.TLSVerify = false
 	p.source.must(t, "REVOKE REPLICATION SLAVE ON *.* FROM PUBLIC", "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
 	p.healthy(t)
 
@@ -131,7 +141,28 @@ func (p *pair) tryLogin(t *testing.T, expired string) {
 	p.login(t, "from another host only", c, "refuses")
 	p.source.must(t, "RENAME USER repl@'192.0.2.1' TO repl@'%'")
 	p.unreachable(t, c)
+	p.inTurn(t, c)
 	p.healthy(t)
+}
+
+// inTurn: the server keeps the first of several accounts that the source lets in, and
+// where there is none, its own.
+func (p *pair) inTurn(t *testing.T, good SourceConfig) {
+	s, ctx := p.replica.own, t.Context()
+	c := good
+	c.User, c.Spare = "nobody", []Login{{"repl", pw("another one")}}
+	attached := func(user string, want error) {
+		t.Helper()
+		if err := s.Attach(ctx, c); err != nil {
+			t.Fatal(err)
+		}
+		if err := ReceiverLogin(ctx, s.Observe); !errors.Is(err, want) || sourceOf(t, s).User != user {
+			t.Errorf("attached as %s: %v; want %s: %v", sourceOf(t, s).User, err, user, want)
+		}
+	}
+	attached("nobody", ErrRefused)
+	c.Spare = append(c.Spare, Login{good.User, good.Password}, Login{"later", pw("x")})
+	attached("repl", nil)
 }
 
 // unreachable: what does not answer says nothing, and costs seconds at most.
@@ -144,14 +175,18 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	silent := c
 	silent.Port = port
 	began := time.Now()
-	p.login(t, "accepts and is silent", silent, "?")
+	if err := TryLogin(t.Context(), silent); !OutOfReach(err) || errors.Is(err, ErrUntried) {
+		t.Errorf("accepts and is silent: %v", err)
+	}
 	if took := time.Since(began); took > 2*loginLimit {
 		t.Errorf("that took %s", took)
 	}
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	p.login(t, "no server listens", silent, "?")
+	if err := TryLogin(t.Context(), silent); !OutOfReach(err) || errors.Is(err, ErrUntried) {
+		t.Errorf("no server listens: %v", err)
+	}
 	for name, change := range map[string]func(*SourceConfig){
 		"by a socket":         func(c *SourceConfig) { c.Host = "localhost" },
 		"no such name":        func(c *SourceConfig) { c.Host = "source.invalid" },
@@ -193,10 +228,21 @@ func (p *pair) overTLS(t *testing.T, at *node, c SourceConfig, files tlsFiles) {
 		wrong := with
 		wrong.Password = pw("another one")
 		p.login(t, "REQUIRE "+require+", wrong password", wrong, "1045")
-		with.TLSCA = ""
-		p.login(t, "REQUIRE "+require+", not verified", with, "?")
+		for _, with.TLSVersion = range []string{"TLSv1.2", "TLSv1.3", "TLSv1.2,TLSv1.3"} {
+			p.login(t, "REQUIRE "+require+", "+with.TLSVersion, with, "")
+		}
+		with.TLSCA, wrong.TLSCA = "", ""
+		if at.maria { // which verifies without a CA from 11.4 on
+			p.login(t, "REQUIRE "+require+", verified by the password", with, "")
+			p.login(t, "REQUIRE "+require+", verified by a wrong password", wrong, "1045")
+		} else {
+			p.login(t, "REQUIRE "+require+", verified by nothing", with, "server")
+		}
+		if offers, err := OffersTLS(t.Context(), with); err != nil || !offers {
+			t.Errorf("REQUIRE %s: offers TLS: %t, %v", require, offers, err)
+		}
 		with.TLSCA, with.TLSVerify = files.stranger, false
-		p.login(t, "REQUIRE "+require+", another CA", with, "?")
+		p.login(t, "REQUIRE "+require+", another CA", with, "server")
 	}
 	c.TLS = true
 	at.must(t, "ALTER USER repl@'%' REQUIRE X509")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/watchdog"
 )
 
 // SourceConfig is all that is needed to set a replica up again as it was:
@@ -21,6 +22,9 @@ type SourceConfig struct {
 	User         string        `json:"user"`
 	Password     secret.Secret `json:"-"`
 	AutoPosition bool          `json:"auto_position"`
+	// Spare are accounts that Attach and Follow have the server try in turn where the
+	// source refuses this one. They are stored nowhere.
+	Spare []Login `json:"-"`
 
 	ConnectRetry     int    `json:"connect_retry"` // seconds
 	RetryCount       int    `json:"retry_count"`
@@ -29,19 +33,9 @@ type SourceConfig struct {
 	Bind             string `json:"bind"`
 	NetworkNamespace string `json:"network_namespace"`
 
-	TLS                bool    `json:"tls"`
-	TLSVerify          bool    `json:"tls_verify"`
-	TLSCA              string  `json:"tls_ca"`
-	TLSCAPath          string  `json:"tls_ca_path"`
-	TLSCert            string  `json:"tls_cert"`
-	TLSKey             string  `json:"tls_key"`
-	TLSCipher          string  `json:"tls_cipher"`
-	TLSCRL             string  `json:"tls_crl"`
-	TLSCRLPath         string  `json:"tls_crl_path"`
-	TLSVersion         string  `json:"tls_version"`
-	TLSCiphersuites    *string `json:"tls_ciphersuites"` // nil: the server's default
-	GetSourcePublicKey bool    `json:"get_source_public_key"`
-	PublicKeyPath      string  `json:"public_key_path"`
+	watchdog.SourceTLS
+	GetSourcePublicKey bool   `json:"get_source_public_key"`
+	PublicKeyPath      string `json:"public_key_path"`
 
 	Compression     string `json:"compression"`
 	ZstdLevel       int    `json:"zstd_level"`
@@ -79,9 +73,9 @@ func (c SourceConfig) Patient() SourceConfig {
 func (c SourceConfig) Changes(was SourceConfig) []string {
 	var out []string
 	now, before := reflect.ValueOf(c), reflect.ValueOf(was)
-	for i := range now.NumField() {
-		is, old, field := now.Field(i).Interface(), before.Field(i).Interface(), now.Type().Field(i)
-		if reflect.DeepEqual(is, old) {
+	for _, field := range reflect.VisibleFields(now.Type()) {
+		is, old := now.FieldByIndex(field.Index).Interface(), before.FieldByIndex(field.Index).Interface()
+		if field.Anonymous || field.Name == "Spare" || reflect.DeepEqual(is, old) {
 			continue
 		}
 		if field.Type == reflect.TypeFor[secret.Secret]() {
@@ -171,11 +165,12 @@ func connectionConfig(r *row) (SourceConfig, error) {
 		AutoPosition: r.yes("Enabled_auto_position"), ConnectRetry: r.int("Connect_retry"),
 		RetryCount: r.int("Retry_count"), Heartbeat: r.decimal("Heartbeat"), Bind: r.text("Bind"),
 		NetworkNamespace: r.text("Network_namespace"),
-		TLS:              r.yes("Enabled_ssl"), TLSVerify: r.yes("Ssl_verify_server_cert"), TLSCA: r.text("Ssl_ca"),
-		TLSCAPath: r.text("Ssl_capath"), TLSCert: r.text("Ssl_cert"), TLSKey: r.text("Ssl_key"),
-		TLSCipher: r.text("Ssl_cipher"), TLSCRL: r.text("Ssl_crl"), TLSCRLPath: r.text("Ssl_crlpath"),
-		TLSVersion: r.text("Tls_version"), GetSourcePublicKey: r.yes("Get_public_key"),
-		PublicKeyPath: r.text("Public_key_path"), Compression: r.text("Master_compression_algorithm"),
+		SourceTLS: watchdog.SourceTLS{
+			TLS: r.yes("Enabled_ssl"), TLSVerify: r.yes("Ssl_verify_server_cert"), TLSCA: r.text("Ssl_ca"),
+			TLSCAPath: r.text("Ssl_capath"), TLSCert: r.text("Ssl_cert"), TLSKey: r.text("Ssl_key"),
+			TLSCipher: r.text("Ssl_cipher"), TLSCRL: r.text("Ssl_crl"), TLSCRLPath: r.text("Ssl_crlpath"), TLSVersion: r.text("Tls_version"),
+		},
+		GetSourcePublicKey: r.yes("Get_public_key"), PublicKeyPath: r.text("Public_key_path"), Compression: r.text("Master_compression_algorithm"),
 		ZstdLevel: r.int("Master_zstd_compression_level"), AutoFailover: r.yes("Source_connection_auto_failover"),
 	}
 	if _, ok := r.cells["Gtid_only"]; ok { // since 8.0.27

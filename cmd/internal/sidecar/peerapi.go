@@ -61,8 +61,12 @@ func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 	if err != nil && !errors.Is(err, replica.ErrNotReplica) {
 		return watchdog.Account{}, err
 	}
+	if err != nil {
+		last, _ := s.known.Last() // empty where it is lost
+		c.SourceTLS = last.TLS
+	}
 	c = s.completed(c)
-	return watchdog.Account{User: c.User, Password: c.Password.Reveal()}, nil
+	return watchdog.Account{User: c.User, Password: c.Password.Reveal(), TLS: c.SourceTLS}, nil
 }
 
 // peerOrigin finds a transaction in the binary logs of this node's server.

@@ -1,0 +1,216 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"resilver/config/secret"
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
+)
+
+// caller logs in at a source from here; see replica.TryLogin and replica.OffersTLS.
+type caller interface {
+	TryLogin(ctx context.Context, source replica.SourceConfig) error
+	OffersTLS(ctx context.Context, source replica.SourceConfig) (bool, error)
+}
+
+// NextSource is what a node replicates with from the primary on record: by the account that
+// it has, or that of mysql.replication, or of another replica, whichever the primary lets in.
+// Those that only the server itself can try come all, in that order, for it to do so.
+func (o *Options) NextSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, v watchdog.View) (replica.SourceConfig, error) {
+	return o.nextSource(ctx, self, primary, v, o.Server)
+}
+
+func (o *Options) nextSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, v watchdog.View, by caller) (replica.SourceConfig, error) {
+	if primary == nil || !primary.Observation.Reachable {
+		return replica.SourceConfig{}, errors.New("the primary does not say where it is")
+	}
+	choice := &accountChoice{by: by}
+	own := self.Source() != nil
+	if own { // its delay, its filters, its TLS and the like stay
+		c, err := o.Server.SourceConfig(ctx)
+		if err == nil {
+			c, err = at(o.WithPassword(c), primary.Observation.Address)
+		}
+		if choice.source = c; err != nil || choice.takes(ctx, replica.Login{User: c.User, Password: c.Password}) {
+			return choice.source, err
+		}
+	}
+	others, silent := o.othersAccounts(ctx, v, primary.Report.Node)
+	logins := []replica.Login{{User: o.User, Password: o.Password}}
+	for _, a := range others {
+		logins = append(logins, replica.Login{User: a.User, Password: secret.New(a.Password)})
+	}
+	logins = slices.DeleteFunc(logins, func(l replica.Login) bool { return l.User == "" || l.Password.IsZero() })
+	if !own && len(logins) > 0 {
+		var err error
+		if choice.source, err = o.firstSource(ctx, self, primary, logins[0], others, by); err != nil {
+			return replica.SourceConfig{}, err
+		}
+	}
+	for _, login := range logins {
+		if choice.takes(ctx, login) {
+			return choice.source, nil
+		}
+	}
+	return choice.rest(silent)
+}
+
+// othersAccounts are those of the other replicas; silent is why some have not told theirs.
+func (o *Options) othersAccounts(ctx context.Context, v watchdog.View, primary string) (told []watchdog.Account, silent error) {
+	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
+		if n := v.Nodes[node]; node == v.Self || node == primary || !n.Alive || n.Channels == 0 {
+			continue
+		}
+		a, err := o.Account(ctx, node)
+		if silent = errors.Join(silent, err); err == nil {
+			told = append(told, a)
+		}
+	}
+	return told, silent
+}
+
+// accountChoice tries accounts with one source configuration.
+type accountChoice struct {
+	by      caller
+	source  replica.SourceConfig
+	asked   []replica.Login
+	untried []replica.Login
+	refused error
+	failed  error // nothing was learnt, and the server would not get through either
+}
+
+// takes says that the source lets an account in, which is that of c.source then.
+func (c *accountChoice) takes(ctx context.Context, login replica.Login) bool {
+	if slices.Contains(c.asked, login) {
+		return false
+	}
+	c.asked = append(c.asked, login)
+	c.source.User, c.source.Password = login.User, login.Password
+	err := c.by.TryLogin(ctx, c.source)
+	switch {
+	case errors.Is(err, replica.ErrUntried):
+		if !login.Password.IsZero() { // what cannot be read would replace the one that is stored
+			c.untried = append(c.untried, login)
+		}
+	case errors.Is(err, replica.ErrRefused):
+		c.refused = errors.Join(c.refused, err)
+	default:
+		c.failed = errors.Join(c.failed, err)
+	}
+	return err == nil
+}
+
+// rest is what is left where no account was let in.
+func (c *accountChoice) rest(silent error) (replica.SourceConfig, error) {
+	if len(c.untried) > 0 {
+		c.source.User, c.source.Password, c.source.Spare = c.untried[0].User, c.untried[0].Password, c.untried[1:]
+		return c.source, nil
+	}
+	if c.failed != nil || silent != nil {
+		return replica.SourceConfig{}, errors.Join(c.refused, c.failed, silent)
+	}
+	return replica.SourceConfig{}, fmt.Errorf("%w that the primary lets in: set mysql.replication (%w)", errAccount, errors.Join(c.refused, errors.New("no other replica has told one")))
+}
+
+// at is a source configuration with another address.
+func at(c replica.SourceConfig, address string) (replica.SourceConfig, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err == nil {
+		c.Host = host
+		c.Port, err = strconv.Atoi(port)
+	}
+	if err != nil {
+		return c, fmt.Errorf("the primary's address: %w", err)
+	}
+	return c, nil
+}
+
+// How a server that had no source connects again, in seconds and attempts: soon after a restart of
+// the primary, and for 100 days. (MySQL's own are a minute, and since 8.4 only ten attempts.
+// MariaDB's master_retry_count is patient, or somebody's choice.)
+const (
+	connectRetry = 10
+	retryCount   = 864_000
+)
+
+// verifiesFrom is the first MariaDB that verifies a source without a CA, and does by default.
+const verifiesFrom = 110400
+
+// firstSource is what a server without a source is attached with, at the primary's own
+// address. Its TLS is the strongest that the cluster's servers have or had. Where none had
+// any, TLS is used if the primary offers it, and verified as far as that takes no CA.
+func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, login replica.Login, others []watchdog.Account, by caller) (replica.SourceConfig, error) {
+	source, err := at(replica.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
+	if err != nil {
+		return source, err
+	}
+	if self.Flavor == "mysql" {
+		source.RetryCount = retryCount
+	}
+	last, _ := o.Known.Last() // empty where it is lost
+	used := []watchdog.SourceTLS{last.TLS}
+	for _, a := range others {
+		used = append(used, a.TLS)
+	}
+	promoted, err := o.Account(ctx, primary.Report.Node)
+	if err != nil && len(others) == 0 { // nobody has told
+		return source, err
+	}
+	if source.SourceTLS, err = strongest(append(used, promoted.TLS), self.Datadir); err != nil || source.TLS {
+		return source, err
+	}
+	source.TLSVerify = self.Flavor == "mariadb" && min(self.VersionNumber, primary.Observation.VersionNumber) >= verifiesFrom
+	source.TLS, err = by.OffersTLS(ctx, source)
+	source.TLSVerify = source.TLSVerify && source.TLS
+	return source, err
+}
+
+// strongest is the first of the strongest settings whose files this node has. Another node's
+// own certificate is left out where it is not here: whether one is needed, the source says.
+// There is no way down to weaker ones.
+func strongest(used []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
+	most := slices.MaxFunc(used, func(a, b watchdog.SourceTLS) int { return a.Strength() - b.Strength() }).Strength()
+	if most == 0 {
+		return watchdog.SourceTLS{}, nil
+	}
+	lacks := ""
+	for _, t := range used {
+		if t.Strength() < most {
+			continue
+		}
+		if lacks = missing(datadir, t.TLSCA, t.TLSCAPath, t.TLSCRL, t.TLSCRLPath); lacks != "" {
+			continue
+		}
+		if missing(datadir, t.TLSCert, t.TLSKey) != "" {
+			t.TLSCert, t.TLSKey = "", ""
+		}
+		return t, nil
+	}
+	return watchdog.SourceTLS{}, fmt.Errorf("%w: replicas of this cluster verify their source by %s, which this node lacks: copy it here from one of them", errAccount, lacks)
+}
+
+// missing is the first of a server's paths at which nothing is.
+func missing(datadir string, paths ...string) string {
+	for _, path := range paths {
+		if path == "" {
+			continue
+		}
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(datadir, path)
+		}
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return path
+		}
+	}
+	return ""
+}
