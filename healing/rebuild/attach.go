@@ -38,7 +38,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 				return err
 			}
 			if err = r.setAgain(ctx); err == nil {
-				err = r.o.Server.Attach(ctx, source)
+				err = r.o.Server.Attach(ctx, source.Patient(obs.Flavor))
 			}
 			if err == nil {
 				if err := datadir.SyncFiles(r.j.Live.Path, replicationFiles); err != nil {
@@ -60,7 +60,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 // than when the copy began. Where it has not, the address stays as this node
 // had it.
 func (r *Rebuild) presentSource(ctx context.Context) (replica.SourceConfig, error) {
-	source := r.j.Source.Patient()
+	source := r.j.Source
 	password, err := r.keptPassword()
 	if err != nil {
 		return source, err

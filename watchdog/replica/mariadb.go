@@ -1,7 +1,17 @@
 package replica
 
+import "resilver/watchdog/series"
+
 // mariaDB is the dialect of MariaDB from 10.6 on.
-type mariaDB struct{}
+type mariaDB struct{ number int }
+
+// where is a word of the syntax where the server's series knows it, and else empty.
+func (d mariaDB) where(word string) string {
+	if series.Has(flavorMariaDB, d.number, series.Syntax, word) {
+		return word
+	}
+	return ""
+}
 
 func (mariaDB) words() *words { return &mariadbWords }
 

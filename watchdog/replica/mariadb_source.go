@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +19,16 @@ func (d mariaDB) sourceConfig(ctx context.Context, ss *session) (SourceConfig, e
 	if err != nil {
 		return SourceConfig{}, err
 	}
+	c, err := mariadbConnection(r)
+	if err != nil {
+		return SourceConfig{}, err
+	}
+	c.Filters, err = d.filters(ctx, ss, c.Channel)
+	return c, err
+}
+
+// mariadbConnection reads a row of the status.
+func mariadbConnection(r *row) (SourceConfig, error) {
 	c := SourceConfig{
 		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"),
 		AutoPosition: r.text("Using_Gtid") != "No", ConnectRetry: r.int("Connect_Retry"),
@@ -27,12 +39,15 @@ func (d mariaDB) sourceConfig(ctx context.Context, ss *session) (SourceConfig, e
 			TLSCipher: r.text("Source_SSL_Cipher"), TLSCRL: r.text("Source_SSL_Crl"), TLSCRLPath: r.text("Source_SSL_Crlpath"),
 		},
 	}
-	if r.err() != nil {
-		return SourceConfig{}, r.err()
+	if _, ok := r.cells["Source_Retry_Count"]; ok { // since 12.0
+		// To the server 0 is without end, and here that the number is not known.
+		c.RetryCount = int(min(cmp.Or(r.unsigned("Source_Retry_Count"), endless), endless))
 	}
-	c.Filters, err = d.filters(ctx, ss, c.Channel)
-	return c, err
+	return c, r.err()
 }
+
+// endless are as many attempts to connect as nobody lives to see.
+const endless = math.MaxInt32
 
 func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 	if err := ss.exec(ctx, stopLimit, "stop replica", d.words().stopReplica); err != nil {
@@ -56,7 +71,7 @@ func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 
 // changeSource is always by gtid_slave_pos: current_pos, which a server may
 // have been told to use, also counts transactions of its own.
-func (mariaDB) changeSource(c SourceConfig) (string, []any, error) {
+func (d mariaDB) changeSource(c SourceConfig) (string, []any, error) {
 	var o options
 	o.add("MASTER_HOST", c.Host)
 	o.add("MASTER_PORT", c.Port)
@@ -64,6 +79,9 @@ func (mariaDB) changeSource(c SourceConfig) (string, []any, error) {
 	o.add("MASTER_PASSWORD", c.Password.Reveal())
 	o.word("MASTER_USE_GTID", "slave_pos")
 	o.add("MASTER_CONNECT_RETRY", c.ConnectRetry)
+	if option := d.where("MASTER_RETRY_COUNT"); option != "" && c.RetryCount > 0 {
+		o.add(option, c.RetryCount)
+	}
 	o.seconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
 	o.add("MASTER_DELAY", c.Delay)
 	o.flag("MASTER_SSL", c.TLS)

@@ -56,3 +56,31 @@ func TestReadOnlyHasMoreWords(t *testing.T) {
 		}
 	}
 }
+
+// TestRetryCountOfAConnection: MariaDB 12 has one, which a rebuilt replica gets again; older
+// ones are not told of it. No server here has it: its column is added to a real status.
+func TestRetryCountOfAConnection(t *testing.T) {
+	p := mariaPair(t)
+	p.healthy(t)
+	status, err := in(t.Context(), p.replica.own, func(ss *session) (*row, error) { return onlySource(ss.status(t.Context())) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	column := statusNames.Replace("Master_Retry_Count")
+	for shown, want := range map[string]int{"": 0, "10": 10, "100000": 100000, "0": endless, "18446744073709551615": endless} {
+		if delete(status.cells, column); shown != "" {
+			status.cells[column] = sql.NullString{String: shown, Valid: true}
+		}
+		c, err := mariadbConnection(status)
+		if c = c.Patient(flavorMariaDB); err != nil || c.RetryCount != want {
+			t.Errorf("%q is taken for %d: %v", shown, c.RetryCount, err)
+		}
+		for version, knows := range map[int]bool{110809: false, 120001: true} {
+			text, args, err := mariaDB{version}.changeSource(c)
+			before, _, told := strings.Cut(text, "MASTER_RETRY_COUNT = ?")
+			if err != nil || told != (knows && want > 0) || told && args[strings.Count(before, "?")] != want {
+				t.Errorf("%q, to %d: %s: %v", shown, version, text, err)
+			}
+		}
+	}
+}

@@ -60,9 +60,10 @@ const (
 	retriesLast    = 12 * time.Hour
 )
 
-// Patient is c with attempts for twelve hours where nobody has chosen their number.
-func (c SourceConfig) Patient() SourceConfig {
-	if c.RetryCount == defaultRetries {
+// Patient is c with attempts for twelve hours where nobody has chosen their number for
+// a server of that flavour.
+func (c SourceConfig) Patient(flavor string) SourceConfig {
+	if flavor == flavorMySQL && c.RetryCount == defaultRetries {
 		c.RetryCount = max(defaultRetries, int(retriesLast/time.Second)/max(c.ConnectRetry, 1))
 	}
 	return c

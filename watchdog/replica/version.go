@@ -26,7 +26,7 @@ type version struct {
 // like the newest known: see watchdog.Proven.
 func dialectOf(flavor string, number int) dialect {
 	if flavor == flavorMariaDB {
-		return mariaDB{}
+		return mariaDB{number}
 	}
 	return mySQL{number}
 }

@@ -125,6 +125,9 @@ func sources(t *testing.T, dir string) (list []code, names []string) {
 			if calls(call, "say") {
 				chooses(t, call, chosen)
 			}
+			if calls(call, "where") { // it is left out where it is not known
+				chosen[call.Args[0]] = true
+			}
 			return
 		}
 		if !sql.MatchString(text) {
