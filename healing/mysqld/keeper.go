@@ -183,7 +183,7 @@ func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
 	out.Own = own.Lasting()
 	source, err := k.o.Server.SourceConfig(ctx)
 	switch {
-	case errors.Is(err, replica.ErrNotReplica), errors.Is(err, replica.ErrManySources):
+	case errors.Is(err, replica.ErrNotReplica), errors.Is(err, replica.ErrManySources), errors.Is(err, replica.ErrSourceInFile):
 	case err != nil:
 		return out, err
 	default:

@@ -45,7 +45,7 @@ func (g *gathering) account() {
 	}
 	source, err := g.source()
 	switch {
-	case errors.Is(err, errAccount), errors.Is(err, replica.ErrNotReplica), errors.Is(err, replica.ErrManySources):
+	case errors.Is(err, errAccount), errors.Is(err, replica.ErrNotReplica), errors.Is(err, replica.ErrManySources), errors.Is(err, replica.ErrSourceInFile):
 		g.f.Account = watchdog.AnswerOf(err.Error(), nil)
 	case err != nil:
 		g.f.Account = watchdog.AnswerOf("", err)

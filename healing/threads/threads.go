@@ -112,6 +112,9 @@ func (m *Curer) still(ctx context.Context, d watchdog.Diagnosis) (watchdog.Obser
 // now. Where that cannot be told from here it is let try.
 func (m *Curer) answers(ctx context.Context) error {
 	c, err := m.Server.SourceConfig(ctx)
+	if errors.Is(err, replica.ErrSourceInFile) {
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
 	}

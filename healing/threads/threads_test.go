@@ -15,6 +15,7 @@ import (
 type stand struct {
 	obs    watchdog.Observation
 	login  error
+	unread error // why its source configuration cannot be read
 	lacks  string // what the second of two sets lacks of the first
 	hidden string // what the primary's numbers hide
 	did    string
@@ -23,7 +24,7 @@ type stand struct {
 
 func (s *stand) Observe(context.Context) watchdog.Observation { return s.obs }
 func (s *stand) SourceConfig(context.Context) (replica.SourceConfig, error) {
-	return replica.SourceConfig{}, nil
+	return replica.SourceConfig{}, s.unread
 }
 func (s *stand) TryLogin(context.Context, replica.SourceConfig) error { return s.login }
 func (s *stand) GTIDSubtract(_ context.Context, a, _ string) (string, error) {
@@ -79,6 +80,7 @@ func TestCure(t *testing.T) {
 		{"still away", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.login = &net.OpError{Op: "dial", Err: errors.New("refused")} }, "", true},
 		{"still refused", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.login = replica.ErrRefused }, "", true},
 		{"not to be told from here", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
+		{"its source is in a file", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.unread = replica.ErrSourceInFile }, "start", false},
 		{"an operator has stopped it meanwhile", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("no", 0), thread("no", 0)
 		}, "", true},

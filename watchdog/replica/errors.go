@@ -34,6 +34,8 @@ var (
 	ErrVersion = errors.New("this server is not supported")
 	// ErrNotReplica means that the server has no source configuration.
 	ErrNotReplica = errors.New("no source is configured")
+	// ErrSourceInFile means a MySQL 8.0 with master_info_repository=FILE; see SourceInFile.
+	ErrSourceInFile = errors.New("this server keeps its source in a file, which cannot be read here")
 	// ErrManySources means more than one replication channel.
 	ErrManySources = errors.New("more than one source is configured")
 	// ErrNotPrivate means that a method meant for private servers met one

@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -100,6 +102,9 @@ func (s *Server) SourceConfig(ctx context.Context) (SourceConfig, error) {
 
 func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
 	conn, err := onlySource(ss.query(ctx, "read source configuration", `SELECT * FROM mysql.slave_master_info`))
+	if errors.Is(err, ErrNotReplica) {
+		err = cmp.Or(ss.sourceElsewhere(ctx), err)
+	}
 	if err != nil {
 		return SourceConfig{}, err
 	}
@@ -122,6 +127,32 @@ func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, err
 	}
 	c.Filters, err = d.filters(ctx, ss, c.Channel)
 	return c, err
+}
+
+// sourceElsewhere is ErrSourceInFile for a server that has a source, though its table has none.
+func (ss *session) sourceElsewhere(ctx context.Context) error {
+	rows, err := ss.status(ctx)
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	r, err := ss.one(ctx, "read super_read_only", "SELECT @@GLOBAL.super_read_only AS closed")
+	if err != nil {
+		return err
+	}
+	return SourceInFile(true, r.yes("closed"))
+}
+
+// SourceInFile is ErrSourceInFile, with the statements that end it on a server as that is now.
+// They write into a table, which super_read_only forbids (error 1290; seen on 8.0.43).
+func SourceInFile(replicates, superReadOnly bool) error {
+	before, after := "", ""
+	if superReadOnly {
+		before, after = "SET GLOBAL super_read_only=OFF; ", "; SET GLOBAL super_read_only=ON"
+	}
+	if replicates {
+		before, after = "STOP REPLICA; "+before, after+"; START REPLICA"
+	}
+	return fmt.Errorf("%w: run `%sSET GLOBAL master_info_repository='TABLE'%s`, and take the option out of its option files", ErrSourceInFile, before, after)
 }
 
 // applierConfig is the stored configuration of an applier, or the one in memory: after

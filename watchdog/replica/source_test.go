@@ -180,3 +180,38 @@ func TestChanges(t *testing.T) {
 		}
 	}
 }
+
+// TestSourceInAFile: a replica that replicates is not said to have no source, and the statements
+// that are advised work as they stand. From 8.3 on there is no such file: the table is emptied
+// in the place of the variable, and filled again, which super_read_only forbids as well.
+func TestSourceInAFile(t *testing.T) {
+	healthy(t)
+	n, ctx := lab.replica, t.Context()
+	const intoTable = "SET GLOBAL master_info_repository='TABLE'"
+	want, err := n.own.SourceConfig(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cure := intoTable
+	if known, err := n.own.Variables(ctx, "master_info_repository"); err != nil {
+		t.Fatal(err)
+	} else if len(known) > 0 {
+		n.must(t, "STOP REPLICA")
+		n.locally(t, strings.Replace(intoTable, "TABLE", "FILE", 1))
+		n.must(t, "START REPLICA")
+	} else {
+		n.locally(t, "CREATE TABLE t.source AS SELECT * FROM mysql.slave_master_info", "DELETE FROM mysql.slave_master_info")
+		defer n.locally(t, "DROP TABLE t.source")
+		cure = "REPLACE INTO mysql.slave_master_info SELECT * FROM t.source"
+	}
+	_, err = n.own.SourceConfig(ctx)
+	if !errors.Is(err, ErrSourceInFile) || errors.Is(err, ErrNotReplica) {
+		t.Fatalf("its source is in a file: %v", err)
+	}
+	advice := strings.Replace(strings.Split(err.Error(), "`")[1], intoTable, cure, 1)
+	n.must(t, append([]string{"SET SESSION sql_log_bin=0"}, append(strings.Split(advice, "; "), "SET SESSION sql_log_bin=1")...)...)
+	if got, err := n.own.SourceConfig(ctx); err != nil || len(got.Changes(want)) > 0 || !n.own.Observe(ctx).SuperReadOnly {
+		t.Errorf("after %s: %v, %v", advice, got.Changes(want), err)
+	}
+	healthy(t)
+}

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/healing/datadir"
 	"resilver/quote"
+	"resilver/watchdog/replica"
 )
 
 // room wants some space for the program and its state.
@@ -50,11 +52,11 @@ func (p *planning) refuseServer(ctx context.Context) error {
 		return errors.New("this server is a member of a replication group, which provisions its members itself: resilver is for replicas of one source")
 	}
 	if s.Variables["master_info_repository"] == "FILE" {
-		return errors.New("this server keeps its source in a file, which cannot be read here: run STOP REPLICA; SET GLOBAL master_info_repository=TABLE; START REPLICA, and take the option out of its option files")
+		return replica.SourceInFile(s.Replica(), s.Seen.SuperReadOnly)
 	}
 	for _, source := range s.Seen.Sources {
-		if !source.AutoPosition {
-			return fmt.Errorf("this replica does not follow %s by GTID: run there first: %s", source.Host, s.byGTID())
+		if !source.AutoPosition { // which the server refuses without GTIDs
+			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not follow %s by GTID: run there first: %s", source.Host, s.byGTID(source.Channel)))
 		}
 	}
 	if !s.Replica() {
@@ -62,6 +64,10 @@ func (p *planning) refuseServer(ctx context.Context) error {
 			return err
 		}
 	}
+	return s.refuseWithoutGTIDs()
+}
+
+func (s *Server) refuseWithoutGTIDs() error {
 	if mode := s.Variables["gtid_mode"]; !s.mariadb() && !s.bare && mode != "ON" {
 		return fmt.Errorf("gtid_mode is %s here, and replicas are rebuilt by GTID alone: turn it on first, on every node, step by step and without a stop: https://dev.mysql.com/doc/refman/8.4/en/replication-mode-change-online-enable-gtids.html", mode)
 	}
@@ -95,12 +101,16 @@ func (p *planning) replicateAs(login Login) error {
 	return p.set("mysql.replication", fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(login.User), bundle.Etc+replicationFile))
 }
 
-// byGTID is the statement by which a replica goes over to GTIDs.
-func (s *Server) byGTID() string {
-	if s.mariadb() {
-		return "STOP SLAVE; CHANGE MASTER TO MASTER_USE_GTID=slave_pos; START SLAVE;"
+// byGTID is the statement by which a replica's channel goes over to GTIDs.
+func (s *Server) byGTID(channel string) string {
+	name, forChannel := "", ""
+	if channel != "" {
+		name, forChannel = " "+quote.Literal(channel), " FOR CHANNEL "+quote.Literal(channel)
 	}
-	return "STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_AUTO_POSITION=1; START REPLICA;"
+	if s.mariadb() {
+		return fmt.Sprintf("STOP SLAVE%[1]s; CHANGE MASTER%[1]s TO MASTER_USE_GTID=slave_pos; START SLAVE%[1]s;", name)
+	}
+	return "STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_AUTO_POSITION=1" + forChannel + "; START REPLICA;"
 }
 
 // empty says that it holds no data of a user's.

@@ -47,11 +47,19 @@ func TestRefuseMachine(t *testing.T) {
 // TestRefuseServer: a server for which a sidecar could do nothing.
 func TestRefuseServer(t *testing.T) {
 	for want, change := range map[string]func(*Server){
-		"member of a replication group": func(s *Server) { s.Seen.GroupMember = true },
-		"gtid_mode is OFF_PERMISSIVE":   func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
-		"master_info_repository=TABLE":  func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
-		"SOURCE_AUTO_POSITION=1":        func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Host: "db1"}} },
-		"":                              func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Host: "db1", AutoPosition: true}} },
+		"member of a replication group":               func(s *Server) { s.Seen.GroupMember = true },
+		"gtid_mode is OFF_PERMISSIVE":                 func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
+		"`SET GLOBAL master_info_repository='TABLE'`": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
+		"`STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA`": func(s *Server) {
+			s.Variables["master_info_repository"], s.Seen.SuperReadOnly, s.Seen.Sources = "FILE", true, []watchdog.SourceStatus{{AutoPosition: true}}
+		},
+		"gtid_mode is OFF here": func(s *Server) {
+			s.Variables["gtid_mode"], s.Seen.Sources = "OFF", []watchdog.SourceStatus{{Host: "db1"}}
+		},
+		"=1 FOR CHANNEL 'east'; START": func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Channel: "east"}} },
+		"CHANGE MASTER 'east' TO":      func(s *Server) { s.Seen.Flavor, s.Seen.Sources = "mariadb", []watchdog.SourceStatus{{Channel: "east"}} },
+		"SOURCE_AUTO_POSITION=1":       func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Host: "db1"}} },
+		"":                             func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Host: "db1", AutoPosition: true}} },
 	} {
 		s := &Server{Variables: map[string]string{"gtid_mode": "ON"}}
 		s.Seen.Flavor, s.Seen.VersionNumber = "mysql", 80400
