@@ -5,8 +5,9 @@ package watchdog
 type Account struct {
 	User     string `json:"user"`
 	Password string `json:"password"` //nolint:gosec // this is where it is told
-	// TLS is that of its connection, or of the last one that it had; older releases tell none.
-	TLS SourceTLS `json:"tls,omitzero"`
+	// TLS is that of its connection, or of the last one that it had; nil where nothing is
+	// known of one, and from older releases.
+	TLS *SourceTLS `json:"tls,omitempty"`
 }
 
 // SourceTLS is how a replica protects the connection to its source. Paths are those that

@@ -137,7 +137,7 @@ func (k *Keeper) details(ctx context.Context) {
 		k.last.OurNetwork, k.last.Own, k.last.Flushes = now.OurNetwork, now.Own, now.Flushes
 		k.last.Scattered, k.last.ScatteredAt = now.Scattered, now.ScatteredAt
 		if now.Source != nil {
-			k.last.TLS = now.Source.SourceTLS
+			k.last.TLS = &now.Source.SourceTLS
 		}
 	}
 }

@@ -84,7 +84,7 @@ type Last struct {
 	Source  *replica.SourceConfig `json:"source"`  // of its one channel, without the password
 	// TLS is that of Source, and stays when the server has none any more: a promotion
 	// takes it away, and the server wants it again as a former primary.
-	TLS watchdog.SourceTLS `json:"tls,omitzero"`
+	TLS *watchdog.SourceTLS `json:"tls,omitempty"`
 	// OurNetwork says that the server ran in this sidecar's network namespace;
 	// false where it did not, or where that is not known, as in files of older
 	// versions.

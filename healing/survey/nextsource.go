@@ -148,7 +148,8 @@ const verifiesFrom = 110400
 
 // firstSource is what a server without a source is attached with, at the primary's own
 // address. Its TLS is the strongest that the cluster's servers have or had. Where none had
-// any, TLS is used if the primary offers it, and verified as far as that takes no CA.
+// any, TLS is used if the primary offers it; where nothing is known of them, it is verified as
+// by the server's default.
 func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, login replica.Login, others []watchdog.Account, by caller) (replica.SourceConfig, error) {
 	source, err := at(replica.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
 	if err != nil {
@@ -158,7 +159,7 @@ func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, pr
 		source.RetryCount = retryCount
 	}
 	last, _ := o.Known.Last() // empty where it is lost
-	used := []watchdog.SourceTLS{last.TLS}
+	used := []*watchdog.SourceTLS{last.TLS}
 	for _, a := range others {
 		used = append(used, a.TLS)
 	}
@@ -166,10 +167,11 @@ func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, pr
 	if err != nil && len(others) == 0 { // nobody has told
 		return source, err
 	}
-	if source.SourceTLS, err = strongest(append(used, promoted.TLS), self.Datadir); err != nil || source.TLS {
+	used = slices.DeleteFunc(append(used, promoted.TLS), func(t *watchdog.SourceTLS) bool { return t == nil })
+	if source.SourceTLS, err = strongest(used, self.Datadir); err != nil || source.TLS {
 		return source, err
 	}
-	source.TLSVerify = self.Flavor == "mariadb" && min(self.VersionNumber, primary.Observation.VersionNumber) >= verifiesFrom
+	source.TLSVerify = len(used) == 0 && self.Flavor == "mariadb" && min(self.VersionNumber, primary.Observation.VersionNumber) >= verifiesFrom
 	source.TLS, err = by.OffersTLS(ctx, source)
 	source.TLSVerify = source.TLSVerify && source.TLS
 	return source, err
@@ -178,13 +180,17 @@ func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, pr
 // strongest is the first of the strongest settings whose files this node has. Another node's
 // own certificate is left out where it is not here: whether one is needed, the source says.
 // There is no way down to weaker ones.
-func strongest(used []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
-	most := slices.MaxFunc(used, func(a, b watchdog.SourceTLS) int { return a.Strength() - b.Strength() }).Strength()
+func strongest(used []*watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
+	most := 0
+	for _, t := range used {
+		most = max(most, t.Strength())
+	}
 	if most == 0 {
 		return watchdog.SourceTLS{}, nil
 	}
 	lacks := ""
-	for _, t := range used {
+	for _, told := range used {
+		t := *told
 		if t.Strength() < most {
 			continue
 		}

@@ -39,9 +39,9 @@ func (s letsIn) TryLogin(_ context.Context, c replica.SourceConfig) error {
 }
 
 // hadTLS is a server that is remembered to have replicated so.
-type hadTLS watchdog.SourceTLS
+type hadTLS struct{ tls *watchdog.SourceTLS }
 
-func (h hadTLS) Last() (mysqld.Last, error) { return mysqld.Last{TLS: watchdog.SourceTLS(h)}, nil }
+func (h hadTLS) Last() (mysqld.Last, error) { return mysqld.Last{TLS: h.tls}, nil }
 
 // afterFailover is a cluster as db1 sees it: db2 is the primary, and db4 a replica.
 func afterFailover() (*watchdog.PeerState, watchdog.View) {
@@ -162,34 +162,35 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	encrypted := watchdog.SourceTLS{TLS: true}
-	byPassword := watchdog.SourceTLS{TLS: true, TLSVerify: true}
-	byCA := func(ca, cert string) watchdog.SourceTLS {
-		return watchdog.SourceTLS{TLS: true, TLSVerify: true, TLSCA: ca, TLSCert: cert, TLSKey: cert, TLSVersion: "TLSv1.3"}
+	encrypted := &watchdog.SourceTLS{TLS: true}
+	byPassword := &watchdog.SourceTLS{TLS: true, TLSVerify: true}
+	byCA := func(ca, cert string) *watchdog.SourceTLS {
+		return &watchdog.SourceTLS{TLS: true, TLSVerify: true, TLSCA: ca, TLSCert: cert, TLSKey: cert, TLSVersion: "TLSv1.3"}
 	}
 	for name, c := range map[string]struct {
 		flavor                   string
 		version, primaryVersion  int
-		own, peer, primary, want watchdog.SourceTLS
+		own, peer, primary, want *watchdog.SourceTLS
 		fails                    string
 	}{
 		"nobody has any":               {flavor: "mysql", version: 80400, primaryVersion: 80400, want: encrypted},
 		"MariaDB that verifies":        {flavor: "mariadb", version: 110809, primaryVersion: 110405, want: byPassword},
 		"whose primary cannot":         {flavor: "mariadb", version: 110809, primaryVersion: 101118, want: encrypted},
 		"where somebody turned it off": {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: encrypted, want: encrypted},
+		"or TLS altogether":            {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &watchdog.SourceTLS{}, want: encrypted},
 		"as the other replica":         {own: encrypted, peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"as it did itself":             {own: byCA("ca.pem", "db1.pem"), peer: byCA("ca.pem", "db4.pem"), want: byCA("ca.pem", "db1.pem")},
 		"as the primary did":           {peer: encrypted, primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
 		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which this node lacks"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS(c.own)},
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}},
 			Account: func(_ context.Context, node string) (watchdog.Account, error) {
 				return map[string]watchdog.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
 			}}
 		primary.Observation.VersionNumber = c.primaryVersion
 		got, err := o.NextSource(t.Context(), watchdog.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)
-		if got.SourceTLS != c.want || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
+		if c.want != nil && got.SourceTLS != *c.want || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %+v, %v", name, got.SourceTLS, err)
 		}
 	}

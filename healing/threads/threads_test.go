@@ -15,7 +15,7 @@ import (
 type stand struct {
 	obs    watchdog.Observation
 	login  error
-	unread error // why its source configuration cannot be read
+	unread error  // why its source configuration cannot be read
 	lacks  string // what the second of two sets lacks of the first
 	hidden string // what the primary's numbers hide
 	did    string

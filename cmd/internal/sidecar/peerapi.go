@@ -61,12 +61,13 @@ func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 	if err != nil && !errors.Is(err, replica.ErrNotReplica) && !errors.Is(err, replica.ErrSourceInFile) {
 		return watchdog.Account{}, err
 	}
+	tls := &c.SourceTLS
 	if err != nil {
 		last, _ := s.known.Last() // empty where it is lost
-		c.SourceTLS = last.TLS
+		tls = last.TLS
 	}
 	c = s.completed(c)
-	return watchdog.Account{User: c.User, Password: c.Password.Reveal(), TLS: c.SourceTLS}, nil
+	return watchdog.Account{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
 }
 
 // peerOrigin finds a transaction in the binary logs of this node's server.
