@@ -25,7 +25,7 @@ type Known int
 const (
 	Run  Known = iota // the tests run on it
 	Read              // its manuals were read, and earlier releases have healed it
-	// New was read about, too, and no release has healed it yet: a node's own drill must
+	// New was read about, too, and at most tried by hand: a node's own drill must
 	// show that a copy works before its data are touched.
 	New
 )
