@@ -21,12 +21,32 @@ func prune(place datadir.Place, o *rebuild.Options) error {
 // housekeepEvery is how often the quarantine is held to its bounds.
 const housekeepEvery = time.Hour
 
+// openedEvery is how often a server that a failed rebuild has left to start closed is looked at.
+const openedEvery = 2 * time.Second
+
+// leaveOpened ends that once somebody has opened it: it may be the primary by its next start.
+func (h *Healer) leaveOpened(ctx context.Context) {
+	if obs := h.o.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil {
+		return
+	}
+	if err := h.o.StartAsConfigured(); err != nil {
+		h.o.Logger.Warn("mysqld would still start closed to writers", "error", err)
+	}
+}
+
 // Housekeep prunes the quarantine after a rebuild and from time to time. It is
 // no part of a rebuild: an old datadir that cannot be removed, or not soon,
 // must not keep the lease.
 func (h *Healer) Housekeep(ctx context.Context) error {
 	for {
+		var closed <-chan time.Time
+		if h.o.StartsClosed() {
+			closed = time.After(openedEvery)
+		}
 		select {
+		case <-closed:
+			h.leaveOpened(ctx)
+			continue
 		case <-ctx.Done():
 			return nil
 		case <-h.ended:

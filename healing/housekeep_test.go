@@ -1,12 +1,14 @@
 package healing
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"resilver/healing/datadir"
 	"resilver/healing/journal/journaltest"
+	"resilver/healing/mysqld"
 	"resilver/healing/rebuild"
 	"resilver/watchdog"
 )
@@ -19,4 +21,31 @@ func TestPruneWhereNothingWasRebuilt(t *testing.T) {
 	place, err := datadir.PlaceFor(f.J.Live.Path, "")
 	f.Do(t, err)
 	f.Do(t, prune(place, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
+}
+
+// observed is a server that is as it says.
+type observed struct {
+	mysqld.Server
+	obs watchdog.Observation
+}
+
+func (o observed) Observe(context.Context) watchdog.Observation { return o.obs }
+
+// TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed
+// until somebody opens it, who may have made it the primary.
+func TestOpenedServerStartsAsConfigured(t *testing.T) {
+	h := &Healer{}
+	h.o.StateDir = t.TempDir()
+	if err := h.o.StartClosed(); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		obs    watchdog.Observation
+		closed bool
+	}{{watchdog.Observation{}, true}, {watchdog.Observation{Reachable: true, ReadOnly: true}, true}, {watchdog.Observation{Reachable: true}, false}} {
+		h.o.Server = observed{obs: c.obs}
+		if h.leaveOpened(t.Context()); h.o.StartsClosed() != c.closed {
+			t.Errorf("answers %t, read-only %t: starts closed %t", c.obs.Reachable, c.obs.ReadOnly, !c.closed)
+		}
+	}
 }

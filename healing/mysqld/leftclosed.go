@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"resilver/healing/datadir"
+	"resilver/healing/service"
 	"resilver/healing/statedir"
 	"resilver/watchdog/replica"
 )
@@ -62,8 +63,23 @@ func (m *Instance) Reopen(ctx context.Context) error {
 	if err := m.Server.OpenForClients(ctx, note.Persisted, note.OfflineMode); err != nil {
 		return err
 	}
+	if err := m.StartAsConfigured(); err != nil {
+		return err
+	}
 	return statedir.Remove(ClosedNotePath(m.StateDir))
 }
+
+// StartClosed has a manager that can (service.Status) start mysqld closed to writers from now
+// on, on whichever data, after a reboot too.
+func (m *Instance) StartClosed() error {
+	return statedir.Save(service.ClosedPath(m.StateDir), []byte(service.ClosedText))
+}
+
+// StartsClosed says that StartClosed is in force.
+func (m *Instance) StartsClosed() bool { return service.StartsClosed(service.ClosedPath(m.StateDir)) }
+
+// StartAsConfigured ends StartClosed.
+func (m *Instance) StartAsConfigured() error { return statedir.Remove(service.ClosedPath(m.StateDir)) }
 
 // LeftClosed is the id of the rebuild that failed and left the server on this
 // datadir closed to clients; empty for none. A note that cannot be read is one

@@ -37,7 +37,7 @@ type engine struct {
 	// restores says that the GTID state is not in the copy: it is always set
 	// to what was reported with the backup.
 	restores bool
-	// byFilesAlone says that nothing but the option files can have the server
+	// byFilesAlone says that nothing in its datadir can have the server
 	// start closed to writers.
 	byFilesAlone bool
 }

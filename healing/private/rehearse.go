@@ -42,6 +42,9 @@ type RehearseOptions struct {
 	Whole func(ctx context.Context, db *replica.Server) error
 	// AnyEngine lets tables pass that the copy has brought over empty.
 	AnyEngine bool
+	// ClosedByManager says that the copy will be started closed to writers, whatever
+	// its option files say.
+	ClosedByManager bool
 }
 
 // Rehearsed is a copy that passed.
@@ -216,7 +219,7 @@ func (o *RehearseOptions) position(ctx context.Context, db *replica.Server, exec
 // comes up closed to writers, where nothing else can. The live server only
 // knows what they said when it was started.
 func (o *RehearseOptions) startsClosed(ctx context.Context, db *replica.Server) error {
-	if !engineOf(o.Paths).byFilesAlone {
+	if !engineOf(o.Paths).byFilesAlone || o.ClosedByManager {
 		return nil
 	}
 	why, err := db.StartsReadOnly(ctx)

@@ -30,6 +30,22 @@ func (r *Rebuild) keepClosed(context.Context) error {
 	})
 }
 
+// startAsConfigured gives the next start back to the option files, unless a rebuild has left
+// a copy in service that was never verified.
+func (r *Rebuild) startAsConfigured(context.Context) error {
+	if r.j.Closed == nil && !r.j.Dead || r.o.LeftClosed(r.j.Live.Path) != "" {
+		return nil
+	}
+	return r.o.StartAsConfigured()
+}
+
+// managerCloses says that mysqld's manager starts it closed to writers, whatever its option
+// files say. One that does not answer is not counted on.
+func (r *Rebuild) managerCloses(ctx context.Context) bool {
+	status, err := r.o.Service.Status(ctx)
+	return err == nil && status.Closes
+}
+
 // openAs is how the new server is to be opened: what mysqld-auto.cnf said, and
 // whether offline_mode was on, as the server was before resilver closed it,
 // now or in an earlier rebuild that failed. What an operator has opened since

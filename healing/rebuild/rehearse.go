@@ -37,7 +37,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 		Options: private.Options{Program: r.program(), Paths: r.paths, Area: r.place.Root, Covers: r.covers(), Own: r.its, BootTimeout: bootTimeout, Logger: r.log},
 		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: donor,
 		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
-		AnyEngine: r.overridden("engines"), Whole: r.hasAll,
+		AnyEngine: r.overridden("engines"), Whole: r.hasAll, ClosedByManager: r.managerCloses(ctx),
 	})
 	if err != nil {
 		return err

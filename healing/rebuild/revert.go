@@ -116,7 +116,26 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 	if r.j.Closed == nil {
 		return nil
 	}
-	return r.o.Server.Reopen(ctx, *r.j.Closed)
+	if err := r.o.Server.Reopen(ctx, *r.j.Closed); err != nil {
+		return err
+	}
+	r.closeAsBefore(ctx)
+	return nil
+}
+
+// closeAsBefore closes an old server again that only a statement had closed, as a former
+// primary, and that has started by its option files. One that a statement has opened since
+// then stays open.
+func (r *Rebuild) closeAsBefore(ctx context.Context) {
+	const precision = 2 * time.Second // of what a server says of its start
+	was, now := r.j.Closed, r.o.Server.Observe(ctx)
+	opener := was.ReadOnly && !now.ReadOnly || was.SuperReadOnly && !now.SuperReadOnly
+	if !now.Reachable || !opener || now.StartedAt.Before(r.j.Away.Add(-precision)) {
+		return
+	}
+	if err := r.o.Server.CloseToWriters(ctx, false); err != nil {
+		r.log.Warn("the old server may be more open to writers than it was", "error", err)
+	}
 }
 
 // startRefused starts a server that the start guard may have refused: one that

@@ -37,7 +37,7 @@ func (r *Rebuild) settle() (done bool) {
 		before = r.quietOnce // a rebuild elsewhere must not wait for a whole copy to be removed
 	}
 	released := func(context.Context) error { r.o.Failpoint("settle.released"); return nil }
-	for _, part := range []func(context.Context) error{before, r.release, released, r.keepClosed, r.tidy, r.forget} {
+	for _, part := range []func(context.Context) error{before, r.release, released, r.keepClosed, r.startAsConfigured, r.tidy, r.forget} {
 		for {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(r.life), settleAttempt)
 			err := part(ctx)

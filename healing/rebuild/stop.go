@@ -88,6 +88,9 @@ func (r *Rebuild) close(ctx context.Context) error {
 	if err := r.note(func(j *journal.Journal) { j.Closed, j.Away = &before, watchdog.StampOf(time.Now()) }); err != nil {
 		return err
 	}
+	if err := r.o.StartClosed(); err != nil { // the copy, and the old server on the way back
+		return err
+	}
 	r.closed, err = r.o.Server.CloseToClients(ctx, before)
 	return err
 }

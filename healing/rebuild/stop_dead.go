@@ -21,6 +21,9 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	if err := r.o.Service.Hold(ctx); err != nil {
 		return err
 	}
+	if err := r.o.StartClosed(); err != nil {
+		return err
+	}
 	if err := datadir.Mark(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
 		return err
 	}

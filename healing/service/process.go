@@ -95,7 +95,8 @@ func SplitProgram(args []string) (Program, error) {
 	if i < 0 {
 		return Program{}, errors.New("find the server in its command line: no word of it is mysqld or mariadbd")
 	}
-	return Program{Prefix: slices.Clone(args[:i+1]), Args: slices.Clone(args[i+1:])}, nil
+	own := slices.DeleteFunc(slices.Clone(args[i+1:]), func(word string) bool { return word == closedOption }) // which was for that start alone
+	return Program{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
 }
 
 func (p *Process) signal(sig unix.Signal) error {

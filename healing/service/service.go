@@ -56,6 +56,9 @@ type Status struct {
 	// Log is the file that mysqld's standard error goes to; only a supervisor can
 	// tell.
 	Log string `json:"log,omitempty"`
+	// Closes says that the manager starts mysqld closed to writers while the file at
+	// ClosedPath is there.
+	Closes bool `json:"closes,omitempty"`
 	// GaveUp says that mysqld died and its manager will not start it again by
 	// itself. A supervisor never gives up.
 	GaveUp bool `json:"gave_up"`

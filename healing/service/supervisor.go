@@ -17,6 +17,7 @@ type SupervisorOptions struct {
 	Env        []string            // of mysqld; MYSQLD_PARENT_PID is added, so that RESTART works
 	Credential *syscall.Credential // of mysqld, see RunAs; nil: as this process
 	Socket     string              // path of the API's unix socket
+	ClosedFile string              // ClosedPath; empty: mysqld is never started closed
 	// Guard is asked before every start and has ten seconds. An error refuses:
 	// it is asked again every second, and nothing is started.
 	Guard       func(context.Context) error

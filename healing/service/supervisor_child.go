@@ -44,6 +44,9 @@ type death struct {
 // --user.
 func spawn(o *SupervisorOptions) (*child, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
+	if StartsClosed(o.ClosedFile) {
+		cmd.Args = append(cmd.Args, closedOption)
+	}
 	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
 	cmd.Stdout, cmd.Stderr = o.Stdout, o.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: o.Credential}

@@ -102,7 +102,7 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 			return err
 		}
 		st = u.status(clock)
-		st.Held = held
+		st.Held, st.Closes = held, u.closesBy(ClosedPath(filepath.Dir(s.o.HoldFile)))
 		return nil
 	})
 	return st, err

@@ -63,6 +63,9 @@ type unit struct {
 	up       bool          // it has been active since the machine started
 	requires []string
 	guards   [][]string // ExecCondition
+
+	starts          [][]string // ExecStart
+	lastEnvironment string     // of its EnvironmentFiles
 }
 
 func unitOf(ctx context.Context, c *dbus.Conn, name string) (unit, error) {
@@ -83,6 +86,7 @@ func readUnit(p map[string]any) unit {
 		begun:    time.Duration(get[uint64](p, "ExecMainStartTimestampMonotonic")) * time.Microsecond,
 		up:       get[uint64](p, "ActiveEnterTimestampMonotonic") != 0,
 		requires: get[[]string](p, "Requires"), guards: commandsOf(p, "ExecCondition"),
+		starts: commandsOf(p, "ExecStart"), lastEnvironment: lastEnvironmentOf(p),
 	}
 }
 

@@ -138,7 +138,7 @@ func (g *gathering) comesUpClosed(k datadir.Kept) error {
 	if err != nil {
 		return err
 	}
-	if !private.ReadOnly(append(options, program.Args...)) {
+	if !private.ReadOnly(append(options, program.Args...)) && !g.managerCloses() {
 		return &asideError{"no option file says super_read_only=ON (MariaDB: read_only=ON): the old server would come up open to writers"}
 	}
 	return nil

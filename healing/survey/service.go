@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog"
 )
 
-// closed: the rebuilt server comes up closed, by its option files or by the
-// copy's mysqld-auto.cnf where the engine has that.
+// closed: the rebuilt server comes up closed, by its option files, by the
+// copy's mysqld-auto.cnf where the engine has that, or else by its manager.
 func (g *gathering) closed() {
 	if !g.known() {
 		return
@@ -19,6 +19,9 @@ func (g *gathering) closed() {
 	why, args, err := g.boot()
 	if err == nil && why != "" && !slices.Contains(args, "--no-defaults") {
 		why, err = g.unlessFilesSay(why)
+		if why != "" && g.managerCloses() {
+			why = ""
+		}
 	}
 	if err == nil && why != "" {
 		g.f.Closed = watchdog.AnswerOf(why+remedy, nil)
@@ -29,6 +32,16 @@ func (g *gathering) closed() {
 		return
 	}
 	g.f.Closed = watchdog.AnswerOf("", err)
+}
+
+// managerCloses says that the manager starts the server as closed as it can be. On MySQL
+// it does not: that takes super_read_only.
+func (g *gathering) managerCloses() bool {
+	if g.f.Self.Flavor != "mariadb" {
+		return false
+	}
+	status, err := g.s.Service.Status(g.ctx)
+	return err == nil && status.Closes
 }
 
 // unlessFilesSay is why, or nothing where the option files close the server at its next

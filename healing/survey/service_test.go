@@ -51,3 +51,36 @@ func TestFilesCloseWhatAStatementHas(t *testing.T) {
 		}
 	}
 }
+
+// manager starts mysqld closed where it is told to, or cannot.
+type manager struct {
+	service.Service
+	closes bool
+	err    error
+}
+
+func (m manager) Status(context.Context) (service.Status, error) {
+	return service.Status{Closes: m.closes}, m.err
+}
+
+// TestManagerClosesMariaDB: the option file of a former primary refuses a copy only where its
+// manager is not known to start it closed.
+func TestManagerClosesMariaDB(t *testing.T) {
+	for name, c := range map[string]struct {
+		manager manager
+		flavor  string
+		closed  bool
+	}{
+		"it does":                   {manager{closes: true}, "mariadb", true},
+		"it cannot":                 {manager{}, "mariadb", false},
+		"it does not answer":        {manager{closes: true, err: service.ErrUnreachable}, "mariadb", false},
+		"too little to close MySQL": {manager{closes: true}, "mysql", false},
+	} {
+		s := &Survey{Options: Options{Instance: mysqld.Instance{Service: c.manager, Machine: files{options: []string{"--read_only=OFF"}}}}}
+		g := gathering{s: s, ctx: t.Context(), last: &mysqld.Last{Opens: "no option file says so", Program: service.Program{Prefix: []string{"/usr/sbin/mariadbd"}}}}
+		g.at.Live.Path, g.f.Self.Flavor = "/var/lib/mysql", c.flavor
+		if g.closed(); g.f.Closed.Open() != "" || (g.f.Closed.Text == "") != c.closed {
+			t.Errorf("%s: %+v", name, g.f.Closed)
+		}
+	}
+}

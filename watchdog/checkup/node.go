@@ -226,14 +226,15 @@ func (f *Findings) writable(facts Facts) {
 		return
 	}
 	mariadb := facts.Server.Flavor == "mariadb"
+	option := "super_read_only"
+	if mariadb {
+		option = "read_only"
+	}
 	if facts.Server.Writable() {
-		option := "super_read_only"
-		if mariadb {
-			option = "read_only"
-		}
 		f.Warn("read-only", "this replica accepts writes", "run here: SET GLOBAL "+option+"=ON")
 	}
-	if facts.Opens && !mariadb { // there starts-read-only says so
-		f.Warn("next-start", "after its next start this replica accepts writes", "add `super_read_only=ON` to its option file")
+	said := mariadb && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == watchdog.Fail })
+	if facts.Opens && !said {
+		f.Warn("next-start", "after its next start this replica accepts writes", "add `"+option+"=ON` to its option file")
 	}
 }

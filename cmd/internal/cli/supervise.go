@@ -91,6 +91,7 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		Credential:  as,
 		Env:         mysqldEnviron(a.Environ),
 		Socket:      sidecar.SuperviseSocket(stateDir),
+		ClosedFile:  service.ClosedPath(stateDir),
 		Guard:       func(context.Context) error { return boot.StartGuard(stateDir, private.Given(command)["datadir"]) },
 		Stdout:      fileOf(a.Stdout),
 		Stderr:      fileOf(a.Stderr),

@@ -107,6 +107,7 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 	}
 	return service.NewSupervisor(service.SupervisorOptions{
 		Command: command, Credential: as, Env: n.o.ServerEnviron, Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
+		ClosedFile: service.ClosedPath(n.cfg.StateDir),
 		Guard: func(ctx context.Context) error {
 			if err := boot.StartGuard(n.cfg.StateDir, n.server.datadir); err != nil {
 				return err

@@ -40,7 +40,6 @@ func comesHome(t *testing.T, engine string) {
 
 	withRowsOfItsOwn(t, c, db3, db2, db1)
 
-	// On MariaDB only a server whose option file closes it is given a copy.
 	stopLoad = succeeds(t, c, db2, db1, db3)
 	must(t, db1.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('not on db2')", "FLUSH BINARY LOGS"))
 	must(t, db1.PurgeLogs(t.Context(), time.Minute))

@@ -4,13 +4,19 @@ package e2e
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/internal/lab"
 	"resilver/watchdog"
@@ -72,50 +78,89 @@ func asBefore(t *testing.T, n *lab.Node, before identity) {
 // TestTrapR4ReadOnlyAtRunTimeOnly: the replica's option file does not say that
 // it starts read-only; it was set by hand. Nobody may see the rebuilt server
 // writable all the same.
-func TestTrapR4ReadOnlyAtRunTimeOnly(t *testing.T) {
-	t.Parallel()
-	c := up(t, nil)
+func TestTrapR4ReadOnlyAtRunTimeOnly(t *testing.T) { onEngines(t, closedAtRunTimeOnly) }
+
+func closedAtRunTimeOnly(t *testing.T, engine string) {
+	c := upOn(t, engine, map[string]string{"policy.cooldown": "1s", "rebuild.deadlines": "{start: 1m}"})
 	n := c.Node(3)
 	optionless(t, n)
 	before := identityOf(t, n)
-	stopLoad := underLoad(t, c)
-	stopPolls := neverWritable(t, n)
+	stopWriter := triesToWrite(t, c, n)
+
+	// The way back.
+	gate := filepath.Join(t.TempDir(), "go-on")
+	restartWith(t, n, "swap.exchanged=wait:"+gate)
+	together(t, c)
 	breakIt(t, c, n, "duplicate-key")
-	healed(t, n, 1)
-	stopPolls()
-	stopLoad()
+	reached(t, gate)
+	must(t, os.Truncate(filepath.Join(n.Datadir, vital[engine]), 0))
+	must(t, os.WriteFile(gate, nil, 0o644))
+	if r := ended(t, n, 1, 4*time.Minute); r.Outcome != watchdog.RolledBack {
+		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
+	}
+	doors(t, n, replicaDoors)
+
+	// The machine dies with the copy just started, and mysqld is up before the sidecar.
+	gate = filepath.Join(t.TempDir(), "go-on")
+	restartWith(t, n, "start.end=wait:"+gate)
+	together(t, c)
+	cli(t, c.Node(1), 0, "ack")
+	reached(t, gate)
+	for _, p := range []lab.Program{lab.Sidecar, lab.Supervisor} {
+		must(t, n.Kill(t.Context(), p))
+	}
+	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to end with its supervisor", func(context.Context) (bool, string) { return n.PID(lab.Mysqld) == 0, "" }))
+	n.Env()
+	comesBack(t, n)
+	healed(t, n, 2)
 	before.unchanged(t, n)
 	equal(t, c)
+	if engine == lab.MariaDB { // MySQL's needs super_read_only in its option file
+		cli(t, n, 0, "rollback", "--follow")
+		wentBack(t, n, 3)
+		doors(t, n, replicaDoors)
+	}
+	stopWriter()
+
+	// Nothing is left that would close it as a primary.
+	settled(t, n)
+	must(t, n.StopSidecar(t.Context()))
+	must(t, n.StopServer(t.Context()))
+	must(t, n.StartServer(t.Context()))
+	if v, err := n.Value(t.Context(), "SELECT @@global.read_only"); err != nil || v != "0" {
+		t.Errorf("read_only is %s against its option file, %v", v, err)
+	}
 }
 
-// TestTrapR4MariaDBIsRefused: MariaDB cannot be told beforehand how it starts,
-// and so such a replica is not rebuilt: by the guard where the server knows of
-// it, by the rehearsal where the option file was changed since it was started.
-func TestTrapR4MariaDBIsRefused(t *testing.T) {
-	t.Parallel()
-	c := upOn(t, lab.MariaDB, map[string]string{"policy.systemic_window": "3s"})
-	db2, db3 := c.Node(2), c.Node(3)
-	optionless(t, db3)
-	must(t, db3.StopServer(t.Context()))
-	must(t, db3.StartServer(t.Context()))
-	must(t, db3.SQL(t.Context(), "SET GLOBAL read_only=ON"))
-	must(t, db3.WaitReplicating(t.Context(), time.Minute))
-	before := identityOf(t, db3)
-	breakIt(t, c, db3, "duplicate-key")
-	refuses(t, db3, "starts-read-only", time.Minute)
-	quiet(t, c, 0, 2*brokenFor)
-	before.untouched(t, db3)
-
-	optionless(t, db2)
-	before = identityOf(t, db2)
-	stopPolls := neverWritable(t, db2)
-	breakIt(t, c, db2, "row-missing")
-	if r := ended(t, db2, 1, 3*time.Minute); r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "open to writers") {
-		t.Errorf("outcome %s: %s", r.Outcome, r.Error)
-	}
-	stopPolls()
-	before.untouched(t, db2)
-	doors(t, db2, replicaDoors)
+// triesToWrite is a client without special rights that writes to a node whenever it gets in.
+func triesToWrite(t *testing.T, c *lab.Cluster, n *lab.Node) (stop func()) {
+	t.Helper()
+	must(t, c.Node(1).SQL(t.Context(), "CREATE USER app@localhost", "GRANT INSERT ON lab.* TO app@localhost"))
+	db, err := sql.Open("mysql", "app@unix("+n.Socket+")/")
+	must(t, err)
+	db.SetMaxIdleConns(0)
+	var done sync.WaitGroup
+	var over atomic.Bool
+	written, refused := 0, 0
+	done.Go(func() {
+		for ; !over.Load(); time.Sleep(10 * time.Millisecond) {
+			_, err := db.Exec("INSERT INTO lab.faults (note) VALUES ('by a client')")
+			if said, is := errors.AsType[*mysql.MySQLError](err); is && said.Number == 1290 { // read_only
+				refused++
+			} else if err == nil {
+				written++
+			}
+		}
+	})
+	stop = sync.OnceFunc(func() {
+		over.Store(true)
+		done.Wait()
+		if err := db.Close(); err != nil || written > 0 || refused < 10 {
+			t.Errorf("%s took %d writes, and refused %d, %v", n.Name, written, refused, err)
+		}
+	})
+	t.Cleanup(stop)
+	return stop
 }
 
 // optionless takes the lines by which a replica starts read-only out of its

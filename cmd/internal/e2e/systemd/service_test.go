@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/healing/service"
 )
 
 // TestSystemd runs one machine through everything; each part leaves the server
@@ -18,6 +20,7 @@ func TestSystemd(t *testing.T) {
 		test func(*machine)
 	}{
 		{"Units", units},
+		{"StartsClosed", startsClosed},
 		{"SocketUnit", socketUnit},
 		{"R18KillStaysDownAndNeverMeetsTheStartLimit", killStaysDown},
 		{"Dependents", dependents},
@@ -65,6 +68,25 @@ func units(m *machine) {
 	m.answers()
 	if st := m.drives("status").Status; !st.Running || st.PID == 0 || st.Deaths != 0 || st.Refused != "" || st.Held || st.GaveUp {
 		m.t.Errorf("a healthy server is %+v", st)
+	}
+}
+
+// startsClosed: the distribution's unit starts a server closed to writers while a rebuild
+// wants that, and by its option files afterwards.
+func startsClosed(m *machine) {
+	if !m.drives("status").Status.Closes {
+		m.t.Error("the unit is not known to start the server closed")
+	}
+	file := service.ClosedPath(state)
+	for _, c := range []struct{ command, readOnly string }{
+		{"mkdir -p " + state + " && echo " + strings.TrimSpace(service.ClosedText) + " > " + file, "1"},
+		{"rm " + file, "0"},
+	} {
+		m.sh(c.command + " && systemctl reset-failed " + unit + " && systemctl restart " + unit)
+		m.answers()
+		if got := m.sql("SELECT @@read_only"); got != c.readOnly {
+			m.t.Errorf("read_only is %s after %s", got, c.command)
+		}
 	}
 }
 

@@ -1,0 +1,51 @@
+package service
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A server whose option files leave it open, as those of a former primary do, is started closed
+// to writers by its manager for as long as a file of state_dir is there.
+const (
+	// closedOption comes last on its command line then. It is spelled as nobody would, so
+	// that it is told from what the server is run with otherwise.
+	closedOption = "--loose-read_only=TRUE"
+	// closedVariable is what MariaDB's own unit puts at the end of that line. It is Galera's,
+	// and so empty here; MYSQLD_OPTS may hold an operator's options.
+	closedVariable = "_WSREP_NEW_CLUSTER"
+	// ClosedText is what that file holds: to systemd it is an EnvironmentFile.
+	ClosedText = closedVariable + "=" + closedOption + "\n"
+)
+
+// ClosedPath is where that file is.
+func ClosedPath(stateDir string) string { return filepath.Join(stateDir, "starts-closed.env") }
+
+// StartsClosed says that the file is there, or may be. There is none without a path.
+func StartsClosed(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// closesBy says that the unit reads that file after all others, and hands it to the server.
+func (u unit) closesBy(path string) bool {
+	uses := func(word string) bool {
+		return strings.Contains(word, "$"+closedVariable)
+	}
+	return u.lastEnvironment == path && slices.ContainsFunc(slices.Concat(u.starts...), uses)
+}
+
+// lastEnvironmentOf reads the last out of a list of files, each with whether it may be missing.
+func lastEnvironmentOf(p map[string]any) (path string) {
+	list, _ := p["EnvironmentFiles"].([][]any)
+	for _, file := range list {
+		if len(file) > 0 {
+			path, _ = file[0].(string)
+		}
+	}
+	return path
+}
