@@ -137,8 +137,8 @@ func (g *guards) errant() {
 		return
 	}
 	guard := g.add(id, f.Archive.Text == "", set+", to be archived", fmt.Sprintf("%s cannot be archived: %s", set, f.Archive.Text))
-	if guard.Want = orArchive; guard.Verdict != Pass && f.Strays.Waits != "" {
-		guard.Cure = "passes by itself"
+	if guard.Want = orArchive; guard.Verdict != Pass && f.Strays.WayOut != "" {
+		guard.Cure = f.Strays.WayOut
 	}
 }
 

@@ -121,6 +121,9 @@ type Observation struct {
 	// domain that came by replication, also where it comes from no more. Empty
 	// on MySQL.
 	Replicated string
+	// Domain is MariaDB's gtid_domain_id, in which it numbers what is written there. Empty
+	// on MySQL, and from a sidecar of an older release.
+	Domain string
 
 	Sources  []SourceStatus // configured channels, empty: no source configuration
 	Attached []string       // server_uuids of the replicas whose dump threads are connected now

@@ -1,6 +1,9 @@
 package watchdog
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // Strays are the transactions that only this node has, by what they do. The zero
 // Strays were not looked into: there are none, or nobody asked.
@@ -13,9 +16,9 @@ type Strays struct {
 	// TABLE do not.
 	Harmless bool
 	// Waits is why harmless ones are an obstacle all the same: numbers of this
-	// server would be given twice.
-	Waits string
-	Err   string // why it is not known what they do: then they count as data
+	// server would be given twice. WayOut is what ends that.
+	Waits, WayOut string
+	Err           string // why it is not known what they do: then they count as data
 }
 
 // Spared says that these may be left behind with the old datadir. Facts.Errant
@@ -69,9 +72,9 @@ func (g *guards) onlyHere() {
 	switch {
 	case f.Strays.Err != "":
 		guard.Reason += "; what they do is not known, so they count as data: " + f.Strays.Err
-	case f.Strays.Waits != "":
+	case f.Strays.Waits != "" && f.Strays.Harmless: // data would be refused all the same
 		guard.Reason += "; " + f.Strays.Waits
-		guard.Cure = "passes by itself once the primary has them, or (MariaDB) has numbered further; see docs/errant.md"
+		guard.Cure = cmp.Or(f.Strays.WayOut, guard.Cure)
 	case g.in.Rejoin:
 		guard.Cure = fmt.Sprintf("`resilver rejoin` keeps them in an archive, takes them back here, and has this node follow %s; `policy.errant: archive` does that by itself", g.standing.Primary)
 	case g.in.Rollback:

@@ -13,7 +13,9 @@ func TestStrays(t *testing.T) {
 	idle := Strays{GTIDs: set, What: []string{"FLUSH TABLES", "ANALYZE TABLE lab.t"}, Harmless: true}
 	data := Strays{GTIDs: set, What: []string{"rows of lab.t", "CREATE TABLE lab.u"}}
 	waits, unread := idle, Strays{GTIDs: set, Err: "no mysqlbinlog"}
-	waits.Waits = "it passes later"
+	waits.Waits, waits.WayOut = "numbers twice", "number further"
+	ahead := data
+	ahead.Waits, ahead.WayOut = waits.Waits, waits.WayOut
 	for name, c := range map[string]struct {
 		errant         string
 		strays         Strays
@@ -29,7 +31,9 @@ func TestStrays(t *testing.T) {
 		"with data, not to be archived":  {set, data, AnswerOf("purged", nil), Fail, "rows of lab.t cannot be archived: purged", "policy.errant=archive"},
 		"not read":                       {set, unread, Answer{}, Fail, "count as data: no mysqlbinlog", "policy.errant=archive"},
 		"more than was looked into":      {set + ":7", idle, Answer{}, Fail, set + ":7", "policy.errant=archive"},
-		"its numbers would be reused":    {set, waits, Answer{}, Fail, "it passes later", "numbered further"},
+		"its numbers would be reused":    {set, waits, Answer{}, Fail, "numbers twice", "number further"},
+		"those of data":                  {set, ahead, Answer{}, Fail, "rows of lab.t", "policy.errant=archive"},
+		"those of data to be archived":   {set, ahead, AnswerOf(ahead.Waits, nil), Fail, "numbers twice", "number further"},
 		"without data, and more unknown": {"?", idle, Answer{}, Unknown, "no answer", ""},
 	} {
 		in := broken()

@@ -186,7 +186,7 @@ func (t *Trail) without(ctx context.Context, set string, list []binlog.Transacti
 func Reissued(set, copied string, self watchdog.Observation) error {
 	again, err := replica.Reissuable(set, copied, self)
 	if err == nil && again != "" && self.Flavor == "mariadb" {
-		err = &ImpossibleError{fmt.Sprintf("a rebuilt server would number its own transactions by %s once more: it passes once the primary has written further in this domain, or give this server another server_id", again)}
+		err = &ImpossibleError{fmt.Sprintf("a rebuilt server would number its own transactions by %s once more, as the primary has not numbered as far", again)}
 	}
 	return err
 }

@@ -64,9 +64,9 @@ func (g *gathering) strays() {
 	case t.err != nil:
 		s.Err = t.err.Error()
 	case again != nil:
-		s.Waits = again.Error()
+		s.Waits, s.WayOut = again.Error(), g.wayPast(set)
 	case s.Harmless:
-		s.Waits = g.keepsIdentity(set)
+		s.Waits, s.WayOut = g.keepsIdentity(set)
 	}
 	if g.f.Strays = s; s.Spared() {
 		g.f.Errant.Text = ""
@@ -90,20 +90,33 @@ func (g *gathering) strays() {
 	}
 }
 
-// keepsIdentity is why the numbers of harmless transactions of MySQL are an
-// obstacle: only a rebuild that never wipes gives the server another server_uuid.
-func (g *gathering) keepsIdentity(set string) string {
-	if g.f.Self.Flavor == "mariadb" || !g.anew && !g.wiping {
+// wayPast is how the primary of MariaDB comes to have numbered as far as set; empty where
+// that is not known.
+func (g *gathering) wayPast(set string) string {
+	primary := g.f.Primary.Observation
+	again, err := replica.Reissuable(set, primary.Executed, g.f.Self)
+	if err != nil {
 		return ""
+	}
+	way, _ := replica.WayPast(again, primary) // both sets were just read
+	return way
+}
+
+// keepsIdentity is why the numbers of harmless transactions of MySQL are an obstacle, and
+// what ends that: only a rebuild that never wipes gives the server another server_uuid.
+func (g *gathering) keepsIdentity(set string) (why, way string) {
+	if g.f.Self.Flavor == "mariadb" || !g.anew && !g.wiping {
+		return "", ""
 	}
 	again, err := replica.Reissuable(set, "", g.f.Self)
 	if err != nil {
-		return err.Error()
+		return err.Error(), ""
 	}
 	if again == "" {
-		return ""
+		return "", ""
 	}
-	return "the server that comes up would give these numbers again: commit an empty transaction under each of them at the primary"
+	return "the server that comes up would give these numbers again",
+		"commit an empty transaction under each of them at the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
 // trace finds out what the transactions of set do, as far as that is not known

@@ -34,7 +34,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *watchdog.O
 		@@GLOBAL.bind_address AS bind_address, @@GLOBAL.hostname AS hostname, @@GLOBAL.port AS port,
 		@@GLOBAL.read_only AS read_only, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
 		@@GLOBAL.log_slave_updates AS log_updates, @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos,
-		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync,
+		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
 		NOT @@GLOBAL.read_only AND `+mariadbWords.byStatement+` AS opened,
 		@@GLOBAL.max_connections AS most, clients, waits, acknowledges, uptime, connected
@@ -49,7 +49,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *watchdog.O
 	}
 	id := r.int("server_id")
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), identity(id), r.text("datadir")
-	obs.Address, obs.GroupMember = address(r), r.yes("galera")
+	obs.Address, obs.GroupMember, obs.Domain = address(r), r.yes("galera"), r.text("own_domain")
 	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")

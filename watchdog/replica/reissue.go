@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"resilver/watchdog"
@@ -37,3 +40,38 @@ func Reissuable(set, copied string, self watchdog.Observation) (string, error) {
 	}
 	return strings.Join(out, ","), nil
 }
+
+// WayPast says how a MariaDB primary comes to have numbered as far as a set that is
+// Reissuable. In its own domain a number that is set by hand could be given twice, so there
+// it has to write on; in any other it never would.
+func WayPast(set string, primary watchdog.Observation) (string, error) {
+	own, err := parseGTIDs(set)
+	if err != nil {
+		return "", err
+	}
+	has, err := parseGTIDs(primary.Executed)
+	if err != nil {
+		return "", err
+	}
+	var ways []string
+	waits := ""
+	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b writer) int { return int(a.domain) - int(b.domain) }) {
+		_, wrote := has[writer{w.domain, primary.ServerID}]
+		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && wrote {
+			waits = fmt.Sprintf("once the primary has written %d more in domain %d; where it is idle, each `%s` there counts as one", own[w]-until, w.domain, loggedNothing)
+		} else {
+			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d, gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))
+		}
+	}
+	if len(ways) == 0 {
+		return "passes by itself " + waits, nil
+	}
+	way := "at the primary, whose own domain is another, run once in a session that you end then: " + strings.Join(ways, ", ") + "; no application may write in that domain meanwhile"
+	if waits != "" {
+		way += "; the rest passes " + waits
+	}
+	return way, nil
+}
+
+// loggedNothing gets a GTID, and changes neither data nor counters.
+const loggedNothing = "FLUSH QUERY CACHE"
