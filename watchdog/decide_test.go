@@ -56,6 +56,8 @@ func broken() Input {
 	change(v, "db2", func(n *NodeView) { n.Health, n.Class, n.Reason = HealthBroken, ClassDivergent, "row-missing" })
 	primary := replicaObservation()
 	primary.ReadOnly, primary.SuperReadOnly, primary.Sources = false, false, nil
+	self := replicaObservation()
+	self.ServerID = 2
 	return Input{
 		View:      v,
 		Diagnosis: Diagnosis{Class: ClassDivergent, Reason: "row-missing", Since: StampOf(now.Add(-2 * time.Minute)), Evidence: Evidence{GTID: "uuid-db1:101"}},
@@ -63,8 +65,8 @@ func broken() Input {
 		Policy: Policy{BrokenFor: time.Minute, SystemicWindow: 10 * time.Minute, KeepServing: 1, DonorPrimary: PrimaryLastResort,
 			DonorMaxLag: 30 * time.Second, Fresh: 5 * time.Second, Budget: Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: 10 * time.Minute}},
 		Facts: &Facts{
-			Self: replicaObservation(), Primary: &PeerState{Observation: primary}, Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
-			Errant: none, Local: Local{Asked: true}, Staging: none, Memory: none, Closed: none, Closable: Closable{Answer: none}, Account: none, Service: none, Encrypted: none, Engines: none,
+			Self: self, Primary: &PeerState{Observation: primary}, Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
+			Errant: none, Local: Local{Asked: true}, Staging: none, Memory: none, Closed: none, NextID: NextID{ID: 2, By: ByOptionFiles}, Closable: Closable{Answer: none}, Account: none, Service: none, Encrypted: none, Engines: none,
 			Donors: []DonorFacts{
 				{Node: "db1", State: &PeerState{Observation: primary, Contents: Contents{Bytes: 1}}, Missing: none, Errant: none, Purged: none},
 				{Node: "db3", State: &PeerState{Observation: replicaObservation(), Contents: Contents{Bytes: 1}}, Missing: none, Errant: none, Purged: none},

@@ -33,7 +33,8 @@ type Facts struct {
 	Memory     Answer    // why a private server would not fit beside the live one
 	Staging    Answer    // why the copy cannot be exchanged with the datadir
 	Closed     Answer    // why the rebuilt server would not come up closed to writers
-	Service    Answer    // why mysqld could not be stopped and started
+	NextID     NextID
+	Service    Answer // why mysqld could not be stopped and started
 	Closable   Closable
 	Repair     Answer // why single rows could not be repaired; asked where they may be
 	Already    bool   // the failed transaction only adds rows that are here already, and removes what is gone

@@ -88,6 +88,7 @@ func (g *guards) facts() {
 	g.answer("service", f.Service)
 	g.answer("source-account", f.Account)
 	if !g.in.Drill { // during which this node goes on serving and acknowledging
+		g.serverID()
 		g.closable()
 		g.semiSync()
 	}

@@ -75,7 +75,7 @@ func primaryBeside(v View, p Policy) (primary, why string) {
 		case name == v.Self:
 			continue
 		case n.Heard && n.ServerUUID != "" && n.ServerUUID == self.ServerUUID:
-			return "", fmt.Sprintf("%s has the same server_uuid, %s: give each server its own (MariaDB: server_id)", name, n.ServerUUID)
+			return "", fmt.Sprintf("%s has the same server_uuid, %s: give each server its own (MariaDB: server_id, in its option file too)", name, n.ServerUUID)
 		case n.Heard && n.Channels > 0 && (n.SourceUUID != "" && n.SourceUUID == self.ServerUUID || n.SourceAddress != "" && n.SourceAddress == self.SQLAddress):
 			return "", name + " is configured to replicate from this node"
 		}

@@ -77,7 +77,7 @@ var reasonTable = []reasonRow{
 	{ReasonNotStarted, ClassRelayLog, byRefetch, startsAgain},
 
 	{ReasonServerLacks, ClassConfiguration, byOperator, "give this server the version, engine, plugin or character set that the source has; then `START REPLICA`"},
-	{ReasonConfiguration, ClassConfiguration, byOperator, "mend the setting that it names, then `START REPLICA`"},
+	{ReasonConfiguration, ClassConfiguration, byOperator, "mend the setting that it names, in the option file too, then `START REPLICA`"},
 	{ReasonAhead, ClassUnknown, byOperator, "`resilver rejoin` where this node has transactions of its own; else the source lost some: see docs/errant.md"},
 	{ReasonResource, ClassResource, byRestart, "free some room"},
 	{ReasonOwnership, ClassConfiguration, byRestart, "give the files back to mysqld's user: `chown -R mysql: DATADIR`"},

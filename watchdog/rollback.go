@@ -62,6 +62,9 @@ func (g *guards) rollback() {
 	g.aside()
 	g.answer("retention", f.Aside.Purged).Want = "the primary keeps the logs that the old server needs"
 	g.answer("service", f.Service)
+	if f.Aside.ID != "" { // else guard old-datadir says why there is none to come up
+		g.serverID()
+	}
 	g.semiSync()
 }
 

@@ -104,7 +104,7 @@ func (m machine) Booting(int, string, string) (*service.Process, error) {
 	return m.Find(context.Background(), service.Identify{})
 }
 func (machine) OptionFiles(context.Context, private.Program) ([]string, error) {
-	return []string{"--super-read-only=ON"}, nil
+	return []string{"--super-read-only=ON", "--server-id=2"}, nil
 }
 func (machine) TryWrite(context.Context, private.Options) error { return nil }
 func (m machine) Rehearse(_ context.Context, o private.RehearseOptions) (private.Rehearsed, error) {

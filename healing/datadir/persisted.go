@@ -26,7 +26,10 @@ func PersistedOpen(dir Ref) (string, error) {
 }
 
 // Persisted are the values in mysqld-auto.cnf of the variables that close a server.
-func Persisted(dir Ref) (_ map[string]string, err error) {
+func Persisted(dir Ref) (map[string]string, error) { return PersistedOf(dir, closing...) }
+
+// PersistedOf are the values in mysqld-auto.cnf of those of these variables that it has.
+func PersistedOf(dir Ref, names ...string) (_ map[string]string, err error) {
 	defer explain(&err, "read mysqld-auto.cnf in %s", dir.Path)
 	d, err := dir.open()
 	if err != nil {
@@ -45,19 +48,19 @@ func Persisted(dir Ref) (_ map[string]string, err error) {
 		return nil, err
 	}
 	out := map[string]string{}
-	closers(all, out)
+	valuesOf(all, names, out)
 	return out, nil
 }
 
-// closers looks for the variables on every level, because the levels are named
+// valuesOf looks for the variables on every level, because the levels are named
 // otherwise from version to version.
-func closers(v any, out map[string]string) {
+func valuesOf(v any, names []string, out map[string]string) {
 	object, _ := v.(map[string]any)
 	for name, inner := range object {
-		if slices.Contains(closing, name) {
+		if slices.Contains(names, name) {
 			set, _ := inner.(map[string]any)
 			out[name], _ = set["Value"].(string)
 		}
-		closers(inner, out)
+		valuesOf(inner, names, out)
 	}
 }

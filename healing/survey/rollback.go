@@ -47,6 +47,7 @@ func (g *gathering) aside() {
 		return
 	}
 	a.ID, a.Since = kept.ID, watchdog.StampOf(kept.Since)
+	g.nextIDOn(kept.Ref, true)
 	primary := g.f.Primary.Observation
 	a.Purged = watchdog.AnswerOf(g.sets.GTIDSubtract(g.ctx, primary.Purged, kept.Served.Executed))
 	if a.Behind, err = g.sets.GTIDSubtract(g.ctx, primary.Executed, kept.Served.Executed); err == nil {

@@ -123,6 +123,7 @@ func (g *gathering) own() {
 	g.memory()
 	g.method()
 	g.closed()
+	g.nextID()
 	if !g.provision && !g.rejoin { // which log in at the primary, once it has answered
 		g.account()
 	}

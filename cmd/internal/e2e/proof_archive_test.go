@@ -3,11 +3,14 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"resilver/cmd/internal/lab"
 	"resilver/watchdog"
@@ -29,9 +32,21 @@ func errantIsArchived(t *testing.T, engine string) {
 	together(t, c)
 	cli(t, n, 0, "pause", "--reason", "to be broken twice")
 	breakIt(t, c, n, "row-missing")
-	must(t, n.SQL(ctx, onReplica(n, "CREATE TABLE lab.only_here (id INT PRIMARY KEY, note VARCHAR(40))",
-		"INSERT INTO lab.only_here VALUES (1, 'nobody else'), (2, 'has these')", "FLUSH BINARY LOGS", "UPDATE lab.only_here SET note='has this' WHERE id=2")...))
+	rotate := []string{"FLUSH BINARY LOGS"}
+	if engine == lab.MariaDB { // in which the primary never numbers as far by itself
+		rotate = append(rotate, "SET gtid_domain_id=99")
+	}
+	must(t, n.SQL(ctx, onReplica(n, slices.Concat([]string{"CREATE TABLE lab.only_here (id INT PRIMARY KEY, note VARCHAR(40))",
+		"INSERT INTO lab.only_here VALUES (1, 'nobody else'), (2, 'has these')"}, rotate, []string{"UPDATE lab.only_here SET note='has this' WHERE id=2"})...)...))
 	must(t, n.SQL(ctx, onReplica(n, "SET sql_log_bin=0", "CREATE TABLE lab.made_here (id INT PRIMARY KEY)", "CREATE USER walter@'10.%' IDENTIFIED BY 'white'", "SET sql_log_bin=1")...))
+	if engine == lab.MariaDB {
+		followCure(t, n, "errant", "SET gtid_domain_id=99", c.Node(1))
+		must(t, n.SQL(ctx, "SET GLOBAL server_id=12"))
+		followCure(t, n, "server-id", "SET GLOBAL", n)
+	} else {
+		must(t, n.SQL(ctx, "SET PERSIST_ONLY server_id=1"))
+		followCure(t, n, "server-id", "SET PERSIST", n)
+	}
 	cli(t, n, 0, "resume")
 	reached(t, gate)
 	must(t, n.SQL(ctx, onReplica(n, "INSERT INTO lab.only_here VALUES (3, 'made while the copy is')")...))
@@ -63,6 +78,26 @@ func errantIsArchived(t *testing.T, engine string) {
 	if len(have) != 3 || fmt.Sprint(have) != fmt.Sprint(want) {
 		t.Errorf("replayed it is %v, want %v", have, want)
 	}
+}
+
+// followCure waits until a guard of n refuses with a cure whose statements begin so, and runs
+// these at a server as they are printed.
+func followCure(t *testing.T, n *lab.Node, guard, begins string, at *lab.Node) {
+	t.Helper()
+	must(t, lab.WaitFor(t.Context(), time.Minute, "the cure of guard "+guard, func(ctx context.Context) (bool, string) {
+		plan, err := n.Plan(ctx)
+		if err != nil {
+			return false, err.Error()
+		}
+		for _, g := range plan.Guards {
+			if _, rest, found := strings.Cut(g.Cure, "`"+begins); found && g.ID == guard {
+				rest, _, _ = strings.Cut(rest, "`")
+				must(t, at.SQL(ctx, strings.Split(begins+rest, "; ")...))
+				return true, ""
+			}
+		}
+		return false, fmt.Sprint(plan.Guards)
+	}))
 }
 
 // renewed checks that the rebuilt node is who it was, but for a server_uuid that

@@ -1,0 +1,86 @@
+package watchdog
+
+import "fmt"
+
+// NextID is the server_id with which this node's server comes up the next time.
+type NextID struct {
+	ID uint32
+	// By is what gives it, and has to be changed for another one.
+	By  GivenBy
+	Err string // why it is not known; the zero NextID was never asked
+}
+
+// GivenBy is a place that a server has an option from.
+type GivenBy string
+
+// Each of these counts over those before it.
+const (
+	ByOptionFiles GivenBy = "its option files" // also where they say nothing
+	ByCommandLine GivenBy = "its command line"
+	ByPersisted   GivenBy = "mysqld-auto.cnf"
+)
+
+// serverID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
+// must stay; on MySQL any will do that is free.
+func (g *guards) serverID() {
+	const id = "server-id"
+	f := g.in.Facts
+	next, now := f.NextID, f.Self.ServerID
+	if next.By == "" {
+		g.unknown(id, Answer{Err: next.Err}.Open())
+		return
+	}
+	why := ""
+	switch other := g.hasID(next.ID); {
+	case next.ID == 0:
+		why = "with which no server replicates"
+	case other != "":
+		why = "which is that of " + other
+	case next.ID != now && f.Self.Flavor == "mariadb":
+		why = fmt.Sprintf("and is known as %d", now)
+	}
+	guard := g.add(id, why == "", fmt.Sprint(next.ID), fmt.Sprintf("by %s the server would come up with server_id %d, %s", next.By, next.ID, why))
+	if why == "" {
+		return
+	}
+	option := fmt.Sprintf("server_id=%d", now)
+	free := now != 0 && g.hasID(now) == ""
+	if !free {
+		option = "server_id=N"
+	}
+	switch {
+	case next.By == ByPersisted && g.in.Rollback:
+		guard.Cure = "the old datadir has that id: `resilver rebuild` copies from a donor instead"
+		return
+	case next.By == ByPersisted && f.Down != nil:
+		guard.Cure = "write `" + option + "` into its option file, and take server_id out of mysqld-auto.cnf in its datadir"
+	case next.By == ByPersisted:
+		guard.Cure = "run `SET PERSIST " + option + "` there"
+	case next.By == ByCommandLine:
+		guard.Cure = "put `--" + option + "` on its command line, and start it anew"
+	case free || f.Down != nil:
+		guard.Cure = "write `" + option + "` into its option file, after any other; no restart is needed"
+	default:
+		guard.Cure = "write `" + option + "` into its option file, after any other, and run `SET GLOBAL " + option + "` there"
+	}
+	if !free {
+		guard.Cure += "; N is a number that no other server has"
+	}
+	if next.ID != 0 && g.hasID(next.ID) == "" && f.Down == nil {
+		guard.Cure += fmt.Sprintf("; or go back by `SET GLOBAL server_id=%d` there", next.ID)
+	}
+}
+
+// hasID names another node that has answered with that server_id; empty for none.
+func (g *guards) hasID(id uint32) string {
+	f := g.in.Facts
+	if f.Primary != nil && f.Primary.Observation.Reachable && f.Primary.Observation.ServerID == id {
+		return "the primary"
+	}
+	for _, d := range f.Donors {
+		if d.Node != g.in.View.Self && d.State != nil && d.State.Observation.Reachable && d.State.Observation.ServerID == id {
+			return d.Node
+		}
+	}
+	return ""
+}

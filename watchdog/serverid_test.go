@@ -1,0 +1,43 @@
+package watchdog
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestServerIDAtTheNextStart: nothing is copied for a server that would come up as another, and
+// the cure is for the place that gives the id.
+func TestServerIDAtTheNextStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		flavor     string
+		now        uint32
+		next       NextID
+		says, cure string // empty: it passes
+	}{
+		"it stays":             {"mariadb", 2, NextID{ID: 2, By: ByOptionFiles}, "", ""},
+		"set by a statement":   {"mariadb", 12, NextID{ID: 2, By: ByOptionFiles}, "server_id 2, and is known as 12", "`server_id=12` into its option file"},
+		"on the command line":  {"mariadb", 12, NextID{ID: 2, By: ByCommandLine}, "by its command line", "`--server_id=12`"},
+		"MySQL, a free one":    {"mysql", 12, NextID{ID: 2, By: ByOptionFiles}, "", ""},
+		"the primary's":        {"mysql", 12, NextID{ID: 1, By: ByOptionFiles}, "that of the primary", "`server_id=12` into its option file"},
+		"another replica's":    {"mysql", 2, NextID{ID: 3, By: ByPersisted}, "that of db3", "`SET PERSIST server_id=2`"},
+		"taken now, and later": {"mysql", 3, NextID{ID: 3, By: ByOptionFiles}, "that of db3", "`SET GLOBAL server_id=N`"},
+		"none":                 {"mysql", 2, NextID{By: ByOptionFiles}, "no server replicates", "`server_id=2`"},
+		"not known":            {"mysql", 2, NextID{Err: "no answer"}, "no answer", "option file"},
+		"not asked":            {"mysql", 2, NextID{}, "not asked", "option file"},
+	} {
+		for _, in := range []Input{broken(), returning()} {
+			f := in.Facts
+			f.Self.Flavor, f.Self.ServerID, f.NextID = c.flavor, c.now, c.next
+			f.Primary.Observation.ServerID, f.Donors[1].State.Observation.ServerID = 1, 3
+			if in.Rollback && c.next.By == ByPersisted {
+				c.cure = "`resilver rebuild`" // no statement reaches the old datadir
+			}
+			guards := Decide(in, now).Guards
+			g := guards[slices.IndexFunc(guards, func(g Guard) bool { return g.ID == "server-id" })]
+			if (g.Verdict == Pass) != (c.says == "") || !strings.Contains(g.Reason, c.says) || !strings.Contains(g.Cure, c.cure) {
+				t.Errorf("%s, rollback %t: %+v", name, in.Rollback, g)
+			}
+		}
+	}
+}
