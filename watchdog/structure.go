@@ -3,6 +3,7 @@ package watchdog
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -83,8 +84,12 @@ func (s Structure) Settled(later Structure) Structure {
 func (s Structure) Missing(there Structure) []string {
 	alike := s.Flavor == there.Flavor && s.VersionNumber/100 == there.VersionNumber/100
 	var out []string
+	paired := s.paired(there, alike)
 	for d, hash := range s.Defined {
 		has, ok := there.Defined[d]
+		if s.unnamed(d) {
+			has, ok = hash, paired[d]
+		}
 		switch {
 		case slices.Contains(s.Unlogged, d.Schema), len(s.Logged) > 0 && !slices.Contains(s.Logged, d.Schema):
 		case ok && (!alike || has == hash || d.Kind == "table" && strings.HasPrefix(has, hash)), !ok && s.said(d, there):
@@ -95,6 +100,50 @@ func (s Structure) Missing(there Structure) []string {
 		}
 	}
 	slices.Sort(out)
+	return out
+}
+
+// madeUp is what MariaDB calls a foreign key that was given no name: TABLE_ibfk_N, and from
+// 12.1 on N. Older names stay in an upgrade, and from then on when their table is renamed,
+// so servers of one series differ too.
+var madeUp = regexp.MustCompile(`^(.+_ibfk_)?[0-9]+$`)
+
+func (s Structure) unnamed(d Definition) bool {
+	return s.Flavor == "mariadb" && d.Kind == "constraint" && madeUp.MatchString(d.Name)
+}
+
+// paired are the foreign keys without a name for each of which the same table has one there.
+// The closest are paired first, so that the one that is left over is the one that is missing.
+func (s Structure) paired(there Structure, alike bool) map[Definition]bool {
+	out, theirs := map[Definition]bool{}, there.unnamedKeys()
+	for table, keys := range s.unnamedKeys() {
+		left := theirs[table]
+		for _, fits := range []func(d, o Definition) bool{
+			func(d, o Definition) bool { return s.Defined[d] == there.Defined[o] && d == o },
+			func(d, o Definition) bool { return s.Defined[d] == there.Defined[o] },
+			func(_, _ Definition) bool { return !alike },
+		} {
+			for _, d := range keys {
+				if i := slices.IndexFunc(left, func(o Definition) bool { return fits(d, o) }); i >= 0 && !out[d] {
+					out[d], left = true, slices.Delete(left, i, i+1)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// unnamedKeys are the foreign keys without a name, by schema and table, in a fixed order.
+func (s Structure) unnamedKeys() map[[2]string][]Definition {
+	out := map[[2]string][]Definition{}
+	for d := range s.Defined {
+		if table := [2]string{d.Schema, d.Table}; s.unnamed(d) {
+			out[table] = append(out[table], d)
+		}
+	}
+	for _, keys := range out {
+		slices.SortFunc(keys, func(a, b Definition) int { return strings.Compare(a.Name, b.Name) })
+	}
 	return out
 }
 

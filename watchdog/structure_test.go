@@ -88,3 +88,40 @@ func TestPrimaryOnlyIsNotMissing(t *testing.T) {
 		}
 	}
 }
+
+// TestForeignKeysWithoutAName: MariaDB 12.1 calls them otherwise, so they count by their table
+// and what they refer to.
+func TestForeignKeysWithoutAName(t *testing.T) {
+	of := func(version int, keys string) Structure {
+		s := Structure{Flavor: "mariadb", VersionNumber: version, Defined: map[Definition]string{}}
+		for key := range strings.FieldsSeq(keys) {
+			part := strings.Split(key, ":")
+			s.Defined[def("constraint", "s", part[0], part[1])] = part[2]
+		}
+		return s
+	}
+	older := of(110809, "t:t_ibfk_1:a t:t_ibfk_2:b t:named:c")
+	for name, c := range map[string]struct {
+		primary, replica Structure
+		missing          string
+	}{
+		"a newer replica":      {older, of(120302, "t:1:a t:2:b t:named:c"), ""},
+		"a newer primary":      {of(120302, "t:1:a t:2:b"), older, ""},
+		"one of each, renamed": {older, of(120302, "t:was_ibfk_1:a t:1:b t:named:c"), ""},
+		"both are upgraded":    {of(120302, "t:t_ibfk_1:a"), of(120302, "t:1:a"), ""},
+		"worded otherwise":     {older, of(120302, "t:1:A t:2:B t:named:C"), ""},
+		"one is gone":          {older, of(120302, "t:1:b t:named:c"), "t.t_ibfk_1"},
+		"one of two alike":     {of(120302, "t:1:a t:2:a"), of(120302, "t:2:a"), "t.1"},
+		"another table's":      {of(120302, "t:1:a"), of(110809, "u:u_ibfk_1:a"), "t.1"},
+		"to another table":     {of(120302, "t:1:a"), of(120302, "t:1:b"), "t.1"},
+		"a name counts":        {older, of(120302, "t:1:a t:2:b t:3:c"), "t.named"},
+	} {
+		var want []string
+		if c.missing != "" {
+			want = []string{"constraint s." + c.missing + " is missing"}
+		}
+		if got := c.primary.Missing(c.replica); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", name, got, want)
+		}
+	}
+}

@@ -21,6 +21,20 @@ func structured(t *testing.T, n *node) {
 		}
 		return s
 	}
+	if read().Flavor == "mariadb" {
+		n.must(t, "CREATE TABLE shop.child (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES shop.orders (id)) ENGINE=InnoDB")
+		was := read()
+		n.must(t, "DROP TABLE shop.child")
+		n.must(t, "CREATE TABLE shop.child (id INT PRIMARY KEY) ENGINE=InnoDB")
+		if got := was.Missing(read()); len(got) != 1 {
+			t.Errorf("without the foreign key that has no name: %q", got)
+		}
+		n.must(t, "ALTER TABLE shop.child ADD CONSTRAINT `7` FOREIGN KEY (id) REFERENCES shop.orders (id)")
+		if got := was.Missing(read()); len(got) > 0 {
+			t.Errorf("with a number for its name, as from 12.1 on: %q", got)
+		}
+		n.must(t, "DROP TABLE shop.child")
+	}
 	is := read()
 	for _, m := range made {
 		if strings.HasPrefix(m.key, "account") {
