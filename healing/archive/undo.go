@@ -98,7 +98,7 @@ func (r *undoing) add(t *rowlog.Transaction) error {
 	why := ""
 	switch {
 	case t.Cut != "":
-		why = "did more than change rows: " + t.Cut
+		why = "has more than plain rows: " + t.Cut
 	case t.Prepared:
 		why = "is one of two phases (XA)"
 	}

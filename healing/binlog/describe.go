@@ -119,12 +119,9 @@ func (d *deeds) event(e event) {
 	case rowlog.TableMapEvent:
 		d.harmful()
 		d.add("rows of " + tableOf(e.body))
-	case rowlog.PayloadEvent:
+	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent:
 		d.harmful()
-		d.add("a compressed transaction")
-	case rowlog.QueryCompressedEvent:
-		d.harmful()
-		d.add("a compressed statement")
+		d.add(rowlog.Compressed(e.kind))
 	default: // rows, and whatever a later server writes
 		d.harmful()
 	}

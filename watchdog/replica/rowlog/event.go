@@ -61,7 +61,21 @@ const (
 	GTIDListEvent        = 163
 	StartEncryptionEvent = 164
 	QueryCompressedEvent = 165
+	lastCompressedRows   = 171 // those after QueryCompressedEvent are rows
 )
+
+// Compressed names a compressed event and the option that has it written; empty for any other.
+func Compressed(kind byte) string {
+	switch {
+	case kind == PayloadEvent:
+		return "a compressed transaction (binlog_transaction_compression)"
+	case kind == QueryCompressedEvent:
+		return "a compressed statement (log_bin_compress)"
+	case kind > QueryCompressedEvent && kind <= lastCompressedRows:
+		return "a compressed transaction (log_bin_compress)"
+	}
+	return ""
+}
 
 // ErrEncrypted means that a log can be read by its server alone.
 var ErrEncrypted = errors.New("it is encrypted")

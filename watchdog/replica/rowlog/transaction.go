@@ -1,7 +1,9 @@
 package rowlog
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -97,6 +99,9 @@ func (r *reader) take(e event) error {
 		return r.end()
 	case QueryEvent:
 		return r.statement(e)
+	case PayloadEvent: // its end is in it too
+		r.now.Cut = Compressed(e.kind)
+		return r.end()
 	}
 	if r.now.Cut == "" {
 		if err := r.rows(e); err != nil {
@@ -141,7 +146,7 @@ func (r *reader) rows(e event) error {
 		r.now.Changes = append(r.now.Changes, changes...)
 		return err
 	}
-	return fmt.Errorf("an event of type %d", e.kind)
+	return errors.New(cmp.Or(Compressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
 }
 
 // statement is any text, of which some only frame a transaction.

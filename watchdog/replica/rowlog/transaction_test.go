@@ -57,3 +57,23 @@ func TestPrepared(t *testing.T) {
 		}
 	}
 }
+
+// TestCompressed: what cannot be read for an option is called by that. The logs are of MySQL
+// 9.7.4 and MariaDB 10.11.18: a row is written, changed and removed; MariaDB's has a long
+// statement too.
+func TestCompressed(t *testing.T) {
+	payload, rows := "a compressed transaction (binlog_transaction_compression)", "a compressed transaction (log_bin_compress)"
+	for path, want := range map[string][]string{
+		"testdata/mysql-compressed.000001":   {payload, payload, payload},
+		"testdata/mariadb-compressed.000001": {"a compressed statement (log_bin_compress)", rows, rows, rows},
+	} {
+		var got []string
+		err := Read(Place{File: path}, func(tx *Transaction) (bool, error) {
+			got = append(got, tx.Cut)
+			return true, nil
+		})
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: %q, %v", path, got, err)
+		}
+	}
+}
