@@ -70,8 +70,8 @@ var guardTable = []guardRow{
 		passes: "the replica has no replication filters: a copy would bring what they keep out",
 		cure:   "remove the filters"},
 	{id: "retention", want: "the primary keeps the logs that the copy needs", ofCopy: true,
-		passes: "the copy has all that the primary has purged",
-		cure:   "a donor that has it; `donor.primary: last-resort` lets the primary be one"},
+		passes: "the copy, in a rollback the old datadir, has all that the primary has purged",
+		cure:   "for a copy a donor that has it; `donor.primary: last-resort` lets the primary be one"},
 	// a first look asks for it too, but only servers know
 	{id: "donor", want: "one that fits", ofCopy: true, ends: partly,
 		passes: "one node fits [as the donor](#which-node-is-copied-from)",

@@ -60,12 +60,25 @@ func (g *guards) rollback() {
 	g.onlyHere()
 	g.localLost()
 	g.aside()
-	g.answer("retention", f.Aside.Purged).Want = "the primary keeps the logs that the old server needs"
+	g.retained()
 	g.answer("service", f.Service)
 	if f.Aside.ID != "" { // else guard old-datadir says why there is none to come up
 		g.serverID()
 	}
 	g.semiSync()
+}
+
+// retained: a rollback has no donor that could have what the primary has purged.
+func (g *guards) retained() {
+	guard := g.answer("retention", g.in.Facts.Aside.Purged)
+	guard.Want = "the primary keeps the logs that the old server needs"
+	switch guard.Verdict {
+	case Fail:
+		guard.Reason = "the primary has purged what the old server lacks: " + guard.Reason
+		guard.Cure = "never for this old datadir; `resilver rebuild` makes a new copy instead"
+	case Unknown:
+		guard.Cure = "mend what it names, or what guard old-datadir does; `resilver rollback` asks again"
+	}
 }
 
 func (g *guards) aside() {

@@ -92,3 +92,14 @@ func TestRollbackIsTheOperatorsAlone(t *testing.T) {
 		t.Errorf("failing with every override: %s", got)
 	}
 }
+
+// TestRollbackHasNoDonor: so no refusal advises another one.
+func TestRollbackHasNoDonor(t *testing.T) {
+	for _, purged := range []Answer{AnswerOf("uuid-db1:5", nil), {Err: "no answer"}} {
+		in := returning()
+		in.Facts.Aside.Purged = purged
+		if failing := Failing(Decide(in, now).Guards); len(failing) != 1 || strings.Contains(failing[0].Cure, "donor") || !strings.Contains(failing[0].Cure, "`resilver r") {
+			t.Errorf("%+v", failing)
+		}
+	}
+}
