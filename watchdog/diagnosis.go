@@ -71,3 +71,11 @@ type Diagnosis struct {
 	// replica of an idle source does not move.
 	Moves int `json:"-"`
 }
+
+// Words are its class, and its reason where that says more: "divergent (row-missing)", "purged".
+func (d Diagnosis) Words() string {
+	if d.Reason == "" || d.Reason == string(d.Class) {
+		return string(d.Class)
+	}
+	return string(d.Class) + " (" + d.Reason + ")"
+}

@@ -141,7 +141,7 @@ func (g *guards) fault() {
 	if class == "" {
 		class = "not diagnosed yet"
 	}
-	why := fmt.Sprintf("a rebuild does not cure %s", strings.TrimSpace(class+" "+d.Reason))
+	why := "a rebuild does not cure " + cmp.Or(d.Words(), class)
 	if d.Class == ClassErrant {
 		why = noneErrant
 	}

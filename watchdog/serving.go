@@ -104,7 +104,7 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 	}
 	for _, src := range s.Observation.Sources {
 		if src.Applier.Running != ThreadRunning || !receives(s.Observation.Flavor, &src) {
-			return fmt.Sprintf("replication does not run: %s (%s)", s.Diagnosis.Class, s.Diagnosis.Reason)
+			return "replication does not run: " + s.Diagnosis.Words()
 		}
 	}
 	switch lag := s.Lag(); {

@@ -64,8 +64,11 @@ func (s *state) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 	drill := watchdog.Drill(req.Trigger)
 	if !over("breaker") {
 		if !drill && s.sameAgain(node, req.Cause) {
-			s.open(fmt.Sprintf("%s failed again with %s %s at %s after a rebuild",
-				node, req.Cause.Class, req.Cause.Reason, req.Cause.GTID))
+			with := watchdog.Diagnosis{Class: req.Cause.Class, Reason: req.Cause.Reason}.Words()
+			if req.Cause.GTID != "" {
+				with += " at " + req.Cause.GTID
+			}
+			s.open(fmt.Sprintf("%s failed again with %s after a rebuild", node, with))
 		}
 		if s.Breaker.Open {
 			return no("breaker", "open: %s", s.Breaker.Reason)

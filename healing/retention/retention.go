@@ -140,11 +140,17 @@ func (r *Retention) judge(ctx context.Context, n watchdog.NodeView) time.Time {
 	}
 	is.looks = append(is.looks, last)
 	was := is.lost
-	if is.lost = watchdog.LostAt(is.looks[0], last); was.IsZero() && !is.lost.IsZero() {
+	switch is.lost = watchdog.LostAt(is.looks[0], last); {
+	case gone(is.lost) && !gone(was):
+		r.o.Logger.Warn("binary logs that a replica needs are purged", "replica", n.Node)
+	case was.IsZero() && !is.lost.IsZero():
 		r.o.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", watchdog.StampOf(is.lost).String())
 	}
 	return is.lost
 }
+
+// gone says that a time is the beginning of 1970, which stands for what is purged already.
+func gone(at time.Time) bool { return at.Unix() == 0 }
 
 // trouble says that a replica may need old logs, and how far behind it is; unknown
 // where it stands still. One that is being rebuilt gets what it needs with the copy;

@@ -3,6 +3,7 @@ package retention
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,6 +136,23 @@ func TestASilentSidecar(t *testing.T) {
 		c.change("db3", func(n *watchdog.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
 		if r.look(t.Context()); r.Purges() != nil {
 			t.Errorf("this is the primary no more: %v", r.Purges())
+		}
+	})
+}
+
+// TestPurgedAlreadyHasNoTime: and it is said once.
+func TestPurgedAlreadyHasNoTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c, s, _ := world(t)
+		var log strings.Builder
+		r.o.Logger, s.until = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
+		c.change("db2", func(n *watchdog.NodeView) { n.Health, n.LagSeconds = watchdog.HealthBroken, nil })
+		for range 2 {
+			r.look(t.Context())
+			time.Sleep(pace)
+		}
+		if said := log.String(); strings.Count(said, "are purged") != 1 || strings.Contains(said, "1970") {
+			t.Errorf("it said %q", said)
 		}
 	})
 }

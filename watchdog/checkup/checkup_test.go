@@ -86,7 +86,7 @@ func TestJudge(t *testing.T) {
 		"a missing table": {func(f *Facts) {
 			f.Health.Reason, f.Health.WayOut = watchdog.ReasonObjectsMissing, "`resilver rebuild` brings it back"
 		}, []string{"warn copied-from"}, "it lacks tables", "resilver rebuild"},
-		"broken":    {func(f *Facts) { f.Health = watchdog.Diagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing"} }, []string{"warn replication"}, "divergent row-missing", "resilver plan"},
+		"broken":    {func(f *Facts) { f.Health = watchdog.Diagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing"} }, []string{"warn replication"}, "divergent (row-missing)", "resilver plan"},
 		"too large": {func(f *Facts) { f.Bytes, f.MaxBytes = 2, 1 }, []string{"fail size"}, "policy.max_bytes", "resilver rebuild"},
 		"never drilled, and broken": {func(f *Facts) {
 			f.Unproven, f.Waits, f.Health = "not proven yet on MySQL 8.0", true, watchdog.Diagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing"}

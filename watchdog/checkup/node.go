@@ -190,8 +190,7 @@ func (f *Findings) replica(facts Facts) {
 	} else if way := facts.Health.MachineWay(); facts.Server.Reachable && way != "" {
 		f.Warn("replication", "it does not replicate: "+facts.Health.Detail, way)
 	} else if c := facts.Health.Class; facts.Server.Reachable && !c.Replicates() {
-		what := strings.TrimSpace(string(c) + " " + facts.Health.Reason)
-		f.Warn("replication", "it does not replicate: "+what, "`resilver plan` says what is done about it, and why not yet")
+		f.Warn("replication", "it does not replicate: "+facts.Health.Words(), "`resilver plan` says what is done about it, and why not yet")
 	}
 	f.writable(facts)
 	switch {

@@ -240,5 +240,9 @@ func (s *Server) String() string {
 	} else if len(s.Seen.Attached) > 0 {
 		role = fmt.Sprintf("primary of %d replicas", len(s.Seen.Attached))
 	}
-	return fmt.Sprintf("%s %s, %s, data in %s, run by %s", s.engine(), s.Seen.Version, role, s.Seen.Datadir, s.Unit)
+	run := "not run by systemd"
+	if s.Unit != "" {
+		run = "run by " + s.Unit
+	}
+	return fmt.Sprintf("%s %s, %s, data in %s, %s", s.engine(), s.Seen.Version, role, s.Seen.Datadir, run)
 }

@@ -1,0 +1,14 @@
+package install
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestWhatRunsTheServerIsSaid(t *testing.T) {
+	for unit, want := range map[string]string{"mysql.service": ", run by mysql.service", "": ", not run by systemd"} {
+		if got := (&Server{Process: Process{Unit: unit}}).String(); !strings.HasSuffix(got, want) {
+			t.Errorf("%q, want %q at its end", got, want)
+		}
+	}
+}
