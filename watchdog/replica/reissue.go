@@ -59,8 +59,8 @@ func WayPast(set string, primary watchdog.Observation) (string, error) {
 		_, wrote := has[writer{w.domain, primary.ServerID}]
 		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && wrote {
 			waits = fmt.Sprintf("once the primary has written %d more in domain %d; where it is idle, each `%s` there counts as one", own[w]-until, w.domain, loggedNothing)
-		} else {
-			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d, gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))
+		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
+			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))
 		}
 	}
 	if len(ways) == 0 {

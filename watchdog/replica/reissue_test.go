@@ -41,8 +41,8 @@ func TestReissuable(t *testing.T) {
 func TestWayPast(t *testing.T) {
 	for name, c := range map[string]struct{ set, executed, domain, says, never string }{
 		"the primary's domain":  {"0-2-12", "0-1-9", "0", "passes by itself once the primary has written 3 more in domain 0", "gtid_seq_no"},
-		"a domain of its own":   {"99-2-2", "0-1-9", "0", "gtid_domain_id=99, gtid_seq_no=2;", "passes"},
-		"one that it has left":  {"99-2-7", "0-1-9,99-1-2", "0", "gtid_domain_id=99, gtid_seq_no=7;", "passes"},
+		"a domain of its own":   {"99-2-2", "0-1-9", "0", "gtid_domain_id=99; SET gtid_seq_no=2;", "passes"},
+		"one that it has left":  {"99-2-7", "0-1-9,99-1-2", "0", "gtid_domain_id=99; SET gtid_seq_no=7;", "passes"},
 		"a new primary's":       {"1-2-7", "1-2-5", "1", "passes by itself once the primary has written 2 more", "gtid_seq_no"},
 		"both":                  {"0-2-12,99-2-2", "0-1-9", "0", "gtid_seq_no=2;", "passes by itself"},
 		"an older sidecar":      {"0-2-12", "0-1-9", "", "passes by itself", "gtid_seq_no"},
