@@ -32,8 +32,11 @@ func TestLoginsOfTheServer(t *testing.T) {
 		allConnectAlike(t, c, want, db1, db2, db3)
 
 		// Of two accounts that the driver cannot try, the replica's own is refused at the next primary.
-		password := replicationPassword(t, c)
-		must(t, db2.SQL(t.Context(), "ALTER USER repl@'%' IDENTIFIED VIA parsec USING PASSWORD('"+password+"')",
+		must(t, db2.SQL(t.Context(), "ALTER USER repl@'%' IDENTIFIED VIA parsec USING PASSWORD('"+replicationPassword(t, c)+"')"))
+		salted, err := db2.Value(t.Context(), "SELECT authentication_string FROM mysql.user WHERE user='repl'")
+		must(t, err)
+		alike := "VIA parsec USING '" + salted + "'" // of a password each server makes another hash
+		must(t, db2.SQL(t.Context(), "ALTER USER repl@'%' IDENTIFIED "+alike,
 			"CREATE USER own@'%' IDENTIFIED VIA parsec USING PASSWORD('own')", "GRANT REPLICATION SLAVE ON *.* TO own@'%'"))
 		must(t, db3.Set(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(c.Dir, "repl.password")}))
 		restart(t, c, db3)
@@ -42,7 +45,7 @@ func TestLoginsOfTheServer(t *testing.T) {
 		must(t, db1.SQL(t.Context(), "SET SESSION sql_log_bin=0", "ALTER USER own@'%' IDENTIFIED VIA parsec USING PASSWORD('another')"))
 		allConnectAlike(t, c, want, db2, db1, db3)
 		must(t, db1.SQL(t.Context(), "DROP USER own@'%'"))
-		wipedAfterALogin(t, c, want, db1, db3, "ALTER USER repl@'%' IDENTIFIED VIA parsec USING PASSWORD('?')")
+		wipedAfterALogin(t, c, want, db1, db3, "VIA parsec USING PASSWORD('another')", alike)
 	})
 	t.Run("mysql", func(t *testing.T) {
 		t.Parallel()
@@ -54,7 +57,7 @@ func TestLoginsOfTheServer(t *testing.T) {
 		}
 		want := tlsOf(t, db3)
 		allConnectAlike(t, c, want, db1, db2, db3)
-		wipedAfterALogin(t, c, want, db2, db3, "ALTER USER repl@'%' IDENTIFIED BY '?'")
+		wipedAfterALogin(t, c, want, db2, db3, "BY 'another'", "BY '"+replicationPassword(t, c)+"'")
 	})
 }
 
@@ -73,11 +76,11 @@ func allConnectAlike(t *testing.T, c *lab.Cluster, want map[string]string, old, 
 }
 
 // wipedAfterALogin: that a replica is connected does not prove its password. Its data go only
-// once it has got in anew. alter gives the account the password that takes the place of its ?.
-func wipedAfterALogin(t *testing.T, c *lab.Cluster, want map[string]string, primary, n *lab.Node, alter string) {
+// once it has got in anew. The account is IDENTIFIED by wrong first, and then by right.
+func wipedAfterALogin(t *testing.T, c *lab.Cluster, want map[string]string, primary, n *lab.Node, wrong, right string) {
 	t.Helper()
 	before, cures := identityOf(t, n), rebuilds(t, n)
-	must(t, primary.SQL(t.Context(), "SET SESSION sql_log_bin=0", strings.Replace(alter, "?", "another", 1)))
+	must(t, primary.SQL(t.Context(), "SET SESSION sql_log_bin=0", "ALTER USER repl@'%' IDENTIFIED "+wrong))
 	if code, said := resilver(t, n, slices.Concat(wipeNow, []string{"--follow"})...); code == 0 || !strings.Contains(said, "Access denied") {
 		t.Fatalf("wiped with a password that is refused: exit code %d: %s", code, said)
 	}
@@ -85,7 +88,7 @@ func wipedAfterALogin(t *testing.T, c *lab.Cluster, want map[string]string, prim
 	settled(t, n)
 	before.untouched(t, n)
 
-	must(t, primary.SQL(t.Context(), strings.Replace(alter, "?", replicationPassword(t, c), 1)))
+	must(t, primary.SQL(t.Context(), "ALTER USER repl@'%' IDENTIFIED "+right))
 	must(t, n.SQL(t.Context(), "STOP REPLICA", "START REPLICA"))
 	wellAgain(t, n)
 	if code, said := resilver(t, n, slices.Concat(wipeNow, []string{"--follow"})...); code != 0 {
