@@ -22,7 +22,7 @@ func (p *planning) planUnits(ctx context.Context) error {
 	if err != nil {
 		p.Notes = append(p.Notes, err.Error())
 	}
-	files, err := dropIns(p.program, p.Server.Unit, live, elsewhere, p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket"))
+	files, err := dropIns(p.program, p.Server.Unit, p.Config.StateDir, live, elsewhere, p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket"))
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/config"
 	"resilver/deploy"
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
@@ -58,12 +59,17 @@ var knownUnits = []string{"mysql.service", "mysqld.service", "mariadb.service"}
 
 // dropIns fit the units to this node's server: where its unit, its datadir and what
 // else it writes to are not the usual ones.
-func dropIns(program, unit, live string, elsewhere []string, hasSocket bool) ([]file, error) {
+func dropIns(program, unit, stateDir, live string, elsewhere []string, hasSocket bool) ([]file, error) {
 	guard, err := shipped("mysql.service.d/resilver.conf", program)
 	if err != nil {
 		return nil, err
 	}
 	guard = strings.ReplaceAll(guard, "--datadir "+shippedData, "--datadir "+quote.UnitArgument(live))
+	closed, err := quote.UnitLine(service.ClosedPath(stateDir))
+	if err != nil {
+		return nil, err
+	}
+	guard = strings.ReplaceAll(guard, service.ClosedPath(config.Default().StateDir), closed)
 	if !slices.Contains(knownUnits, unit) {
 		guard += "\n[Unit]\nRequires=" + service.FinishUnit + "\nAfter=" + service.FinishUnit + "\n"
 	}

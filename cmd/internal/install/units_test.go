@@ -22,13 +22,16 @@ func textOf(files []file, path string) string {
 // TestDropIns: the units of a usual server stay as they are shipped, and fit every
 // other one.
 func TestDropIns(t *testing.T) {
-	usual, err := dropIns("/usr/bin/resilver", "mariadb.service", "/var/lib/mysql", []string{"/var/lib", "/var/lib/logs"}, true)
+	usual, err := dropIns("/usr/bin/resilver", "mariadb.service", "/var/lib/resilver", "/var/lib/mysql", []string{"/var/lib", "/var/lib/logs"}, true)
 	if err != nil || len(usual) != 2 || !strings.Contains(textOf(usual, "mariadb.service.d/resilver.conf"), "\nExecCondition=+/usr/bin/resilver start-guard --datadir /var/lib/mysql\n") || !strings.Contains(textOf(usual, "mariadb.socket.d/resilver.conf"), "FlushPending") {
 		t.Errorf("%v: %+v", err, usual)
 	}
-	other, err := dropIns("/usr/local/bin/resilver", "mysqld-orders.service", "/data/mysql", []string{"/data", "/logs", "/logs"}, false)
+	other, err := dropIns("/usr/local/bin/resilver", "mysqld-orders.service", "/data/state", "/data/mysql", []string{"/data", "/logs", "/logs"}, false)
 	if err != nil || len(other) != 3 {
 		t.Fatalf("%v: %+v", err, other)
+	}
+	if guard := textOf(other, "mysqld-orders.service.d/resilver.conf"); !strings.Contains(guard, "\nEnvironmentFile=-/data/state/starts-closed.env\n") {
+		t.Errorf("another state_dir: %s", guard)
 	}
 	for path, want := range map[string][]string{
 		"mysqld-orders.service.d/resilver.conf": {"ExecCondition=+/usr/local/bin/resilver start-guard --datadir /data/mysql\n", "\nRequires=resilver-finish.service\n"},
@@ -47,7 +50,7 @@ func TestDropIns(t *testing.T) {
 // nothing is written.
 func TestDropInsOfNastyPaths(t *testing.T) {
 	const live, logs = "/srv/my data/100%h $$ ${HOME} \"it's\" \\/mysql", "/logs of db1"
-	files, err := dropIns("/opt/my tools/bin/resilver", "mariadb.service", live, []string{filepath.Dir(live), logs}, false)
+	files, err := dropIns("/opt/my tools/bin/resilver", "mariadb.service", "/var/lib/resilver", live, []string{filepath.Dir(live), logs}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +65,7 @@ func TestDropInsOfNastyPaths(t *testing.T) {
 		}
 	}
 	for program, live := range map[string]string{"/usr/bin/resilver": "/srv/a\nb", `/opt/"x"/bin/resilver`: "/srv/a"} {
-		if files, err := dropIns(program, "mariadb.service", live, nil, false); err == nil || len(files) > 0 {
+		if files, err := dropIns(program, "mariadb.service", "/var/lib/resilver", live, nil, false); err == nil || len(files) > 0 {
 			t.Errorf("%q for %q: %v, %v", program, live, files, err)
 		}
 	}
