@@ -216,7 +216,7 @@ func (s *spared[T]) of(source replica.SourceConfig, ask func() (value T, stands 
 }
 
 func (p sparing) TryLogin(ctx context.Context, source replica.SourceConfig) error {
-	return p.s.untried.of(source, func() (error, bool) { //nolint:staticcheck // the error is the value
+	return p.s.untried.of(source, func() (error, bool) {
 		err := p.s.Server.TryLogin(ctx, source)
 		return err, errors.Is(err, replica.ErrUntried)
 	})
