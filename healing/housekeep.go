@@ -38,6 +38,8 @@ func (h *Healer) leaveOpened(ctx context.Context) {
 // no part of a rebuild: an old datadir that cannot be removed, or not soon,
 // must not keep the lease.
 func (h *Healer) Housekeep(ctx context.Context) error {
+	hourly := time.NewTicker(housekeepEvery)
+	defer hourly.Stop()
 	for {
 		var closed <-chan time.Time
 		if h.o.StartsClosed() {
@@ -50,7 +52,7 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-h.ended:
-		case <-time.After(housekeepEvery):
+		case <-hourly.C:
 		}
 		obs := h.o.Server.Observe(ctx)
 		if !obs.Reachable || h.Progress() != nil {

@@ -31,9 +31,9 @@ func (r *Rebuild) keepClosed(context.Context) error {
 }
 
 // startAsConfigured gives the next start back to the option files, unless a rebuild has left
-// a copy in service that was never verified.
+// a copy in service that was never verified. One that never found the datadir has closed nothing.
 func (r *Rebuild) startAsConfigured(context.Context) error {
-	if r.j.Closed == nil && !r.j.Dead || r.o.LeftClosed(r.j.Live.Path) != "" {
+	if r.j.Live.Path == "" || r.o.LeftClosed(r.j.Live.Path) != "" {
 		return nil
 	}
 	return r.o.StartAsConfigured()
