@@ -31,6 +31,13 @@ func StartsClosed(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// takesOptions says that what is added to a command line reaches the server: that is a word of
+// it, and not within a script, which may pass on nothing.
+func takesOptions(command []string) bool {
+	program, err := SplitProgram(command)
+	return err == nil && !slices.Contains(program.Prefix, "-c") && !strings.ContainsAny(program.Prefix[len(program.Prefix)-1], " \t\n")
+}
+
 // closesBy says that the unit reads that file after all others, and hands it to the server.
 func (u unit) closesBy(path string) bool {
 	uses := func(word string) bool {

@@ -1,0 +1,23 @@
+package service
+
+import "testing"
+
+// TestScriptsCloseNothing: a supervisor is not counted on to close a server that a script starts.
+func TestScriptsCloseNothing(t *testing.T) {
+	for _, c := range []struct {
+		command []string
+		closes  bool
+	}{
+		{[]string{"/usr/sbin/mariadbd", "--defaults-file=/etc/my.cnf"}, true},
+		{[]string{"numactl", "--interleave=all", "mysqld"}, true},
+		{[]string{"/bin/sh", "-c", "exec /usr/sbin/mariadbd"}, false},
+		{[]string{"/bin/sh", "-ec", "exec /usr/sbin/mariadbd"}, false},
+		{[]string{"/bin/sh", "-c", "mariadbd"}, false},
+		{[]string{"/usr/local/bin/start-database"}, false},
+	} {
+		s := &Supervisor{o: SupervisorOptions{Command: c.command, ClosedFile: ClosedPath(t.TempDir())}}
+		if got := s.status().Closes; got != c.closes {
+			t.Errorf("%q: closes: %t", c.command, got)
+		}
+	}
+}
