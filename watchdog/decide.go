@@ -132,6 +132,9 @@ func Decide(in Input, now time.Time) Decision {
 		d.Guards, d.Donor = spared(d.Guards, "to repair rows"), cmp.Or(d.Donor, standing.Primary)
 	case d.Rewinds:
 		but := []string{"service", "source-account"}
+		if in.Facts.Self.Flavor == "mysql" { // which is started anew
+			but = append(but, "server-id")
+		}
 		if in.wantsProof() != "" {
 			but = append(but, "versions")
 		}

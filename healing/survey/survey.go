@@ -115,6 +115,9 @@ func (g *gathering) own() {
 	g.f.Proven = g.s.Proven()
 	if g.rows && g.rejoin { // it may have to start the server anew
 		g.service()
+		if g.known() {
+			g.nextIDOn(datadir.Ref{}, true)
+		}
 	}
 	if g.rows {
 		return
