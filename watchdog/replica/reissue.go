@@ -56,8 +56,8 @@ func WayPast(set string, primary watchdog.Observation) (string, error) {
 	var ways []string
 	waits := ""
 	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b writer) int { return int(a.domain) - int(b.domain) }) {
-		_, wrote := has[writer{w.domain, primary.ServerID}]
-		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && wrote {
+		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
+		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && until > 0 {
 			waits = fmt.Sprintf("once the primary has written %d more in domain %d; where it is idle, each `%s` there counts as one", own[w]-until, w.domain, loggedNothing)
 		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
 			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))

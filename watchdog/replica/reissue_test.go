@@ -46,6 +46,7 @@ func TestWayPast(t *testing.T) {
 		"a new primary's":       {"1-2-7", "1-2-5", "1", "passes by itself once the primary has written 2 more", "gtid_seq_no"},
 		"both":                  {"0-2-12,99-2-2", "0-1-9", "0", "gtid_seq_no=2;", "passes by itself"},
 		"an older sidecar":      {"0-2-12", "0-1-9", "", "passes by itself", "gtid_seq_no"},
+		"just promoted":         {"0-2-12", "0-3-9", "", "passes by itself", "gtid_seq_no"},
 		"which never was there": {"99-2-2", "0-1-9", "", "gtid_seq_no=2;", "passes"},
 	} {
 		got, err := WayPast(c.set, watchdog.Observation{ServerID: 1, Executed: c.executed, Domain: c.domain})
