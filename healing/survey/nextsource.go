@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,9 +46,9 @@ func (o *Options) nextSource(ctx context.Context, self watchdog.Observation, pri
 			return choice.source, err
 		}
 	}
-	others, silent := o.othersAccounts(ctx, v, primary.Report.Node)
+	others := o.otherReplicas(ctx, v, primary.Report.Node)
 	logins := []replica.Login{{User: o.User, Password: o.Password}}
-	for _, a := range others {
+	for _, a := range others.told {
 		logins = append(logins, replica.Login{User: a.User, Password: secret.New(a.Password)})
 	}
 	logins = slices.DeleteFunc(logins, func(l replica.Login) bool { return l.User == "" || l.Password.IsZero() })
@@ -62,21 +63,26 @@ func (o *Options) nextSource(ctx context.Context, self watchdog.Observation, pri
 			return choice.source, nil
 		}
 	}
-	return choice.rest(silent)
+	return choice.rest(others.silent)
 }
 
-// othersAccounts are those of the other replicas; silent is why some have not told theirs.
-func (o *Options) othersAccounts(ctx context.Context, v watchdog.View, primary string) (told []watchdog.Account, silent error) {
+// replicas are the accounts of the other replicas.
+type replicas struct {
+	told   []watchdog.Account
+	silent error // why some have not told theirs
+}
+
+func (o *Options) otherReplicas(ctx context.Context, v watchdog.View, primary string) (out replicas) {
 	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
 		if n := v.Nodes[node]; node == v.Self || node == primary || !n.Alive || n.Channels == 0 {
 			continue
 		}
 		a, err := o.Account(ctx, node)
-		if silent = errors.Join(silent, err); err == nil {
-			told = append(told, a)
+		if out.silent = errors.Join(out.silent, err); err == nil {
+			out.told = append(out.told, a)
 		}
 	}
-	return told, silent
+	return out
 }
 
 // accountChoice tries accounts with one source configuration.
@@ -147,10 +153,9 @@ const (
 const verifiesFrom = 110400
 
 // firstSource is what a server without a source is attached with, at the primary's own
-// address. Its TLS is the strongest that the cluster's servers have or had. Where none had
-// any, TLS is used if the primary offers it; where nothing is known of them, it is verified as
-// by the server's default.
-func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, login replica.Login, others []watchdog.Account, by caller) (replica.SourceConfig, error) {
+// address, and with the TLS that is usual in the cluster. Where that is none, TLS is used if the
+// primary offers it; where it is not known, it is verified as by the server's default.
+func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, login replica.Login, others replicas, by caller) (replica.SourceConfig, error) {
 	source, err := at(replica.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
 	if err != nil {
 		return source, err
@@ -159,50 +164,93 @@ func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, pr
 		source.RetryCount = retryCount
 	}
 	last, _ := o.Known.Last() // empty where it is lost
-	used := []*watchdog.SourceTLS{last.TLS}
-	for _, a := range others {
-		used = append(used, a.TLS)
+	usual, err := o.usualTLS(ctx, primary.Report.Node, others, last.TLS)
+	if err != nil {
+		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
 	}
-	promoted, err := o.Account(ctx, primary.Report.Node)
-	if err != nil && len(others) == 0 { // nobody has told
+	verifies := func(o watchdog.Observation) bool { return o.Flavor == "mariadb" && o.VersionNumber >= verifiesFrom }
+	if source.SourceTLS, err = strongest(usual, self.Datadir); err != nil {
 		return source, err
 	}
-	used = slices.DeleteFunc(append(used, promoted.TLS), func(t *watchdog.SourceTLS) bool { return t == nil })
-	if source.SourceTLS, err = strongest(used, self.Datadir); err != nil || source.TLS {
-		return source, err
+	if t := &source.SourceTLS; t.TLSCA+t.TLSCAPath == "" && verifies(primary.Observation) && !verifies(self) {
+		t.TLSVerify = false // by the password, of which this server knows nothing yet
 	}
-	source.TLSVerify = len(used) == 0 && self.Flavor == "mariadb" && min(self.VersionNumber, primary.Observation.VersionNumber) >= verifiesFrom
+	if source.SourceTLS = withOwn(source.SourceTLS, last.TLS, self.Datadir); source.TLS {
+		return source, nil
+	}
+	source.TLSVerify = len(usual) == 0 && verifies(self) && verifies(primary.Observation)
 	source.TLS, err = by.OffersTLS(ctx, source)
 	source.TLSVerify = source.TLSVerify && source.TLS
 	return source, err
 }
 
-// strongest is the first of the strongest settings whose files this node has. Another node's
-// own certificate is left out where it is not here: whether one is needed, the source says.
-// There is no way down to weaker ones.
-func strongest(used []*watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
+// usualTLS are the settings of the other replicas. What was is asked only where none tells: a CA
+// may have been given up since. Who is silent is not taken to have none.
+func (o *Options) usualTLS(ctx context.Context, primary string, others replicas, own *watchdog.SourceTLS) ([]watchdog.SourceTLS, error) {
+	var usual []watchdog.SourceTLS
+	add := func(t *watchdog.SourceTLS) {
+		if t != nil {
+			usual = append(usual, *t)
+		}
+	}
+	for _, a := range others.told {
+		add(a.TLS)
+	}
+	if len(usual) > 0 {
+		return usual, nil
+	}
+	promoted, err := o.Account(ctx, primary)
+	add(promoted.TLS)
+	if add(own); len(usual) > 0 {
+		return usual, nil
+	}
+	return nil, errors.Join(others.silent, err)
+}
+
+// strongest is the first of the strongest settings whose files this node has, but for a
+// client's certificate. There is no way down to weaker ones.
+func strongest(usual []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
 	most := 0
-	for _, t := range used {
+	for _, t := range usual {
 		most = max(most, t.Strength())
 	}
 	if most == 0 {
 		return watchdog.SourceTLS{}, nil
 	}
 	lacks := ""
-	for _, told := range used {
-		t := *told
+	for _, t := range usual {
 		if t.Strength() < most {
 			continue
 		}
-		if lacks = missing(datadir, t.TLSCA, t.TLSCAPath, t.TLSCRL, t.TLSCRLPath); lacks != "" {
-			continue
+		if lacks = missingTrust(datadir, t); lacks == "" {
+			return t, nil
 		}
-		if missing(datadir, t.TLSCert, t.TLSKey) != "" {
-			t.TLSCert, t.TLSKey = "", ""
-		}
-		return t, nil
 	}
 	return watchdog.SourceTLS{}, fmt.Errorf("%w: replicas of this cluster verify their source by %s, which this node lacks: copy it here from one of them", errAccount, lacks)
+}
+
+// withOwn is t, and no weaker than what this server had itself as far as that is still here.
+// Another node's certificate is left out where it is not here: whether one is needed, the source says.
+func withOwn(t watchdog.SourceTLS, own *watchdog.SourceTLS, datadir string) watchdog.SourceTLS {
+	if own != nil && own.TLS {
+		if own.Strength() > t.Strength() && missingTrust(datadir, *own) == "" {
+			t = *own
+		}
+		t.TLSVersion, t.TLSCipher = cmp.Or(t.TLSVersion, own.TLSVersion), cmp.Or(t.TLSCipher, own.TLSCipher)
+		t.TLSCiphersuites = cmp.Or(t.TLSCiphersuites, own.TLSCiphersuites)
+		if own.TLSCert != "" && missing(datadir, own.TLSCert, own.TLSKey) == "" {
+			t.TLSCert, t.TLSKey = own.TLSCert, own.TLSKey
+		}
+	}
+	if missing(datadir, t.TLSCert, t.TLSKey) != "" {
+		t.TLSCert, t.TLSKey = "", ""
+	}
+	return t
+}
+
+// missingTrust is the first file that is not here of those by which a source is verified.
+func missingTrust(datadir string, t watchdog.SourceTLS) string {
+	return missing(datadir, t.TLSCA, t.TLSCAPath, t.TLSCRL, t.TLSCRLPath)
 }
 
 // missing is the first of a server's paths at which nothing is.

@@ -157,7 +157,7 @@ func TestServerTriesTheRest(t *testing.T) {
 func TestTLSOfAFormerPrimary(t *testing.T) {
 	primary, view := afterFailover()
 	datadir := t.TempDir()
-	for _, name := range []string{"ca.pem", "db1.pem"} {
+	for _, name := range []string{"ca.pem", "db1.pem", "rotated.pem"} {
 		if err := os.WriteFile(filepath.Join(datadir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -171,6 +171,7 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		flavor                   string
 		version, primaryVersion  int
 		own, peer, primary, want *watchdog.SourceTLS
+		silent                   error
 		fails                    string
 	}{
 		"nobody has any":               {flavor: "mysql", version: 80400, primaryVersion: 80400, want: encrypted},
@@ -180,15 +181,23 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"or TLS altogether":            {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &watchdog.SourceTLS{}, want: encrypted},
 		"as the other replica":         {own: encrypted, peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"as it did itself":             {own: byCA("ca.pem", "db1.pem"), peer: byCA("ca.pem", "db4.pem"), want: byCA("ca.pem", "db1.pem")},
-		"as the primary did":           {peer: encrypted, primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
+		"as the primary did":           {primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
+		"which was given up":           {peer: encrypted, primary: byCA("old.pem", ""), want: encrypted},
+		"stronger than the others":     {own: byCA("ca.pem", ""), peer: encrypted, want: byCA("ca.pem", "")},
+		"the CA was changed":           {own: byCA("rotated.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"not upgraded yet":             {flavor: "mariadb", version: 101118, primaryVersion: 110809, peer: byPassword, want: encrypted},
+		"the replica is silent":        {silent: context.DeadlineExceeded, fails: "TLS settings of the other replicas"},
 		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which this node lacks"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}},
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: secret.New("3"),
 			Account: func(_ context.Context, node string) (watchdog.Account, error) {
+				if node == "db4" && c.silent != nil {
+					return watchdog.Account{}, c.silent
+				}
 				return map[string]watchdog.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
 			}}
-		primary.Observation.VersionNumber = c.primaryVersion
+		primary.Observation.Flavor, primary.Observation.VersionNumber = c.flavor, c.primaryVersion
 		got, err := o.NextSource(t.Context(), watchdog.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)
 		if c.want != nil && got.SourceTLS != *c.want || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %+v, %v", name, got.SourceTLS, err)

@@ -58,7 +58,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 // peerAccount is by which account this node's server replicates, or would.
 func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 	c, err := s.instance.Server.SourceConfig(ctx)
-	if err != nil && !errors.Is(err, replica.ErrNotReplica) && !errors.Is(err, replica.ErrSourceInFile) {
+	if err != nil && !errors.Is(err, replica.ErrNotReplica) && !errors.Is(err, replica.ErrSourceInFile) && !errors.Is(err, replica.ErrManySources) {
 		return watchdog.Account{}, err
 	}
 	tls := &c.SourceTLS
