@@ -138,6 +138,10 @@ func TestTheMildestWayBack(t *testing.T) {
 		"only without data":        {func(in *Input) { in.Facts.Strays = Strays{GTIDs: "uuid-db1:101", Harmless: true} }, RungRebuild, true, ""},
 		"no room, and none needed": {func(in *Input) { in.Facts.Errant, in.Policy.Archive, in.Facts.Free = some, true, 0 }, RungRebuild, true, ""},
 		"no room for a copy":       {func(in *Input) { in.Facts.Rejoin.Lacks, in.Facts.Free = some, 0 }, RungRebuild, false, "disk-space"},
+		"restarted as the primary's twin": {func(in *Input) {
+			in.Facts.Errant, in.Policy.Archive, in.Facts.Self.Flavor = some, true, "mysql"
+			in.Facts.Primary.Observation.ServerID, in.Facts.NextID = 77, NextID{ID: 77, By: ByOptionFiles}
+		}, RungRebuild, true, "server-id"},
 		"replicas follow it": {func(in *Input) {
 			in.Facts.Errant, in.Policy.Archive = some, true
 			attachTo(in.View, "db3", "db1")
