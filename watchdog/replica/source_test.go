@@ -151,10 +151,11 @@ func TestChanges(t *testing.T) {
 	if got := was.Changes(was); len(got) != 0 {
 		t.Errorf("nothing changed: %s", got)
 	}
-	fields := reflect.TypeFor[SourceConfig]()
-	for i := range fields.NumField() {
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
 		now := was
-		switch f := reflect.ValueOf(&now).Elem().Field(i); f.Interface().(type) {
+		switch f := reflect.ValueOf(&now).Elem().FieldByIndex(field.Index); f.Interface().(type) {
+		case watchdog.SourceTLS, []Login: // its fields follow; no settings of a server
+			continue
 		case string:
 			f.SetString("another")
 		case int:
@@ -168,15 +169,15 @@ func TestChanges(t *testing.T) {
 		case secret.Secret:
 			f.Set(reflect.ValueOf(secret.New("other-secret")))
 		default:
-			t.Fatalf("%s: of a type that this test does not know", fields.Field(i).Name)
+			t.Fatalf("%s: of a type that this test does not know", field.Name)
 		}
 		got := now.Changes(was)
-		name := fields.Field(i).Tag.Get("json")
+		name := field.Tag.Get("json")
 		if name == "-" {
 			name = "password"
 		}
 		if len(got) != 1 || !strings.HasPrefix(got[0], name+" ") || strings.Contains(got[0], "-secret") {
-			t.Errorf("%s: %q", fields.Field(i).Name, got)
+			t.Errorf("%s: %q", field.Name, got)
 		}
 	}
 }
