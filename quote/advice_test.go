@@ -47,7 +47,9 @@ func pieces(e ast.Expr, values []ast.Expr, next *int) (out []piece) {
 				*next, _ = strconv.Atoi(text[at[2]:at[3]])
 				*next--
 			}
-			if *next < len(values) {
+			if text[at[1]-1] == 'd' { // a number means nothing to a shell
+				out = append(out, piece{text: text[from:at[0]]})
+			} else if *next < len(values) {
 				out = append(out, piece{text: text[from:at[0]]}, piece{value: values[*next]})
 			}
 			from, *next = at[1], *next+1

@@ -23,11 +23,11 @@ const (
 // serverID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
 // must stay; on MySQL any will do that is free.
 func (g *guards) serverID() {
-	const id = "server-id"
+	const name = "server-id"
 	f := g.in.Facts
 	next, now := f.NextID, f.Self.ServerID
 	if next.By == "" {
-		g.unknown(id, Answer{Err: next.Err}.Open())
+		g.unknown(name, Answer{Err: next.Err}.Open())
 		return
 	}
 	why := ""
@@ -39,29 +39,29 @@ func (g *guards) serverID() {
 	case next.ID != now && f.Self.Flavor == "mariadb":
 		why = fmt.Sprintf("and is known as %d", now)
 	}
-	guard := g.add(id, why == "", fmt.Sprint(next.ID), fmt.Sprintf("by %s the server would come up with server_id %d, %s", next.By, next.ID, why))
+	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("by %s the server would come up with server_id %d, %s", next.By, next.ID, why))
 	if why == "" {
 		return
 	}
-	option := fmt.Sprintf("server_id=%d", now)
+	id := fmt.Sprint(now)
 	free := now != 0 && g.hasID(now) == ""
 	if !free {
-		option = "server_id=N"
+		id = "N"
 	}
 	switch {
 	case next.By == ByPersisted && g.in.Rollback:
 		guard.Cure = "the old datadir has that id: `resilver rebuild` copies from a donor instead"
 		return
 	case next.By == ByPersisted && f.Down != nil:
-		guard.Cure = "write `" + option + "` into its option file, and take server_id out of mysqld-auto.cnf in its datadir"
+		guard.Cure = "write `server_id=" + id + "` into its option file, and take server_id out of mysqld-auto.cnf in its datadir"
 	case next.By == ByPersisted:
-		guard.Cure = "run `SET PERSIST " + option + "` there"
+		guard.Cure = "run `SET PERSIST server_id=" + id + "` there"
 	case next.By == ByCommandLine:
-		guard.Cure = "put `--" + option + "` on its command line, and start it anew"
+		guard.Cure = "put `--server_id=" + id + "` on its command line, and start it anew"
 	case free || f.Down != nil:
-		guard.Cure = "write `" + option + "` into its option file, after any other; no restart is needed"
+		guard.Cure = "write `server_id=" + id + "` into its option file, after any other; no restart is needed"
 	default:
-		guard.Cure = "write `" + option + "` into its option file, after any other, and run `SET GLOBAL " + option + "` there"
+		guard.Cure = "write `server_id=" + id + "` into its option file, after any other, and run `SET GLOBAL server_id=" + id + "` there"
 	}
 	if !free {
 		guard.Cure += "; N is a number that no other server has"

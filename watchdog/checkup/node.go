@@ -234,6 +234,6 @@ func (f *Findings) writable(facts Facts) {
 	}
 	said := mariadb && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == watchdog.Fail })
 	if facts.Opens && !said {
-		f.Warn("next-start", "after its next start this replica accepts writes", "add `"+option+"=ON` to its option file")
+		f.Warn("next-start", "after its next start this replica accepts writes", "add "+option+"=ON to its option file")
 	}
 }

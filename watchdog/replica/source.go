@@ -152,7 +152,7 @@ func SourceInFile(replicates, superReadOnly bool) error {
 	if replicates {
 		before, after = "STOP REPLICA; "+before, after+"; START REPLICA"
 	}
-	return fmt.Errorf("%w: run `%sSET GLOBAL master_info_repository='TABLE'%s`, and take the option out of its option files", ErrSourceInFile, before, after)
+	return fmt.Errorf("%w; take the option out of its option files, and run there: %sSET GLOBAL master_info_repository='TABLE'%s", ErrSourceInFile, before, after)
 }
 
 // applierConfig is the stored configuration of an applier, or the one in memory: after

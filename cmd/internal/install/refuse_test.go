@@ -47,10 +47,10 @@ func TestRefuseMachine(t *testing.T) {
 // TestRefuseServer: a server for which a sidecar could do nothing.
 func TestRefuseServer(t *testing.T) {
 	for want, change := range map[string]func(*Server){
-		"member of a replication group":               func(s *Server) { s.Seen.GroupMember = true },
-		"gtid_mode is OFF_PERMISSIVE":                 func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
-		"`SET GLOBAL master_info_repository='TABLE'`": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
-		"`STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA`": func(s *Server) {
+		"member of a replication group":                    func(s *Server) { s.Seen.GroupMember = true },
+		"gtid_mode is OFF_PERMISSIVE":                      func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
+		"there: SET GLOBAL master_info_repository='TABLE'": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
+		"there: STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA": func(s *Server) {
 			s.Variables["master_info_repository"], s.Seen.SuperReadOnly, s.Seen.Sources = "FILE", true, []watchdog.SourceStatus{{AutoPosition: true}}
 		},
 		"gtid_mode is OFF here": func(s *Server) {
