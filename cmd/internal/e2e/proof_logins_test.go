@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"io"
 	"maps"
 	"os"
@@ -40,6 +41,7 @@ func TestLoginsOfTheServer(t *testing.T) {
 			"CREATE USER own@'%' IDENTIFIED VIA parsec USING PASSWORD('own')", "GRANT REPLICATION SLAVE ON *.* TO own@'%'"))
 		must(t, db3.Set(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(c.Dir, "repl.password")}))
 		restart(t, c, db3)
+		follows(t, db1, db2)
 		follows(t, db3, db2)
 		must(t, db3.SQL(t.Context(), "STOP REPLICA", "CHANGE MASTER TO MASTER_USER='own', MASTER_PASSWORD='own'", "START REPLICA"))
 		must(t, db1.SQL(t.Context(), "SET SESSION sql_log_bin=0", "ALTER USER own@'%' IDENTIFIED VIA parsec USING PASSWORD('another')"))
@@ -79,6 +81,11 @@ func allConnectAlike(t *testing.T, c *lab.Cluster, want map[string]string, old, 
 // once it has got in anew. The account is IDENTIFIED by wrong first, and then by right.
 func wipedAfterALogin(t *testing.T, c *lab.Cluster, want map[string]string, primary, n *lab.Node, wrong, right string) {
 	t.Helper()
+	equal(t, c)
+	must(t, lab.WaitFor(t.Context(), time.Minute, "the others to be relied on", func(context.Context) (bool, string) {
+		_, said := resilver(t, n, "plan", "--wipe-first")
+		return !strings.Contains(said, "fewer than two other nodes"), said
+	}))
 	before, cures := identityOf(t, n), rebuilds(t, n)
 	must(t, primary.SQL(t.Context(), "SET SESSION sql_log_bin=0", "ALTER USER repl@'%' IDENTIFIED "+wrong))
 	if code, said := resilver(t, n, slices.Concat(wipeNow, []string{"--follow"})...); code == 0 || !strings.Contains(said, "Access denied") {
