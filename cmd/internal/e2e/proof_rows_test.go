@@ -129,9 +129,12 @@ func (r *ruled) round(t *testing.T, n int) {
 	r.damage(t, []*lab.Node{db3}, 6)
 	r.damage(t, []*lab.Node{db2, db3}, 6)
 	var broken int
-	for id := range r.rows(t, db1, r.table) { // db2 loses it, too, and stops there
-		broken = id
-		break
+	onDB3 := r.rows(t, db3, r.table)
+	for id := range r.rows(t, db1, r.table) { // db2 loses it, too, and stops there alone
+		if _, has := onDB3[id]; has {
+			broken = id
+			break
+		}
 	}
 	must(t, behind(t.Context(), db2, func(ctx context.Context, conn *sql.Conn) error {
 		_, err := conn.ExecContext(ctx, fmt.Sprintf("DELETE FROM %s WHERE id = %d", r.table, broken))
