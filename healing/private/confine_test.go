@@ -137,7 +137,7 @@ func TestInvariant16ScratchOfAnOrdinaryUser(t *testing.T) {
 				try := exec.Command("true")
 				try.SysProcAttr = &as
 				if err := try.Run(); err != nil {
-					t.Skipf("no user namespaces here: %v", err)
+					t.Fatalf("the tests need user namespaces: %v", err)
 				}
 			}
 			holder, _ := heldScratchAs(t, o, as)
