@@ -86,7 +86,7 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: guard wipe-first: the login at the source: %w; the replica must replicate, or have stopped for its logs, with the password that it has stored", errCancelled, err)
+		return fmt.Errorf("%w: guard wipe-first: the login at the source: %w; mend the account at the source, or give the replica its password (CHANGE REPLICATION SOURCE, CHANGE MASTER), and ask again", errCancelled, err)
 	}
 	return nil
 }
