@@ -30,8 +30,13 @@ const (
 
 const (
 	caValidity = 10 * 365 * 24 * time.Hour
-	// backdate allows for clocks that are a little behind.
-	backdate = 5 * time.Minute
+	// backdate allows for a clock that is ahead where a certificate is made, or behind
+	// where it is shown.
+	backdate = 4 * time.Hour
+	// issuedUnit is the unit in a node's subject that says when its certificate was made.
+	// One without it is of an earlier release, which began them oldBackdate before.
+	issuedUnit  = "issued " + time.RFC3339
+	oldBackdate = 5 * time.Minute
 
 	pemCert = "CERTIFICATE"
 	pemKey  = "PRIVATE KEY"
@@ -46,6 +51,7 @@ type Info struct {
 	Node        string // empty: a CA
 	CA          bool
 	Hosts       []string
+	Issued      time.Time // of a node's: when it was made, by the clock there
 	NotBefore   time.Time
 	NotAfter    time.Time
 	Issuer      string
@@ -53,8 +59,15 @@ type Info struct {
 	Fingerprint string // SHA-256 of the certificate, hex
 }
 
-// Issued is when it was made, by the clock of the machine that made it.
-func (i Info) Issued() time.Time { return i.NotBefore.Add(backdate) }
+// issued is when a node's certificate was made, by the clock of the machine that made it.
+func issued(cert *x509.Certificate) time.Time {
+	for _, unit := range cert.Subject.OrganizationalUnit {
+		if at, err := time.Parse(issuedUnit, unit); err == nil {
+			return at
+		}
+	}
+	return cert.NotBefore.Add(oldBackdate)
+}
 
 // InitCA makes a new certificate authority for a cluster: ca.crt and ca.key
 // in dir, which is made where it is missing. It refuses to replace one.
@@ -123,6 +136,7 @@ func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 	if template.NotAfter.After(ca.Leaf.NotAfter) {
 		template.NotAfter = ca.Leaf.NotAfter
 	}
+	template.Subject.OrganizationalUnit = []string{template.NotBefore.Add(backdate).UTC().Format(issuedUnit)}
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	template.URIs = append(template.URIs, nameURI(cluster, node))
@@ -158,7 +172,7 @@ func Show(file string) (Info, error) {
 	}
 	sum := sha256.Sum256(cert.Raw)
 	info := Info{Cluster: cluster, Node: node, CA: cert.IsCA, Hosts: append([]string{}, cert.DNSNames...),
-		NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Issuer: cert.Issuer.CommonName,
+		Issued: issued(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Issuer: cert.Issuer.CommonName,
 		Serial: cert.SerialNumber.Text(16), Fingerprint: hex.EncodeToString(sum[:])}
 	for _, ip := range cert.IPAddresses {
 		info.Hosts = append(info.Hosts, ip.String())

@@ -1,11 +1,13 @@
 package peer
 
 import (
+	"crypto/x509"
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -84,4 +86,34 @@ func TestCertificatesRefuse(t *testing.T) {
 	if err := Issue(ca, out, "orders", "db3", nil, 0); err == nil {
 		t.Error("a validity of nothing: accepted")
 	}
+}
+
+// TestCertificatesOfAClockThatIsAhead: they count at once, and still say when they were made,
+// by which those of a removed node are told from its new ones.
+func TestCertificatesOfAClockThatIsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, right := t.TempDir(), time.Now()
+		time.Sleep(3 * time.Hour)
+		if err := errors.Join(InitCA(dir, "orders"), Issue(dir, dir, "orders", "db1", nil, time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		ca, caErr := readCert(filepath.Join(dir, CACertFile))
+		cert, err := readCert(filepath.Join(dir, "db1.crt"))
+		if err := errors.Join(caErr, err); err != nil {
+			t.Fatal(err)
+		}
+		roots := x509.NewCertPool()
+		roots.AddCert(ca)
+		if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: right}); err != nil {
+			t.Error(err)
+		}
+		if who, err := bearerOf(cert); err != nil || !who.issued.Equal(time.Now()) {
+			t.Errorf("made at %s, counts as of %s: %v", time.Now(), who.issued, err)
+		}
+		// As earlier releases made it.
+		cert.Subject.OrganizationalUnit, cert.NotBefore = nil, right.Add(-5*time.Minute)
+		if who, err := bearerOf(cert); err != nil || !who.issued.Equal(right) {
+			t.Errorf("made at %s, counts as of %s: %v", right, who.issued, err)
+		}
+	})
 }

@@ -39,7 +39,7 @@ type bearer struct {
 
 func bearerOf(cert *x509.Certificate) (bearer, error) {
 	_, node, err := names(cert)
-	return bearer{node, cert.NotBefore.Add(backdate)}, err
+	return bearer{node, issued(cert)}, err
 }
 
 // admit says why a node may not come in, or may only ask to join.

@@ -21,7 +21,7 @@ func (p *planning) refuseClock(context.Context) error {
 	// With a certificate that counts only later nobody can be asked.
 	if cert, err := peer.Show(p.Config.Cluster.TLS.Cert); err == nil && time.Now().Before(cert.NotBefore) {
 		return fmt.Errorf("%s that of the machine that made the bundle. Mend it: %s. If that machine was wrong, set its clock, and make the bundle anew: `%s`",
-			apart(time.Until(cert.Issued())), p.setsClock(), quote.Shell("resilver", "setup", "--cluster", p.Bundle.Cluster, "--renew", p.Node))
+			apart(time.Until(cert.Issued)), p.setsClock(), quote.Shell("resilver", "setup", "--cluster", p.Bundle.Cluster, "--renew", p.Node))
 	}
 	if node, ahead := p.others.nearest(); ahead.Abs() > maxOff {
 		return fmt.Errorf("%s that of %s. Mend it, or that one, and run this again: %s", apart(ahead), node, p.setsClock())
