@@ -192,12 +192,21 @@ func systemic(in Input, now time.Time) []string {
 	if mine.IsZero() {
 		mine = now // a fault seen just now
 	}
-	near := func(t Stamp) bool { return t.Sub(mine).Abs() <= in.Policy.SystemicWindow }
+	near := func(node string, t Stamp) bool {
+		apart := t.Sub(mine)
+		if n := in.View.Nodes[node]; n.Fresh(in.Policy.Fresh) && !n.Time.IsZero() {
+			// Its clock is not this one's, and may have been right when it noted t.
+			if ahead := n.Time.Add(n.Age).Sub(now); ahead.Abs() > MaxSkew {
+				apart = min(apart.Abs(), (apart - ahead).Abs())
+			}
+		}
+		return apart.Abs() <= in.Policy.SystemicWindow
+	}
 	found := map[string]string{}
 	for _, name := range names(in.View) {
 		n := in.View.Nodes[name]
 		same := n.FaultGTID != "" && n.FaultGTID == in.Diagnosis.Evidence.GTID
-		if name != in.View.Self && n.Heard && n.Class == ClassDivergent && n.Reason != ReasonOtherHistory && (same || near(n.Since)) {
+		if name != in.View.Self && n.Heard && n.Class == ClassDivergent && n.Reason != ReasonOtherHistory && (same || near(name, n.Since)) {
 			found[name] = fmt.Sprintf("%s (%s since %s)", name, n.Reason, n.Since)
 		}
 	}
@@ -207,7 +216,7 @@ func systemic(in Input, now time.Time) []string {
 				continue
 			}
 			is := d.State.Diagnosis
-			if same := is.Evidence.GTID != "" && is.Evidence.GTID == in.Diagnosis.Evidence.GTID; same || near(is.Since) {
+			if same := is.Evidence.GTID != "" && is.Evidence.GTID == in.Diagnosis.Evidence.GTID; same || near(d.Node, is.Since) {
 				found[d.Node] = fmt.Sprintf("%s (%s since %s)", d.Node, is.Reason, is.Since)
 			}
 		}
@@ -217,7 +226,7 @@ func systemic(in Input, now time.Time) []string {
 		if since.IsZero() {
 			since = r.Started
 		}
-		if r.Node != in.View.Self && r.Cause.Class == ClassDivergent && r.Cause.Reason != ReasonOtherHistory && near(since) && found[r.Node] == "" {
+		if r.Node != in.View.Self && r.Cause.Class == ClassDivergent && r.Cause.Reason != ReasonOtherHistory && near(r.Node, since) && found[r.Node] == "" {
 			found[r.Node] = fmt.Sprintf("%s (%s since %s, rebuilt since %s)", r.Node, r.Cause.Reason, since, r.Started)
 		}
 	}

@@ -88,6 +88,10 @@ type Pause struct {
 	Node   string `json:"node"`  // empty: the whole cluster
 }
 
+// Same says that both are one pause, whatever their ends. Who asks does not tell them
+// apart: most operators are root.
+func (p *Pause) Same(o Pause) bool { return p.Node == o.Node && p.By == o.By && p.Reason == o.Reason }
+
 // Cure is what ends the pause.
 func (p *Pause) Cure() string {
 	cure := "`resilver resume`"
@@ -107,8 +111,12 @@ type Breaker struct {
 	Since  Stamp  `json:"since"`
 }
 
+// MaxSkew is how far clocks may differ and still be taken as they are.
+const MaxSkew = time.Minute
+
 // LeaseState is what this node's copy of the machine says: for display and
-// for deciding whether to ask. Authority comes from the answer alone.
+// for deciding whether to ask. Authority comes from the answer alone. Pauses and
+// attempts are by this node's clock, however wrong that or the leader's is.
 type LeaseState struct {
 	ClusterID string
 	Quorum    bool   // a leader is known
@@ -120,7 +128,7 @@ type LeaseState struct {
 	// Lapsed is when Lease must have expired, by this node's own count, where no
 	// leader is known that could say so; else absent.
 	Lapsed   Stamp
-	Pauses   []Pause // at most one for the cluster and one a node
+	Pauses   []Pause // the one that ends last first
 	Breaker  Breaker
 	History  []Record  // newest first, bounded
 	Attempts Attempts  // what counts of it, and of what was before
@@ -132,7 +140,7 @@ type LeaseState struct {
 	// Awaited are the members that keep the group from going by the rules of this release.
 	Awaited   []string
 	LastToken uint64
-	Clock     time.Time // the largest leader's wall time the machine has seen
+	Clock     time.Time // the group's time, as of its last command
 	Voters    []string
 	Members   []string // the voters among them
 	Applied   uint64

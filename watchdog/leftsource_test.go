@@ -113,3 +113,26 @@ func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
 		}
 	}
 }
+
+// TestSystemicWithAWrongClock: faults that began together did so whatever the other's clock says.
+func TestSystemicWithAWrongClock(t *testing.T) {
+	for _, off := range []time.Duration{day, -day} {
+		for apart, want := range map[time.Duration]bool{30 * time.Second: true, time.Hour: false} {
+			for _, rebuilt := range []bool{false, true} {
+				in := broken()
+				in.Policy.SystemicWindow = time.Minute
+				n, since := in.View.Nodes["db3"], StampOf(in.Diagnosis.Since.Add(off-apart))
+				n.Time = StampOf(now.Add(off - n.Age))
+				if rebuilt {
+					in.Lease.History = []Record{{Node: "db3", Cause: Cause{Class: ClassDivergent, Reason: ReasonRowMissing, Since: since}, Outcome: Healed}}
+				} else {
+					n.Class, n.Reason, n.Since = ClassDivergent, ReasonRowMissing, since
+				}
+				in.View.Nodes["db3"] = n
+				if got := systemic(in, now); len(got) > 0 != want {
+					t.Errorf("clock %s off, faults %s apart, rebuilt %t: %v", off, apart, rebuilt, got)
+				}
+			}
+		}
+	}
+}

@@ -1,9 +1,14 @@
 package lease
 
 import (
+	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog"
 )
 
 // drift is the bound that is assumed on how far two nodes' clocks run apart
@@ -34,3 +39,122 @@ func holderSpan(ttl time.Duration) time.Duration {
 func expirySpan(ttl time.Duration) time.Duration {
 	return ttl + time.Duration(float64(ttl)*drift)
 }
+
+// tickEvery is how often the log is told the time while something runs out by it. A node
+// that has restarted knows no more of what has passed, and must not take that for a step.
+const tickEvery = watchdog.MaxSkew / 2
+
+// advance takes the time of a command. Where the leader's clock has stepped, what runs
+// out by time steps with it, so that as much of it is left as before.
+func (s *state) advance(c command) {
+	switch {
+	case c.Skew == nil || s.Edition < knowsSkew:
+	case s.Skew == nil: // by the rules before, the largest time stayed, also a wrong one
+		s.retime(func(at int64) int64 { return min(at, c.At) })
+		s.redate(min(0, c.At-s.Clock), c.At)
+		s.Clock, s.Skew = c.At, c.Skew
+	default:
+		s.shift(*c.Skew-*s.Skew, c.At)
+		s.Skew = c.Skew
+	}
+	s.Clock = max(s.Clock, c.At)
+}
+
+// shift moves the state to a clock that is step ahead of its own and says now, both in
+// milliseconds. It writes to nothing that a copy of the state shares.
+func (s *state) shift(step, now int64) {
+	if step == 0 {
+		return
+	}
+	s.Clock += step
+	s.retime(func(at int64) int64 { return at + step })
+	s.redate(min(0, step), now)
+	s.Pauses = slices.Clone(s.Pauses)
+	for i, p := range s.Pauses {
+		s.Pauses[i].Until = shifted(p.Until, step)
+	}
+}
+
+// retime changes the times from which budgets and cooldowns count.
+func (s *state) retime(to func(at int64) int64) {
+	s.Charges, s.Nodes = slices.Clone(s.Charges), maps.Clone(s.Nodes)
+	for i, c := range s.Charges {
+		s.Charges[i].At = to(c.At)
+	}
+	for name, n := range s.Nodes {
+		if n.Ended != 0 {
+			n.Ended = to(n.Ended)
+			s.Nodes[name] = n
+		}
+	}
+}
+
+// redate moves the records that lie in the future: donors and drills are left alone for a
+// while after them. The others say when something was, and stay.
+func (s *state) redate(step, now int64) {
+	s.History = slices.Clone(s.History)
+	for i, r := range s.History {
+		if max(r.Started.UnixMilli(), r.Ended.UnixMilli()) > now {
+			s.History[i].Started, s.History[i].Ended = shifted(r.Started, step), shifted(r.Ended, step)
+		}
+	}
+}
+
+func shifted(at watchdog.Stamp, step int64) watchdog.Stamp {
+	if at.IsZero() {
+		return at
+	}
+	return watchdog.StampOf(time.UnixMilli(at.UnixMilli() + step))
+}
+
+// timed says that a pause, a budget or a cooldown may still have to run out.
+func (s *state) timed() bool {
+	last := int64(0)
+	for _, c := range s.Charges {
+		last = max(last, c.At)
+	}
+	for _, n := range s.Nodes {
+		last = max(last, n.Ended)
+	}
+	return last > s.Clock-watchdog.MaxCooldown.Milliseconds() ||
+		slices.ContainsFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Until.UnixMilli() > s.Clock })
+}
+
+// step is how far a wall clock that says now is ahead of the group's time and of what this
+// node has itself seen pass since, in milliseconds; 0 where they agree.
+func (m *machine) step(now time.Time) int64 {
+	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockAt).Milliseconds()
+	if m.state.Skew == nil || max(step, -step) <= watchdog.MaxSkew.Milliseconds() {
+		return 0
+	}
+	return step
+}
+
+// stamp gives a command the leader's time. It carries the sum of all steps, and not the
+// last: several commands may be on their way with the same one.
+func (m *machine) stamp(c *command, wall func() time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := wall()
+	c.At, c.Skew = now.UnixMilli(), nil
+	if s := m.state; s.Skew != nil {
+		c.Skew = new(*s.Skew + m.step(now))
+	} else if s.Edition >= knowsSkew {
+		c.Skew = new(int64)
+	}
+}
+
+// tellTime is done by the leader, where no other command has done it.
+func (n *Node) tellTime(ctx context.Context, inst *instance) {
+	m := inst.machine
+	m.mu.Lock()
+	s := m.state
+	due := s.Edition >= knowsSkew && (s.Skew == nil || m.step(inst.wall()) != 0 || time.Since(m.clockAt) >= tickEvery && s.timed())
+	m.mu.Unlock()
+	if due {
+		n.propose(ctx, inst, command{Op: opTick})
+	}
+}
+
+// tick does nothing that not every command does.
+func (*state) tick(uint64, command) answer { return answer{Code: codeOK} }

@@ -27,6 +27,7 @@ const (
 	opExpire    op = "expire"           // local
 	opOverdue   op = "critical-overdue" // local
 	opAmend     op = "amend-rules"      // local
+	opTick      op = "tick"             // local
 	opPause     op = "pause"
 	opResume    op = "resume"
 	opAck       op = "ack"
@@ -41,16 +42,18 @@ const (
 // command is one entry of the log. Node is who asks, as authenticated by the
 // node that proposed the entry; At is the proposing leader's wall time.
 type command struct {
-	V       int               `json:"v"`
-	Req     string            `json:"req"` // a repeat gets the first answer
-	Op      op                `json:"op"`
-	At      int64             `json:"at"` // milliseconds since 1970
+	V   int    `json:"v"`
+	Req string `json:"req"` // a repeat gets the first answer
+	Op  op     `json:"op"`
+	At  int64  `json:"at"` // milliseconds since 1970
+	// Skew is the sum of the steps that the leaders' clocks have made, in milliseconds.
+	Skew    *int64            `json:"skew,omitempty"`
 	Node    string            `json:"node"`
 	ID      string            `json:"id,omitempty"` // rebuild id, or the cluster's id
 	Token   uint64            `json:"token,omitempty"`
 	Renewed uint64            `json:"renewed,omitempty"`
 	Edition int               `json:"edition,omitempty"`
-	TTL     time.Duration     `json:"ttl,omitempty"`
+	TTL     time.Duration     `json:"ttl,omitempty"` // of a lease, or of a pause
 	Reason  string            `json:"reason,omitempty"`
 	Request *watchdog.Request `json:"request,omitempty"`
 	Record  *watchdog.Record  `json:"record,omitempty"`

@@ -21,13 +21,15 @@ import (
 //     replica is no attempt at healing.
 //  6. Servers that accept writes beside the one that an operator names for the primary are
 //     among those that were it before.
-const edition = knowsBeside
+//  7. What runs out by time steps with the leader's clock. A pause replaces no other.
+const edition = knowsSkew
 
 const (
 	knowsRemovals = 3
 	knowsPrimary  = 4
 	knowsConfig   = 5
 	knowsBeside   = 6
+	knowsSkew     = 7
 )
 
 // amended changes the rules by which the machine goes, never back, and begins to change

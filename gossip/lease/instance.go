@@ -31,6 +31,7 @@ type instance struct {
 	layer   *layer
 	store   *guardedStore
 	machine *machine
+	wall    func() time.Time
 	began   time.Time // or when an earlier instance last heard of a leader
 
 	// leads is the term whose barrier this node has passed as leader, else 0.
@@ -58,7 +59,7 @@ func (n *Node) newInstance() (_ *instance, err error) {
 	if err != nil {
 		return nil, err
 	}
-	i := &instance{machine: newMachine(n.remembered), began: time.Now(), failed: make(chan struct{}), closing: make(chan struct{})}
+	i := &instance{machine: newMachine(n.remembered), wall: o.wall, began: time.Now(), failed: make(chan struct{}), closing: make(chan struct{})}
 	i.store = &guardedStore{backend: back, dir: o.StateDir, fence: i.fail}
 	defer func() {
 		if err != nil {
@@ -150,7 +151,12 @@ func (i *instance) close() error {
 // apply proposes a command here, and waits until it is committed and applied,
 // or its outcome is unknown. The leader's wall time is added.
 func (i *instance) apply(ctx context.Context, c command) (answer, error) {
-	c.At = time.Now().UnixMilli()
+	if i.leads.Load() != i.raft.CurrentTerm() { // a step is measured against all that was before
+		if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
+			return answer{}, err
+		}
+	}
+	i.machine.stamp(&c, i.wall)
 	b, err := json.Marshal(c)
 	if err != nil {
 		return answer{}, fmt.Errorf("write command: %w", err)

@@ -50,6 +50,7 @@ func (n *Node) lead(ctx context.Context, inst *instance) {
 		}
 		n.expireLease(ctx, inst)
 		n.endFounding(ctx, inst)
+		n.tellTime(ctx, inst)
 		if now := time.Now(); now.After(nextRoll) {
 			n.keepMembers(ctx, inst, members)
 			n.amendRules(ctx, inst)

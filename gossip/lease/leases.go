@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -197,11 +198,11 @@ func (n *Node) State() watchdog.LeaseState {
 		n.mu.Lock()
 		last, heard := n.last, n.heard
 		n.mu.Unlock()
-		v := last.view()
+		v := last.view(n.opts.wall())
 		v.Heard = watchdog.StampOf(heard)
 		return v
 	}
-	v := inst.machine.view()
+	v := inst.machine.view(n.opts.wall())
 	if why := n.refused.Load(); why != nil {
 		v.Refused = *why
 	}
@@ -234,7 +235,32 @@ func (n *Node) State() watchdog.LeaseState {
 
 // Pause implements watchdog.Leases.
 func (n *Node) Pause(ctx context.Context, p watchdog.Pause) error {
-	return n.operate(ctx, "pause", command{Op: opPause, Pause: &p})
+	c := command{Op: opPause, Pause: &p}
+	inst, done := n.instance()
+	if inst != nil && inst.machine.edition() < knowsSkew {
+		p = joined(p, inst.machine.view(n.opts.wall()).Pauses)
+	}
+	done()
+	if !p.Until.IsZero() {
+		c.TTL = p.Until.Sub(n.opts.wall())
+	}
+	return n.operate(ctx, "pause", c)
+}
+
+// joined is a pause that also stands for the one that it replaces by the rules before knowsSkew.
+func joined(p watchdog.Pause, others []watchdog.Pause) watchdog.Pause {
+	for _, old := range others {
+		if old.Node != p.Node {
+			continue
+		}
+		p.Until = slices.MinFunc([]watchdog.Pause{p, old}, longestFirst).Until
+		if old.By == p.By && strings.HasPrefix(old.Reason+";", p.Reason+";") {
+			p.Reason = old.Reason
+		} else {
+			p.Reason += "; and by " + old.By + ": " + old.Reason
+		}
+	}
+	return p
 }
 
 // Resume implements watchdog.Leases.

@@ -22,6 +22,7 @@ type machine struct {
 	state       *state
 	key         renewal
 	heardAt     time.Time
+	clockAt     time.Time // when the state's Clock was last set here
 	founded     uint64
 	foundedAt   time.Time
 	configIndex uint64
@@ -46,7 +47,11 @@ func (m *machine) Apply(l *raft.Log) any {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	clock := m.state.Clock
 	a := m.state.apply(l.Index, c)
+	if m.state.Clock != clock {
+		m.clockAt = time.Now()
+	}
 	m.index, a.Index = l.Index, l.Index
 	m.removed.learn(m.state.Removed)
 	m.learn(m.state.Primary, m.state.Config)
@@ -115,7 +120,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state = s
+	m.state, m.clockAt = s, time.Now()
 	m.removed.learn(s.Removed)
 	m.learn(s.Primary, s.Config)
 	m.key, m.founded = renewal{}, 0
@@ -187,12 +192,13 @@ func (m *machine) check(donor, clusterID string, token uint64, holder string) er
 	return nil
 }
 
-// view copies the state for display. Its lease has lapsed where this copy has seen
-// no renewal for the lease's whole time: true unless a leader says otherwise.
-func (m *machine) view() watchdog.LeaseState {
+// view copies the state for display, by a clock that says now. Its lease has lapsed where this copy
+// has seen no renewal for the lease's whole time: true unless a leader says otherwise.
+func (m *machine) view(now time.Time) watchdog.LeaseState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := m.state
+	s := *m.state
+	s.shift(m.step(now), now.UnixMilli())
 	v := watchdog.LeaseState{
 		ClusterID: s.ClusterID, Breaker: s.Breaker, LastToken: s.LastToken,
 		History: slices.Clone(s.History), Accepted: s.Accepted,
@@ -211,11 +217,11 @@ func (m *machine) view() watchdog.LeaseState {
 			v.Lapsed = watchdog.StampOf(m.heardAt.Add(span))
 		}
 	}
-	now := time.Now()
 	for _, p := range s.Pauses {
 		if p.Until.IsZero() || p.Until.After(now) {
 			v.Pauses = append(v.Pauses, p)
 		}
 	}
+	slices.SortStableFunc(v.Pauses, longestFirst)
 	return v
 }

@@ -1,7 +1,9 @@
 package lease
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"resilver/watchdog"
@@ -12,7 +14,7 @@ var operations = map[op]func(s *state, index uint64, c command) answer{
 	opInit: (*state).init, opAcquire: (*state).acquire, opRenew: (*state).renew, opEnter: (*state).enter,
 	opRelease: (*state).release, opAdopt: (*state).adopt, opExpire: (*state).expire, opOverdue: (*state).overdue,
 	opPause: (*state).pause, opResume: (*state).resume, opAck: (*state).ack, opAccept: (*state).accept, opAmend: (*state).amended, opRemove: (*state).remove,
-	opPrimary: (*state).appoint, opLose: (*state).lose, opConfigure: (*state).configure,
+	opPrimary: (*state).appoint, opLose: (*state).lose, opConfigure: (*state).configure, opTick: (*state).tick,
 }
 
 func (s *state) renew(index uint64, c command) answer {
@@ -169,14 +171,35 @@ func (s *state) pause(_ uint64, c command) answer {
 	}
 	p := *c.Pause
 	p.By, p.Reason, p.Node = cut(p.By), cut(p.Reason), cut(p.Node)
+	replaces := func(old watchdog.Pause) bool { return old.Node == p.Node }
+	if s.Edition >= knowsSkew {
+		if c.TTL != 0 { // the asker's clock need not be the leader's
+			p.Until = shifted(s.stamp(), c.TTL.Milliseconds())
+		}
+		replaces = p.Same
+		if i := slices.IndexFunc(s.Pauses, p.Same); i >= 0 {
+			p = slices.MinFunc([]watchdog.Pause{p, s.Pauses[i]}, longestFirst)
+		}
+	}
 	s.Pauses = slices.DeleteFunc(s.Pauses, func(old watchdog.Pause) bool {
-		return old.Node == p.Node || !old.Until.IsZero() && old.Until.UnixMilli() <= s.Clock
+		return replaces(old) || !old.Until.IsZero() && old.Until.UnixMilli() <= s.Clock
 	})
 	if len(s.Pauses) >= maxPauses {
 		return refused("paused", fmt.Sprintf("there are %d pauses already", len(s.Pauses)))
 	}
 	s.Pauses = append(s.Pauses, p)
 	return answer{Code: codeOK}
+}
+
+// longestFirst orders pauses by their ends.
+func longestFirst(a, b watchdog.Pause) int {
+	end := func(p watchdog.Pause) int64 {
+		if p.Until.IsZero() {
+			return math.MaxInt64
+		}
+		return p.Until.UnixMilli()
+	}
+	return cmp.Compare(end(b), end(a))
 }
 
 func (s *state) resume(_ uint64, c command) answer {

@@ -57,6 +57,7 @@ type Options struct {
 
 	// Tests put these in the place of the machine's own.
 	clock   func() time.Duration
+	wall    func() time.Time
 	open    func(dir string) (backend, error)
 	resolve func(ctx context.Context, host string) ([]string, error)
 	edition int
@@ -109,6 +110,9 @@ func (o *Options) fill() {
 	o.Heartbeat = o.heartbeat()
 	if o.clock == nil {
 		o.clock = boottime
+	}
+	if o.wall == nil {
+		o.wall = time.Now
 	}
 	if o.open == nil {
 		o.open = openBackend

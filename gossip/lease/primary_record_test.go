@@ -91,7 +91,7 @@ func TestRecordSurvivesASnapshot(t *testing.T) {
 	if err := m.Restore(io.NopCloser(bytes.NewReader(b))); err != nil {
 		t.Fatal(err)
 	}
-	if p := m.view().Primary; p == nil || *p != record.PrimaryRecord {
+	if p := m.view(time.Now()).Primary; p == nil || *p != record.PrimaryRecord {
 		t.Errorf("after a restart %+v", p)
 	}
 	w.s.Primary = nil

@@ -75,8 +75,8 @@ func (s *state) remove(index uint64, c command) answer {
 // takeOff notes the removal.
 func (s *state) takeOff(index uint64, c command) {
 	r := c.Removed[0]
-	// By the leader's clock as it is now: s.Clock never goes back, and certificates
-	// would not count until that time where a clock was once ahead.
+	// By the leader's clock as it is now: by the rules before knowsSkew s.Clock never goes
+	// back, and certificates would not count until that time where a clock was once ahead.
 	r.Node, r.By, r.Address, r.At = cut(r.Node), cut(r.By), cut(r.Address), watchdog.StampOf(time.UnixMilli(c.At))
 	r.Index, r.KeyFrom = index, 0
 	s.Removed = merged(s.Removed, []removal{r})

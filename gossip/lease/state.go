@@ -27,7 +27,8 @@ type state struct {
 	Version   int              `json:"version"`
 	ClusterID string           `json:"cluster_id"`
 	LastToken uint64           `json:"last_token"`
-	Clock     int64            `json:"clock"` // largest At seen, in milliseconds
+	Clock     int64            `json:"clock"`          // largest At seen since the last step, in milliseconds
+	Skew      *int64           `json:"skew,omitempty"` // of the last command that had one
 	Lease     *grant           `json:"lease"`
 	Pauses    []watchdog.Pause `json:"pauses"`
 	Breaker   watchdog.Breaker `json:"breaker"`
@@ -73,7 +74,7 @@ func (s *state) apply(index uint64, c command) answer {
 			return old.Answer
 		}
 	}
-	s.Clock = max(s.Clock, c.At)
+	s.advance(c)
 	a := invalid("unknown operation")
 	if run, ok := operations[c.Op]; ok {
 		a = run(s, index, c)

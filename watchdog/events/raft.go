@@ -47,11 +47,12 @@ func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event
 			Text: "paused by " + p.By + ": " + p.Reason, Cure: p.Cure()})
 	}
 	for _, was := range k.Pauses {
-		if slices.ContainsFunc(ps, func(p watchdog.Pause) bool { return p.Node == was.Node }) {
+		over := !was.Until.IsZero() && !now.Before(was.Until.Time)
+		if slices.ContainsFunc(ps, func(p watchdog.Pause) bool { return was.Same(p) || !over && p.Node == was.Node }) {
 			continue
 		}
 		e := watchdog.Event{Time: watchdog.StampOf(now), Node: was.Node, Kind: watchdog.EventPause, Text: "resumed: the pause of " + was.By + " is ended"}
-		if !was.Until.IsZero() && !now.Before(was.Until.Time) {
+		if over {
 			e.Time, e.Text = was.Until, "the pause of "+was.By+" is over"
 		}
 		out = append(out, e)
@@ -59,6 +60,7 @@ func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event
 	return out
 }
 
+// samePause allows for an end that is reckoned anew, on a node whose clock is not the leader's.
 func samePause(a, b watchdog.Pause) bool {
-	return a.Node == b.Node && a.By == b.By && a.Reason == b.Reason && a.Until.Equal(b.Until.Time)
+	return a.Same(b) && a.Until.Sub(b.Until.Time).Abs() < watchdog.MaxSkew
 }
