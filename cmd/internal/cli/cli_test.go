@@ -283,6 +283,17 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+// TestResumeNamesThePauses: those that it ends, which may be another operator's, and those that stay.
+func TestResumeNamesThePauses(t *testing.T) {
+	s := status("", 0)
+	s.Pauses = []admin.PauseStatus{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
+	stdout, _, code := run(t.Context(), "resume", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
+	if want := "the cluster is not paused; ended: the pause of ann (racks); ended: the pause of bob (backup); " +
+		"still paused: db3, by bob, until `resilver resume --node db3`: disk\n"; code != 0 || stdout != want {
+		t.Errorf("exit %d: %s", code, stdout)
+	}
+}
+
 func TestDaemonAway(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack"} {

@@ -58,16 +58,26 @@ func (a *app) resumeCommand() *cobra.Command {
 	var req admin.ResumeRequest
 	c := &cobra.Command{
 		Use: "resume", GroupID: "brake", Args: cobra.NoArgs,
-		Short: "end the pause of the cluster, or of one node",
+		Short: "end all pauses of the cluster, or of one node",
 		RunE: func(c *cobra.Command, _ []string) error {
 			done := "the cluster is not paused"
 			if req.Node != "" {
 				done = req.Node + " is not paused by itself"
 			}
-			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.Resume(ctx, req) })
+			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
+				before, _ := daemon.Status(ctx) // for the words alone
+				for _, p := range before.Pauses {
+					if string(p.Node) == req.Node {
+						done += fmt.Sprintf("; ended: the pause of %s (%s)", orDash(p.By), string(p.Reason))
+					} else if p.Node == "" || req.Node == "" {
+						done += "; still " + pauseText(p)
+					}
+				}
+				return daemon.Resume(ctx, req)
+			})
 		},
 	}
-	c.Flags().StringVar(&req.Node, "node", "", "the pause of this node")
+	c.Flags().StringVar(&req.Node, "node", "", "the pauses of this node")
 	return c
 }
 
