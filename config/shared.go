@@ -11,8 +11,23 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// sharedSections are those whose keys can be set for all nodes at once.
-var sharedSections = []string{"policy", "donor", "verify", "repair", "scan"}
+// liveSections are those that a running sidecar takes in anew.
+var liveSections = []string{"policy", "donor", "verify", "repair", "scan"}
+
+// sharedKeys are all that one voice may set for all nodes: how long, how often, how much,
+// which mode. Any node's key can be that voice, so a key that names a user, a program, a
+// path, a right or an address never belongs here.
+var sharedKeys = []string{
+	"policy.mode", "policy.broken_for", "policy.cooldown", "policy.budget.node_per_day", "policy.budget.cluster_per_hour",
+	"policy.keep_serving", "policy.max_bytes", "policy.systemic_window", "policy.errant", "policy.errant_confirm",
+	"policy.former_primary", "policy.follow", "policy.drill", "policy.errors",
+	"donor.primary", "donor.max_lag", "donor.max_rate",
+	"verify.checksum", "verify.sample", "verify.max_lag", "verify.stall", "verify.census", "verify.primary_only", "verify.exclude",
+	"repair.max_rows", "scan.every", "scan.max_rate",
+}
+
+// Shared says that a key can be set for all nodes.
+func Shared(path string) bool { return slices.Contains(sharedKeys, path) }
 
 // SetupPolicy is what `resilver setup` says of the policy. These lines are nobody's choice
 // for a node: a setting for all nodes counts before them, whatever mode the first names.
@@ -34,7 +49,7 @@ func (o *origin) setup(path string) {
 	o.bySetup[path] = true
 }
 
-// Key is a key that can be set for all nodes, and what it is here.
+// Key is a key of the sections that can change while a sidecar runs, and what it is here.
 type Key struct {
 	Path  string
 	Value string // as in YAML, on one line
@@ -45,9 +60,9 @@ type Key struct {
 	BySetup bool
 }
 
-// SharedKeys are all of them, in the order of the manual.
-func (c *Config) SharedKeys() (out []Key) {
-	for _, section := range sharedSections {
+// LiveKeys are all of them, in the order of the manual.
+func (c *Config) LiveKeys() (out []Key) {
+	for _, section := range liveSections {
 		v, _ := fieldOf(reflect.ValueOf(c).Elem(), section)
 		out = append(out, c.keysOf(section, v)...)
 	}
@@ -100,10 +115,6 @@ func CheckShared(settings map[string]string) error {
 	known := c.judge() // what only a file can say
 	c.origin = origin{at: map[string]position{}}
 	for _, path := range slices.Sorted(maps.Keys(settings)) {
-		section, _, _ := strings.Cut(path, ".")
-		if !slices.Contains(sharedSections, section) {
-			return fmt.Errorf("%s cannot be set for all nodes, but the keys of %s: each node's own file has the others", path, strings.Join(sharedSections, ", "))
-		}
 		found = append(found, c.set(path, settings[path])...)
 	}
 	c.origin = origin{} // these stand in no file
@@ -111,8 +122,9 @@ func CheckShared(settings map[string]string) error {
 }
 
 // With returns the configuration with settings for all nodes, by their paths. What the
-// node's own file says counts before them. Those that it cannot have are left out, and
-// named.
+// node's own file says counts before them. Those that it cannot have, or that are each node's
+// own, are left out, and named: who wrote them into the group's record may have
+// skipped CheckShared.
 func (c *Config) With(settings map[string]string) (*Config, Problems) {
 	all, found := c.with(settings)
 	if len(found) == 0 {
@@ -150,13 +162,16 @@ func (c *Config) with(settings map[string]string) (*Config, Problems) {
 	return out, append(problems, without(out.judge(), problems)...)
 }
 
-// set reads one value, which stands in no file.
+// set reads one value that was set for all nodes, and so stands in no file.
 func (c *Config) set(path, value string) Problems {
 	d := decoder{origin: &c.origin}
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
 	into, ok := c.find(path)
 	if !ok {
 		return Problems{{Path: path, Message: "unknown key", Cure: "`resilver config` lists them"}}
+	}
+	if !Shared(path) {
+		return Problems{{Path: path, Message: "cannot be set for all nodes, it is each node's own", Cure: "write it into each node's file"}}
 	}
 	switch into.Interface().(type) {
 	case bool, int, []string, map[string]string:
@@ -188,9 +203,8 @@ func (c *Config) find(path string) (reflect.Value, bool) {
 	return v, !isSection(v)
 }
 
-// DiffersBeyondShared says that the two differ in more than keys that can be set for all
-// nodes.
-func (c *Config) DiffersBeyondShared(other *Config) bool {
+// DiffersBeyondLive says that the two differ in more than their LiveKeys.
+func (c *Config) DiffersBeyondLive(other *Config) bool {
 	bare := func(c Config) Config {
 		c.Policy, c.Donor, c.Verify, c.Repair, c.Scan, c.origin = Policy{}, Donor{}, Verify{}, Repair{}, Scan{}, origin{}
 		return c

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,17 +63,20 @@ func TestWhatDoesNotFitANodeIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestEveryKeyCanBeSetForAll: to what it is, as it is shown.
+// TestEveryKeyCanBeSetForAll: of the list, to what it is, as it is shown.
 func TestEveryKeyCanBeSetForAll(t *testing.T) {
 	c := read(t, node+"policy: {errors: {3100: wait, 1950: rebuild}, drill: '@weekly', max_bytes: 1GiB}\nverify: {primary_only: [shop.scratch, logs]}\n")
 	bare, settings := read(t, node), map[string]string{}
-	keys := c.SharedKeys()
+	keys := c.LiveKeys()
 	for _, k := range keys {
+		if k.Path == "donor.os_user" {
+			continue
+		}
 		settings[k.Path] = k.Value
 		if err := CheckShared(map[string]string{k.Path: k.Value}); err != nil {
 			t.Error(err)
 		}
-		if CheckShared(map[string]string{k.Path: "{[}"}) == nil && k.Path != "donor.os_user" {
+		if CheckShared(map[string]string{k.Path: "{[}"}) == nil {
 			t.Errorf("%s may be {[}", k.Path)
 		}
 	}
@@ -79,13 +84,13 @@ func TestEveryKeyCanBeSetForAll(t *testing.T) {
 	if len(refused) > 0 {
 		t.Fatal(refused)
 	}
-	for i, k := range got.SharedKeys() {
-		if k.Value != keys[i].Value || k.Line != 0 || k.Value != c.SharedKeys()[i].Value {
+	for i, k := range got.LiveKeys() {
+		if k.Value != keys[i].Value || k.Line != 0 || k.Value != c.LiveKeys()[i].Value {
 			t.Errorf("%+v, want %+v", k, keys[i])
 		}
 	}
-	if len(keys) < 20 {
-		t.Errorf("%d keys", len(keys))
+	if len(settings) != len(sharedKeys) {
+		t.Errorf("%d keys, the list has %d", len(settings), len(sharedKeys))
 	}
 	for _, path := range []string{"mysql.socket", "policy", "policy.budget", "policy.modes", "policy.errors.3100", "lease.ttl", ""} {
 		if CheckShared(map[string]string{path: "1"}) == nil {
@@ -94,15 +99,15 @@ func TestEveryKeyCanBeSetForAll(t *testing.T) {
 	}
 }
 
-// TestSharedKeysNeedNoNewStart: a file that differs in these alone is taken in as it is.
-func TestSharedKeysNeedNoNewStart(t *testing.T) {
+// TestLiveKeysNeedNoNewStart: a file that differs in these alone is taken in as it is.
+func TestLiveKeysNeedNoNewStart(t *testing.T) {
 	bare := read(t, node)
 	for _, text := range []string{"policy: {cooldown: 1h}", "donor: {max_lag: 1m}", "verify: {exclude: [shop.tmp]}", "repair: {max_rows: 1}", "scan: {every: 1h}"} {
-		if bare.DiffersBeyondShared(read(t, node+text)) {
+		if bare.DiffersBeyondLive(read(t, node+text)) {
 			t.Errorf("%s needs a new start", text)
 		}
 	}
-	if !bare.DiffersBeyondShared(read(t, node+"log: {level: debug}")) {
+	if !bare.DiffersBeyondLive(read(t, node+"log: {level: debug}")) {
 		t.Error("another level of the log needs none")
 	}
 }
@@ -116,5 +121,32 @@ func TestSettingsAreCheckedTogether(t *testing.T) {
 	long["policy.systemic_window"] = "30m"
 	if err := CheckShared(long); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestOtherKeysAreEachNodesOwn: whatever stands in the group's record, and whatever the
+// file says or leaves out; the settings beside them hold.
+func TestOtherKeysAreEachNodesOwn(t *testing.T) {
+	var own []Key
+	for field, value := range reflect.ValueOf(Default()).Elem().Fields() {
+		if field.IsExported() {
+			own = append(own, Default().keysOf(field.Tag.Get("yaml"), value)...)
+		}
+	}
+	own = slices.DeleteFunc(own, func(k Key) bool { return Shared(k.Path) })
+	if len(own) < 40 {
+		t.Fatalf("%d keys", len(own))
+	}
+	for _, text := range []string{node, node + "donor: {os_user: nobody}\n", node + "donor:\nmysql: {}\n"} {
+		file := read(t, text)
+		want, _ := file.With(map[string]string{"policy.mode": ModeObserve})
+		for _, k := range own {
+			for _, value := range []string{k.Value, "mysql", "/bin/sh", "[/bin/sh]"} {
+				got, refused := file.With(map[string]string{k.Path: value, "policy.mode": ModeObserve})
+				if !reflect.DeepEqual(got, want) || len(refused) != 1 || refused[0].Path != k.Path || CheckShared(map[string]string{k.Path: value}) == nil {
+					t.Errorf("%s=%s: refused are %v", k.Path, value, refused)
+				}
+			}
+		}
 	}
 }

@@ -23,7 +23,7 @@ type Setting struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// Settings are those keys at a node that can be set for all.
+// Settings are the keys of a node that can change while its sidecar runs.
 type Settings struct {
 	File    string    `json:"file"`
 	Keys    []Setting `json:"keys"`

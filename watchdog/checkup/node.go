@@ -8,6 +8,7 @@ import (
 
 	"resilver/quote"
 	"resilver/watchdog"
+	"resilver/watchdog/admin"
 )
 
 // Facts are what the daemon knows, or has asked for.
@@ -37,7 +38,9 @@ type Facts struct {
 	Bytes     int64            // of the copy
 	MaxBytes  int64            // policy.max_bytes; 0: no limit
 	Peers     []Peer
-	Settings  map[string]string // of this node's server; nil: not known
+	Ignored   []Ignored
+	Files     []admin.NodeConfig // of all nodes, where something is ignored
+	Settings  map[string]string  // of this node's server; nil: not known
 }
 
 // Judge says what the facts mean for the node.
@@ -71,6 +74,9 @@ func Judge(facts Facts) Findings {
 		}
 	}
 	f.settings(settings)
+	for _, setting := range facts.Ignored {
+		f.ignored(setting, facts)
+	}
 	return f
 }
 

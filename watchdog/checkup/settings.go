@@ -6,6 +6,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"resilver/quote"
+	"resilver/watchdog/admin"
 )
 
 // settings are the global variables in which nodes should not differ, and why.
@@ -150,4 +153,32 @@ func own(value string, all []string) string {
 		}
 	}
 	return cmp.Or(strings.Join(out, ","), "none")
+}
+
+// Ignored is a setting of the sidecars for all nodes that does not hold on this one.
+type Ignored struct {
+	Path, Value, By string
+	Why             string
+	Own             bool // each node's own file alone can say it
+}
+
+// ignored names it. A key that an earlier release let be set so has its line for each file.
+func (f *Findings) ignored(k Ignored, facts Facts) {
+	cure := fmt.Sprintf("`resilver config unset %s`", quote.Shell(k.Path))
+	section, key, _ := strings.Cut(k.Path, ".")
+	listed := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool { return n.Name == facts.Node && n.Key(k.Path).Path != "" })
+	var files []string
+	for _, n := range facts.Files {
+		if n.Key(k.Path).Line == 0 {
+			files = append(files, cmp.Or(n.File, "the file")+" on "+n.Name)
+		}
+	}
+	switch {
+	case !k.Own:
+		cure = "set another value, or " + cure
+	case listed && len(files) > 0:
+		cure = fmt.Sprintf("if that is what you want, write the line %s: %s below %s: into %s, and reload the sidecars; then %s",
+			key, quote.YAML(k.Value), section, list(files), cure)
+	}
+	f.Warn("for-all-nodes", fmt.Sprintf("%s has set %s=%s for all nodes, which does not hold here: %s", k.By, k.Path, k.Value, k.Why), cure)
 }

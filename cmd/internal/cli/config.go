@@ -21,8 +21,8 @@ func (a *app) configCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "config [KEY]", GroupID: "setup", Args: cobra.MaximumNArgs(1),
 		Short: "show what policy, donor, verify, repair and scan are set to, and set it for all nodes",
-		Long: "Shows each key that can be set for all nodes: what it is here, where that comes from, and which nodes have\n" +
-			"it otherwise. What a node's own file says counts before a setting for all nodes, but for the lines that\n" +
+		Long: "Shows each of their keys: what it is here, where that comes from, and which nodes have it otherwise. All but\n" +
+			"donor.os_user can be set for all nodes. What a node's own file says counts before that, but for the lines that\n" +
 			"`resilver setup` wrote.",
 		Example: "  resilver config set policy.broken_for=2m policy.cooldown=30m\n  resilver config unset policy.cooldown",
 		RunE: func(c *cobra.Command, args []string) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/checkup"
 )
 
 // peerConfig tells another node what holds here.
@@ -21,7 +23,7 @@ func (s *Sidecar) peerConfig(context.Context) (watchdog.Settings, error) {
 	now, refused := s.settings.current()
 	group, version := s.leases.Settings()
 	out := watchdog.Settings{File: now.File(), Version: version}
-	for _, k := range now.SharedKeys() {
+	for _, k := range now.LiveKeys() {
 		one := settingOf(k, group)
 		if i := slices.IndexFunc(refused, func(p config.Problem) bool { return p.Path == k.Path }); i >= 0 {
 			one.Refused = refused[i].Message
@@ -42,10 +44,27 @@ func settingOf(k config.Key, group map[string]lease.Setting) watchdog.Setting {
 		out.From = watchdog.FromSetup
 	case k.Line > 0:
 		out.From = watchdog.FromFile
-	case shared:
+	case shared && config.Shared(k.Path):
 		out.From, out.By, out.At = watchdog.FromCluster, set.By, set.At
 	}
 	return out
+}
+
+// ignored are the settings for all nodes that do not hold here, and what the nodes' own
+// files say where there are any.
+func (d *daemon) ignored(ctx context.Context) (out []checkup.Ignored, nodes []admin.NodeConfig) {
+	_, refused := d.settings.current()
+	group, _ := d.leases.Settings()
+	for _, p := range refused {
+		if k, set := group[p.Path]; set {
+			out = append(out, checkup.Ignored{Path: p.Path, Value: k.Value, By: k.By, Why: p.Message, Own: !config.Shared(p.Path)})
+		}
+	}
+	if len(out) == 0 {
+		return nil, nil
+	}
+	all, _ := d.Config(ctx) // it names those that do not answer
+	return out, all.Nodes
 }
 
 // configWithin is what another node gets for its answer.
@@ -136,6 +155,8 @@ func (d *daemon) checkSettings(set map[string]*string) error {
 			values[path] = *value
 		}
 	}
+	// What another release has left there holds nowhere here, and is in nobody's way.
+	maps.DeleteFunc(values, func(path, _ string) bool { return set[path] == nil && !config.Shared(path) })
 	if err := config.CheckShared(values); err != nil {
 		return err
 	}

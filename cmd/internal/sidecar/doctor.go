@@ -30,6 +30,7 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 	facts.Alone = !loopback(s.advertise()) && loopback(hostOf(facts.Server.Address))
 	var all sync.WaitGroup
 	all.Go(func() { facts.Peers = s.askPeers(ctx) })
+	all.Go(func() { facts.Ignored, facts.Files = d.ignored(ctx) })
 	if facts.Role.Role != watchdog.RolePrimary {
 		// As an operator's rebuild: a drill leaves out the guards that stand for
 		// those who lose this node meanwhile.

@@ -133,7 +133,7 @@ func (s *Sidecar) refresh(o *rebuild.Options) {
 // Read takes in another file. False: it changes more than what a running sidecar can.
 func (s *Sidecar) Read(file *config.Config) bool {
 	s.settings.read(file)
-	return !s.cfg.DiffersBeyondShared(file) && secretsOf(file) == s.secrets
+	return !s.cfg.DiffersBeyondLive(file) && secretsOf(file) == s.secrets
 }
 
 // secretsOf tells secrets from others, in the files that a configuration names.

@@ -1,14 +1,21 @@
 package sidecar
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"resilver/config"
 	"resilver/gossip/lease"
+	"resilver/healing/retry"
+	"resilver/watchdog/admin"
 )
 
 // TestSettingsInForce: those for all nodes hold at once, also over a file that is read anew,
@@ -55,5 +62,76 @@ func TestSecretsAreReadAnew(t *testing.T) {
 	}
 	if one := write("a"); one == write("b") || one != write("a") {
 		t.Error("passwords are not told apart")
+	}
+}
+
+// TestOneVoiceNamesNoUser: neither by the command, nor by writing to the group's record, as
+// any node's key can and earlier releases did. Doctor has the line for the file then, other
+// settings can still be made, and what it says ends the finding.
+func TestOneVoiceNamesNoUser(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "resilver.yaml")
+	cfg := alone(t)
+	file := func(more string) *config.Config {
+		c, err := config.Load(strings.NewReader(fmt.Sprintf("node: {name: db1}\ncluster: {name: test, join: [%s]}\n%s", cfg.Cluster.Join[0], more)), path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Read(file(""))
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- s.Run(ctx) }()
+	defer func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}()
+	client := await(t, cfg.Admin.Socket)
+	configure := func(key string, value *string) error {
+		_, err := client.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{key: value}})
+		return err
+	}
+	cures := func() (out []string) {
+		found, err := client.Doctor(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range found.Findings {
+			if f.ID == "for-all-nodes" {
+				out = append(out, string(f.Cure))
+			}
+		}
+		return out
+	}
+	if err := configure("donor.os_user", new("mysql")); err == nil || !strings.Contains(err.Error(), "each node's file") {
+		t.Errorf("by the command: %v", err)
+	}
+	if err := retry.Until(ctx, time.Minute, 100*time.Millisecond, func() (bool, error) {
+		return s.leases.Configure(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if err := configure("policy.cooldown", new("1h")); err != nil {
+		t.Errorf("another setting: %v", err)
+	}
+	if now := s.now(); now.Donor.OSUser != cfg.Donor.OSUser || len(now.MySQL.Service.Start) > 0 || now.Policy.Cooldown != time.Hour {
+		t.Errorf("in force are %+v, %+v, %+v", now.Donor, now.MySQL.Service, now.Policy)
+	}
+	unset := []string{"`resilver config unset donor.os_user`", "`resilver config unset mysql.service.start`"}
+	if got := cures(); len(got) != 2 || !strings.Contains(got[0], "os_user: daemon below donor: into "+path+" on db1") || got[1] != unset[1] {
+		t.Errorf("the cures are %q", got)
+	}
+	s.Read(file("donor:\n  os_user: daemon\n"))
+	if got := cures(); !slices.Equal(got, unset) || s.now().Donor.OSUser != "daemon" {
+		t.Errorf("with the line the user is %s, and the cures are %q", s.now().Donor.OSUser, got)
+	}
+	if err := errors.Join(configure("donor.os_user", nil), configure("mysql.service.start", nil)); err != nil || len(cures()) > 0 {
+		t.Errorf("after the cures: %v, %q", err, cures())
 	}
 }
