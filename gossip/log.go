@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"resilver/gossip/connlimit"
 )
 
 // quiet is how long a line that repeats is kept at debug.
@@ -34,7 +36,7 @@ type listLogger struct {
 }
 
 func newListLogger(l *slog.Logger) *log.Logger {
-	return log.New(&listLogger{log: l, last: map[string]time.Time{}}, "", 0)
+	return log.New(&listLogger{log: connlimit.Logger(l), last: map[string]time.Time{}}, "", 0)
 }
 
 // Write logs one line.

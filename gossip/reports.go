@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxReports bounds the map against senders gone mad.
-	maxReports = 1024
+	maxReports = 512
 	// forgetAfter is when a node that is not heard of any more is dropped.
 	forgetAfter = 24 * time.Hour
 )

@@ -78,7 +78,7 @@ func (g *Gossip) create(ctx, run context.Context) (*memberlist.Memberlist, *memb
 // listen opens the network that c is to use.
 func (g *Gossip) listen(ctx, run context.Context, c *memberlist.Config) error {
 	if g.opts.transport != nil {
-		c.Transport = &transport{NodeAwareTransport: g.opts.transport, run: run}
+		c.Transport = g.newTransport(run, g.opts.transport)
 		return nil
 	}
 	var err error
@@ -99,7 +99,7 @@ func (g *Gossip) listen(ctx, run context.Context, c *memberlist.Config) error {
 	}
 	port := nt.GetAutoBindPort()
 	c.BindAddr, c.BindPort, c.AdvertisePort = g.opts.Bind, port, port
-	c.Transport = &transport{NodeAwareTransport: nt, run: run, dials: true}
+	c.Transport = g.newTransport(run, nt)
 	return nil
 }
 
@@ -132,46 +132,4 @@ func (g *Gossip) Stop() {
 	if err := g.life.list.Shutdown(); err != nil {
 		g.log.Warn("stop gossip", "err", err)
 	}
-}
-
-// transport is memberlist's network with dials that end when gossip does.
-type transport struct {
-	memberlist.NodeAwareTransport
-	run   context.Context
-	dials bool // dial TCP here instead of asking the transport beneath
-}
-
-func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
-}
-
-// DialAddressTimeout dials a member; the connection dies with gossip, so that a
-// silent peer does not hold up its end.
-func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if t.run.Err() != nil {
-		return nil, errStopped
-	}
-	conn, err := t.dial(a, timeout)
-	if err != nil {
-		return nil, err
-	}
-	return &boundConn{Conn: conn, stop: context.AfterFunc(t.run, func() { _ = conn.Close() })}, nil
-}
-
-func (t *transport) dial(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if !t.dials {
-		return t.NodeAwareTransport.DialAddressTimeout(a, timeout)
-	}
-	d := net.Dialer{Timeout: timeout}
-	return d.DialContext(t.run, "tcp", a.Addr)
-}
-
-type boundConn struct {
-	net.Conn
-	stop func() bool
-}
-
-func (c *boundConn) Close() error {
-	c.stop()
-	return c.Conn.Close()
 }

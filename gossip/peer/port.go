@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"resilver/gossip/connlimit"
 	"resilver/watchdog"
 )
 
@@ -23,8 +24,10 @@ const (
 
 const (
 	handshakeTimeout = 5 * time.Second
-	// maxHandshakes bounds connections that have not shown who they are.
-	maxHandshakes = 64
+	// Of connections that have not shown a certificate that counts. A handshake takes some
+	// 5 KiB, and what TLS makes of a hello may be twelve times its size.
+	maxStrangers     = 128
+	maxStrangerBytes = 512 << 10
 	// acceptPause is the longest wait after an accept that went wrong, such as
 	// one out of descriptors.
 	acceptPause = time.Second
@@ -152,7 +155,8 @@ func (p *Port) Close() error {
 }
 
 func (p *Port) acceptLoop() {
-	slots := make(chan struct{}, maxHandshakes)
+	strangers := connlimit.New(connlimit.Options{Port: "peer", Conns: maxStrangers, Bytes: maxStrangerBytes, Logger: p.opts.Logger})
+	log := connlimit.Logger(p.opts.Logger)
 	pause := 5 * time.Millisecond
 	for {
 		conn, err := p.listener.Accept()
@@ -163,7 +167,7 @@ func (p *Port) acceptLoop() {
 			return
 		}
 		if err != nil {
-			p.opts.Logger.Warn("accept on the peer port", "err", err)
+			log.Warn("accept on the peer port", "err", err)
 			select {
 			case <-time.After(pause):
 			case <-p.ctx.Done():
@@ -172,41 +176,36 @@ func (p *Port) acceptLoop() {
 			continue
 		}
 		pause = 5 * time.Millisecond
-		select {
-		case slots <- struct{}{}:
-			p.wg.Go(func() {
-				defer func() { <-slots }()
-				p.welcome(conn)
-			})
-		default:
-			p.opts.Logger.Warn("too many connections without a handshake", "from", conn.RemoteAddr().String())
-			_ = conn.Close()
-		}
+		keepAlive(conn)
+		counted := strangers.Add(conn)
+		p.wg.Go(func() { p.welcome(counted, log) })
 	}
 }
 
 // welcome shakes hands and hands the connection to whom it is for.
-func (p *Port) welcome(raw net.Conn) {
-	keepAlive(raw)
+func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(p.ctx, handshakeTimeout)
 	defer cancel()
 	conn := tls.Server(&wire{Conn: raw}, p.id.serverConfig())
 	if err := conn.HandshakeContext(ctx); err != nil {
 		level := slog.LevelWarn
-		if errors.Is(err, io.EOF) || p.ctx.Err() != nil { // a port scan or a health check
+		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil { // a port scan, a health check, one too many
 			level = slog.LevelDebug
 		}
-		p.opts.Logger.Log(p.ctx, level, "peer refused", "from", raw.RemoteAddr().String(), "err", err)
+		log.Log(p.ctx, level, "peer refused", "from", raw.RemoteAddr().String(), "err", err)
 		_ = raw.Close()
 		return
 	}
 	state := conn.ConnectionState()
 	who, err := p.met(state)
+	if err == nil { // a removed node stays a stranger
+		raw.Release()
+	}
 	if err == nil && state.NegotiatedProtocol == protoRaft {
 		err = p.admit(who, false)
 	}
 	if err != nil && state.NegotiatedProtocol != protoPeer { // that one is told why
-		p.opts.Logger.Debug("peer refused", "from", raw.RemoteAddr().String(), "err", err)
+		log.Debug("peer refused", "from", raw.RemoteAddr().String(), "err", err)
 		_ = raw.Close()
 		return
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/gossip/connlimit"
 )
 
 // maxConns at once. CLONE holds two to five, and dials anew every few seconds
@@ -80,7 +82,7 @@ func (r *Relay) Close() {
 }
 
 func (r *Relay) acceptLoop(ctx context.Context) {
-	slots := make(chan struct{}, maxConns)
+	slots, log := make(chan struct{}, maxConns), connlimit.Logger(r.opts.Logger)
 	for {
 		conn, err := r.listener.AcceptTCP()
 		switch {
@@ -90,11 +92,16 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 			}
 			return
 		case err != nil:
-			r.opts.Logger.Warn("accept on the relay", "err", err)
+			log.Warn("accept on the relay", "err", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(100 * time.Millisecond):
 			}
+			continue
+		}
+		if err := r.allowed(conn); err != nil { // before it has a place that CLONE would lack
+			log.Warn("relay refused a connection", "from", conn.RemoteAddr().String(), "err", err)
+			_ = conn.Close()
 			continue
 		}
 		select {
@@ -104,19 +111,14 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 				r.serve(ctx, conn)
 			})
 		default:
-			r.opts.Logger.Warn("relay is full", "limit", maxConns)
+			log.Warn("relay is full", "limit", maxConns)
 			_ = conn.Close()
 		}
 	}
 }
 
-// serve joins one connection to the donor, if it is from the right user.
+// serve joins one connection to the donor.
 func (r *Relay) serve(ctx context.Context, conn *net.TCPConn) {
-	if err := r.allowed(conn); err != nil {
-		r.opts.Logger.Warn("relay refused a connection", "from", conn.RemoteAddr().String(), "err", err)
-		_ = conn.Close()
-		return
-	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	tunnel, err := r.opts.Dial(ctx)

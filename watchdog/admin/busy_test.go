@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -53,5 +55,25 @@ func TestServeEndsWithARequestUnderWay(t *testing.T) {
 		if !errors.As(err, &u) {
 			t.Errorf("status: %v", err)
 		}
+	}
+}
+
+// TestUnfinishedRequestsKeepNobodyOut: anybody of the socket's group can begin them.
+func TestUnfinishedRequestsKeepNobodyOut(t *testing.T) {
+	socket := filepath.Join(tempDir(t), "s")
+	run(t, Options{Socket: socket, Daemon: &daemon{}})
+	for range 2 * maxConns {
+		conn, err := net.Dial("unix", socket)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		_, _ = io.WriteString(conn, "POST /v1/pause HTTP/1.1\r\nHost: db1\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+		if _, err := conn.Read(make([]byte, 100)); err != nil { // it waits for the body
+			t.Fatal(err)
+		}
+	}
+	if _, err := client(t, socket).Status(t.Context()); err != nil {
+		t.Error(err)
 	}
 }

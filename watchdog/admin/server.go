@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/gossip/connlimit"
 	"resilver/unixhttp"
 	"resilver/watchdog"
 )
@@ -22,8 +23,10 @@ import (
 // Limits of the server.
 const (
 	maxBody      = 64 << 10
-	maxAudit     = 1 << 10          // of a request's body in the log
-	maxRequests  = 32               // at once
+	maxAudit     = 1 << 10 // of a request's body in the log
+	maxRequests  = 32      // at once
+	maxConns     = 128
+	maxBytes     = 256 << 10        // of the requests that have no answer yet
 	readTimeout  = 10 * time.Second // of a request, header and body
 	writeTimeout = 10 * time.Second // of an answer
 	quickRoute   = 15 * time.Second // for looking and for raft commands
@@ -44,9 +47,10 @@ type Options struct {
 type Server struct {
 	o        Options
 	access   access
-	listener *net.UnixListener
+	listener net.Listener
 	file     os.FileInfo // the socket as bound, so that no other's is removed
 	slots    chan struct{}
+	denials  *slog.Logger
 	http     *http.Server
 }
 
@@ -61,12 +65,11 @@ func Listen(o Options) (*Server, error) {
 		return nil, errors.New("admin: no logger")
 	}
 	s := &Server{o: o, access: access{self: uint32(os.Geteuid()), readers: o.Readers, writers: o.Writers},
-		slots: make(chan struct{}, maxRequests)}
+		slots: make(chan struct{}, maxRequests), denials: connlimit.Logger(o.Logger)}
 	l, err := listen(o.Socket)
 	if err != nil {
 		return nil, err
 	}
-	s.listener = l
 	if s.file, err = os.Lstat(o.Socket); err != nil {
 		return nil, errors.Join(fmt.Errorf("look at the admin socket: %w", err), l.Close())
 	}
@@ -75,6 +78,8 @@ func Listen(o Options) (*Server, error) {
 		ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}
+	// The socket's group may have users who are neither readers nor writers.
+	s.listener = connlimit.New(connlimit.Options{Port: "admin", Conns: maxConns, Bytes: maxBytes, Logger: o.Logger}).Guard(s.http, l)
 	return s, nil
 }
 
@@ -243,13 +248,6 @@ func decode(r *http.Request, into any) error {
 // writes the answer, recovers from a panic, and logs every change.
 func (s *Server) wrap(route string, limit time.Duration, write bool, h handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case s.slots <- struct{}{}:
-			defer func() { <-s.slots }()
-		default:
-			answer(w, nil, &Error{Code: CodeBusy, Message: "too many requests at once: try again"})
-			return
-		}
 		ctx, cancel := context.WithTimeout(r.Context(), limit)
 		defer cancel()
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -283,7 +281,13 @@ func (s *Server) allowed(r *http.Request, who caller, write bool, h handler) (va
 		}
 		return nil, &Error{Code: CodeDenied, Message: fmt.Sprintf("%s may not %s here: ask root, or have the name added to %s", who.name(), verb, list)}
 	}
-	return h(r, who.name())
+	select { // only now, or those who may do nothing could take all places
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+		return h(r, who.name())
+	default:
+		return nil, &Error{Code: CodeBusy, Message: "too many requests at once: try again"}
+	}
 }
 
 // audit logs every change, done or not, with who asked for what.
@@ -304,7 +308,9 @@ func (s *Server) audit(route string, who caller, write bool, body []byte, err er
 	switch {
 	case err == nil && write:
 		s.o.Logger.Info("admin change", attrs...)
-	case err != nil && write:
+	case write && errorOf(err).Code == CodeDenied:
+		s.denials.Warn("admin change not done", attrs...)
+	case write:
 		s.o.Logger.Warn("admin change not done", attrs...)
 	case err != nil:
 		s.o.Logger.Debug("admin request not answered", attrs...)

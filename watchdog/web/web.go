@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"resilver/gossip/connlimit"
 	"resilver/unixhttp"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
@@ -50,6 +51,13 @@ const (
 	writeTimeout = 30 * time.Second // of a whole answer
 	answerWithin = 10 * time.Second
 	maxBody      = 64 << 10
+	maxHeader    = 16 << 10
+	// Everybody is a stranger here. Of a header of short lines net/http makes thirty
+	// times its size.
+	maxConns = 256
+	maxBytes = 128 << 10 // of the questions that have no answer yet
+	// maxAtOnce are worked on: of metrics, and of the page with its passwords.
+	maxAtOnce = 4
 )
 
 // Web is the port.
@@ -78,13 +86,15 @@ func Listen(o Options) (*Web, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	w := &Web{listener: l, accepted: make(chan struct{})}
+	w := &Web{accepted: make(chan struct{})}
 	w.http = &http.Server{
 		ConnState: w.state,
 		Handler:   http.MaxBytesHandler(handler, maxBody), TLSConfig: secure, ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 		ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout,
-		IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		IdleTimeout: time.Minute, MaxHeaderBytes: maxHeader,
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxAtOnce, MaxReadFrameSize: maxHeader, WriteByteTimeout: writeTimeout},
 	}
+	w.listener = connlimit.New(connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxBytes, Logger: o.Logger}).Guard(w.http, l)
 	return w, nil
 }
 
@@ -92,20 +102,37 @@ func Listen(o Options) (*Web, error) {
 // Metrics and health checks are open to whoever reaches the port, with and without
 // passwords: collectors and load balancers ask for them.
 func (o Options) handler(l net.Listener) (http.Handler, *tls.Config, error) {
+	o.Logger = connlimit.Logger(o.Logger)
 	page, secure, err := o.protect(l, o.page(false), o.page(true))
 	if err != nil {
 		return nil, nil, err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/", page)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{
-		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn), MaxRequestsInFlight: 8, Timeout: answerWithin}))
+	mux.Handle("/", inTurn(page))
+	mux.Handle("GET /metrics", inTurn(promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{
+		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)})))
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte("resilver is running\n"))
 	})
 	o.checks(mux)
 	return mux, secure, nil
+}
+
+// inTurn has h work on a few requests at once. The others wait, in their order: if they were
+// turned away, whoever asks most often would be answered alone. The answer is sent after
+// the turn, so that one who does not read it holds up nobody.
+func inTurn(h http.Handler) http.Handler {
+	turns := make(chan struct{}, maxAtOnce)
+	return http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case turns <- struct{}{}:
+			defer func() { <-turns }()
+			h.ServeHTTP(w, r)
+		case <-r.Context().Done():
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}), answerWithin, "no answer in time\n")
 }
 
 // Serve answers until ctx ends; then it returns nil.

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -271,6 +272,37 @@ func TestWebConfig(t *testing.T) {
 	}
 	if _, err := Listen(Options{Listen: "127.0.0.1:0", Config: file, Gatherer: prometheus.NewRegistry(), Node: &node{}, Logger: slog.Default()}); err == nil || !strings.Contains(err.Error(), "http.web_config") {
 		t.Errorf("a web configuration that cannot be read: %v", err)
+	}
+}
+
+// TestCrowdIsAnswered: of many who ask at once nobody is turned away, in either version of
+// HTTP, and those who only sit at the port keep nobody out.
+func TestCrowdIsAnswered(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "web.yaml")
+	if err := os.WriteFile(file, []byte(users(t)+certificate(t)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	address := start(t, &node{}, file).listener.Addr().String()
+	for range maxConns + 1 {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+	}
+	for _, http2 := range []bool{false, true} {
+		c := &http.Client{Transport: &http.Transport{ForceAttemptHTTP2: http2, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // the test's own
+		var all sync.WaitGroup
+		for i := range 10 * maxAtOnce {
+			all.Go(func() {
+				path := []string{"/metrics", "/status.json"}[i%2]
+				if got := ask(t, c, "GET", "https://"+address+path, func(r *http.Request) { r.SetBasicAuth("dba", "secret") }); !strings.HasPrefix(got, "200") {
+					t.Errorf("%s: %.100s", path, got)
+				}
+			})
+		}
+		all.Wait()
+		c.CloseIdleConnections()
 	}
 }
 

@@ -1,0 +1,121 @@
+package gossip
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"resilver/watchdog"
+)
+
+// label is what all begins with that is sent to the tests' cluster.
+var label = []byte("\xf4\x06orders")
+
+func dial(t *testing.T, network string, g *Gossip) net.Conn {
+	t.Helper()
+	conn, err := net.Dial(network, addressIn(g))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	return conn
+}
+
+func reached(t *testing.T, from, to *Gossip) {
+	t.Helper()
+	eventually(t, "a member gets through", func() bool {
+		return !slices.ContainsFunc(from.Reach(t.Context(), to.opts.Name, addressIn(to)), func(w watchdog.Way) bool { return w.Err != "" })
+	})
+}
+
+// TestStrangersAreBounded: one who announces 18 MB is cut off long before, and of more
+// silent ones than there are places the first goes, without waiting for its deadline.
+func TestStrangersAreBounded(t *testing.T) {
+	o := options("db1")
+	o.tune = func(c *memberlist.Config) { c.TCPTimeout = time.Hour }
+	a, b := start(t, o), start(t, options("db2"))
+	const size = 18 << 20
+	message := append(binary.BigEndian.AppendUint32(append(slices.Clone(label), 10), size), make([]byte, size-1)...)
+	if n, err := dial(t, "tcp", a).Write(message); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("%d bytes of a stranger's were taken: %v", n, err)
+	}
+	first := dial(t, "tcp", a)
+	for range maxStreams {
+		dial(t, "tcp", a)
+	}
+	if _, err := io.ReadAll(first); err != nil {
+		t.Errorf("the first of too many: %v", err)
+	}
+	reached(t, b, a)
+}
+
+// TestLargestExchangeFits: as many reports as are kept, each as long as a packet.
+func TestLargestExchangeFits(t *testing.T) {
+	a, b := start(t, options("db1")), start(t, options("db2"))
+	for i := range maxReports - 1 {
+		a.reports.take(said{Report: watchdog.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", packet-headroom)}}, time.Now())
+	}
+	eventually(t, "the reports", func() bool {
+		a.Reach(t.Context(), "db2", addressIn(b))
+		return len(b.View().Nodes) >= maxReports
+	})
+}
+
+// TestOwnWordsSentBack: what a sidecar has encrypted, with another version in front of it,
+// does not end the process: in a stream, as the answer to one, or in a packet.
+func TestOwnWordsSentBack(t *testing.T) {
+	a, b := start(t, options("db1")), start(t, options("db2"))
+	conn := dial(t, "tcp", a)
+	_, _ = conn.Write(append(slices.Clone(label), 0))
+	answer, err := io.ReadAll(conn)
+	if err != nil || len(answer) < 6 || answer[5] != 1 {
+		t.Fatalf("the answer to a stranger: %x, %v", answer, err)
+	}
+	answer[5] = 0
+	conn = dial(t, "tcp", a)
+	_, _ = conn.Write(slices.Concat(label, answer))
+	_, _ = io.ReadAll(conn)
+
+	impostor, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer impostor.Close()
+	ear, err := net.ListenPacket("udp", impostor.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ear.Close()
+	go func() {
+		if conn, err := impostor.Accept(); err == nil {
+			_, _ = conn.Write(answer)
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+		}
+	}()
+	if ways := a.Reach(t.Context(), "db9", impostor.Addr().String()); ways[0].Err == "" {
+		t.Errorf("an impostor is taken for a member: %+v", ways)
+	}
+	_ = a.life.list.SendBestEffort(&memberlist.Node{Addr: net.IPv4(127, 0, 0, 1), Port: ear.LocalAddr().(*net.UDPAddr).AddrPort().Port()}, []byte("z"))
+	for range reachPings + 1 {
+		heard := make([]byte, packet)
+		_ = ear.SetDeadline(time.Now().Add(time.Minute))
+		n, _, err := ear.ReadFrom(heard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		heard[len(label)] = 0
+		_, _ = dial(t, "udp", a).Write(heard[:n])
+	}
+	reached(t, b, a)
+}
