@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/healing/regular"
 	"resilver/watchdog/replica/rowlog"
 )
 
@@ -52,7 +53,7 @@ func (l Logs) Crashed(ctx context.Context, own func(gtid string) bool, closed fu
 // begunAt is the time of a log's first event. Where that is encrypted it is when the file was
 // made, and long ago on a file system that does not say.
 func begunAt(path string) (time.Time, error) {
-	f, err := rowlog.Open(path)
+	f, err := regular.Open(path)
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 
+	"resilver/healing/regular"
 	"resilver/watchdog/replica/rowlog"
 )
 
@@ -43,7 +44,7 @@ func (s *source) open(path string) error {
 		return nil
 	}
 	s.close()
-	f, err := rowlog.Open(path)
+	f, err := regular.Open(path)
 	if err == nil {
 		s.f = f
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,9 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"resilver/healing/regular"
 	"resilver/quote"
-
-	"resilver/watchdog/replica/rowlog"
 )
 
 // Logs are the binary logs of a server, or the relay logs of one channel.
@@ -71,15 +69,7 @@ const maxIndex = 64 << 20
 // files are those of the index, oldest first, and any that is there with a
 // number after the last of them: a crash may have come before it was listed.
 func (l Logs) files() ([]string, error) {
-	index, err := rowlog.Open(l.at(l.Index))
-	if err != nil {
-		return nil, err
-	}
-	defer index.Close()
-	text, err := io.ReadAll(io.LimitReader(index, maxIndex+1))
-	if err == nil && len(text) > maxIndex {
-		err = fmt.Errorf("%s is larger than an index of logs can be", index.Name())
-	}
+	text, err := regular.ReadFile(l.at(l.Index), maxIndex)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"resilver/watchdog/replica/rowlog"
+	"resilver/healing/regular"
 )
 
 // headerSize is the first event's time and the magic number before it.
@@ -32,7 +32,7 @@ func (l Logs) Newest() (string, error) {
 }
 
 func begun(path string) (string, error) {
-	f, err := rowlog.Open(path)
+	f, err := regular.Open(path)
 	if err != nil {
 		return "", err
 	}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 
+	"resilver/healing/regular"
 	"resilver/watchdog/replica/rowlog"
 )
 
@@ -40,7 +41,7 @@ const shown = 1 << 20
 // came from the source name their end there, one after the other. MariaDB's from
 // 11.4 on name none within a transaction (binlog_legacy_event_pos).
 func walk(path string, relay bool, limit int64, show func(event) error) (extent, error) {
-	f, err := rowlog.Open(path)
+	f, err := regular.Open(path)
 	if err != nil {
 		return extent{}, err
 	}

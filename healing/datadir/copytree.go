@@ -62,7 +62,7 @@ func (c *copier) entry(from, to *os.File, name, full string) error {
 		return err
 	}
 	defer f.Close()
-	if err := alien(f.Name(), &st, c.dev); err != nil {
+	if err := alien(f, &st, c.dev); err != nil {
 		return err
 	}
 	if isRegular(&st) {

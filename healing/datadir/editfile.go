@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 // EditFile replaces a small file at the top of a copy with what edit makes of
@@ -16,25 +18,21 @@ func EditFile(flat Ref, name string, edit func([]byte) []byte) (err error) {
 		return err
 	}
 	defer dir.Close()
-	f, st, err := openRegular(dir, name)
+	f, st, err := openSmall(dir, name)
 	if errors.Is(err, unix.ENOENT) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	data, err := readLimited(f)
-	if err != nil {
+	label, unlabelled := labelOf(f)
+	data, err := regular.ReadAll(f, maxSmall)
+	if err := errors.Join(err, unlabelled); err != nil {
 		return err
 	}
 	edited := edit(data)
 	if bytes.Equal(edited, data) {
 		return nil
-	}
-	label, err := labelOf(f)
-	if err != nil {
-		return err
 	}
 	return replaceFile(dir, name, edited, st.Mode&0o777, &owning{uid: st.Uid, gid: st.Gid, label: label})
 }

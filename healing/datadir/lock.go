@@ -9,6 +9,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 // InUseError says that a process has a datadir open.
@@ -40,15 +42,11 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 		return nil, err
 	}
 	defer dir.Close()
-	f, st, err := withStat(openAt(dir, SystemTablespace, unix.O_RDWR|unix.O_NONBLOCK, 0))
+	f, err := regular.AnyAt(dir, SystemTablespace, unix.O_RDWR)
 	if err != nil {
 		return nil, err
 	}
-	if !isRegular(&st) {
-		err = fmt.Errorf("%s is not a regular file", f.Name())
-	} else {
-		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
-	}
+	err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 		pid, _, _ := holder(dir)
 		err = &InUseError{Datadir: dir.Name(), PID: pid}
@@ -66,7 +64,7 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 // where there is no ibdata1. It asks again where the lock and /proc do not
 // agree: the process may have ended in between.
 func holder(dir *os.File) (pid int, held bool, err error) {
-	f, st, err := withStat(openAt(dir, SystemTablespace, unix.O_RDONLY|unix.O_NONBLOCK, 0))
+	f, st, err := withStat(regular.AnyAt(dir, SystemTablespace, unix.O_RDONLY))
 	if err != nil {
 		return 0, false, err
 	}

@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 // owning is what every file of a datadir must have alike.
@@ -109,7 +111,7 @@ func (o owning) entry(ctx context.Context, dir *os.File, name string, dev uint64
 		return err
 	}
 	defer f.Close()
-	if err := alien(f.Name(), &st, dev); err != nil {
+	if err := alien(f, &st, dev); err != nil {
 		return err
 	}
 	if err := o.give(f); err != nil || !isDir(&st) {
@@ -125,14 +127,14 @@ func (o owning) entry(ctx context.Context, dir *os.File, name string, dev uint64
 
 // alien says why an entry does not belong in a copy on that device. One of
 // several names may be a file that its owner here cannot read.
-func alien(path string, st *unix.Stat_t, dev uint64) error {
-	switch {
+func alien(f *os.File, st *unix.Stat_t, dev uint64) error {
+	switch path := f.Name(); {
 	case uint64(st.Dev) != dev:
 		return fmt.Errorf("%s is on another file system", path)
 	case isLink(st):
 		return fmt.Errorf("%s is a symbolic link", path)
-	case isRegular(st) && st.Nlink != 1:
-		return fmt.Errorf("%s has %d names: hard links do not belong in a copy", path, st.Nlink)
+	case isRegular(st) && regular.Linked(f, st):
+		return fmt.Errorf("%s has %d names: hard links do not belong in a copy", path, max(st.Nlink, 2))
 	case !isRegular(st) && !isDir(st):
 		return fmt.Errorf("%s is neither a file nor a directory", path)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 // What a copy gets of the live datadir (preserve) are small files at its top, by
@@ -35,7 +37,7 @@ func canPreserve(dir *os.File, preserve []string) error {
 		return err
 	}
 	for _, name := range files {
-		f, _, err := openRegular(dir, name)
+		f, _, err := openSmall(dir, name)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // its owner has just replaced it
 		case err != nil:
@@ -140,12 +142,11 @@ func sameDirectory(like, to *os.File, label string) (*os.File, error) {
 }
 
 func preserveFile(from, to *os.File, name, label string) error {
-	f, st, err := openRegular(from, name)
+	f, st, err := openSmall(from, name)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	data, err := readLimited(f)
+	data, err := regular.ReadAll(f, maxSmall)
 	if err != nil {
 		return err
 	}

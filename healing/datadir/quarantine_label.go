@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/healing/regular"
 )
 
 // Kept is one old datadir in quarantine.
@@ -103,7 +105,11 @@ func writeLabel(shelf *os.File, k Kept) error {
 }
 
 func readLabel(shelf *os.File, id string) (Kept, error) {
-	data, err := readSmall(shelf, id+".json")
+	f, _, err := openSmall(shelf, id+".json") // it is root's, and a backup may have linked it
+	if err != nil {
+		return Kept{}, err
+	}
+	data, err := regular.ReadAll(f, maxSmall)
 	if err != nil {
 		return Kept{}, err
 	}

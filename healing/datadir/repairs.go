@@ -3,12 +3,16 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 const (
@@ -25,10 +29,32 @@ const (
 
 // Replaced opens the file for the rows that a rebuild replaces, to add to it. It is
 // for the datadir's owner alone.
-func (p Place) Replaced(id string) (*os.File, error) { return p.rows(NameRepairs, id) }
+func (p Place) Replaced(id string) (_ *os.File, err error) {
+	defer explain(&err, "keep rows")
+	dir, err := p.rowsDir(NameRepairs, id)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	own := p.Live.owning()
+	f, st, err := withStat(regular.AnyAt(dir, id+".sql", unix.O_RDWR|unix.O_APPEND))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return replaceWith(dir, id+".sql", strings.NewReader(""), 0o600, &own)
+	case err != nil:
+		return nil, fmt.Errorf("%w: move it away", err)
+	case st.Uid != own.uid:
+		return nil, errors.Join(fmt.Errorf("%s belongs to uid %d, not to the datadir's owner: move it away", f.Name(), st.Uid), f.Close())
+	case regular.Linked(f, &st): // as by a backup, which keeps what it has
+		defer f.Close()
+		return replaceWith(dir, id+".sql", io.LimitReader(f, st.Size), 0o600, &own)
+	}
+	return f, nil
+}
 
-// OnlyHere opens the file for the rows that only this replica has, and a rebuild will not.
-func (p Place) OnlyHere(id string) (*os.File, error) { return p.rows(NameOnlyHere, id) }
+// OnlyHere makes the file for the rows that only this replica has, and a rebuild will not, in
+// place of that of an earlier try.
+func (p Place) OnlyHere(id string) (*os.File, error) { return p.newRows(NameOnlyHere, id, "") }
 
 // DiscardOnlyHere removes the file of a rebuild that left the datadir in its place; none there is
 // fine.
@@ -47,8 +73,8 @@ func (p Place) DiscardOnlyHere(id string) error {
 	return nil
 }
 
-func (p Place) rows(folder, id string) (_ *os.File, err error) {
-	defer explain(&err, "keep rows")
+// rowsDir opens the directory for a rebuild's file of rows, and makes it where it is missing.
+func (p Place) rowsDir(folder, id string) (*os.File, error) {
 	if !idPattern.MatchString(id) {
 		return nil, fmt.Errorf("%q names no rebuild", id)
 	}
@@ -59,36 +85,48 @@ func (p Place) rows(folder, id string) (_ *os.File, err error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := ref.open()
+	return ref.open()
+}
+
+// newRows makes a file of rows that begins with text, in place of whatever has its name.
+func (p Place) newRows(folder, id, text string) (_ *os.File, err error) {
+	defer explain(&err, "keep rows")
+	dir, err := p.rowsDir(folder, id)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
-	f, err := openAt(dir, id+".sql", unix.O_WRONLY|unix.O_CREAT|unix.O_APPEND, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(p.Live.owning().give(f), dir.Sync()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+	own := p.Live.owning()
+	return replaceWith(dir, id+".sql", strings.NewReader(text), 0o600, &own)
 }
 
 // Differing writes the rows that a replica has otherwise than the primary, in place of what the
 // file had, and returns its path.
-func (p Place) Differing(name, text string) (_ string, err error) {
-	f, err := p.Replaced(name)
+func (p Place) Differing(name, text string) (string, error) {
+	f, err := p.newRows(NameRepairs, name, text)
 	if err != nil {
 		return "", err
 	}
-	defer explain(&err, "write down rows that differ")
-	defer f.Close()
-	if err := f.Truncate(0); err != nil {
+	return f.Name(), f.Close()
+}
+
+// ReadDiffering reads the file at a path that Differing has returned. It must still be the
+// datadir's owner's, who gets to see what is in it.
+func (p Place) ReadDiffering(path string) (_ string, err error) {
+	defer explain(&err, "read rows that differ")
+	f, st, err := withStat(regular.Open(path))
+	if err != nil {
 		return "", err
 	}
-	_, err = f.WriteString(text)
-	return f.Name(), err
+	if st.Uid != p.Live.UID {
+		return "", errors.Join(fmt.Errorf("%s belongs to uid %d, not to the datadir's owner", path, st.Uid), f.Close())
+	}
+	text, err := regular.ReadAll(f, maxDiffering)
+	return string(text), err
 }
+
+// maxDiffering bounds what is read of such a file, in bytes: a server's largest packet.
+const maxDiffering = 1 << 30
 
 // PruneReplaced removes the files of repairs before a time.
 func (p Place) PruneReplaced(before time.Time) (err error) {
@@ -104,7 +142,8 @@ func (p Place) PruneReplaced(before time.Time) (err error) {
 	names, err := dir.Readdirnames(-1)
 	for _, name := range names {
 		st, failed := statAt(dir, name)
-		if failed == nil && isRegular(&st) && filepath.Ext(name) == ".sql" && time.Unix(st.Mtim.Unix()).Before(before) {
+		ours := filepath.Ext(name) == ".sql" || strings.HasPrefix(name, halfWritten)
+		if failed == nil && isRegular(&st) && ours && time.Unix(st.Mtim.Unix()).Before(before) {
 			failed = unix.Unlinkat(int(dir.Fd()), name, 0)
 		}
 		err = errors.Join(err, failed)

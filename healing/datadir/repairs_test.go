@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -41,6 +43,95 @@ func TestReplacedRows(t *testing.T) {
 	}
 	if _, err := os.Stat(path("r2")); err != nil {
 		t.Errorf("a new one goes: %v", err)
+	}
+}
+
+// TestRowsGoIntoNoPlantedFile: whatever stands at the name of a file of rows is not
+// written to, given away, read or waited for. What is written anew takes its place.
+func TestRowsGoIntoNoPlantedFile(t *testing.T) {
+	for kind := range plants {
+		p, base := setUp(t)
+		c := newCanary(t, base)
+		for what, u := range map[string]struct {
+			folder string
+			anew   bool
+			do     func(id string) error
+		}{
+			"replaced":  {NameRepairs, false, func(id string) error { return addRows(p.Replaced(id)) }},
+			"only-here": {NameOnlyHere, true, func(id string) error { return addRows(p.OnlyHere(id)) }},
+			"differing": {NameRepairs, true, func(id string) error { _, err := p.Differing(id, "x"); return err }},
+		} {
+			must(t, u.do("first"))
+			path := filepath.Join(p.Path(u.folder), what+".sql")
+			plant(t, c, kind, path)
+			c.was = c.see(t)
+			strange := kind != "second name" || os.Geteuid() == 0 // else the canary is the owner's own
+			if text, err := p.ReadDiffering(path); err == nil && strange {
+				t.Errorf("%s: %q was read", kind, text)
+			}
+			err := u.do(what)
+			if now := c.see(t); now != c.was {
+				t.Errorf("%s, %s: the canary was\n%s\nand is\n%s", what, kind, c.was, now)
+			}
+			text, unread := p.ReadDiffering(path)
+			if u.anew && (err != nil || text != "x") {
+				t.Errorf("%s, %s: %v; it has %q, %v", what, kind, err, text, unread)
+			}
+			if !u.anew && strange && (err == nil || !strings.Contains(err.Error(), "move it away")) {
+				t.Errorf("%s, %s: %v", what, kind, err)
+			}
+		}
+	}
+}
+
+func addRows(f *os.File, err error) error {
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString("x")
+	return errors.Join(err, f.Close())
+}
+
+// TestBackupByHardLinks: where cp -al has given every file a second name, rows are
+// still added to, a copy gets what is preserved, and the old datadir is locked, kept and
+// found again. The backup stays as it was.
+func TestBackupByHardLinks(t *testing.T) {
+	p, base := setUp(t)
+	write(t, filepath.Join(p.Live.Path, "ca-key.pem"), "root's")
+	must(t, addRows(p.Replaced("r1")))
+	must(t, NoteRepair(p.Live.Path, []byte("note")))
+	backUp := func() (dir, was string) {
+		dir = t.TempDir()
+		if out, err := exec.CommandContext(t.Context(), "cp", "-al", base, dir).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return dir, snapshot(t, dir)
+	}
+	backup, was := backUp()
+	must(t, addRows(p.Replaced("r1")))
+	if text, err := os.ReadFile(filepath.Join(p.Path(NameRepairs), "r1.sql")); string(text) != "xx" {
+		t.Errorf("the rows are %q, %v", text, err)
+	}
+	if text, err := RepairNote(p.Live.Path); string(text) != "note" {
+		t.Errorf("the note is %q, %v", text, err)
+	}
+	newDatadir(t, p.Path(NameNew), "new")
+	staged := mustRef(t, p.Path(NameNew))
+	must(t, Own(t.Context(), staged, p.Live, []string{"*.pem"}))
+	unlock, err := LockSystemTablespace(p.Live.Path)
+	must(t, errors.Join(err, done(unlock)))
+	_, err = Exchange(p.Live.Ref, staged)
+	must(t, err)
+	_, err = p.Quarantine(Leaving{ID: "r1", Old: p.Live.Ref})
+	must(t, err)
+	backUp()
+	shelf, err := openDir(p.Path(NameOld))
+	must(t, err)
+	defer shelf.Close()
+	_, err = readLabel(shelf, "r1")
+	must(t, err)
+	if now := snapshot(t, backup); now != was {
+		t.Errorf("the backup was\n%s\nand is\n%s", was, now)
 	}
 }
 

@@ -49,7 +49,7 @@ func SyncFiles(dir, pattern string) (err error) {
 		if ok, err := filepath.Match(pattern, name); !ok || err != nil {
 			continue
 		}
-		f, _, err := openRegular(d, name)
+		f, _, err := openSmall(d, name)
 		if err == nil {
 			err = errors.Join(f.Sync(), f.Close())
 		}

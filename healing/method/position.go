@@ -3,15 +3,14 @@ package method
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
+	"resilver/healing/regular"
 	"resilver/healing/tool"
 )
 
@@ -190,22 +189,14 @@ func parseCheckpoints(text string) (checkpoints, error) {
 // made into anything.
 func readInfo(dir *os.Root, names []string) (name, text string, err error) {
 	for _, name := range names {
-		f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+		f, err := regular.OpenIn(dir, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
 			return name, "", err
 		}
-		defer func() { _ = f.Close() }()
-		info, err := f.Stat()
-		if err != nil {
-			return name, "", err
-		}
-		if !info.Mode().IsRegular() || info.Size() > maxInfo {
-			return name, "", fmt.Errorf("it is not a regular file of at most %d bytes", maxInfo)
-		}
-		b, err := io.ReadAll(io.LimitReader(f, maxInfo))
+		b, err := regular.ReadAll(f, maxInfo)
 		return name, string(b), err
 	}
 	return names[0], "", fs.ErrNotExist

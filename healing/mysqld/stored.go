@@ -1,16 +1,12 @@
 package mysqld
 
 import (
-	"errors"
-	"io"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"resilver/config/secret"
+	"resilver/healing/regular"
 	"resilver/watchdog/replica"
 )
 
@@ -39,25 +35,10 @@ func withStored(datadir string, c replica.SourceConfig) replica.SourceConfig {
 	if c.Channel != "" {
 		name = "master-" + strings.ToLower(c.Channel) + ".info"
 	}
-	text, err := readInfo(filepath.Join(datadir, name))
-	line := strings.Split(text, "\n")
+	text, err := regular.ReadFile(filepath.Join(datadir, name), maxInfo)
+	line := strings.Split(string(text), "\n")
 	if err == nil && len(line) >= infoLines && line[infoHost] == c.Host && line[infoUser] == c.User && line[infoPort] == strconv.Itoa(c.Port) {
 		c.Password = secret.New(line[infoPassword])
 	}
 	return c
-}
-
-// readInfo reads a file that mysqld's user may have put there: no link, device or
-// pipe.
-func readInfo(path string) (string, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return "", errors.Join(errors.New(path+" is not a regular file"), err)
-	}
-	text, err := io.ReadAll(io.LimitReader(f, maxInfo))
-	return string(text), err
 }

@@ -3,7 +3,6 @@ package private
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,7 +16,7 @@ import (
 // anywhere in it is refused, because what is made, given away and removed below
 // it could be another user's. The error is fs.ErrNotExist where there is none.
 func OpenArea(path string) (*os.Root, error) {
-	root, err := os.OpenRoot(path)
+	root, err := os.OpenRoot(asDir(path))
 	if err != nil {
 		return nil, err
 	}
@@ -27,6 +26,10 @@ func OpenArea(path string) (*os.Root, error) {
 	}
 	return root, nil
 }
+
+// asDir is a path by which nothing but a directory is found: OpenRoot opens
+// whatever has the name, and waits at a FIFO.
+func asDir(path string) string { return path + "/." }
 
 // notElsewhere asks the kernel where the opened directory is.
 func notElsewhere(root *os.Root, path string) error {
@@ -61,37 +64,4 @@ func MakeDir(root *os.Root, name string, mode fs.FileMode, prog Program) error {
 		return fmt.Errorf("%s belongs to uid %d", filepath.Join(root.Name(), name), owner)
 	}
 	return errors.Join(dir.Chown(int(prog.UID), int(prog.GID)), dir.Chmod(mode))
-}
-
-// openRegular opens a file that mysqld's user may have put there: what is no
-// file, as a pipe without a writer, is refused and never waited for, and
-// so is one that has a name elsewhere, which may be one that the user cannot
-// read.
-func openRegular(root *os.Root, name string) (*os.File, fs.FileInfo, error) {
-	f, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	info, err := f.Stat()
-	if err == nil && !info.Mode().IsRegular() {
-		err = &fs.PathError{Op: "open", Path: filepath.Join(root.Name(), name), Err: errors.New("it is not a regular file")}
-	}
-	if err == nil && info.Sys().(*syscall.Stat_t).Nlink != 1 {
-		err = &fs.PathError{Op: "open", Path: filepath.Join(root.Name(), name), Err: errors.New("it has a second name")}
-	}
-	if err != nil {
-		_ = f.Close()
-		return nil, nil, err
-	}
-	return f, info, nil
-}
-
-// readSmall reads such a file, of at most most bytes.
-func readSmall(root *os.Root, name string, most int64) ([]byte, error) {
-	f, _, err := openRegular(root, name)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	return io.ReadAll(io.LimitReader(f, most))
 }

@@ -77,11 +77,16 @@ func TestAreaBehindALink(t *testing.T) {
 // TestCopyTreeTakesNoStrangers: what mysqld's user has put into a template
 // that is no file of its own is not copied, nor waited for.
 func TestCopyTreeTakesNoStrangers(t *testing.T) {
-	for kind, put := range map[string]func(secret, path string) error{
-		"second name": os.Link,
-		"link":        os.Symlink,
-		"pipe":        func(_, path string) error { return unix.Mkfifo(path, 0o600) },
-	} {
+	kinds := map[string]func(secret, path string) error{
+		"link": os.Symlink,
+		"pipe": func(_, path string) error { return unix.Mkfifo(path, 0o600) },
+	}
+	if os.Geteuid() == 0 { // else there is but one user
+		kinds["second name"] = func(secret, path string) error {
+			return errors.Join(os.Link(secret, path), os.Chown(filepath.Dir(path), 1, 1))
+		}
+	}
+	for kind, put := range kinds {
 		area := t.TempDir()
 		secret := filepath.Join(area, "secret")
 		check(t, os.WriteFile(secret, []byte("secret"), 0o600))
@@ -96,6 +101,35 @@ func TestCopyTreeTakesNoStrangers(t *testing.T) {
 			t.Errorf("%s: copied as a file", kind)
 		}
 		check(t, root.Close())
+	}
+}
+
+// TestFIFOsHoldNothingUp: one in the place of the staging area, of a directory or a
+// file in it, or of an option file, is not waited for.
+func TestFIFOsHoldNothingUp(t *testing.T) {
+	work := filepath.Join("area", nameWork, roleScratch)
+	for _, name := range []string{"area", filepath.Dir(work), work, filepath.Join(work, recordName)} {
+		base := t.TempDir()
+		area, fifo := filepath.Join(base, "area"), filepath.Join(base, name)
+		check(t, os.MkdirAll(filepath.Dir(fifo), 0o700))
+		check(t, unix.Mkfifo(fifo, 0o600))
+		for what, do := range map[string]func() error{
+			"swept":       func() error { return Sweep(area) },
+			"looked into": func() error { _, err := EndOrphans(area); return err },
+		} {
+			if inTime(t, do) == nil {
+				t.Errorf("with a FIFO at %s it was %s", name, what)
+			}
+		}
+	}
+	dir := t.TempDir()
+	file := filepath.Join(dir, "my.cnf")
+	check(t, os.WriteFile(file, []byte("!include fifo\n!include /dev/zero\n[mysqld]\nread_only\n"), 0o600))
+	check(t, unix.Mkfifo(filepath.Join(dir, "fifo"), 0o600))
+	var lines []string
+	check(t, inTime(t, func() error { lines = ReadOnlyLines([]string{"--defaults-file=" + file}); return nil }))
+	if len(lines) != 1 || lines[0] != file+":4" {
+		t.Errorf("the option files say %q", lines)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 // copyTree copies the directory from to the new directory to, both inside
@@ -48,11 +50,15 @@ func copyTree(ctx context.Context, area *os.Root, from, to string, prog Program)
 }
 
 func copyFile(area *os.Root, from, to string, prog Program) error {
-	src, info, err := openRegular(area, from)
+	src, err := regular.OpenIn(area, from)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = src.Close() }()
+	info, err := src.Stat()
+	if err != nil {
+		return err
+	}
 	dst, err := area.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

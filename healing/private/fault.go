@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"resilver/healing/regular"
 )
 
 const (
@@ -66,18 +68,11 @@ func (s *Server) log() string {
 // readLog is the end of its log, its standard error first.
 func (s *Server) readLog() string {
 	text := s.out.String()
-	f, info, err := openRegular(s.work.root, "mysqld.err")
+	f, err := regular.OpenIn(s.work.root, "mysqld.err")
 	if err != nil {
 		return text
 	}
-	defer func() { _ = f.Close() }()
-	if info.Size() > tailBytes {
-		if _, err := f.Seek(-tailBytes, io.SeekEnd); err != nil {
-			return text
-		}
-	}
-	b, _ := io.ReadAll(io.LimitReader(f, tailBytes))
-	return text + string(b)
+	return text + regular.Tail(f, tailBytes)
 }
 
 // errorLine is an [ERROR] line of mysqld's log: what follows the time, the

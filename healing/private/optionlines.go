@@ -2,11 +2,12 @@ package private
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"resilver/healing/regular"
 )
 
 // FirstFiles are the option files that a server with these options begins with, and the
@@ -44,7 +45,7 @@ func ReadOnlyLines(args []string) (out []string) {
 }
 
 func readOnlyLines(file, suffix string, depth int) (out []string) {
-	text, err := os.ReadFile(file)
+	text, err := regular.ReadSetting(file)
 	if err != nil || depth > deepest {
 		return nil
 	}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 const recordName = "process.json"
@@ -47,6 +49,21 @@ func (w *work) record(pid int) error {
 	return nil
 }
 
+// readRecord reads the record in a work directory. It is root's, and a backup may
+// have linked it.
+func readRecord(area *os.Root, work string) ([]byte, error) {
+	dir, err := area.Open(asDir(work))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }()
+	f, err := regular.AnyAt(dir, recordName, os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	return regular.ReadAll(f, maxRecord)
+}
+
 // forget removes the record of a process that is gone.
 func (w *work) forget() { _ = w.root.Remove(recordName) }
 
@@ -67,8 +84,8 @@ func EndOrphans(area string) (int, error) {
 	ended := 0
 	var errs []error
 	for _, role := range roles {
-		name := filepath.Join(nameWork, role, recordName)
-		b, err := readSmall(root, name, maxRecord)
+		work := filepath.Join(nameWork, role)
+		b, err := readRecord(root, work)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -83,7 +100,7 @@ func EndOrphans(area string) (int, error) {
 		if killed {
 			ended++
 		}
-		_ = root.Remove(name)
+		_ = root.Remove(filepath.Join(work, recordName))
 	}
 	return ended, errors.Join(errs...)
 }

@@ -54,7 +54,7 @@ func openWork(area, role, datadir string, prog Program) (*work, error) {
 	if err := ensureDir(base, filepath.Join(nameWork, role), 0o700, prog); err != nil {
 		return nil, err
 	}
-	root, err := base.OpenRoot(filepath.Join(nameWork, role))
+	root, err := base.OpenRoot(asDir(filepath.Join(nameWork, role)))
 	if err != nil {
 		return nil, fmt.Errorf("open the work directory: %w", err)
 	}
@@ -149,7 +149,7 @@ func sweep(area *os.Root, name string) error {
 	if _, err := area.Lstat(filepath.Join(name, recordName)); !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(fmt.Errorf("empty the work directory: the server of %s may still run", full), err)
 	}
-	root, err := area.OpenRoot(name)
+	root, err := area.OpenRoot(asDir(name))
 	if err != nil {
 		return fmt.Errorf("open the work directory: %w", err)
 	}

@@ -145,9 +145,9 @@ func (k *keeper) table(ctx context.Context, d *difference, name watchdog.TableNa
 // copyFound takes over what was written down when the rows were found.
 func (k *keeper) copyFound(d *difference) error {
 	if d.Listed > 0 {
-		text, err := os.ReadFile(d.File)
+		text, err := k.place.ReadDiffering(d.File)
 		if err == nil {
-			err = k.write(d.Listed, string(text))
+			err = k.write(d.Listed, text)
 		}
 		if err != nil {
 			return err
@@ -165,9 +165,6 @@ const roomFor = 16 << 20
 func (k *keeper) write(rows int, text string) (err error) {
 	if k.file == nil {
 		if k.file, err = k.place.OnlyHere(k.o.Rebuild); err != nil {
-			return err
-		}
-		if err := k.file.Truncate(0); err != nil { // an earlier try of this rebuild
 			return err
 		}
 		k.out.File = k.file.Name()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -16,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/healing/regular"
 	"resilver/unixhttp"
 )
 
@@ -127,7 +127,7 @@ const pidFileName = "pid file"
 
 // readPIDFile is the process that a pid file names, if it lives.
 func readPIDFile(path string) (int, error) {
-	data, err := readSmall(path)
+	data, err := regular.ReadFile(path, maxPID)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -146,20 +146,8 @@ func readPIDFile(path string) (int, error) {
 	return pid, nil
 }
 
-// readSmall reads a file that mysqld's user may have put there: no more than a
-// number needs, and no link, device or pipe, the opening of which could do
-// something or wait for ever.
-func readSmall(path string) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(fmt.Errorf("%s is not a regular file", path), err)
-	}
-	return io.ReadAll(io.LimitReader(f, 32))
-}
+// maxPID bounds a file that holds a process id, in bytes.
+const maxPID = 32
 
 // listener is who called listen(2) on the socket. One that must not be
 // connected to has no server behind it.
@@ -237,7 +225,7 @@ func lockHolder(home string) (int, error) {
 // lockOn asks who holds a lock on a file, which may be missing; pid is 0 where
 // that process cannot be seen from here.
 func lockOn(path string) (pid int, held bool, err error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	f, err := regular.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, false, nil
 	}

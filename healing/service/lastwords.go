@@ -3,11 +3,11 @@ package service
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
-	"syscall"
 	"time"
+
+	"resilver/healing/regular"
 )
 
 const (
@@ -17,20 +17,11 @@ const (
 
 // Tail is the end of a log file, empty where it cannot be read.
 func Tail(path string) string {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe may have nobody at its other end
+	f, err := regular.Follow(path)
 	if err != nil {
 		return ""
 	}
-	defer func() { _ = f.Close() }()
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return ""
-	} else if info.Size() > lastWords {
-		if _, err := f.Seek(-lastWords, io.SeekEnd); err != nil {
-			return ""
-		}
-	}
-	b, _ := io.ReadAll(io.LimitReader(f, lastWords))
-	return string(b)
+	return regular.Tail(f, lastWords)
 }
 
 // Logged is the end of what mysqld wrote to its standard error, where that is a

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/regular"
 )
 
 // removeSockets removes what a dead server left of its sockets. A new one
@@ -64,17 +65,15 @@ func removeSocket(ctx context.Context, path string, pid int) error {
 // removeSocketLock removes the lock file that mysqld keeps beside its socket,
 // if it holds this pid.
 func removeSocketLock(path string, pid int) error {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if info, err := os.Lstat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxPID) {
+		return nil // no server has written it
+	}
+	text, err := regular.ReadFile(path, maxPID)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, 32))
-	if err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
 	}
 	if strings.TrimSpace(string(text)) != strconv.Itoa(pid) {
 		return nil

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -9,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/healing/regular"
 )
 
 // What comes of a login at a source.
@@ -203,7 +205,7 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		}
 	}
 	if c.TLSCA != "" {
-		pem, err := os.ReadFile(c.TLSCA)
+		pem, err := regular.ReadSetting(c.TLSCA)
 		if err != nil {
 			return nil, err
 		}
@@ -214,7 +216,12 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		conf.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s, conf.RootCAs) }
 	}
 	if c.TLSCert != "" {
-		pair, err := tls.LoadX509KeyPair(c.TLSCert, c.TLSKey)
+		cert, noCert := regular.ReadSetting(c.TLSCert)
+		key, noKey := regular.ReadSetting(c.TLSKey)
+		if err := cmp.Or(noCert, noKey); err != nil {
+			return nil, err
+		}
+		pair, err := tls.X509KeyPair(cert, key)
 		if err != nil {
 			return nil, err
 		}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+
+	"resilver/healing/regular"
 )
 
 // longestEnd is more than the event by which a server closes a log can have: it names the
@@ -16,7 +18,7 @@ const longestEnd = 4 << 10
 // when the server crashed, or still is. Of an encrypted one of MySQL's only its server can tell:
 // that is ErrEncrypted.
 func Closed(path string) (bool, error) {
-	f, err := Open(path)
+	f, err := regular.Open(path)
 	if err != nil {
 		return false, err
 	}

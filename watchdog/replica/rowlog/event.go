@@ -7,10 +7,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 	"slices"
 
-	"golang.org/x/sys/unix"
+	"resilver/healing/regular"
 )
 
 // Magic is what a log begins with, and the number of bytes before its first event.
@@ -80,18 +79,6 @@ func Compressed(kind byte) string {
 // ErrEncrypted means that a log can be read by its server alone.
 var ErrEncrypted = errors.New("it is encrypted")
 
-// Open opens a file that should be a log. Its owner may have put anything in its place.
-func Open(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(fmt.Errorf("%s is not a regular file", path), err, f.Close())
-	}
-	return f, nil
-}
-
 // Begins says by a file's first bytes whether it is a log that can be read.
 func Begins(head []byte) error {
 	switch string(head) {
@@ -116,7 +103,7 @@ type event struct {
 // readFile shows the whole events of a file from a position on, of those kinds alone where
 // any are given. One that is not whole at its end is being written.
 func readFile(path string, at int64, show func(event) error, kinds ...byte) error {
-	f, err := Open(path)
+	f, err := regular.Open(path)
 	if err != nil {
 		return err
 	}
