@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,6 +14,8 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/statedir"
 )
 
 const (
@@ -122,7 +123,7 @@ func (s *guardedStore) write(do func() error) error {
 	result := make(chan error, 1)
 	s.ops.Go(func() {
 		err := do()
-		if errors.Is(err, syscall.ENOSPC) && os.Remove(filepath.Join(s.dir, ballastFile)) == nil {
+		if statedir.Full(err) && os.Remove(filepath.Join(s.dir, ballastFile)) == nil {
 			err = do() // in the space that the ballast had kept
 		}
 		result <- err
@@ -163,6 +164,13 @@ func layBallast(dir string) error {
 		return nil
 	}
 	return writeSynced(path, make([]byte, ballastBytes))
+}
+
+// BallastSpent says that raft in dir has needed the space that it kept for a full disk,
+// and has not got it back.
+func BallastSpent(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, ballastFile))
+	return errors.Is(err, os.ErrNotExist)
 }
 
 // relayBallast lays the ballast again once there is plenty of space.

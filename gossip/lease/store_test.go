@@ -160,6 +160,12 @@ func TestDiskFull(t *testing.T) {
 
 // TestBallast: a disk that is full by a little is survived without a restart.
 func TestBallast(t *testing.T) {
+	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
+		t.Run(full.Error(), func(t *testing.T) { ballastHelps(t, full) })
+	}
+}
+
+func ballastHelps(t *testing.T, full error) {
 	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
 		lead := g.leader()
 		path := filepath.Join(g.seats[lead].dir, ballastFile)
@@ -170,8 +176,8 @@ func TestBallast(t *testing.T) {
 			if dropped {
 				return nil
 			}
-			if _, err := os.Stat(path); err == nil {
-				return syscall.ENOSPC
+			if !BallastSpent(filepath.Dir(path)) {
+				return full
 			}
 			dropped = true
 			return nil

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"resilver/healing/datadir"
@@ -60,7 +59,7 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 	}
 	b = padded(b, journalRoom)
 	err = statedir.Save(Path(stateDir), b)
-	if errors.Is(err, syscall.ENOSPC) {
+	if statedir.Full(err) {
 		// The copy may have filled the disk that the journal is on.
 		err = saveInReserve(stateDir, b)
 	}

@@ -20,8 +20,8 @@ func (a *app) doctorCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "doctor", GroupID: "look", Args: cobra.NoArgs,
 		Short: "check this node and the way to the others, and say what ends each problem",
-		Long: "Checks configuration, certificates, daemon, mysqld, its accounts and its unit, whether the guards would let\n" +
-			"this node be healed if it broke now, and ports, clocks and options of all nodes. It changes nothing.\n" +
+		Long: "Checks configuration, certificates, daemon, state_dir, mysqld, its accounts and its unit, whether the guards\n" +
+			"would let this node be healed if it broke now, and ports, clocks and options of all nodes. It changes nothing.\n" +
 			"Exit code 0: nothing keeps this node from being healed but what passes by itself. 1: something does.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			if report {
@@ -50,7 +50,11 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 	ctx, cancel := context.WithTimeout(ctx, planAnswer)
 	defer cancel()
 	answer, silence := a.askDoctor(ctx, cmp.Or(file, defaultConfig))
-	found, node := checkFile(cmp.Or(file, string(answer.Config), defaultConfig))
+	file = cmp.Or(file, string(answer.Config), defaultConfig)
+	found, node := checkFile(file)
+	if silence != nil {
+		found = append(found, checkStateDir(file)...)
+	}
 	found = append(found, checkDaemon(ctx, silence)...)
 	found = append(found, answer.Findings...).Sorted()
 	out := doctored{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: admin.List[admin.Finding](found)}

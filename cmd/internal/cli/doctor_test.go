@@ -26,7 +26,7 @@ func certified(t *testing.T, left time.Duration) string {
 		t.Fatal(err)
 	}
 	return write(t, fmt.Sprintf("node: {name: db2}\ncluster:\n  name: a\n  join: ['127.0.0.1:7373', '127.0.0.2:7373']\n  bind: 127.0.0.1\n  tls: {ca: %s/ca.crt, cert: %s/db2.crt, key: %s/db2.key}\n"+
-		"donor: {os_user: root}\n", dir, dir, dir))
+		"donor: {os_user: root}\nstate_dir: %s\n", dir, dir, dir, dir))
 }
 
 func TestDoctor(t *testing.T) {
@@ -52,6 +52,7 @@ func TestDoctor(t *testing.T) {
 		"no configuration":  {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "-> `resilver install`"}},
 		"open":              {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar does not start with it\n", "-> make them with"}},
 		"an older daemon":   {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is of an older release", "systemctl restart resilver"}},
+		"state_dir alone":   {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
 		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar gives no answer: on fire", "journalctl -u resilver"}},
 	} {
 		d := &daemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: admin.Text(c.file), Findings: c.found}}
@@ -99,7 +100,7 @@ func TestReport(t *testing.T) {
 func TestDoctorWithoutDaemon(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	stdout, _, code := run(t.Context(), "doctor", "--config", certified(t, 90*day), "--socket", socket)
-	if code != 1 || !strings.Contains(stdout, "FAIL  daemon: the sidecar does not run: ") || !strings.Contains(stdout, "db2: 1 to mend; 3 checks") {
+	if code != 1 || !strings.Contains(stdout, "FAIL  daemon: the sidecar does not run: ") || !strings.Contains(stdout, "db2: 1 to mend; 4 checks") {
 		t.Errorf("exit %d\n%s", code, stdout)
 	}
 	away := &admin.Unreachable{Socket: "/s", Err: syscall.ECONNREFUSED}

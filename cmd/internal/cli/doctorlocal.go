@@ -11,6 +11,7 @@ import (
 	"resilver/config"
 	"resilver/gossip/peer"
 	"resilver/healing/service"
+	"resilver/healing/statedir"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/checkup"
 )
@@ -46,6 +47,19 @@ func checkFile(file string) (f checkup.Findings, node string) {
 		}
 	}
 	return f, cfg.Node.Name
+}
+
+// checkStateDir stands in for a daemon that gives no answer: a full disk may be why. A
+// directory that is not made yet, or closed to this user, tells nothing.
+func checkStateDir(file string) (f checkup.Findings) {
+	dir, _, err := config.LoadStateDir(file)
+	if err != nil {
+		return nil
+	}
+	if room := statedir.Try(dir); !errors.Is(room.Err, fs.ErrNotExist) && !errors.Is(room.Err, fs.ErrPermission) {
+		f.StateDir(room, false)
+	}
+	return f
 }
 
 // problemText is a problem without its cure.

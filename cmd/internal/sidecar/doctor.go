@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/gossip/lease"
 	"resilver/healing/retry"
 	"resilver/healing/service"
+	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/checkup"
@@ -29,6 +31,8 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 	facts.Server = s.server.Observe(ctx)
 	facts.Alone = !loopback(s.advertise()) && loopback(hostOf(facts.Server.Address))
 	var all sync.WaitGroup
+	var room statedir.Room
+	all.Go(func() { room = statedir.Try(s.cfg.StateDir) })
 	all.Go(func() { facts.Peers = s.askPeers(ctx) })
 	all.Go(func() { facts.Ignored, facts.Files = d.ignored(ctx) })
 	if facts.Role.Role != watchdog.RolePrimary {
@@ -57,6 +61,7 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 	}
 	out.Report = s.report(facts)
 	found := checkup.Judge(facts)
+	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
 	out.OK, out.Findings = found.OK(), admin.List[admin.Finding](found)
 	return out, nil
 }

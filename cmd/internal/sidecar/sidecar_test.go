@@ -131,6 +131,9 @@ func TestWithoutMysqld(t *testing.T) {
 		!strings.Contains(found.Findings[i].Text, "mysqld does not answer at "+cfg.MySQL.Socket) {
 		t.Errorf("the doctor finds %+v, %v", found, err)
 	}
+	if !slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "state-dir" && f.Verdict == watchdog.Pass }) {
+		t.Errorf("the doctor has not tried state_dir: %+v", found)
+	}
 	metrics := get(t, "http://"+cfg.HTTP.Listen+"/metrics")
 	for _, want := range []string{`resilver_build_info{`, `resilver_diagnosis{class="unreachable",cluster="test"} 1`, `resilver_lease_held{cluster="test"} 0`, `resilver_breaker_open{cluster="test"} 0`, `resilver_gossip_members{cluster="test"} 1`,
 		`resilver_configured_nodes{cluster="test"} 1`, `resilver_role{cluster="test",role="unknown"} 1`,
