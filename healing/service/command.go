@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -33,7 +34,10 @@ type CommandOptions struct {
 // cannot be told to leave a running server alone once it dies; between the
 // kill and the manager's stop it may start mysqld again, which the start guard
 // and the lock on the datadir keep from doing harm.
-type Command struct{ o CommandOptions }
+type Command struct {
+	o     CommandOptions
+	forks sync.Mutex // see spared
+}
 
 const (
 	statusNotRunning = 3
@@ -159,7 +163,15 @@ func (c *Command) run(ctx context.Context, name string, argv []string, timeout t
 	var out capped
 	cmd.Stdout, cmd.Stderr = &out, &out
 	begun := time.Now()
-	err := cmd.Run()
+	var err error
+	if name == "start" {
+		err = c.spared(cmd.Start)
+	} else {
+		err = cmd.Start()
+	}
+	if err == nil {
+		err = cmd.Wait()
+	}
 	if errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil {
 		err = nil // the command succeeded and left a server that holds its output
 	}

@@ -12,6 +12,7 @@ import (
 
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
+	"resilver/healing/service"
 )
 
 // runName is the command that reads its configuration anew where others end.
@@ -51,6 +52,9 @@ func (a *app) run(ctx context.Context, file string) error {
 	cfg, err := readConfig(file)
 	if err != nil {
 		return err
+	}
+	if err := service.DieFirst(); err != nil {
+		a.logger(cfg.Log).Warn("where memory runs out the kernel may end mysqld before its sidecar", "error", err, "cure", "start the sidecar by `choom -n 1000 --`")
 	}
 	told, stop := hangups()
 	defer stop()

@@ -191,6 +191,9 @@ func (m *machine) confined() {
 			m.t.Errorf("not %q in\n%s", line, out)
 		}
 	}
+	if got := m.sh("cat /proc/" + pid + "/oom_score_adj"); strings.TrimSpace(got) != "1000" || m.show("resilver.service", "OOMScoreAdjust") != "1000" {
+		m.t.Errorf("the kernel may end mysqld before the sidecar, which has %s", got)
+	}
 	if got := m.show("resilver.service", "LimitNOFILESoft"); got != "100000" {
 		m.t.Errorf("backup tools may open %s files", got)
 	}
