@@ -151,8 +151,34 @@ func (p Place) checkRoot() error {
 	case st.Mode&0o002 != 0:
 		return fmt.Errorf("%s is writable by every user", p.Root)
 	}
-	return p.sameDevice(&st)
+	return errors.Join(p.sameDevice(&st), p.checkShared())
 }
+
+// checkShared refuses an area that an administrator has named, as /srv, where a
+// directory of somebody else has a name that Prepare gives to mysqld's user. One
+// whose making was interrupted is empty.
+func (p Place) checkShared() error {
+	if !p.named() {
+		return nil
+	}
+	for _, name := range []string{NameRehearse, NameOld} {
+		dir, st, err := withStat(openDir(p.Path(name)))
+		if err != nil {
+			continue // nothing that is given away
+		}
+		held, err := names(dir)
+		if err = errors.Join(err, dir.Close()); err != nil {
+			return err
+		}
+		if st.Uid != p.Live.UID && len(held) > 0 {
+			return fmt.Errorf("%s belongs to user %d and is not empty, and would be given to mysqld's user: set rebuild.staging_dir to a directory of its own", p.Path(name), st.Uid)
+		}
+	}
+	return nil
+}
+
+// named says that the area is not at one of resilver's own places.
+func (p Place) named() bool { return p.Root != p.Live.Path+".resilver" && !p.Inside() }
 
 func (p Place) sameDevice(st *unix.Stat_t) error {
 	if uint64(st.Dev) != p.Live.Dev {

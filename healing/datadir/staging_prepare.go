@@ -42,7 +42,7 @@ func (p Place) ensure(path string, mode uint32) (Ref, error) {
 		return Ref{}, err
 	}
 	defer dir.Close()
-	if path != p.Root || p.Root == p.Live.Path+".resilver" || p.Inside() {
+	if path != p.Root || !p.named() {
 		if err := p.Live.owning().dress(dir, mode); err != nil {
 			return Ref{}, err
 		}

@@ -273,3 +273,22 @@ func TestMarker(t *testing.T) {
 		t.Errorf("through a link: %v %v", marked, err)
 	}
 }
+
+// TestSharedAreaIsNotGivenAway: in a staging_dir such as /srv, somebody's directory old stays theirs.
+func TestSharedAreaIsNotGivenAway(t *testing.T) {
+	p, base := setUp(t)
+	srv := filepath.Join(base, "srv")
+	must(t, os.MkdirAll(filepath.Join(srv, NameOld), 0o700))
+	p, err := PlaceFor(p.Live.Path, srv) // empty, as one whose making was interrupted
+	must(t, err)
+	write(t, filepath.Join(srv, NameOld, "keys"), "root's")
+	before := snapshot(t, srv)
+	p.Live.UID = uint32(os.Geteuid()) + 1
+	_, err = p.checked()
+	wantError(t, err, "set rebuild.staging_dir to a directory of its own")
+	_, err = p.Prepare()
+	wantError(t, err, "would be given to mysqld's user")
+	if after := snapshot(t, srv); after != before {
+		t.Errorf("it was\n%s\nand is\n%s", before, after)
+	}
+}
