@@ -3,6 +3,7 @@ package install
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -89,8 +90,8 @@ func (p *planning) planOptions(ctx context.Context) error {
 	if at.main == "" {
 		return fmt.Errorf("the server reads no option file: add these lines to one that it reads, and run this again: %s", strings.Join(p.lacking.Lines, ", "))
 	}
-	text, err := os.ReadFile(p.Root + at.own)
-	if err != nil && !os.IsNotExist(err) {
+	text, err := readOptions(p.Root + at.own)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read %s: %w", at.own, err)
 	}
 	own := file{at.own, 0o644, withLines(string(text), at.section, p.lacking.Lines)}

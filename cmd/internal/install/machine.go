@@ -66,14 +66,14 @@ func (m Machine) write(f file) error {
 
 // appendLine adds a line to a file of others, which keeps its owner and mode.
 func (m Machine) appendLine(path, line string) error {
-	text, err := os.ReadFile(m.Root + path)
+	text, err := readOptions(m.Root + path)
 	if err != nil || strings.Contains("\n"+string(text)+"\n", "\n"+line+"\n") {
 		return err
 	}
 	if len(text) > 0 && !strings.HasSuffix(string(text), "\n") {
 		line = "\n" + line
 	}
-	f, err := os.OpenFile(m.Root+path, os.O_WRONLY|os.O_APPEND, 0)
+	f, err := openOptions(m.Root+path, os.O_WRONLY|os.O_APPEND)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"resilver/healing/private"
+	"resilver/healing/regular"
 )
 
 // optionPlace is where the options of our own go.
@@ -51,7 +52,7 @@ const deepest = 8
 
 // included are the directories that an option file includes and that exist.
 func included(file string, depth int) (dirs []string) {
-	text, err := os.ReadFile(file)
+	text, err := regular.ReadSetting(file)
 	if err != nil || depth > deepest { // one that is missing, or that root may not read, includes nothing
 		return nil
 	}

@@ -1,0 +1,37 @@
+package install
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+// TestPlantedOptionFiles: what mysqld's user has put in the place of an option file is neither copied,
+// written through nor waited for. Root's own links, as Debian's my.cnf, are followed.
+func TestPlantedOptionFiles(t *testing.T) {
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	text := "!includedir " + dir + "\n"
+	err := errors.Join(os.WriteFile(at("secret"), []byte(text), 0o600), os.WriteFile(at("plain"), []byte(text), 0o600),
+		os.Link(at("secret"), at("hard")), syscall.Mkfifo(at("pipe"), 0o600), os.Symlink("plain", at("ours")), os.Symlink("plain", at("theirs")))
+	taken := map[string]bool{"plain": true, "ours": true, "hard": false, "pipe": false}
+	if os.Geteuid() == 0 {
+		err, taken["theirs"] = errors.Join(err, os.Lchown(at("theirs"), 1, 1)), false
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range taken {
+		if err := (Machine{}).appendLine(at(name), "# "+name); (err == nil) != want {
+			t.Errorf("a line for %s: %v", name, err)
+		}
+		if dirs := included(at(name), 0); (len(dirs) > 0) != (name != "pipe") {
+			t.Errorf("%s includes %q", name, dirs)
+		}
+	}
+	if now, err := os.ReadFile(at("secret")); string(now) != text {
+		t.Errorf("written through a hard link: %q, %v", now, err)
+	}
+}
