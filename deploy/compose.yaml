@@ -34,6 +34,7 @@ services:
 
 volumes: {db1: , db1-state: , db2: , db2-state: , db3: , db3-state: }
 
+# Of mode 400: what mysqld can read, accounts with the right FILE can.
 secrets:
   cluster: {file: secrets/cluster}
   root: {file: secrets/root}

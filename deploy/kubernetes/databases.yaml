@@ -91,7 +91,7 @@ spec:
             secretName: databases
             items:
               - {key: cluster, path: cluster, mode: 0400}   # not for mysqld, which accounts may have read files
-              - {key: root, path: root, mode: 0444}
+              - {key: root, path: root, mode: 0400}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -20,7 +20,10 @@ type SupervisorOptions struct {
 	ClosedFile string              // ClosedPath; empty: mysqld is never started closed
 	// Guard is asked before every start and has ten seconds. An error refuses:
 	// it is asked again every second, and nothing is started.
-	Guard       func(context.Context) error
+	Guard func(context.Context) error
+	// Stdin is called after Guard for what mysqld can read once, also as /dev/stdin, and
+	// nobody after it. It must fit into a pipe. nil: nothing.
+	Stdin       func() string
 	Stdout      *os.File // of mysqld; nil: nowhere
 	Stderr      *os.File
 	StopTimeout time.Duration // how long mysqld may take to shut down before it is killed, when the supervisor ends

@@ -50,6 +50,14 @@ func spawn(o *SupervisorOptions) (*child, error) {
 	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
 	cmd.Stdout, cmd.Stderr = o.Stdout, o.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: o.Credential}
+	if o.Stdin != nil {
+		in, err := filledPipe(o.Stdin(), o.Credential)
+		if err != nil {
+			return nil, fmt.Errorf("start mysqld: write its input: %w", err)
+		}
+		defer func() { _ = in.Close() }()
+		cmd.Stdin = in
+	}
 	c := &child{done: make(chan death, 1)}
 	started := make(chan error, 1)
 	go func() {
@@ -73,6 +81,25 @@ func spawn(o *SupervisorOptions) (*child, error) {
 		return nil, fmt.Errorf("start mysqld: %w", err)
 	}
 	return c, nil
+}
+
+// filledPipe returns a pipe with text in it, and its end. It is the reader's, as
+// only its owner can open it by a name.
+func filledPipe(text string, reader *syscall.Credential) (*os.File, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	if reader != nil {
+		err = r.Chown(int(reader.Uid), int(reader.Gid))
+	}
+	if err = errors.Join(err, w.SetWriteDeadline(time.Now().Add(guardTimeout))); err == nil {
+		_, err = w.WriteString(text)
+	}
+	if err = errors.Join(err, w.Close()); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
 }
 
 // reap waits for the child, ends what is left of its process group while the

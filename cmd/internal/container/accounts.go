@@ -1,9 +1,9 @@
 package container
 
 import (
+	"crypto/sha1" //nolint:gosec // see identified
+	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -43,19 +43,24 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 	if phase.Leads() { // a server that has executed nothing is no donor
 		out = append(out, "SET SESSION sql_log_bin=1")
 	}
+	var after []string
+	if s.flavor == flavorMariaDB { // which takes no hash while a plugin checks passwords
+		out = append(out, "SET @strict=@@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation=OFF")
+		after = []string{"SET GLOBAL strict_password_validation=@strict"}
+	}
 	if cfg.MySQL.Replication.User == replicationUser {
 		password, err := secret.FromFile(cfg.MySQL.Replication.PasswordFile)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, account(replicationUser, "%", password.Reveal())...)
+		out = append(out, account(s.flavor, replicationUser, "%", password.Reveal())...)
 		out = append(out, "GRANT REPLICATION SLAVE ON *.* TO "+quote.Literal(replicationUser)+"@'%'")
 	}
 	if phase == boot.PhaseLeads && entrypointOf(environ) == "" {
 		first, err := firstAccounts(s.flavor, environ)
-		return append(out, first...), err
+		return slices.Concat(out, first, after), err
 	}
-	return out, nil
+	return append(out, after...), nil
 }
 
 // firstAccounts are what images usually make at a first start, for those that do not: by the
@@ -75,7 +80,7 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 	}
 	switch {
 	case value["ROOT_PASSWORD"] != "":
-		out = append(out, "ALTER USER root@localhost IDENTIFIED BY "+quote.Literal(value["ROOT_PASSWORD"]))
+		out = append(out, "ALTER USER root@localhost"+identified(flavor, value["ROOT_PASSWORD"]))
 	case flavor == flavorMySQL: // nobody but the container's root
 		out = append(out, "ALTER USER root@localhost IDENTIFIED WITH auth_socket")
 	}
@@ -83,7 +88,7 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 		out = append(out, "CREATE DATABASE IF NOT EXISTS "+quote.Identifier(value["DATABASE"]))
 	}
 	if value["USER"] != "" && value["PASSWORD"] != "" {
-		out = append(out, account(value["USER"], "%", value["PASSWORD"])...)
+		out = append(out, account(flavor, value["USER"], "%", value["PASSWORD"])...)
 		if value["DATABASE"] != "" {
 			out = append(out, "GRANT ALL ON "+quote.Identifier(strings.ReplaceAll(value["DATABASE"], "_", `\_`))+".* TO "+quote.Literal(value["USER"])+"@'%'")
 		}
@@ -92,23 +97,25 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 }
 
 // account are the statements that make one, or give it this password.
-func account(name, host, password string) []string {
-	who := quote.Literal(name) + "@" + quote.Literal(host) + " IDENTIFIED BY " + quote.Literal(password)
+func account(flavor, name, host, password string) []string {
+	who := quote.Literal(name) + "@" + quote.Literal(host) + identified(flavor, password)
 	return []string{"CREATE USER IF NOT EXISTS " + who, "ALTER USER " + who}
 }
 
-// writeAccounts writes the statements, a line each, for the server alone to read.
-func (s *server) writeAccounts(path string, statements []string) error {
-	for _, statement := range statements {
-		if strings.Contains(statement, "\n") {
-			return fmt.Errorf("%s: a name or a password has more than one line", filepath.Base(path))
-		}
+// identified gives an account its password in a statement that may get into the binary log.
+// MySQL writes a hash there by itself; MariaDB writes what it is told.
+func identified(flavor, password string) string {
+	if flavor != flavorMariaDB {
+		return " IDENTIFIED BY " + quote.Literal(password)
 	}
-	if err := os.WriteFile(path, []byte(strings.Join(slices.Concat(statements, []string{""}), ";\n")), 0o600); err != nil {
-		return err
+	once := sha1.Sum([]byte(password))                                     //nolint:gosec // as mysql_native_password has it
+	return fmt.Sprintf(" IDENTIFIED BY PASSWORD '*%X'", sha1.Sum(once[:])) //nolint:gosec // the same
+}
+
+// script has the statements a line each, as the server reads them.
+func script(statements []string) (string, error) {
+	if slices.ContainsFunc(statements, func(statement string) bool { return strings.Contains(statement, "\n") }) {
+		return "", errors.New("the name or the password of an account has more than one line")
 	}
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	return os.Chown(path, int(s.UID), int(s.GID))
+	return strings.Join(slices.Concat(statements, []string{""}), ";\n"), nil
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"resilver/healing/statedir"
@@ -49,7 +50,7 @@ func contentsOf(dir string) (_ contents, names string, err error) {
 		all = append(all, e.Name())
 	}
 	other := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == "lost+found" || name == halfMade })
-	made, err := os.ReadDir(filepath.Join(dir, wholeMade))
+	made, err := entriesOf(filepath.Join(dir, wholeMade))
 	switch {
 	case err == nil && !slices.ContainsFunc(made, func(e fs.DirEntry) bool { return slices.Contains(all, e.Name()) }):
 		return noData, "", nil // it is still on its way, and nobody has put other data there
@@ -59,6 +60,16 @@ func contentsOf(dir string) (_ contents, names string, err error) {
 		return foreignData, strings.Join(other[:min(len(other), 5)], ", "), nil
 	}
 	return noData, "", nil
+}
+
+// entriesOf lists a directory in the datadir, in whose place the server's user may have put a link.
+func entriesOf(path string) ([]fs.DirEntry, error) {
+	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }()
+	return dir.ReadDir(-1)
 }
 
 // makeData makes a datadir without any data of users in it, or finishes one that an earlier
@@ -96,7 +107,7 @@ func (s *server) initialise(ctx context.Context, dir string) error {
 // moveEntries moves what one directory has into another, the system schema last. Done again
 // it goes on.
 func moveEntries(from, to string) error {
-	entries, err := os.ReadDir(from)
+	entries, err := entriesOf(from)
 	if err != nil {
 		return err
 	}

@@ -93,13 +93,16 @@ func writeKeys(dir, cluster, node string, s secret.Secret) error {
 	return errors.Join(err, os.RemoveAll(authority))
 }
 
+// secretFiles are the variables that name files of secrets in the configuration.
+var secretFiles = []string{"RESILVER_CLUSTER_GOSSIP_KEY_FILE", "RESILVER_CLUSTER_TLS_KEY", "RESILVER_MYSQL_PASSWORD_FILE", "RESILVER_MYSQL_REPLICATION_PASSWORD_FILE"}
+
 // ownSecrets copies files of secrets that variables name, as they are mounted so that everybody
 // in the container may read them, and names the copies.
 func ownSecrets(environ []string, dir string) ([]string, error) {
 	out := slices.Clone(environ)
 	for i, one := range environ {
 		name, path, _ := strings.Cut(one, "=")
-		if !slices.Contains([]string{"RESILVER_CLUSTER_GOSSIP_KEY_FILE", "RESILVER_CLUSTER_TLS_KEY", "RESILVER_MYSQL_PASSWORD_FILE", "RESILVER_MYSQL_REPLICATION_PASSWORD_FILE"}, name) || path == "" {
+		if !slices.Contains(secretFiles, name) || path == "" {
 			continue
 		}
 		text, err := os.ReadFile(path)

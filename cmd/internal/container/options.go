@@ -16,13 +16,10 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// Files in runDir that the server reads when it starts.
-const (
-	optionFile = "server.cnf"
-	initFile   = "accounts.sql"
-)
+// optionFile is in runDir, and the server reads it when it starts.
+const optionFile = "server.cnf"
 
-// beforeStart writes what the server reads when it starts.
+// beforeStart makes what the server reads when it starts.
 func (n *node) beforeStart(ctx context.Context) error {
 	was, err := n.lastPart()
 	if err != nil {
@@ -51,7 +48,8 @@ func (n *node) beforeStart(ctx context.Context) error {
 			return err
 		}
 	}
-	return n.server.writeAccounts(filepath.Join(runDir, initFile), statements)
+	n.script, err = script(statements)
+	return err
 }
 
 // part is what the server was when it was last seen: the same definition serves every node, and

@@ -14,16 +14,20 @@ import (
 	"resilver/healing/private"
 )
 
-// prepare finds the server, and writes the configuration of the sidecar with its keys.
-func prepare(ctx context.Context, o Options) (*node, error) {
-	n := &node{o: o, environ: func(name string) string {
-		for _, one := range o.Environ {
+func lookupIn(environ []string) lookup {
+	return func(name string) string {
+		for _, one := range environ {
 			if value, is := strings.CutPrefix(one, name+"="); is {
 				return value
 			}
 		}
 		return ""
-	}}
+	}
+}
+
+// prepare finds the server, and writes the configuration of the sidecar with its keys.
+func prepare(ctx context.Context, o Options) (*node, error) {
+	n := &node{o: o, environ: lookupIn(o.Environ)}
 	name, cluster := n.environ("RESILVER_NODE_NAME"), n.environ("RESILVER_CLUSTER_NAME")
 	if name == "" {
 		name, _ = os.Hostname()
@@ -47,6 +51,7 @@ func prepare(ctx context.Context, o Options) (*node, error) {
 	if n.cfg, err = n.configure(name); err != nil {
 		return nil, err
 	}
+	n.warnOfSecrets(ctx)
 	return n, n.directories()
 }
 
@@ -89,21 +94,3 @@ const (
 	leastPrepares = 64 << 20
 	mostPrepares  = 1 << 30
 )
-
-// directories makes those that a read-only image, or a new volume, lacks, and gives the server
-// its own.
-func (n *node) directories() error {
-	if err := os.MkdirAll(n.cfg.StateDir, 0o700); err != nil {
-		return fmt.Errorf("make state_dir: %w", err)
-	}
-	for dir, mode := range map[string]os.FileMode{filepath.Dir(n.server.socket): 0o755, n.server.datadir: 0o750} {
-		err := os.MkdirAll(dir, mode)
-		if err == nil && os.Geteuid() == 0 {
-			err = os.Chown(dir, int(n.server.UID), int(n.server.GID))
-		}
-		if err != nil {
-			return fmt.Errorf("make the server's directories: %w", err)
-		}
-	}
-	return nil
-}

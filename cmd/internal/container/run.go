@@ -42,6 +42,7 @@ type node struct {
 	environ lookup
 	cfg     *config.Config
 	server  *server
+	script  string       // what the server runs at its next start; of the supervisor's loop alone
 	sidecar atomic.Int64 // its process; 0: it does not run
 }
 
@@ -100,13 +101,13 @@ func (n *node) sendAway() {
 }
 
 func (n *node) supervisor() (*service.Supervisor, error) {
-	command := n.server.command(filepath.Join(runDir, optionFile), filepath.Join(runDir, initFile))
+	command := n.server.command(filepath.Join(runDir, optionFile))
 	as, err := service.RunAs(command)
 	if err != nil {
 		return nil, err
 	}
 	return service.NewSupervisor(service.SupervisorOptions{
-		Command: command, Credential: as, Env: n.o.ServerEnviron, Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
+		Command: command, Credential: as, Env: withoutPasswords(n.o.ServerEnviron), Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
 		ClosedFile: service.ClosedPath(n.cfg.StateDir),
 		Guard: func(ctx context.Context) error {
 			if err := boot.StartGuard(n.cfg.StateDir, n.server.datadir); err != nil {
@@ -114,6 +115,7 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 			}
 			return n.beforeStart(ctx)
 		},
+		Stdin:  func() string { return n.script },
 		Stdout: n.o.Stdout, Stderr: n.o.Stderr, StopTimeout: n.o.StopTimeout, Logger: n.o.Logger,
 	})
 }

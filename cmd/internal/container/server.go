@@ -133,8 +133,9 @@ func (s *server) complete(given map[string]string, node string) {
 }
 
 // command is how the server is run once it has data: optionFile says whether it comes up
-// closed to writers, and initFile makes its accounts.
-func (s *server) command(optionFile, initFile string) []string {
+// closed to writers, and its input makes its accounts. A file with their passwords
+// would be there for accounts with the right FILE; a pipe is empty once the server answers.
+func (s *server) command(optionFile string) []string {
 	return slices.Concat(s.Prefix, []string{"--defaults-extra-file=" + optionFile}, s.Args, s.own, s.plugins,
-		[]string{"--datadir=" + s.datadir, "--init-file=" + initFile, "--user=" + usualUser})
+		[]string{"--datadir=" + s.datadir, "--init-file=/dev/stdin", "--user=" + usualUser})
 }

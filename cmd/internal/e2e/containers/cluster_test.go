@@ -23,9 +23,13 @@ const deploy = "../../../../deploy"
 // patience is for two cores that run three servers, and copy one of them.
 const patience = 2 * time.Minute
 
-// quicker is what a user would put beside compose.yaml to have faults healed sooner.
+const appPassword = "of-the-application"
+
+// quicker is what a user would put beside compose.yaml to have faults healed sooner, and an
+// account for an application.
 const quicker = `services:
-  db1: &quicker {environment: {RESILVER_POLICY_BROKEN_FOR: 5s, RESILVER_POLICY_COOLDOWN: 1s, RESILVER_POLICY_BUDGET_CLUSTER_PER_HOUR: 20}}
+  db1: &quicker {environment: {RESILVER_POLICY_BROKEN_FOR: 5s, RESILVER_POLICY_COOLDOWN: 1s, RESILVER_POLICY_BUDGET_CLUSTER_PER_HOUR: 20,
+    MYSQL_USER: app, MYSQL_PASSWORD: ` + appPassword + `}}
   db2: *quicker
   db3: *quicker
 `
@@ -70,6 +74,11 @@ func up(t *testing.T, name string) *cluster {
 	c.write("compose.override.yaml", quicker)
 	c.write("secrets/cluster", "a secret of all three nodes\n")
 	c.write("secrets/root", c.password+"\n")
+	for _, name := range []string{"cluster", "root"} { // as `make image` has them
+		if err := os.Chmod(filepath.Join(c.dir, "secrets", name), 0o400); err != nil {
+			t.Fatal(err)
+		}
+	}
 	text, err := os.ReadFile(filepath.Join(deploy, "compose.yaml"))
 	if err != nil {
 		t.Fatal(err)

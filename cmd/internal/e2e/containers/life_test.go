@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -35,6 +36,8 @@ func live(t *testing.T, engine string) {
 		"INSERT INTO "+table+" (n) VALUES (1), (2), (3), (4), (5)")
 	c.equal("db1")
 	c.leavesNoOrphans("db1")
+	c.hidesPasswords("db1")
+	c.sparesTheServer("db1")
 
 	t.Log("a row is lost on db3")
 	c.sql("db3", append(c.engine.open, "SET sql_log_bin=0", "DELETE FROM "+table+" WHERE id=3")...)
@@ -61,6 +64,8 @@ func live(t *testing.T, engine string) {
 	})
 	c.equal("db2")
 	c.healthy("db2")
+	c.hidesPasswords("db2")
+	c.sparesTheServer("db1")
 
 	t.Log("the primary is stopped, db3 takes its place, and it comes back")
 	c.stops("db2")
@@ -168,4 +173,43 @@ func (c *cluster) leavesNoOrphans(node string) {
 		}
 		return nil
 	})
+}
+
+// hidesPasswords has the server's user search all that it can read for them. A replica's would
+// find the one that it has stored for its source.
+func (c *cluster) hidesPasswords(primary string) {
+	c.t.Helper()
+	id := c.container(primary)
+	passwords := c.docker("exec", id, "sh", "-c", "cat /run/secrets/* /run/resilver/keys/*password") + "\n" + appPassword + "\n"
+	const search = `grep -rlsF -D skip -f - /run /tmp /etc /var/lib/mysql /var/lib/resilver /var/log /proc/[0-9]*/environ /proc/[0-9]*/cmdline`
+	cmd := exec.CommandContext(c.t.Context(), "docker", "exec", "--interactive", "--user", "mysql", id, "env", "-i", "sh", "-c", search)
+	cmd.Stdin = strings.NewReader(passwords + "MYSQLD_PARENT_PID=1\n") // which it must find
+	out, _ := cmd.CombinedOutput()                                     // not all can be read
+	// InnoDB keeps in its pages and logs what a former replica had stored.
+	found := slices.DeleteFunc(strings.Fields(string(out)), func(path string) bool {
+		return primary != "db1" && (strings.HasSuffix(path, "/mysql.ibd") || strings.Contains(path, "/undo_") || strings.Contains(path, "/#i"))
+	})
+	environ := "/proc/" + c.pidOf(primary, "--init-file") + "/environ"
+	if !slices.Equal(found, []string{environ}) || strings.Contains(c.docker("exec", "--user", "mysql", id, "cat", environ), "PASSWORD") {
+		c.t.Errorf("the server's user finds passwords on %s, in %q", primary, found)
+	}
+}
+
+// pidOf is the process in a container that has this argument.
+func (c *cluster) pidOf(node, argument string) string {
+	c.t.Helper()
+	path := c.docker("exec", c.container(node), "sh", "-c", "grep -lszE '^"+argument+"(=|$)' /proc/[0-9]*/cmdline; true")
+	return strings.TrimSuffix(strings.TrimPrefix(path, "/proc/"), "/cmdline")
+}
+
+// sparesTheServer: where memory runs out the kernel ends the sidecar, and neither the server nor
+// the first process, with which that would end.
+func (c *cluster) sparesTheServer(node string) {
+	c.t.Helper()
+	of := func(pid string) string {
+		return c.docker("exec", c.container(node), "cat", "/proc/"+pid+"/oom_score_adj")
+	}
+	if first, server, sidecar := of("1"), of(c.pidOf(node, "--init-file")), of(c.pidOf(node, "run")); sidecar != "1000" || server == sidecar || server != first {
+		c.t.Errorf("oom_score_adj is %s for the first process, %s for the server and %s for the sidecar", first, server, sidecar)
+	}
 }

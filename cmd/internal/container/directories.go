@@ -1,0 +1,80 @@
+package container
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"resilver/cmd/internal/install"
+)
+
+// directories makes those that a read-only image, or a new volume, lacks, and gives the server
+// its own.
+func (n *node) directories() error {
+	if err := os.MkdirAll(n.cfg.StateDir, 0o700); err != nil {
+		return fmt.Errorf("make state_dir: %w", err)
+	}
+	s := n.server
+	kept := []string{n.cfg.StateDir, filepath.Dir(n.cfg.Admin.Socket), runDir, "/tmp", "/var/tmp", "/var/log"}
+	if err := s.give(s.datadir, 0o750, kept); err != nil {
+		return fmt.Errorf("the datadir is not given to the server: %w; name a directory that is the server's alone, such as --datadir=%s", err, usualDatadir)
+	}
+	dir := filepath.Dir(s.socket)
+	if info, err := os.Stat(dir); err == nil && info.IsDir() && info.Mode()&0o002 != 0 {
+		return nil // as /tmp: it can make its socket there as it is
+	}
+	if err := s.give(dir, 0o755, kept); err != nil {
+		return fmt.Errorf("the directory of the socket is not given to the server: %w; name one that is the server's alone, such as --socket=%s", err, usualSocket)
+	}
+	return nil
+}
+
+// give makes a directory the server's. Its owner can replace whatever lies below, so it must
+// neither be nor lie above one of kept, nor hold what is another's.
+func (s *server) give(dir string, mode fs.FileMode, kept []string) error {
+	dir, err := install.RealPath(dir)
+	if err != nil {
+		return err
+	}
+	if info, err := os.Stat(dir); err == nil && s.owns(info) {
+		return nil
+	}
+	for _, other := range kept {
+		if real, err := filepath.EvalSymlinks(other); err == nil {
+			other = real
+		}
+		if strings.HasPrefix(other+"/", strings.TrimSuffix(dir, "/")+"/") {
+			return fmt.Errorf("with %s it would have %s", dir, other)
+		}
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, mode); err != nil || os.Geteuid() != 0 {
+		return err
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if info, err := e.Info(); (err != nil || !s.owns(info)) && e.Name() != "lost+found" && !isDatadir(dir) {
+			return fmt.Errorf("%s holds %s, which is not the server's", dir, e.Name())
+		}
+	}
+	return os.Lchown(dir, int(s.UID), int(s.GID))
+}
+
+func (s *server) owns(info fs.FileInfo) bool { return info.Sys().(*syscall.Stat_t).Uid == s.UID }
+
+// isDatadir goes by the table of accounts: an entry mysql is in /var/lib and /etc, too.
+func isDatadir(dir string) bool {
+	return slices.ContainsFunc([]string{"mysql.ibd", "mysql/user.frm"}, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		return err == nil
+	})
+}

@@ -1,0 +1,90 @@
+package container
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"resilver/config"
+	"resilver/healing/private"
+)
+
+// serversUser is not root, who gives directories away.
+const serversUser = 1
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestDirectoriesGivenAway: the server gets no directory that holds what is another's.
+func TestDirectoriesGivenAway(t *testing.T) {
+	for _, c := range []struct{ datadir, socket, given, refused string }{
+		{"new/data", "run/mysqld/s", "new/data run/mysqld", ""},
+		{"volume", "volume/s", "volume", ""},
+		{"lib/mysql", "tmp/s", "lib/mysql", ""},
+		{"volume", "run/s", "volume", "it would have"},
+		{"volume", "linked/s", "volume", "it would have"},
+		{"volume", "state/s", "volume", "it would have"},
+		{"volume", "etc/s", "volume", "holds passwd"},
+		{"volume", "planted/s", "volume", "is a link of user"},
+		{"volume", "planted/below/s", "volume", "is a link of user"},
+		{"lib", "tmp/s", "", "holds mysql"},
+		{".", "tmp/s", "", "it would have"},
+	} {
+		if os.Geteuid() != 0 { // who alone can give one away
+			if c.given = ""; c.refused != "it would have" {
+				continue
+			}
+		}
+		top := t.TempDir()
+		at := func(name string) string { return filepath.Join(top, name) }
+		put(t, top, "volume/lost+found/", "lib/mysql/mysql.ibd", "etc/passwd", "run/resilver/", "tmp/x", "empty/")
+		must(t, os.Chmod(at("tmp"), 0o777|os.ModeSticky))
+		must(t, os.Symlink("run", at("linked")))
+		must(t, os.Symlink("empty", at("planted")))
+		if os.Geteuid() == 0 {
+			must(t, os.Lchown(at("planted"), serversUser, serversUser))
+		}
+		n := &node{cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: private.Program{UID: serversUser, GID: serversUser}}}
+		n.cfg.StateDir, n.cfg.Admin.Socket = at("state"), at("run/resilver/admin.sock")
+		if err := n.directories(); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+			t.Errorf("%+v: %v", c, err)
+		}
+		var given []string
+		must(t, filepath.Walk(top, func(path string, info os.FileInfo, err error) error {
+			if err == nil && info.IsDir() && n.server.owns(info) {
+				given = append(given, strings.TrimPrefix(path, top+"/"))
+			}
+			return err
+		}))
+		if got := strings.Join(given, " "); got != c.given {
+			t.Errorf("%+v: the server has %q", c, got)
+		}
+	}
+}
+
+// TestPlantedFirstData: what the server's user has put in the place of new data is not followed,
+// moved or waited for.
+func TestPlantedFirstData(t *testing.T) {
+	elsewhere := t.TempDir()
+	put(t, elsewhere, "key")
+	for name, plant := range map[string]func(string) error{
+		"link": func(path string) error { return os.Symlink(elsewhere, path) },
+		"pipe": func(path string) error { return syscall.Mkfifo(path, 0o600) },
+	} {
+		dir := t.TempDir()
+		put(t, dir, "mysql/")
+		must(t, plant(filepath.Join(dir, wholeMade)))
+		if has, _, err := contentsOf(dir); has != hasData || err != nil {
+			t.Errorf("%s: the datadir counts as %s, %v", name, has, err)
+		}
+		if err := moveEntries(filepath.Join(dir, wholeMade), dir); err == nil {
+			t.Errorf("%s: its entries are moved", name)
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package container
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/internal/lab"
+	"resilver/config"
+	"resilver/healing/boot"
+	"resilver/healing/private"
+	"resilver/healing/retry"
+	"resilver/healing/service"
+	"resilver/healing/tool"
+)
+
+// openDir is one that the server's user can enter, with a server that runs as that user.
+func openDir(t *testing.T) (string, *server) {
+	t.Helper()
+	dir := t.TempDir()
+	must(t, os.Chmod(filepath.Dir(dir), 0o755))
+	must(t, os.Chmod(dir, 0o755))
+	s := &server{flavor: flavorMariaDB, Program: private.Program{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}}
+	if s.UID == 0 {
+		s.UID, s.GID = serversUser, serversUser
+	}
+	return dir, s
+}
+
+// TestNoPasswordForFile: an account with FILE finds no password in what a real server was started
+// with, or has logged of it, after its first start and after a crash. It is MariaDB, whose binary
+// log has statements as they were given, with a plugin that checks passwords.
+func TestNoPasswordForFile(t *testing.T) {
+	real, err := lab.Servers(t.Context(), lab.MariaDB, "", t.Output())
+	must(t, err)
+	dir, s := openDir(t)
+	s.Prefix, s.datadir, s.socket = []string{real.Mysqld}, filepath.Join(dir, "data"), filepath.Join(dir, "data", "s")
+	must(t, s.give(s.datadir, 0o750, nil))
+	small := []string{"--no-defaults", "--datadir=" + s.datadir, "--innodb-log-file-size=4M", "--innodb-buffer-pool-size=8M"}
+	_, err = tool.Command{Argv: append([]string{filepath.Join(filepath.Dir(real.Mysqld), "mariadb-install-db")}, append(small, "--skip-test-db")...), UID: s.UID, GID: s.GID}.Output(t.Context(), time.Minute)
+	must(t, err)
+	s.Args = append(small[1:], "--socket="+s.socket, "--pid-file=pid", "--log-error=error.log", "--skip-networking", "--log-bin=binlog", "--server-id=1",
+		"--plugin-dir="+filepath.Join(real.Root, "/usr/lib/mysql/plugin"), "--plugin-load-add=simple_password_check")
+
+	const password = "Hidden-0f-" // how all of them begin
+	cfg := config.Default()
+	cfg.MySQL.PasswordFile, cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = filepath.Join(dir, "sidecar"), replicationUser, filepath.Join(dir, "replica")
+	for _, path := range []string{cfg.MySQL.PasswordFile, cfg.MySQL.Replication.PasswordFile} {
+		must(t, os.WriteFile(path, []byte(password+filepath.Base(path)), 0o600))
+	}
+	environ := []string{"MARIADB_ROOT_PASSWORD=" + password + "root", "MYSQL_USER=app", "MYSQL_PASSWORD=" + password + "app", "MYSQL_PWD=" + password + "client", entrypointVariable + "=none"}
+	statements, err := s.accounts(cfg, boot.PhaseLeads, lookupIn(environ))
+	must(t, err)
+	text, err := script(statements)
+	must(t, err)
+	command := s.command("")
+	command[1], command[len(command)-1] = "--no-defaults", fmt.Sprint("--user=", s.UID) // not this machine's
+	as, err := service.RunAs(command)
+	must(t, err)
+	manager := service.Supervised{Socket: filepath.Join(dir, "supervise")}
+	supervisor, err := service.NewSupervisor(service.SupervisorOptions{Command: command, Credential: as, Env: withoutPasswords(environ), Socket: manager.Socket,
+		Guard: func(context.Context) error { return nil }, Stdin: func() string { return text }, StopTimeout: time.Minute, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	must(t, err)
+	ended := make(chan error, 1)
+	go func() { ended <- supervisor.Run(t.Context()) }()
+	t.Cleanup(func() { must(t, <-ended) })
+
+	db, err := sql.Open("mysql", "root:"+password+"root@unix("+s.socket+")/")
+	must(t, err)
+	defer func() { _ = db.Close() }()
+	db.SetMaxIdleConns(0) // none outlives the server
+	for range 2 {
+		var apps, strict int
+		var initFile string
+		if err := retry.Until(t.Context(), time.Minute, 50*time.Millisecond, func() (bool, error) {
+			err := db.QueryRowContext(t.Context(), "SELECT (SELECT COUNT(*) FROM mysql.user WHERE user='app'), @@strict_password_validation, @@init_file").Scan(&apps, &strict, &initFile)
+			return err == nil, err
+		}); err != nil || apps != 1 || strict != 1 {
+			log, _ := os.ReadFile(filepath.Join(s.datadir, "error.log"))
+			t.Fatalf("%d accounts were made, strict_password_validation=%d: %v\n%s", apps, strict, err, log)
+		}
+		must(t, run(t, db, "DROP USER app", "CREATE OR REPLACE DATABASE x", "CREATE TABLE x.found (line LONGBLOB) ENGINE=MyISAM"))
+		for _, path := range []string{initFile, s.datadir + "/binlog.000001", s.datadir + "/error.log"} {
+			var found int
+			must(t, run(t, db, "TRUNCATE x.found"))
+			if err := run(t, db, "SET STATEMENT sql_log_bin=0 FOR LOAD DATA INFILE '"+path+"' IGNORE INTO TABLE x.found CHARACTER SET binary FIELDS TERMINATED BY 'never' ESCAPED BY ''"); err != nil && path != initFile {
+				t.Errorf("%s: %v", path, err)
+			}
+			must(t, db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM x.found WHERE INSTR(line, ?)", password).Scan(&found))
+			if found > 0 {
+				t.Errorf("%s has a password", path)
+			}
+		}
+		status, err := manager.Status(t.Context())
+		must(t, err)
+		if has, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", status.PID)); !strings.Contains(string(has), "MYSQL_USER=app") || strings.Contains(string(has), password) {
+			t.Errorf("its environment is %q, %v", has, err)
+		}
+		born, err := private.BirthOf(status.PID)
+		must(t, err)
+		_, err = born.Kill()
+		must(t, err)
+	}
+}
+
+func run(t *testing.T, db *sql.DB, statements ...string) error {
+	t.Helper()
+	for _, statement := range statements {
+		if _, err := db.ExecContext(t.Context(), statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// TestReadableSecretsAreNamed: those that are mounted so that the server can read them, and no others.
+func TestReadableSecretsAreNamed(t *testing.T) {
+	dir, s := openDir(t)
+	must(t, os.WriteFile(dir+"/open", nil, 0o444))
+	must(t, os.WriteFile(dir+"/closed", nil, 0))
+	var log strings.Builder
+	n := &node{server: s, o: Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Environ: []string{"MYSQL_ROOT_PASSWORD_FILE=" + dir + "/open",
+		"RESILVER_SECRET_FILE=" + dir + "/open", "MYSQL_PASSWORD_FILE=" + dir + "/closed", "MYSQL_DATABASE_FILE=" + dir + "/open", "MYSQL_PWD=/"}}}
+	n.warnOfSecrets(t.Context())
+	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "MYSQL_ROOT_PASSWORD_FILE") || !strings.Contains(said, "RESILVER_SECRET_FILE") {
+		t.Errorf("the log says\n%s", said)
+	}
+}
