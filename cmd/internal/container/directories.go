@@ -13,8 +13,8 @@ import (
 )
 
 // directories makes those that a read-only image, or a new volume, lacks, and gives the server
-// its own.
-func (n *node) directories() error {
+// its own. A socket whose directory cannot be given moves to spare.
+func (n *node) directories(spare string) error {
 	if err := os.MkdirAll(n.cfg.StateDir, 0o700); err != nil {
 		return fmt.Errorf("make state_dir: %w", err)
 	}
@@ -27,10 +27,31 @@ func (n *node) directories() error {
 	if info, err := os.Stat(dir); err == nil && info.IsDir() && info.Mode()&0o002 != 0 {
 		return nil // as /tmp: it can make its socket there as it is
 	}
-	if err := s.give(dir, 0o755, kept); err != nil {
-		return fmt.Errorf("the directory of the socket is not given to the server: %w; name one that is the server's alone, such as --socket=%s", err, usualSocket)
+	refused := s.give(dir, 0o755, kept)
+	if refused == nil {
+		return nil
 	}
+	if err := s.give(filepath.Dir(spare), 0o755, kept); err != nil {
+		return fmt.Errorf("the directory of the socket is not given to the server: %w; name one that is the server's alone by --socket", refused)
+	}
+	linked := link(s.socket, spare)
+	n.o.Logger.Warn("the server's socket is moved, as its directory is not the server's alone", "from", s.socket, "to", spare,
+		"reason", refused.Error(), "linked", linked == nil, "cure", "name the new one by --socket")
+	s.socket, s.own = spare, append(s.own, "--socket="+spare)
 	return nil
+}
+
+// link has clients find the socket where it was named, also after a restart of the container.
+func link(named, socket string) error {
+	dir, err := install.RealPath(filepath.Dir(named))
+	if err != nil {
+		return err
+	}
+	named = filepath.Join(dir, filepath.Base(named))
+	if info, err := os.Lstat(named); err == nil && info.Mode()&(fs.ModeSocket|fs.ModeSymlink) != 0 {
+		_ = os.Remove(named)
+	}
+	return os.Symlink(socket, named)
 }
 
 // give makes a directory the server's. Its owner can replace whatever lies below, so it must

@@ -1,8 +1,10 @@
 package container
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,25 +23,29 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestDirectoriesGivenAway: the server gets no directory that holds what is another's.
+// TestDirectoriesGivenAway: the server gets no directory that holds what is another's. A socket
+// in one moves, and is found by its name.
 func TestDirectoriesGivenAway(t *testing.T) {
-	for _, c := range []struct{ datadir, socket, given, refused string }{
-		{"new/data", "run/mysqld/s", "new/data run/mysqld", ""},
-		{"volume", "volume/s", "volume", ""},
-		{"lib/mysql", "tmp/s", "lib/mysql", ""},
-		{"volume", "run/s", "volume", "it would have"},
-		{"volume", "linked/s", "volume", "it would have"},
-		{"volume", "state/s", "volume", "it would have"},
-		{"volume", "etc/s", "volume", "holds passwd"},
-		{"volume", "planted/s", "volume", "is a link of user"},
-		{"volume", "planted/below/s", "volume", "is a link of user"},
-		{"lib", "tmp/s", "", "holds mysql"},
-		{".", "tmp/s", "", "it would have"},
+	for _, c := range []struct {
+		datadir, socket, given, refused string
+		linked                          bool
+	}{
+		{"new/data", "run/mysqld/s", "new/data run/mysqld", "", false},
+		{"volume", "volume/s", "volume", "", false},
+		{"lib/mysql", "tmp/s", "lib/mysql", "", false},
+		{"volume", "run/s", "spare volume", "", true},
+		{"volume", "linked/s", "spare volume", "", true},
+		{"volume", "state/s", "spare volume", "", true},
+		{"volume", "etc/s", "spare volume", "", true},
+		{"volume", "etc/passwd", "spare volume", "", false},
+		{"volume", "planted/s", "spare volume", "", false},
+		{"volume", "planted/below/s", "spare volume", "", false},
+		{"lib", "tmp/s", "", "holds mysql", false},
+		{"planted", "tmp/s", "", "is a link of user", false},
+		{".", "tmp/s", "", "it would have", false},
 	} {
-		if os.Geteuid() != 0 { // who alone can give one away
-			if c.given = ""; c.refused != "it would have" {
-				continue
-			}
+		if os.Geteuid() != 0 && c.refused != "it would have" { // root alone can give one away
+			continue
 		}
 		top := t.TempDir()
 		at := func(name string) string { return filepath.Join(top, name) }
@@ -50,10 +56,16 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		if os.Geteuid() == 0 {
 			must(t, os.Lchown(at("planted"), serversUser, serversUser))
 		}
-		n := &node{cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: private.Program{UID: serversUser, GID: serversUser}}}
+		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: private.Program{UID: serversUser, GID: serversUser}}}
 		n.cfg.StateDir, n.cfg.Admin.Socket = at("state"), at("run/resilver/admin.sock")
-		if err := n.directories(); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+		if err := n.directories(at("spare/s")); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%+v: %v", c, err)
+		}
+		if moved := slices.Contains(n.server.own, "--socket="+at("spare/s")); moved != strings.HasPrefix(c.given, "spare") {
+			t.Errorf("%+v: the server's options are %q", c, n.server.own)
+		}
+		if to, _ := os.Readlink(at(c.socket)); (to == n.server.socket) != c.linked {
+			t.Errorf("%+v: the socket's name leads to %q", c, to)
 		}
 		var given []string
 		must(t, filepath.Walk(top, func(path string, info os.FileInfo, err error) error {

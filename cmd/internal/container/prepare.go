@@ -52,7 +52,11 @@ func prepare(ctx context.Context, o Options) (*node, error) {
 		return nil, err
 	}
 	n.warnOfSecrets(ctx)
-	return n, n.directories()
+	named := n.server.socket
+	if err = n.directories(usualSocket); err == nil && n.server.socket != named {
+		n.cfg, err = n.configure(name)
+	}
+	return n, err
 }
 
 // configure writes the sidecar's configuration: what variables say, and what follows from

@@ -25,13 +25,13 @@ const patience = 2 * time.Minute
 
 const appPassword = "of-the-application"
 
-// quicker is what a user would put beside compose.yaml to have faults healed sooner, and an
-// account for an application.
+// quicker is what a user would put beside compose.yaml to have faults healed sooner, an
+// account for an application, and a socket in a directory that is not the server's.
 const quicker = `services:
   db1: &quicker {environment: {RESILVER_POLICY_BROKEN_FOR: 5s, RESILVER_POLICY_COOLDOWN: 1s, RESILVER_POLICY_BUDGET_CLUSTER_PER_HOUR: 20,
     MYSQL_USER: app, MYSQL_PASSWORD: ` + appPassword + `}}
   db2: *quicker
-  db3: *quicker
+  db3: {<<: *quicker, command: [--socket=/run/mysql.sock]}
 `
 
 // cluster is a project of compose, in a directory of its own.

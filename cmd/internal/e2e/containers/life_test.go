@@ -38,6 +38,9 @@ func live(t *testing.T, engine string) {
 	c.leavesNoOrphans("db1")
 	c.hidesPasswords("db1")
 	c.sparesTheServer("db1")
+	if got := c.docker("exec", c.container("db3"), "stat", "--dereference", "--printf=%U %F;", "/run", "/run/mysql.sock"); got != "root directory;mysql socket;" {
+		t.Errorf("/run and the socket named there are %s", got)
+	}
 
 	t.Log("a row is lost on db3")
 	c.sql("db3", append(c.engine.open, "SET sql_log_bin=0", "DELETE FROM "+table+" WHERE id=3")...)
