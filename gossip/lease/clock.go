@@ -49,7 +49,7 @@ const tickEvery = watchdog.MaxSkew / 2
 func (s *state) advance(c command) {
 	switch {
 	case c.Skew == nil || s.Edition < knowsSkew:
-	case s.Skew == nil: // by the rules before, the largest time stayed, also a wrong one
+	case s.Skew == nil || c.Anew: // by the rules before, the largest time stayed, also a wrong one
 		s.retime(func(at int64) int64 { return min(at, c.At) })
 		s.redate(min(0, c.At-s.Clock), c.At)
 		s.Clock, s.Skew = c.At, c.Skew
@@ -130,17 +130,58 @@ func (m *machine) step(now time.Time) int64 {
 	return step
 }
 
+// count is what time it is for a member, in milliseconds since 1970.
+type count struct {
+	Wall int64 `json:"wall"`
+	// Group is the time of the last command and what has passed there since, after steps of
+	// Skew in all; absent where the member has not been running since then.
+	Group *int64 `json:"group,omitempty"`
+	Skew  int64  `json:"skew"`
+}
+
+func (m *machine) count(now time.Time) *count {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := &count{Wall: now.UnixMilli()}
+	if s := m.state; m.witnessed && s.Skew != nil {
+		c.Group, c.Skew = new(s.Clock+time.Since(m.clockAt).Milliseconds()), *s.Skew
+	}
+	return c
+}
+
+// catchUp has a new leader learn what has passed while it was not running, which it would
+// else take for a step of its clock: from a member that was, or where none was, from the
+// earliest of their wall clocks.
+func (m *machine) catchUp(counts []*count) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var walls, counted []int64
+	for _, c := range counts {
+		walls = append(walls, c.Wall)
+		if c.Group != nil && m.state.Skew != nil && c.Skew == *m.state.Skew {
+			counted = append(counted, *c.Group)
+		}
+	}
+	now := slices.Min(walls)
+	if len(counted) > 0 {
+		now = slices.Max(counted)
+	}
+	if passed := time.Duration(now-m.state.Clock) * time.Millisecond; !m.witnessed && passed > time.Since(m.clockAt) {
+		m.clockAt = time.Now().Add(-passed)
+	}
+}
+
 // stamp gives a command the leader's time. It carries the sum of all steps, and not the
 // last: several commands may be on their way with the same one.
 func (m *machine) stamp(c *command, wall func() time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := wall()
-	c.At, c.Skew = now.UnixMilli(), nil
+	c.At, c.Skew, c.Anew = now.UnixMilli(), nil, false
 	if s := m.state; s.Skew != nil {
 		c.Skew = new(*s.Skew + m.step(now))
 	} else if s.Edition >= knowsSkew {
-		c.Skew = new(int64)
+		c.Skew, c.Anew = new(int64), true // the others may: an older release drops it
 	}
 }
 

@@ -200,14 +200,76 @@ func TestWrongClockAcrossLeadersAndRestarts(t *testing.T) {
 		}
 		time.Sleep(3 * time.Minute)
 		g.stopAll()
-		g.set(7*day, three()...)
-		g.startAll()
-		g.leader()
+		g.set(7*day, "db1", "db2")
+		g.start("db3") // whose clock is right, and without which there is no majority at first
+		g.start("db1")
+		g.until("a leader", func() bool { return g.node("db1").State().Quorum })
 		time.Sleep(2 * time.Minute)
 		g.wantHeal("db1", plenty, "paused")
 		time.Sleep(2 * time.Minute)
 		g.wantHeal("db1", plenty, "")
 	})
+}
+
+// TestOutageCounts: the time for which a majority or all were away has passed, whoever leads
+// after it.
+func TestOutageCounts(t *testing.T) {
+	for name, all := range map[string]bool{"all": true, "a majority": false} {
+		t.Run(name, func(t *testing.T) {
+			withClocks(t, edition, func(t *testing.T, g clocks) {
+				cools := watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
+				g.wantHeal("db1", cools, "")
+				g.pause("db1", "", "short", 5*time.Minute)
+				g.pause("db1", "db3", "long", 17*time.Minute)
+				g.stop("db2")
+				time.Sleep(time.Minute) // it misses what the others still write
+				if g.stop("db3"); all {
+					g.stop("db1")
+				}
+				time.Sleep(6 * time.Minute)
+				if all {
+					g.start("db1")
+				} else { // so that one of the others leads
+					g.net.cut("db1", "db2")
+					g.net.cut("db1", "db3")
+				}
+				g.start("db2")
+				g.start("db3")
+				g.leader()
+				g.net.mend()
+				time.Sleep(15 * time.Second)
+				g.wantPauses("long 10")
+				g.wantHeal("db1", cools, "")
+			})
+		})
+	}
+}
+
+// TestWhoHasCountedKnowsBest: better than the wall clocks of those who come back.
+func TestWhoHasCountedKnowsBest(t *testing.T) {
+	m, now := newMachine(nil), time.Now()
+	m.state.Clock, m.state.Skew, m.clockAt = now.Add(-time.Hour).UnixMilli(), new(int64), now
+	wrong := now.Add(day)
+	m.catchUp([]*count{m.count(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
+	if step := time.Duration(m.step(wrong)) * time.Millisecond; m.step(now) != 0 || step.Round(time.Hour) != day {
+		t.Errorf("a clock that is a day ahead has stepped by %s", step)
+	}
+}
+
+// TestLeaderThatHasLostTheSum: as by a snapshot of an older release. The others keep what is
+// left of a pause.
+func TestLeaderThatHasLostTheSum(t *testing.T) {
+	w := newWorld(t)
+	w.do(command{Op: opAmend, Edition: edition})
+	w.do(command{Op: opTick, Skew: new(3 * day.Milliseconds())})
+	w.pause("", time.Hour)
+	forgetful, c := newMachine(nil), command{Op: opTick}
+	forgetful.state.Edition = edition
+	forgetful.stamp(&c, func() time.Time { return w.now })
+	w.do(c)
+	if left := w.s.Pauses[0].Until.Sub(w.now); left != time.Hour {
+		t.Errorf("%s is left of the pause", left)
+	}
 }
 
 // TestOneStepInSeveralCommands: those that were stamped before the first is applied do not

@@ -48,6 +48,7 @@ type command struct {
 	At  int64  `json:"at"` // milliseconds since 1970
 	// Skew is the sum of the steps that the leaders' clocks have made, in milliseconds.
 	Skew    *int64            `json:"skew,omitempty"`
+	Anew    bool              `json:"anew,omitempty"` // the leader knows no sum before this one
 	Node    string            `json:"node"`
 	ID      string            `json:"id,omitempty"` // rebuild id, or the cluster's id
 	Token   uint64            `json:"token,omitempty"`

@@ -91,8 +91,8 @@ func (n *Node) status(inst *instance) *status {
 		means = *m
 	}
 	return &status{
-		Means: means,
-		Name:  n.opts.Name, Cluster: n.opts.Cluster, ClusterID: inst.machine.clusterID(),
+		Means: means, Count: inst.machine.count(inst.wall()),
+		Name: n.opts.Name, Cluster: n.opts.Cluster, ClusterID: inst.machine.clusterID(),
 		RaftID: string(n.id), PeerAddress: n.opts.PeerAddress, Join: slices.Compact(slices.Sorted(slices.Values(n.opts.Join))),
 		Empty: inst.empty(), Leader: inst.leaderPeer(), LastIndex: inst.raft.LastIndex(), Edition: n.opts.edition,
 		Removed: n.removed.all(), Primary: primary, Config: config, LastTerm: inst.lastTerm(), Founding: n.founding.Load(),

@@ -83,6 +83,7 @@ func (n *Node) newInstance() (_ *instance, err error) {
 	if err != nil {
 		return nil, err
 	}
+	i.machine.raft.Store(i.raft)
 	n.gate.set(i.layer)
 	return i, nil
 }

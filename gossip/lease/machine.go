@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +24,8 @@ type machine struct {
 	key         renewal
 	heardAt     time.Time
 	clockAt     time.Time // when the state's Clock was last set here
+	witnessed   bool      // that was when the command was given, and not in a replay
+	raft        atomic.Pointer[raft.Raft]
 	founded     uint64
 	foundedAt   time.Time
 	configIndex uint64
@@ -50,7 +53,8 @@ func (m *machine) Apply(l *raft.Log) any {
 	clock := m.state.Clock
 	a := m.state.apply(l.Index, c)
 	if m.state.Clock != clock {
-		m.clockAt = time.Now()
+		r := m.raft.Load()
+		m.clockAt, m.witnessed = time.Now(), r != nil && r.CurrentTerm() == l.Term
 	}
 	m.index, a.Index = l.Index, l.Index
 	m.removed.learn(m.state.Removed)
@@ -120,7 +124,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state, m.clockAt = s, time.Now()
+	m.state, m.clockAt, m.witnessed = s, time.Now(), false
 	m.removed.learn(s.Removed)
 	m.learn(s.Primary, s.Config)
 	m.key, m.founded = renewal{}, 0

@@ -87,8 +87,15 @@ func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
 	if !n.majority(inst, all) {
 		return 0
 	}
+	counts := []*count{inst.machine.count(inst.wall())}
 	for _, is := range all {
+		if is.status != nil && is.status.Count != nil {
+			counts = append(counts, is.status.Count)
+		}
 		lost = lost || is.status != nil && is.status.lost(primary, config)
+	}
+	if inst.asked.Load() != term {
+		inst.machine.catchUp(counts)
 	}
 	if inst.machine.edition() >= knowsPrimary && (lost || primary.place() < n.primary.Load().place() || config.place() < n.config.Load().place()) {
 		n.amend(ctx, inst, inst.machine.edition())

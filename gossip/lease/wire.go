@@ -54,6 +54,7 @@ type status struct {
 	Removed []removal `json:"removed,omitempty"`
 	Primary *primacy  `json:"primary,omitempty"` // as its copy has it, as Config
 	Config  *shared   `json:"config,omitempty"`
+	Count   *count    `json:"count,omitempty"`
 	// Where a majority is lost: how new its log is, and whether it forms a new group.
 	LastTerm uint64 `json:"last_term,omitempty"`
 	Founding bool   `json:"founding,omitempty"`
