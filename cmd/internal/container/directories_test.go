@@ -38,10 +38,10 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		{"volume", "state/s", "spare volume", "", true},
 		{"volume", "etc/s", "spare volume", "", true},
 		{"volume", "etc/passwd", "spare volume", "", false},
-		{"volume", "planted/s", "spare volume", "", false},
-		{"volume", "planted/below/s", "spare volume", "", false},
+		{"volume", "tmp/planted/s", "spare volume", "", false},
+		{"volume", "tmp/planted/below/s", "spare volume", "", false},
 		{"lib", "tmp/s", "", "holds mysql", false},
-		{"planted", "tmp/s", "", "is a link of user", false},
+		{"tmp/planted", "tmp/s", "", "is a link of user", false},
 		{".", "tmp/s", "", "it would have", false},
 	} {
 		if os.Geteuid() != 0 && c.refused != "it would have" { // root alone can give one away
@@ -52,9 +52,9 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		put(t, top, "volume/lost+found/", "lib/mysql/mysql.ibd", "etc/passwd", "run/resilver/", "tmp/x", "empty/")
 		must(t, os.Chmod(at("tmp"), 0o777|os.ModeSticky))
 		must(t, os.Symlink("run", at("linked")))
-		must(t, os.Symlink("empty", at("planted")))
+		must(t, os.Symlink("../empty", at("tmp/planted")))
 		if os.Geteuid() == 0 {
-			must(t, os.Lchown(at("planted"), serversUser, serversUser))
+			must(t, os.Lchown(at("tmp/planted"), serversUser, serversUser))
 		}
 		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: private.Program{UID: serversUser, GID: serversUser}}}
 		n.cfg.StateDir, n.cfg.Admin.Socket = at("state"), at("run/resilver/admin.sock")

@@ -7,36 +7,61 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"resilver/healing/private"
 )
 
-// RealPath is where a path leads, whose end need not exist. It refuses a link of another user:
-// mysqld's would have root read, write or give away whatever it names.
-func RealPath(path string) (string, error) {
-	if filepath.Dir(path) == path {
+// maxLinks are followed in one path, as by the kernel.
+const maxLinks = 40
+
+// RealPath is where a path leads, whose end need not exist. It refuses a link that another user
+// may have made: mysqld's would have root read, write or give away whatever it names.
+func RealPath(path string) (string, error) { return realPath(path, new(maxLinks)) }
+
+func realPath(path string, links *int) (string, error) {
+	dir, name := filepath.Split(strings.TrimRight(path, "/"))
+	if name == "" {
 		return filepath.Abs(path)
 	}
-	dir, err := RealPath(filepath.Dir(path))
+	dir, err := realPath(dir, links)
 	if err != nil {
 		return "", err
 	}
-	path = filepath.Join(dir, filepath.Base(path))
+	path = filepath.Join(dir, name)
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && info.Mode()&fs.ModeSymlink == 0:
 		return path, nil
 	case err != nil:
 		return "", err
-	case ownerOf(info) != 0 && int(ownerOf(info)) != os.Geteuid():
+	case !trusted(info) && othersWrite(dir):
 		return "", fmt.Errorf("%s is a link of user %d, which root does not follow: remove it, or make it root's by `chown --no-dereference`", path, ownerOf(info))
 	}
-	return filepath.EvalSymlinks(path)
+	if *links--; *links < 0 {
+		return "", &fs.PathError{Op: "follow", Path: path, Err: syscall.ELOOP}
+	}
+	to, err := os.Readlink(path)
+	if err != nil {
+		return "", err
+	}
+	if !filepath.IsAbs(to) {
+		to = dir + "/" + to // not cleaned: .. counts from where a link leads
+	}
+	return realPath(to, links)
+}
+
+func trusted(info fs.FileInfo) bool { return ownerOf(info) == 0 || int(ownerOf(info)) == os.Geteuid() }
+
+// othersWrite says that another user may make names in dir.
+func othersWrite(dir string) bool {
+	info, err := os.Stat(dir)
+	return err != nil || !trusted(info) || info.Mode()&0o022 != 0
 }
 
 // openOptions opens an option file, which may lie where mysqld's user can write: a pipe is not
-// waited for, and a file with a second name may be one that this user cannot read or write.
+// waited for, and a file with a second name there may be one that this user cannot read or write.
 func openOptions(path string, flag int) (*os.File, error) {
 	path, err := RealPath(path)
 	if err != nil {
@@ -52,7 +77,7 @@ func openOptions(path string, flag int) (*os.File, error) {
 		return nil, err
 	}
 	info, err := f.Stat()
-	if err == nil && (!info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink != 1) {
+	if err == nil && (!info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink != 1 && othersWrite(filepath.Dir(path))) {
 		err = fmt.Errorf("%s is no plain file with a single name: put one in its place, and run this again", path)
 	}
 	if err != nil {

@@ -16,9 +16,14 @@ func TestPlantedOptionFiles(t *testing.T) {
 	text := "!includedir " + dir + "\n"
 	err := errors.Join(os.WriteFile(at("secret"), []byte(text), 0o600), os.WriteFile(at("plain"), []byte(text), 0o600),
 		os.Link(at("secret"), at("hard")), syscall.Mkfifo(at("pipe"), 0o600), os.Symlink("plain", at("ours")), os.Symlink("plain", at("theirs")))
-	taken := map[string]bool{"plain": true, "ours": true, "hard": false, "pipe": false}
+	// Nobody else makes names in closed, whoever owns them.
+	err = errors.Join(err, os.Chmod(dir, 0o777), os.Symlink("theirs", at("ours-to-theirs")), os.Symlink("loop", at("loop")), //nolint:gosec // the point
+		os.Mkdir(at("closed"), 0o755), os.Symlink("../plain", at("closed/theirs")),
+		os.WriteFile(at("closed/plain"), []byte(text), 0o600), os.Link(at("closed/plain"), at("closed/hard")))
+	taken := map[string]bool{"plain": true, "ours": true, "hard": false, "pipe": false, "loop": false, "closed/theirs": true, "closed/hard": true}
 	if os.Geteuid() == 0 {
-		err, taken["theirs"] = errors.Join(err, os.Lchown(at("theirs"), 1, 1)), false
+		err = errors.Join(err, os.Lchown(at("theirs"), 1, 1), os.Lchown(at("closed/theirs"), 1, 1))
+		taken["theirs"], taken["ours-to-theirs"] = false, false
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +32,7 @@ func TestPlantedOptionFiles(t *testing.T) {
 		if err := (Machine{}).appendLine(at(name), "# "+name); (err == nil) != want {
 			t.Errorf("a line for %s: %v", name, err)
 		}
-		if dirs := included(at(name), 0); (len(dirs) > 0) != (name != "pipe") {
+		if dirs := included(at(name), 0); (len(dirs) > 0) != (name != "pipe" && name != "loop") {
 			t.Errorf("%s includes %q", name, dirs)
 		}
 	}
