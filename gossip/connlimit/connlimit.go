@@ -29,11 +29,12 @@ const (
 	turnBytes      = 16 << 10
 )
 
-// Options of a Limit; all are required.
+// Options of a Limit; all but Free are required.
 type Options struct {
 	Port   string // for the log
 	Conns  int
 	Bytes  int // of all connections together
+	Free   int // bytes at the beginning of each that are not counted
 	Logger *slog.Logger
 }
 
@@ -61,12 +62,13 @@ type Conn struct {
 	from    string
 	counted context.Context // ends when it counts no more
 	end     context.CancelFunc
-	bytes   int // under the limit's lock
+	// Under the limit's lock.
+	bytes, free int
 }
 
 // Add counts a connection, and closes another where there are too many.
 func (l *Limit) Add(conn net.Conn) *Conn {
-	c := &Conn{Conn: conn, limit: l, from: originOf(conn)}
+	c := &Conn{Conn: conn, limit: l, from: originOf(conn), free: l.o.Free}
 	c.counted, c.end = context.WithCancel(context.Background())
 	l.change(func() { l.held = append(l.held, c) })
 	return c
@@ -97,7 +99,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 	l.change(func() {
 		if i := slices.Index(l.held, c); i >= 0 {
 			l.held = append(slices.Delete(l.held, i, i+1), c)
-			l.bytes, c.bytes = l.bytes+n, c.bytes+n
+			more := max(0, n-c.free)
+			l.bytes, c.bytes, c.free = l.bytes+more, c.bytes+more, max(0, c.free-n)
 		}
 	})
 	if c.awaitTurn(); c.counted.Err() != nil {

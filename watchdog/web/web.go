@@ -56,6 +56,8 @@ const (
 	// times its size.
 	maxConns = 256
 	maxBytes = 128 << 10 // of the questions that have no answer yet
+	// handshake is what TLS adds to the first question, with a client's certificate.
+	handshake = 4 << 10
 	// maxAtOnce are worked on: of metrics, and of the page with its passwords.
 	maxAtOnce = 4
 )
@@ -94,7 +96,11 @@ func Listen(o Options) (*Web, error) {
 		IdleTimeout: time.Minute, MaxHeaderBytes: maxHeader,
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxAtOnce, MaxReadFrameSize: maxHeader, WriteByteTimeout: writeTimeout},
 	}
-	w.listener = connlimit.New(connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxBytes, Logger: o.Logger}).Guard(w.http, l)
+	free := 0
+	if secure != nil {
+		free = handshake
+	}
+	w.listener = connlimit.New(connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxBytes, Free: free, Logger: o.Logger}).Guard(w.http, l)
 	return w, nil
 }
 

@@ -290,10 +290,10 @@ func TestCrowdIsAnswered(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = conn.Close() })
 	}
-	for _, http2 := range []bool{false, true} {
+	for http2, crowd := range map[bool]int{false: maxConns / 2, true: 10 * maxAtOnce} {
 		c := &http.Client{Transport: &http.Transport{ForceAttemptHTTP2: http2, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // the test's own
 		var all sync.WaitGroup
-		for i := range 10 * maxAtOnce {
+		for i := range crowd {
 			all.Go(func() {
 				path := []string{"/metrics", "/status.json"}[i%2]
 				if got := ask(t, c, "GET", "https://"+address+path, func(r *http.Request) { r.SetBasicAuth("dba", "secret") }); !strings.HasPrefix(got, "200") {

@@ -73,20 +73,27 @@ func hello(protocols int) []byte {
 	return said
 }
 
+// trusting is TLS as strangers speak it.
+var trusting = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the lab's own
+
 // visit lasts until ctx ends.
-func (s stranger) visit(ctx context.Context, host string) {
+func (s stranger) visit(ctx context.Context, host, scheme string) {
 	for ctx.Err() == nil {
 		conn, err := (&net.Dialer{}).DialContext(ctx, s.network, net.JoinHostPort(host, s.port))
 		if err != nil {
 			continue
 		}
-		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+		raw := conn
+		stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+		if s.port == "7375" && scheme == "https" {
+			conn = tls.Client(conn, trusting)
+		}
 		for _, err = conn.Write(s.says); err == nil && s.again; _, err = conn.Write(s.says) {
 			time.Sleep(time.Millisecond) // the lab's servers need the machine, too
 		}
 		_, _ = io.Copy(io.Discard, conn)
 		stop()
-		_ = conn.Close()
+		_ = raw.Close()
 	}
 }
 
@@ -102,9 +109,27 @@ func TestStrangers(t *testing.T) { // not beside others, whose machine it would 
 		t.Fatalf("%v: %s", err, out)
 	}
 	c := upWith(t, lab.Options{Engine: lab.MariaDB, DataMB: 1, Binary: plain, Set: map[string]string{"log.level": "info"}})
-	n, all := c.Node(2), strangers()
+	n := c.Node(2)
+	besiege(t, c, n, "http", strangers())
+
+	web, cert := filepath.Join(c.Dir, "web.yaml"), filepath.Join(c.Dir, "certs", n.Name)
+	must(t, os.WriteFile(web, fmt.Appendf(nil, "tls_server_config: {cert_file: %[1]s.crt, key_file: %[1]s.key}\n", cert), 0o600))
+	must(t, n.Set(map[string]string{"http.web_config": web}))
+	restartWith(t, n, "")
+	besiege(t, c, n, "https", slices.DeleteFunc(strangers(), func(s stranger) bool { return s.port != "7375" }))
+
+	log, err := os.ReadFile(n.SidecarLog())
+	must(t, err)
+	if lines := bytes.Count(log, []byte("\n")); lines > 200 {
+		t.Errorf("the log has %d lines", lines)
+	}
+}
+
+// besiege has 40 strangers of each kind come to a node, and then 40 of all kinds.
+func besiege(t *testing.T, c *lab.Cluster, n *lab.Node, scheme string, all []stranger) {
+	t.Helper()
 	pid := n.PID(lab.Sidecar)
-	t.Logf("%5.1f MB  before", mostResident(t, pid))
+	t.Logf("%5.1f MB  before, with %s", mostResident(t, pid), scheme)
 	for _, kinds := range append(slices.Collect(slices.Chunk(all, 1)), all) {
 		name := kinds[0].port + ": " + kinds[0].name
 		if len(kinds) > 1 {
@@ -113,10 +138,10 @@ func TestStrangers(t *testing.T) { // not beside others, whose machine it would 
 		ctx, cancel := context.WithCancel(t.Context())
 		var crowd sync.WaitGroup
 		for i := range 40 {
-			crowd.Go(func() { kinds[i%len(kinds)].visit(ctx, n.Address) })
+			crowd.Go(func() { kinds[i%len(kinds)].visit(ctx, n.Address, scheme) })
 		}
 		time.Sleep(2 * time.Second)
-		getsThrough(t, name, c.Node(3), n)
+		getsThrough(t, name, scheme, c.Node(3), n)
 		cancel()
 		crowd.Wait()
 		most := mostResident(t, pid)
@@ -124,15 +149,10 @@ func TestStrangers(t *testing.T) { // not beside others, whose machine it would 
 			t.Errorf("%s: %.1f MB", name, most)
 		}
 	}
-	log, err := os.ReadFile(n.SidecarLog())
-	must(t, err)
-	if lines := bytes.Count(log, []byte("\n")); lines > 200 {
-		t.Errorf("the log has %d lines", lines)
-	}
 }
 
 // getsThrough has a member try all ways to a node, and asks it as a balancer and a collector do.
-func getsThrough(t *testing.T, name string, member, n *lab.Node) {
+func getsThrough(t *testing.T, name, scheme string, member, n *lab.Node) {
 	t.Helper()
 	var said admin.Doctor
 	must(t, member.Ask(t.Context(), &said, "doctor"))
@@ -141,9 +161,9 @@ func getsThrough(t *testing.T, name string, member, n *lab.Node) {
 	}) {
 		t.Errorf("%s: %s finds %+v", name, member.Name, said.Findings)
 	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: trusting}}
 	for _, path := range []string{"/replica", "/metrics"} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTPAddress()+path, nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, scheme+"://"+n.HTTPAddress()+path, nil)
 		must(t, err)
 		resp, err := client.Do(req)
 		must(t, err)
