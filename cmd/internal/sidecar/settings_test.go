@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,6 +13,7 @@ import (
 
 	"resilver/config"
 	"resilver/gossip/lease"
+	"resilver/gossip/peer"
 	"resilver/healing/retry"
 	"resilver/watchdog/admin"
 )
@@ -65,34 +65,53 @@ func TestSecretsAreReadAnew(t *testing.T) {
 	}
 }
 
-// TestOneVoiceNamesNoUser: neither by the command, nor by writing to the group's record, as
-// any node's key can and earlier releases did. Doctor has the line for the file then, other
-// settings can still be made, and what it says ends the finding.
-func TestOneVoiceNamesNoUser(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "resilver.yaml")
-	cfg := alone(t)
-	file := func(more string) *config.Config {
-		c, err := config.Load(strings.NewReader(fmt.Sprintf("node: {name: db1}\ncluster: {name: test, join: [%s]}\n%s", cfg.Cluster.Join[0], more)), path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
-	}
-	s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+// fileOf is the least that a node's file says, and more.
+func fileOf(t *testing.T, node, more string) *config.Config {
+	t.Helper()
+	c, err := config.Load(strings.NewReader(fmt.Sprintf("node: {name: %s}\ncluster: {name: test, join: [db1:7373]}\n%s", node, more)), "/etc/"+node+".yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Read(file(""))
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx) }()
-	defer func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
+	return c
+}
+
+// pair runs a cluster of two sidecars without servers until the test ends.
+func pair(t *testing.T) (both []*Sidecar) {
+	t.Helper()
+	one, two := alone(t), alone(t)
+	dir := filepath.Dir(one.Cluster.TLS.CA)
+	if err := peer.Issue(filepath.Join(dir, "ca"), dir, "test", "db2", []string{"127.0.0.1"}, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	two.Node.Name, two.Cluster.TLS = "db2", config.TLS{CA: one.Cluster.TLS.CA, Cert: filepath.Join(dir, "db2.crt"), Key: filepath.Join(dir, "db2.key")}
+	join := slices.Concat(one.Cluster.Join, two.Cluster.Join)
+	for _, cfg := range []*config.Config{one, two} {
+		cfg.Cluster.Join = join
+		s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
-	client := await(t, cfg.Admin.Socket)
+		s.Read(fileOf(t, cfg.Node.Name, ""))
+		ended := make(chan error, 1)
+		go func() { ended <- s.Run(t.Context()) }()
+		t.Cleanup(func() {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		})
+		both = append(both, s)
+	}
+	return both
+}
+
+// TestOneVoiceNamesNoUser: neither by the command, nor by writing to the group's record, as
+// any node's key can and earlier releases did. Doctor has the line for each file then, other
+// settings can still be made, and what it says ends the finding.
+func TestOneVoiceNamesNoUser(t *testing.T) {
+	t.Parallel()
+	ctx, both := t.Context(), pair(t)
+	s, other := both[0], both[1]
+	client := await(t, s.cfg.Admin.Socket)
 	configure := func(key string, value *string) error {
 		_, err := client.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{key: value}})
 		return err
@@ -113,21 +132,25 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		t.Errorf("by the command: %v", err)
 	}
 	if err := retry.Until(ctx, time.Minute, 100*time.Millisecond, func() (bool, error) {
-		return s.leases.Configure(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
+		return other.leases.Configure(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
 	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := configure("policy.cooldown", new("1h")); err != nil {
 		t.Errorf("another setting: %v", err)
 	}
-	if now := s.now(); now.Donor.OSUser != cfg.Donor.OSUser || len(now.MySQL.Service.Start) > 0 || now.Policy.Cooldown != time.Hour {
-		t.Errorf("in force are %+v, %+v, %+v", now.Donor, now.MySQL.Service, now.Policy)
+	for _, s := range both {
+		if now := s.now(); now.Donor.OSUser != s.cfg.Donor.OSUser || len(now.MySQL.Service.Start) > 0 || now.Policy.Cooldown != time.Hour {
+			t.Errorf("in force are %+v, %+v, %+v", now.Donor, now.MySQL.Service, now.Policy)
+		}
 	}
 	unset := []string{"`resilver config unset donor.os_user`", "`resilver config unset mysql.service.start`"}
-	if got := cures(); len(got) != 2 || !strings.Contains(got[0], "os_user: daemon below donor: into "+path+" on db1") || got[1] != unset[1] {
+	if got := cures(); len(got) != 2 || !strings.Contains(got[0], "os_user: daemon below donor: into /etc/db1.yaml on db1 and /etc/db2.yaml on db2") || got[1] != unset[1] {
 		t.Errorf("the cures are %q", got)
 	}
-	s.Read(file("donor:\n  os_user: daemon\n"))
+	for _, s := range both {
+		s.Read(fileOf(t, s.cfg.Node.Name, "donor:\n  os_user: daemon\n"))
+	}
 	if got := cures(); !slices.Equal(got, unset) || s.now().Donor.OSUser != "daemon" {
 		t.Errorf("with the line the user is %s, and the cures are %q", s.now().Donor.OSUser, got)
 	}

@@ -79,6 +79,7 @@ func TestEveryServiceKindIsBuilt(t *testing.T) {
 // TestWithoutMysqld: the daemon beside a mysqld that does not answer says so,
 // refuses to rebuild, and ends in order.
 func TestWithoutMysqld(t *testing.T) {
+	t.Parallel()
 	cfg := alone(t)
 	s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
