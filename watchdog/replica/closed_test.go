@@ -164,7 +164,8 @@ func TestCloseToClientsHangs(t *testing.T) {
 			}
 			lab.closeInVain(t, conn, before)
 			if n := lab.replica.value(t, `SELECT GROUP_CONCAT(CONCAT_WS('|', PROCESSLIST_ID, PROCESSLIST_TIME, PROCESSLIST_STATE, PROCESSLIST_INFO)) FROM performance_schema.threads
-				WHERE NAME='thread/sql/one_connection' AND PROCESSLIST_USER='resilver' AND PROCESSLIST_COMMAND='Query'`); n != "" {
+				WHERE NAME='thread/sql/one_connection' AND PROCESSLIST_USER='resilver' AND PROCESSLIST_COMMAND='Query'
+				AND IFNULL(PROCESSLIST_STATE, '') NOT IN ('freeing items', 'cleaning up')`); n != "" { // which come after the answer
 				t.Errorf("statements of ours are still running: %s", n)
 			}
 			lab.replica.must(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
