@@ -292,6 +292,10 @@ func TestResumeNamesThePauses(t *testing.T) {
 		"still paused: db3, by bob, until `resilver resume --node db3`: disk\n"; code != 0 || stdout != want {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
+	stdout, _, code = run(t.Context(), "pause", "--for", "1m", "--reason", "cable", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
+	if code != 0 || !strings.Contains(stdout, "; also paused: the cluster, by ann") || strings.Contains(stdout, "db3") {
+		t.Errorf("a short pause beside others: exit %d: %s", code, stdout)
+	}
 }
 
 func TestDaemonAway(t *testing.T) {

@@ -35,6 +35,12 @@ func (a *app) pauseCommand() *cobra.Command {
 			}
 			done := what + " paused, until " + until
 			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
+				before, _ := daemon.Status(ctx) // for the words alone: another may last longer
+				for _, p := range before.Pauses {
+					if p.Node == "" || string(p.Node) == req.Node {
+						done += "; also " + pauseText(p)
+					}
+				}
 				return daemon.Pause(ctx, req)
 			})
 		},
