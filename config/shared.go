@@ -171,7 +171,7 @@ func (c *Config) set(path, value string) Problems {
 		return Problems{{Path: path, Message: "unknown key", Cure: "`resilver config` lists them"}}
 	}
 	if !Shared(path) {
-		return Problems{{Path: path, Message: "cannot be set for all nodes, it is each node's own", Cure: "write it into each node's file"}}
+		return Problems{{Path: path, Message: "it is each node's own, and cannot be set for all nodes", Cure: "write it into each node's file"}}
 	}
 	switch into.Interface().(type) {
 	case bool, int, []string, map[string]string:
