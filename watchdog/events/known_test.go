@@ -135,7 +135,9 @@ func TestCompare(t *testing.T) {
 			[]string{"55s  breaker opened, and no node is rebuilt: db2 failed -> " + watchdog.CureOf("breaker"), "2m0s  breaker closed by `resilver ack`, after 1m05s"}},
 		"paused for a while": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{pause} }), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s db3 paused by ann: racks -> `resilver resume --node db3`; passes by itself at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause of ann is over"}},
-		"the shorter of two pauses": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause} }), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = l.Pauses[:1] })},
+		"the shorter of two pauses": {[]func(*night){lease(func(l *watchdog.LeaseState) {
+			l.Pauses = []watchdog.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause}
+		}), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = l.Pauses[:1] })},
 			[]string{"1m0s db3 paused by bob: disk -> `resilver resume --node db3`", "1m0s db3 paused by ann: racks -> `resilver resume --node db3`; passes by itself at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause of ann is over"}},
 		"resumed": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s  paused by ann: racks -> `resilver resume`", "2m0s  resumed: the pause of ann is ended"}},
