@@ -34,6 +34,8 @@ type instance struct {
 	wall    func() time.Time
 	began   time.Time // or when an earlier instance last heard of a leader
 
+	awaited atomic.Int32 // futures that have no answer yet
+
 	// leads is the term whose barrier this node has passed as leader, else 0.
 	leads atomic.Uint64
 	// asked is the term in which this node as leader has asked the others whether it may go on.
@@ -136,12 +138,19 @@ func (i *instance) abandon() error {
 	return errors.Join(append(errs, i.store.Close())...)
 }
 
+// lastAnswers is how long raft's end waits for its open futures.
+const lastAnswers = 100 * time.Millisecond
+
 // close takes raft down, in the order that never closes the store under it.
 // It waits for a disk that hangs.
 func (i *instance) close() error {
 	i.leads.Store(0)
 	close(i.closing)
 	i.calls.Wait() // no new ones come: the node has let go of the instance
+	// Raft never answers for an entry that is committed and not yet applied when it ends.
+	for end := time.Now().Add(lastAnswers); i.awaited.Load() > 0 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
 	stopped := i.raft.Shutdown()
 	errs := []error{i.trans.Close(), i.layer.Close()}
 	i.trans.CloseStreams()
@@ -185,7 +194,11 @@ func (i *instance) nudge() {
 // not always answered.
 func (i *instance) await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
+	i.awaited.Add(1)
+	go func() {
+		defer i.awaited.Add(-1)
+		done <- f.Error()
+	}()
 	select {
 	case err := <-done:
 		return classify(err)
