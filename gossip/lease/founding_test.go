@@ -26,6 +26,8 @@ func (e outcastError) Unwrap() error  { return e.error }
 // that were made before the test.
 func (g *group) guarded() {
 	began := time.Now()
+	g.net.mu.Lock()
+	defer g.net.mu.Unlock()
 	g.net.refuse = func(from, to string) error {
 		if n := g.node(to); n != nil {
 			if err := n.Refuse(from, began); err != nil {

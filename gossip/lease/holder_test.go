@@ -73,20 +73,19 @@ func TestLateAnswerNeverRevives(t *testing.T) {
 // TestClockJumpEndsAuthority: a machine that slept knows at its next look that
 // the lease is gone, before any timer has run.
 func TestClockJumpEndsAuthority(t *testing.T) {
-	inGroup(t, []string{"db1"}, func(t *testing.T, g *group) {
-		n := g.node("db1")
-		l := g.mustAcquire("db1", "a", "db2")
-		now := n.opts.clock()
-		var slept atomic.Bool // the holder looks at the clock by itself, too
-		n.mu.Lock()
-		h := n.held[l.Token()]
-		n.mu.Unlock()
-		h.mu.Lock()
-		n.opts.clock = func() time.Duration { slept.Store(true); return now + time.Hour }
-		h.mu.Unlock()
+	bare(t, []string{"db1"}, func(t *testing.T, g *group) {
+		var slept atomic.Int64
+		g.seats["db1"].tune = func(o *Options) {
+			awake := o.clock
+			o.clock = func() time.Duration { return awake() + time.Duration(slept.Load()) }
+		}
+		g.start("db1")
+		g.leader()
+		l := g.mustAcquireEventually("db1", "a", "db2")
+		slept.Store(int64(time.Hour))
 		child, cancel := context.WithCancel(l.Context())
 		defer cancel()
-		if l.Context().Err() == nil || !slept.Load() {
+		if l.Context().Err() == nil {
 			t.Error("authority outlived the sleep")
 		}
 		if child.Err() == nil {
