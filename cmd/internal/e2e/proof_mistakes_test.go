@@ -55,11 +55,15 @@ func mistakesAreNamed(t *testing.T, engine string) {
 		must(t, n.Set(m.set))
 		sidecarAnew(t, n)
 		saysPlan(t, n, m.plan)
-		_, stderr, code, err := n.Resilver(t.Context(), "rebuild")
+		stdout, stderr, code, err := n.Resilver(t.Context(), "rebuild")
 		must(t, err)
+		said := stderr
+		if strings.Contains(stderr, "refused by service, server-id") { // MariaDB is known by that; two reasons stand above the line
+			said = stdout
+		}
 		t.Logf("%s: exit code %d: %s", m.name, code, strings.TrimSpace(stderr))
-		if code != 3 || strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, m.why) {
-			t.Errorf("%s: exit code %d: %s", m.name, code, stderr)
+		if code != 3 || strings.Count(stderr, "\n") != 1 || !strings.Contains(said, m.why) {
+			t.Errorf("%s: exit code %d: %s%s", m.name, code, stdout, stderr)
 		}
 		must(t, n.Set(login))
 	}
