@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"resilver/config/secret"
 	"resilver/unixhttp"
 	"resilver/watchdog/series"
 )
@@ -70,9 +71,22 @@ type connector struct {
 
 func (connector) Driver() driver.Driver { return mysql.MySQLDriver{} }
 
-func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
+// wrongPassword is ER_ACCESS_DENIED_ERROR.
+const wrongPassword = 1045
+
+func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
+	for _, password := range c.s.passwords() {
+		if conn, err = c.logIn(ctx, password); errno(err) != wrongPassword {
+			break
+		}
+	}
+	return conn, err
+}
+
+func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Conn, error) {
 	var l *line
 	conf := c.conf.Clone()
+	conf.Passwd = password.Reveal()
 	conf.DialFunc = func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 		if l, err = c.s.dial(ctx); err != nil {
 			return nil, err

@@ -59,13 +59,13 @@ func (s *Server) classify(err error) error {
 	case errors.Is(err, ErrHung), errors.Is(err, ErrDown), errors.Is(err, ErrDenied), errors.Is(err, ErrFull):
 		return err
 	case slices.Contains(deniedErrnos, number):
-		return fmt.Errorf("%w: %w", ErrDenied, scrub(err, s.o.Password))
+		return fmt.Errorf("%w: %w", ErrDenied, s.scrub(err))
 	case number == 1040: // ER_CON_COUNT_ERROR
-		return fmt.Errorf("%w: %w", ErrFull, scrub(err, s.o.Password))
+		return fmt.Errorf("%w: %w", ErrFull, s.scrub(err))
 	case number == 1053: // ER_SERVER_SHUTDOWN
-		return fmt.Errorf("%w: %w", ErrDown, scrub(err, s.o.Password))
+		return fmt.Errorf("%w: %w", ErrDown, s.scrub(err))
 	case number != 0:
-		return scrub(err, s.o.Password)
+		return s.scrub(err)
 	case s.life.Err() != nil:
 		return fmt.Errorf("%w: disconnected", ErrDown)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
@@ -84,7 +84,7 @@ func (s *Server) classify(err error) error {
 		errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("%w: connection lost", ErrDown)
 	}
-	return scrub(err, s.o.Password)
+	return s.scrub(err)
 }
 
 // named puts what was done before an error, and leaves nil alone.
@@ -120,6 +120,14 @@ func troubleOf(err error) watchdog.Trouble {
 		return watchdog.TroubleVersion
 	}
 	return watchdog.TroubleOther
+}
+
+// scrub takes all passwords of the Server's own account out of an error.
+func (s *Server) scrub(err error) error {
+	for _, password := range s.passwords() {
+		err = scrub(err, password)
+	}
+	return err
 }
 
 // scrub takes a password out of an error: a server quotes the statement it

@@ -32,6 +32,9 @@ type Options struct {
 	User     string        // an account of Grants, or root on a scratch server
 	Password secret.Secret // empty for auth_socket
 	Timeout  time.Duration // of one ordinary statement; those known to be slow have their own
+	// Passwords stand in for Password where that changes while the server runs. They are asked
+	// for at each new connection, and tried in order while they are denied. It may be nil.
+	Passwords func() []secret.Secret
 	// MayConnect is asked before each connection; an error is a server that is
 	// down, and to be left so. It may be nil.
 	MayConnect func(context.Context) error
@@ -90,7 +93,7 @@ func Open(o Options) (*Server, error) {
 func driverConfig(o Options) *mysql.Config {
 	c := mysql.NewConfig()
 	c.Net, c.Addr = "unix", o.Socket
-	c.User, c.Passwd = o.User, o.Password.Reveal()
+	c.User = o.User
 	c.InterpolateParams = true // CHANGE REPLICATION SOURCE cannot be prepared
 	c.Logger = &mysql.NopLogger{}
 	c.ConnectionAttributes = "program_name:resilver"
@@ -103,6 +106,16 @@ func driverConfig(o Options) *mysql.Config {
 		"lock_wait_timeout": "60",
 	}
 	return c
+}
+
+// passwords are those to log in with, in order: one at least, which may be empty.
+func (s *Server) passwords() []secret.Secret {
+	if s.o.Passwords != nil {
+		if all := s.o.Passwords(); len(all) > 0 {
+			return all
+		}
+	}
+	return []secret.Secret{s.o.Password}
 }
 
 // begin counts a statement, or an attempt at a session, as under way.
