@@ -64,7 +64,7 @@ func sidecar(state, order string) error {
 		Instance: mysqld.Instance{StateDir: state, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
 		Node:     "db2", Policy: func() watchdog.Policy { return policy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
 		Accounts: func(watchdog.Observation) []string { return nil },
-		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: secret.New("x"),
+		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New("x") },
 		Account: func(context.Context, string) (watchdog.Account, error) { return watchdog.Account{}, nil },
 	}
 	h, err := healing.New(rebuild.Options{

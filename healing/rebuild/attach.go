@@ -93,8 +93,8 @@ func (r *Rebuild) keptPassword() (secret.Secret, error) {
 	if err == nil {
 		return secret.New(string(b)), nil
 	}
-	if r.o.Password.IsZero() {
+	if r.o.ConfiguredPassword().IsZero() {
 		return secret.Secret{}, fmt.Errorf("the source's password: %w", err)
 	}
-	return r.o.Password, nil
+	return r.o.ConfiguredPassword(), nil
 }

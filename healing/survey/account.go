@@ -98,7 +98,7 @@ func (g *gathering) source() (source replica.SourceConfig, err error) {
 // the server has not stored comes from the configuration.
 func (o *Options) WithPassword(source replica.SourceConfig) replica.SourceConfig {
 	if source.Password.IsZero() {
-		source.Password = o.Password
+		source.Password = o.ConfiguredPassword()
 		if o.User != "" {
 			source.User = o.User
 		}

@@ -64,7 +64,7 @@ func TestNothingToLogInWith(t *testing.T) {
 		o    Options
 		want string
 	}{
-		"no source":   {mysqld.Last{}, Options{Password: secret.New("x")}, "no single source"},
+		"no source":   {mysqld.Last{}, Options{Password: always("x")}, "no single source"},
 		"no password": {mysqld.Last{Source: source}, Options{}, "set mysql.replication"},
 	} {
 		g := gathering{s: &Survey{Options: c.o}, ctx: t.Context(), last: &c.last}
@@ -78,7 +78,7 @@ func TestNothingToLogInWith(t *testing.T) {
 // TestPasswordTooLongForASource: MySQL would refuse it once the copy is in its place.
 func TestPasswordTooLongForASource(t *testing.T) {
 	last := mysqld.Last{Source: &replica.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
-	g := gathering{s: &Survey{Options: Options{Password: secret.New(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: watchdog.Facts{Self: watchdog.Observation{Flavor: "mysql"}}}
+	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: watchdog.Facts{Self: watchdog.Observation{Flavor: "mysql"}}}
 	if g.account(); !strings.Contains(g.f.Account.Text, "32 characters") {
 		t.Errorf("%+v", g.f.Account)
 	}
@@ -86,12 +86,12 @@ func TestPasswordTooLongForASource(t *testing.T) {
 
 // TestWithPassword: the login that is tried is the one that attach uses.
 func TestWithPassword(t *testing.T) {
-	o := &Options{User: "other", Password: secret.New("configured")}
+	o := &Options{User: "other", Password: always("configured")}
 	stored := replica.SourceConfig{User: "repl", Password: secret.New("stored")}
 	if got := o.WithPassword(stored); got.User != "repl" || got.Password != stored.Password {
 		t.Errorf("stored: %+v", got)
 	}
-	if got := o.WithPassword(replica.SourceConfig{User: "repl"}); got.User != "other" || got.Password != o.Password {
+	if got := o.WithPassword(replica.SourceConfig{User: "repl"}); got.User != "other" || got.Password != o.Password() {
 		t.Errorf("configured: %+v", got)
 	}
 }
@@ -253,4 +253,9 @@ func TestNoSourceAnswers(t *testing.T) {
 		<-done
 		_ = at.Close()
 	}
+}
+
+// always is a configured password that does not change.
+func always(password string) func() secret.Secret {
+	return func() secret.Secret { return secret.New(password) }
 }

@@ -47,7 +47,7 @@ func (o *Options) nextSource(ctx context.Context, self watchdog.Observation, pri
 		}
 	}
 	others := o.otherReplicas(ctx, v, primary.Report.Node)
-	logins := []replica.Login{{User: o.User, Password: o.Password}}
+	logins := []replica.Login{{User: o.User, Password: o.ConfiguredPassword()}}
 	for _, a := range others.told {
 		logins = append(logins, replica.Login{User: a.User, Password: secret.New(a.Password)})
 	}

@@ -80,7 +80,7 @@ func TestNextSource(t *testing.T) {
 			return watchdog.Account{User: "peer", Password: "3"}, nil
 		}}
 		if c.configured {
-			o.User, o.Password = "repl", secret.New("2")
+			o.User, o.Password = "repl", always("2")
 		}
 		self := watchdog.Observation{}
 		if c.replica {
@@ -128,7 +128,7 @@ func TestServerTriesTheRest(t *testing.T) {
 	} {
 		tries := 0
 		server := answersSo{letsIn{has: replica.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
-		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: secret.New("2"),
+		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: always("2"),
 			Account: func(context.Context, string) (watchdog.Account, error) {
 				return watchdog.Account{User: "peer", Password: "3"}, nil
 			}}}
@@ -190,7 +190,7 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which this node lacks"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: secret.New("3"),
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: always("3"),
 			Account: func(_ context.Context, node string) (watchdog.Account, error) {
 				if node == "db4" && c.silent != nil {
 					return watchdog.Account{}, c.silent

@@ -29,9 +29,18 @@ type Options struct {
 	Account func(ctx context.Context, node string) (watchdog.Account, error)
 	// Origin asks another node when a transaction of its binary logs was made.
 	Origin func(ctx context.Context, node, gtid string) (watchdog.Origin, error)
-	// User and Password are for attach where the live server has none stored.
+	// User and Password are for attach where the live server has none stored. Password is
+	// asked at each use, as it may change; it may be nil.
 	User     string
-	Password secret.Secret
+	Password func() secret.Secret
+}
+
+// ConfiguredPassword is what Password says now, zero where there is none.
+func (o *Options) ConfiguredPassword() secret.Secret {
+	if o.Password == nil {
+		return secret.Secret{}
+	}
+	return o.Password()
 }
 
 // Survey finds out what must be known before anything is touched.
