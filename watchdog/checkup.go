@@ -12,6 +12,24 @@ type Checkup struct {
 	Err      string            `json:"err"`
 }
 
+// Login is what came of logging in at another node's server as a replica of it would.
+type Login struct {
+	Outcome LoginOutcome `json:"outcome"`
+	User    string       `json:"user"`
+	Why     string       `json:"why"` // it was not let in
+}
+
+// LoginOutcome is how a Login ended. One that is not known counts as LoginUntried.
+type LoginOutcome string
+
+// The outcomes of a Login.
+const (
+	LoginIn        LoginOutcome = "in"
+	LoginRefused   LoginOutcome = "refused"
+	LoginUnreached LoginOutcome = "unreached" // nor would the node's server get through
+	LoginUntried   LoginOutcome = "untried"   // nothing was learnt
+)
+
 // Way is the way from one node to a port of another, as it was tried.
 type Way struct {
 	Port    string `json:"port"`    // peer | gossip

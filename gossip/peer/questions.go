@@ -18,6 +18,7 @@ type answering func(ctx context.Context, h *Handlers, r *http.Request) (any, err
 var routes = map[string]answering{
 	"GET " + statePath:   func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.State(ctx, caller(r)) },
 	"GET /v1/account":    func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Account(ctx) },
+	"GET /v1/login":      func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Login(ctx, caller(r)) },
 	"GET /v1/config":     func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
 	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Checkup(ctx, caller(r)) },
 	"GET " + structurePath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
@@ -116,6 +117,12 @@ func (c *Client) Config(ctx context.Context, node string) (watchdog.Settings, er
 func (c *Client) Checkup(ctx context.Context, node string) (watchdog.Checkup, error) {
 	return question[watchdog.Checkup]{checkupPath, "for a checkup",
 		func(a watchdog.Checkup) bool { return !a.Time.IsZero() }}.ask(ctx, c, node, nil)
+}
+
+// Login has the named node log in at this one's server as a replica of it would; nil where
+// there is no call for that.
+func (c *Client) Login(ctx context.Context, node string) (*watchdog.Login, error) {
+	return question[*watchdog.Login]{path: "/v1/login", what: "to log in here"}.ask(ctx, c, node, nil)
 }
 
 // inventory is what was made by SQL.

@@ -37,6 +37,8 @@ type Handlers struct {
 	GTIDBeyond func(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error)
 	Lease      func(ctx context.Context, caller string, body []byte) ([]byte, error)
 	Checkup    func(ctx context.Context, caller string) (watchdog.Checkup, error)
+	// Login tries the replication account at the caller's server; nil: there is no call for that.
+	Login func(ctx context.Context, caller string) (*watchdog.Login, error)
 	// Checksums reads this node's tables for the lease's holder.
 	Checksums func(ctx context.Context, caller string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
 	// Account is by which account this node's server replicates.

@@ -73,6 +73,7 @@ func Judge(facts Facts) Findings {
 			settings[p.Node] = p.Said.Settings
 		}
 	}
+	f.logins(facts)
 	f.settings(settings)
 	for _, setting := range facts.Ignored {
 		f.ignored(setting, facts)

@@ -21,6 +21,8 @@ type Peer struct {
 	Older bool              // its sidecar does not know the question
 	Err   string            // why it gave no answer
 	Said  *watchdog.Checkup // nil: no answer
+	// Login is this node's at its server, LoginHere its own at this node's; nil: there was no call for one.
+	Login, LoginHere *watchdog.Login
 	// Asked and Answered are by this node's clock.
 	Asked, Answered time.Time
 }

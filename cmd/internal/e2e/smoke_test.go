@@ -30,6 +30,7 @@ func TestHeal(t *testing.T) {
 			examined(t, c)
 			heal(t, c)
 			quietGuest(t, c)
+			accountsDiffer(t, c)         // which leaves refused logins in the logs
 			if server.series != "11.8" { // in no way of its own there
 				killedInSwap(t, c)
 			}

@@ -21,7 +21,11 @@ import (
 
 // Doctor checks this node and the way to the others. All is asked now, and
 // nothing is changed.
-func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
+func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) { return d.doctor(ctx, true), nil }
+
+// doctor has the nodes log in at each other's servers only where logins says so: refused again
+// and again, they would have the account locked, or the host blocked.
+func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s := d.Sidecar
 	s.awaitRole(ctx)
 	facts := checkup.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.now().Policy.Mode == config.ModeObserve,
@@ -53,6 +57,9 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 		facts.Opens = err == nil && len(facts.Closes) == 0
 	}
 	all.Wait()
+	if logins { // after the rest, which takes all sessions in the server
+		s.tryLogins(ctx, facts.Peers)
+	}
 	out := admin.Doctor{Node: facts.Node}
 	if file := s.cfg.File(); file != "" {
 		if path, err := filepath.Abs(file); err == nil {
@@ -63,7 +70,7 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 	found := checkup.Judge(facts)
 	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
 	out.OK, out.Findings = found.OK(), admin.List[admin.Finding](found)
-	return out, nil
+	return out
 }
 
 func hostOf(address string) string {

@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -72,9 +71,9 @@ func (f *fitness) run(ctx context.Context) error {
 func (f *fitness) examine(ctx context.Context, asked watchdog.Stamp) bool {
 	within, cancel := context.WithTimeout(ctx, fitnessLimit)
 	defer cancel()
-	found, err := (&daemon{f.s}).Doctor(within)
+	found := (&daemon{f.s}).doctor(within, false)
 	why := ""
-	if err = cmp.Or(err, within.Err()); err != nil {
+	if err := within.Err(); err != nil {
 		why = "the examination did not end: " + err.Error()
 	}
 	for _, one := range found.Findings {

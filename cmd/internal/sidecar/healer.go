@@ -48,6 +48,7 @@ func (s *Sidecar) buildHealer() error {
 		User: cfg.MySQL.Replication.User, Password: func() secret.Secret { return replication }, Account: s.port.Client().Account, Origin: s.port.Client().Origin,
 	}
 	s.instance = facts.Instance
+	s.follower = facts.Follower
 	s.completed, s.forgetOwn = facts.WithPassword, facts.ForgetOwn
 	s.curer = &threads.Curer{Server: mysqld.Live{Server: s.server}, Peers: facts.Peers, Complete: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
 		Source: func(ctx context.Context, primary *watchdog.PeerState) (replica.SourceConfig, error) {

@@ -96,6 +96,8 @@ type Sidecar struct {
 	began     time.Time   // when it began to serve
 	resumed   atomic.Bool // what an earlier process left is taken up
 
+	follower func(context.Context, watchdog.Observation, watchdog.View) func(*watchdog.PeerState) watchdog.Login
+
 	teardowns []teardown
 }
 

@@ -1,0 +1,83 @@
+package sidecar
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/checkup"
+)
+
+const (
+	loginLimit = 12 * time.Second // of one node's logins, well within the time for a peer's answer
+	turnsLimit = 30 * time.Second // of all other nodes' at this one's server
+)
+
+// tryLogins has this node log in at the servers of the peers that have answered, and them at
+// this one's. They take turns: each asks this server, which has few sessions, for its state.
+func (s *Sidecar) tryLogins(ctx context.Context, peers []checkup.Peer) {
+	var nodes []string
+	for _, p := range peers {
+		if p.Said != nil || p.Older {
+			nodes = append(nodes, p.Node)
+		}
+	}
+	own := s.loginsAt(ctx, nodes...)
+	ctx, cancel := context.WithTimeout(ctx, turnsLimit)
+	defer cancel()
+	for i, p := range peers {
+		if peers[i].Login = own[p.Node]; p.Said == nil {
+			continue
+		}
+		var err error
+		if peers[i].LoginHere, err = s.port.Client().Login(ctx, p.Node); err != nil {
+			peers[i].LoginHere = &watchdog.Login{Outcome: watchdog.LoginUntried, Why: err.Error()}
+		}
+	}
+}
+
+// peerLogin logs in at the server of the node that asks.
+func (s *Sidecar) peerLogin(ctx context.Context, caller string) (*watchdog.Login, error) {
+	return s.loginsAt(ctx, caller)[caller], nil
+}
+
+// loginsAt logs in at the nodes' servers as this one's would after a failover to each. Left out is
+// where one of the two does not answer, which other checks say, and whom nobody would promote.
+func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*watchdog.Login {
+	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	defer cancel()
+	out, self := map[string]*watchdog.Login{}, s.server.Observe(ctx)
+	if !self.Reachable {
+		return out
+	}
+	try := s.follower(ctx, self, s.gossip.View())
+	logins := make([]*watchdog.Login, len(nodes))
+	var all sync.WaitGroup
+	for i, node := range nodes {
+		all.Go(func() {
+			next, err := s.port.Client().State(ctx, node)
+			switch address := next.Observation.Address; {
+			case err != nil:
+				logins[i] = &watchdog.Login{Outcome: watchdog.LoginUntried, Why: err.Error()}
+			case !mayLead(next, s.roleOf(node).Role):
+			case loopback(hostOf(address)) && !loopback(s.advertise()): // this node's own server would answer
+				logins[i] = &watchdog.Login{Outcome: watchdog.LoginUntried, Why: "that server names " + address + " as its address"}
+			default:
+				logins[i] = new(try(&next))
+			}
+		})
+	}
+	all.Wait()
+	for i, node := range nodes {
+		out[node] = logins[i]
+	}
+	return out
+}
+
+// mayLead says that a server is the primary or could be made that: not an empty one, which has
+// no accounts yet, nor one whose data are being replaced.
+func mayLead(n watchdog.PeerState, role watchdog.Role) bool {
+	obs, rebuild := n.Observation, n.Report.Progress
+	return obs.Reachable && obs.LogBin && (role == watchdog.RolePrimary || len(obs.Sources) > 0) && (rebuild == nil || rebuild.Drill())
+}
