@@ -35,6 +35,8 @@ type GrantsOptions struct {
 	Checksum bool
 	// Repair adds the rights to give single rows of a replica back.
 	Repair bool
+	// Keep adds the rights to keep the replication account, and its own password.
+	Keep bool
 }
 
 // ErrNoPassword is an account that would have none.
@@ -83,6 +85,9 @@ func Grants(o GrantsOptions) ([]string, error) {
 	}
 	if o.Repair && o.Account == AccountSidecar {
 		rights = append(rights, repairGrants[o.Flavor])
+	}
+	if o.Keep && o.Account == AccountSidecar {
+		rights = append(slices.Clone(rights), keepGrants[o.Flavor])
 	}
 	rights = ofSeries(rights, o.Flavor, o.Version)
 	out := []string{"CREATE USER IF NOT EXISTS " + who + by}
@@ -141,6 +146,10 @@ var checksumGrant = grant{"SELECT", "*.*"}
 
 // repairGrants are for repairing rows of a replica: BINLOG writes them as logs have them.
 var repairGrants = map[string]grant{flavorMySQL: {"INSERT, DELETE, BINLOG_ADMIN", "*.*"}, flavorMariaDB: {"INSERT, DELETE, BINLOG REPLAY", "*.*"}}
+
+// keepGrants are for making the replication account: one gives only a right that one has.
+// MariaDB has none but SUPER for strict_password_validation.
+var keepGrants = map[string]grant{flavorMySQL: {"CREATE USER, GRANT OPTION", "*.*"}, flavorMariaDB: {"CREATE USER, GRANT OPTION, REPLICATION SLAVE, SUPER", "*.*"}}
 
 // mariadbGrants are those on MariaDB.
 var mariadbGrants = []grant{
