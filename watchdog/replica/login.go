@@ -55,7 +55,7 @@ var refusals = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 41
 func TryLogin(ctx context.Context, c SourceConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
-	_, err := login(ctx, c, false)
+	_, err := login(ctx, c, false, mayReplicate)
 	switch deadline, _ := ctx.Deadline(); {
 	case slices.Contains(refusals, errno(err)):
 		err = fmt.Errorf("%w: %w", ErrRefused, err)
@@ -95,16 +95,16 @@ func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	c.TLS = true
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
-	offers, err := login(ctx, c, true)
+	offers, err := login(ctx, c, true, mayReplicate)
 	if err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin) {
 		return offers, nil
 	}
 	return false, fmt.Errorf("ask %s for TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))
 }
 
-// login says whether it was over TLS. Where plaintext will do, a source without
-// TLS is logged in at all the same.
-func login(ctx context.Context, c SourceConfig, plaintext bool) (overTLS bool, err error) {
+// login has ask put its questions, and says whether it was over TLS. Where plaintext will
+// do, a source without TLS is logged in at all the same.
+func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context.Context, driver.QueryerContext) error) (overTLS bool, err error) {
 	var raw net.Conn
 	defer func() { // the driver trusts the lengths in what it reads, and the kind of a key
 		if p := recover(); p != nil {
@@ -176,7 +176,11 @@ func login(ctx context.Context, c SourceConfig, plaintext bool) (overTLS bool, e
 	if below != nil && !plaintext && below.offered&clientMySQL != 0 {
 		return overTLS, errors.New("the server is to verify a MySQL without a CA")
 	}
-	return overTLS, mayReplicate(ctx, conn)
+	q, ok := conn.(driver.QueryerContext)
+	if !ok {
+		return overTLS, errors.New("the driver cannot ask")
+	}
+	return overTLS, ask(ctx, q)
 }
 
 // tls is what the server's client would use: with a CA the chain is verified,
@@ -241,11 +245,7 @@ func verifyChain(s tls.ConnectionState, roots *x509.CertPool) error {
 }
 
 // mayReplicate asks for the account's own grants, for which no right is needed.
-func mayReplicate(ctx context.Context, conn driver.Conn) error {
-	q, ok := conn.(driver.QueryerContext)
-	if !ok {
-		return errors.New("read grants: the driver cannot ask")
-	}
+func mayReplicate(ctx context.Context, q driver.QueryerContext) error {
 	rows, err := q.QueryContext(ctx, "SHOW GRANTS", nil)
 	if err != nil {
 		return fmt.Errorf("read grants: %w", err)

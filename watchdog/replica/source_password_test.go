@@ -22,7 +22,12 @@ func TestSetSourcePassword(t *testing.T) {
 				obs := p.replica.own.Observe(t.Context())
 				return obs.Source() != nil && obs.Source().Receiver.Errno == 1045
 			})
-			if err := p.replica.own.SetSourcePassword(t.Context(), secret.New(password)); err != nil {
+			c, err := p.replica.own.SourceConfig(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.Password = secret.New(password)
+			if err := p.replica.own.SetSourcePassword(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
 			after := p.healthy(t)

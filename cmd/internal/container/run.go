@@ -11,8 +11,10 @@ import (
 
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
+	"resilver/config/secret"
 	"resilver/healing/boot"
 	"resilver/healing/service"
+	"resilver/watchdog/replica"
 )
 
 // Options are what a container gives its first process.
@@ -74,7 +76,6 @@ func Run(ctx context.Context, o Options) error {
 	}
 	beside.Go(func() { n.join(ctx) })
 	beside.Go(func() { n.keepOptions(ctx) })
-	beside.Go(func() { n.renewPassword(ctx) })
 	serves, shut := context.WithCancel(context.WithoutCancel(ctx))
 	defer shut()
 	beside.Go(func() {
@@ -118,4 +119,16 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 		Stdin:  func() string { return n.script },
 		Stdout: n.o.Stdout, Stderr: n.o.Stderr, StopTimeout: n.o.StopTimeout, Logger: n.o.Logger,
 	})
+}
+
+// connect opens the sidecar's own account at the server.
+func (n *node) connect(timeout time.Duration) (*replica.Server, error) {
+	password := secret.Secret{}
+	if file := n.cfg.MySQL.PasswordFile; file != "" {
+		var err error
+		if password, err = secret.FromFile(file); err != nil {
+			return nil, err
+		}
+	}
+	return replica.Open(replica.Options{Socket: n.server.socket, User: n.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: n.o.Logger})
 }
