@@ -3,11 +3,24 @@ package accounts
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
+	"time"
 
 	"resilver/config/secret"
+	"resilver/healing/journal"
+	"resilver/healing/retry"
+	"resilver/healing/statedir"
+	"resilver/watchdog"
 	"resilver/watchdog/replica"
+)
+
+// Between two passes: while something is to be done, and while nothing is.
+const (
+	busyPace = time.Second
+	restPace = 2 * time.Second
 )
 
 // Passwords are those that are made of the cluster's secret; a zero one is not kept.
@@ -48,8 +61,21 @@ type State struct {
 type Keeper struct {
 	o Options
 
+	// Of Run's loop alone.
+	work work
+	said string // the error that was logged last
+
 	mu    sync.Mutex
 	state State
+	of    *Passwords // those that state is about; nil before the first pass
+}
+
+// work is what passes remember, for as long as the same passwords are wanted.
+type work struct {
+	want    Passwords
+	account account
+	source  source
+	ending  ending
 }
 
 // New checks the options; it asks nobody.
@@ -67,7 +93,134 @@ func New(o Options) (*Keeper, error) {
 
 // Run keeps them until ctx ends, and then returns nil.
 func (k *Keeper) Run(ctx context.Context) error {
-	<-ctx.Done()
+	for {
+		pace := restPace
+		if k.pass(ctx).Pending != "" {
+			pace = busyPace
+		}
+		if retry.Wait(ctx, retry.Beat(pace)) != nil {
+			return nil
+		}
+	}
+}
+
+// waiting is why something is not done yet, where that is nothing to be logged.
+type waiting string
+
+func (w waiting) Error() string { return string(w) }
+
+func (k *Keeper) pass(ctx context.Context) State {
+	want := k.o.Wanted()
+	if want != k.work.want {
+		k.work = work{want: want}
+	}
+	var state State
+	var pending, failed []string
+	for _, err := range k.keep(ctx, &state) {
+		if err == nil {
+			continue
+		}
+		pending = append(pending, err.Error())
+		if _, waits := errors.AsType[waiting](err); !waits && !errors.Is(err, replica.ErrDown) {
+			failed = append(failed, err.Error())
+		}
+	}
+	state.Pending = strings.Join(pending, "; ")
+	if said := strings.Join(failed, "; "); said != k.said && ctx.Err() == nil {
+		if k.said = said; said != "" {
+			k.o.Logger.Warn("accounts are not as the cluster's secret has them yet", "error", said)
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.state, k.of = state, &want
+	return state
+}
+
+// keep does what can be done now, and returns why each of the rest is not.
+func (k *Keeper) keep(ctx context.Context, state *State) []error {
+	if k.work.want == (Passwords{}) {
+		return nil
+	}
+	if err := k.work.ending.load(k.endedPath(), k.work.want.Replication); err != nil {
+		return []error{err}
+	}
+	sources, err := k.ready(ctx)
+	if err != nil {
+		k.work.source = source{} // it may come back with other data
+		return []error{err}
+	}
+	own := k.keepOwn(ctx)
+	if k.work.want.Replication.IsZero() {
+		return []error{own}
+	}
+	right, err := k.look(ctx)
+	if err != nil {
+		return []error{own, err}
+	}
+	right, err = k.keepAccount(ctx, right)
+	state.Differs = !right
+	return []error{own, err, k.keepSource(ctx, sources, right), k.endSessions(ctx, right)}
+}
+
+// ready returns the server's sources, or why it is waited for.
+func (k *Keeper) ready(ctx context.Context) ([]watchdog.SourceStatus, error) {
+	if err := k.noRebuild(); err != nil {
+		return nil, err
+	}
+	sources, err := k.o.Server.Sources(ctx)
+	if err != nil {
+		return nil, waiting("the server does not answer: " + err.Error()) // which the probe logs
+	}
+	if len(sources) > 0 || k.o.Primary() {
+		return sources, nil
+	}
+	executed, err := k.o.Server.Executed(ctx)
+	if err == nil && executed == "" {
+		err = waiting("the server is empty, and gets its accounts with a copy")
+	}
+	return nil, err
+}
+
+func (k *Keeper) noRebuild() error {
+	rebuild, err := journal.Load(k.o.StateDir)
+	if err == nil && rebuild != nil {
+		err = waiting("this node is being rebuilt")
+	}
+	return err
+}
+
+// mayChange is asked right before every change.
+func (k *Keeper) mayChange(ctx context.Context) error {
+	switch {
+	case !k.o.Agreed(ctx):
+		return waiting("no majority is known to have this node's secret")
+	case k.o.Wanted() != k.work.want: // the majority's word was of another
+		return waiting("the secret has changed just now")
+	}
+	return k.noRebuild()
+}
+
+// keepOwn changes the server first: until the file follows, Logins has both passwords.
+func (k *Keeper) keepOwn(ctx context.Context) error {
+	want := k.work.want.Own
+	if want.IsZero() {
+		return nil
+	}
+	if has, err := secret.FromFile(k.o.OwnFile); err == nil && has == want {
+		return nil
+	}
+	err := k.mayChange(ctx)
+	if err == nil {
+		err = k.o.Server.SetOwnPassword(ctx, want)
+	}
+	if err == nil {
+		err = statedir.Save(k.o.OwnFile, []byte(want.Reveal()+"\n"))
+	}
+	if err != nil {
+		return fmt.Errorf("the sidecar's own account has another password: %w", err)
+	}
+	k.o.Logger.Info("the sidecar's own account has the password of the present secret")
 	return nil
 }
 
@@ -87,7 +240,11 @@ func (k *Keeper) Logins() []secret.Secret {
 
 // State may be asked at any time, and asks nobody.
 func (k *Keeper) State() State {
+	want := k.o.Wanted()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.of == nil || *k.of != want {
+		return State{Pending: "the accounts were not looked at yet"}
+	}
 	return k.state
 }

@@ -1,0 +1,142 @@
+package accounts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog/replica"
+)
+
+const (
+	// longestOwnPause is between tries to write an account that differs at the primary itself.
+	longestOwnPause = 30 * time.Second
+	// askPace is how often the primary asks for the others. It writes for the same ones ever more
+	// rarely: one that lags differs for long, and one with another secret for ever.
+	askPace            = 15 * time.Second
+	longestOthersPause = time.Hour
+)
+
+// account is what is known of the replication account.
+type account struct {
+	seen        replica.ReplicationAccount
+	hasPassword bool // as seen
+	own         pause
+
+	asked     time.Time
+	differing []string
+	others    pause
+}
+
+// look says whether the account in this server is as it is wanted.
+func (k *Keeper) look(ctx context.Context) (bool, error) {
+	a := &k.work.account
+	now, err := k.o.Server.ReplicationAccount(ctx, k.o.User)
+	if err != nil {
+		return false, err
+	}
+	if now != a.seen { // the question may take a login
+		has, err := k.o.Server.HasPassword(ctx, now, k.work.want.Replication)
+		if err != nil {
+			return false, err
+		}
+		a.seen, a.hasPassword = now, has
+		k.work.source = source{} // the source may answer otherwise now
+	}
+	return a.hasPassword && now.Replicates, nil
+}
+
+// fault is what is wrong with an account that is not right.
+func (a *account) fault() string {
+	switch {
+	case !a.seen.Exists:
+		return "is missing"
+	case !a.hasPassword:
+		return "has another password"
+	}
+	return "lacks REPLICATION SLAVE"
+}
+
+// keepAccount has the primary write the account where any node needs that, and says whether it
+// is right here afterwards.
+func (k *Keeper) keepAccount(ctx context.Context, right bool) (bool, error) {
+	var err error = waiting("it is the primary that writes it")
+	if !right && k.o.Primary() {
+		right, err = k.mend(ctx)
+	}
+	if !right {
+		return false, fmt.Errorf("the account %s %s: %w", k.o.User, k.work.account.fault(), err)
+	}
+	k.work.account.own = pause{}
+	if !k.o.Primary() {
+		return true, nil
+	}
+	return true, k.mendOthers(ctx)
+}
+
+func (k *Keeper) mend(ctx context.Context) (right bool, err error) {
+	a := &k.work.account
+	if !a.own.over() {
+		return false, a.own.why
+	}
+	if err := k.mayWrite(ctx); err != nil {
+		return false, err
+	}
+	fault := a.fault()
+	if err = k.write(ctx); err == nil {
+		right, err = k.look(ctx)
+	}
+	switch {
+	case !right:
+		if err == nil {
+			err = errors.New("it was written, and still does not let its password in")
+		}
+		a.own.grow(busyPace, longestOwnPause, err)
+	case k.work.ending.done:
+		k.o.Logger.Warn("the replication account is resilver's, and a change of it was taken back: RESILVER_MYSQL_REPLICATION_USER names one of your own", "account", k.o.User, "found", fault)
+	default:
+		k.o.Logger.Info("the replication account has the password of the present secret", "account", k.o.User)
+	}
+	return right, err
+}
+
+func (k *Keeper) mendOthers(ctx context.Context) error {
+	a := &k.work.account
+	if time.Since(a.asked) < askPace {
+		return a.others.why
+	}
+	a.asked = time.Now()
+	differing := k.o.Differing(ctx)
+	if len(differing) == 0 || slices.ContainsFunc(differing, func(node string) bool { return !slices.Contains(a.differing, node) }) {
+		a.others = pause{}
+	}
+	if a.differing = differing; len(differing) == 0 || !a.others.over() {
+		return a.others.why
+	}
+	err := k.mayWrite(ctx)
+	if err == nil {
+		err = k.write(ctx)
+	}
+	if err != nil {
+		a.others.why = fmt.Errorf("the account %s differs on %v: %w", k.o.User, differing, err)
+		return a.others.why
+	}
+	a.others.grow(2*askPace, longestOthersPause, nil)
+	k.o.Logger.Info("the replication account is written anew, as it differs on other nodes", "account", k.o.User, "nodes", differing)
+	return nil
+}
+
+func (k *Keeper) mayWrite(ctx context.Context) error {
+	err := k.mayChange(ctx)
+	if err == nil && !k.o.Primary() { // that took a while
+		err = waiting("this server is not the primary any more")
+	}
+	return err
+}
+
+func (k *Keeper) write(ctx context.Context) error {
+	k.work.account.asked = time.Now() // the others need a moment for it
+	return k.o.Server.WriteReplicationAccount(ctx, k.o.User, k.work.want.Replication)
+}

@@ -1,0 +1,87 @@
+package accounts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
+)
+
+const (
+	// accessDenied is the error of a receiver whose password is refused.
+	accessDenied = 1045
+	// longestSourcePause is between tries to give a replica its password.
+	longestSourcePause = 30 * time.Second
+)
+
+// source is what is known of the password that this replica has stored.
+type source struct {
+	// rightFor is the source for which the wanted one was seen stored. To read it takes several
+	// statements, and one that is changed to another shows by being refused.
+	rightFor string
+	failing  time.Time // since when the receiver has an error
+	pause    pause
+}
+
+// keepSource gives a replica the wanted password. Its connection outlasts a change of the account,
+// so it goes on until the source is known to take the new one.
+func (k *Keeper) keepSource(ctx context.Context, sources []watchdog.SourceStatus, accountRight bool) error {
+	s := &k.work.source
+	i := slices.IndexFunc(sources, func(src watchdog.SourceStatus) bool { return src.User == k.o.User })
+	if i < 0 || k.o.Primary() && sources[i].Halted() { // what a primary has left of its time as a replica
+		*s = source{}
+		return nil
+	}
+	src := sources[i]
+	if src.Receiver.Errno == 0 || s.failing.IsZero() {
+		s.failing = time.Now()
+	}
+	refused := src.Receiver.Errno == accessDenied
+	if s.rightFor == src.Address() && !refused {
+		return nil
+	}
+	s.rightFor = ""
+	c, err := k.o.Source(ctx)
+	if err != nil {
+		return fmt.Errorf("read what this replica has stored for its source: %w", err)
+	}
+	if c.Password != k.work.want.Replication {
+		receiver := watchdog.SourceStatus{Receiver: src.Receiver}
+		switch {
+		case receiver.StoppedByOperator(time.Since(s.failing)):
+			err = waiting("an operator has stopped its receiver")
+		case !accountRight && !refused:
+			err = waiting("the account's change has not arrived here yet")
+		case !s.pause.over():
+			err = s.pause.why
+		default:
+			err = k.store(ctx, c)
+			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, waiting("it was given the right one a moment ago")))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("this replica has another password for its source: %w", err)
+	}
+	s.rightFor = src.Address()
+	return nil
+}
+
+func (k *Keeper) store(ctx context.Context, c replica.SourceConfig) error {
+	c.Password = k.work.want.Replication
+	if err := replica.TryLogin(ctx, c); err != nil && !errors.Is(err, replica.ErrUntried) {
+		return err
+	}
+	if err := k.mayChange(ctx); err != nil {
+		return err
+	}
+	if err := k.o.Server.SetSourcePassword(ctx, c); err != nil {
+		return err
+	}
+	k.o.Logger.Info("this replica logs in at its source with the password of the present secret")
+	return nil
+}
