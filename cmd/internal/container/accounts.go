@@ -1,9 +1,7 @@
 package container
 
 import (
-	"crypto/sha1" //nolint:gosec // see identified
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -20,7 +18,9 @@ const replicationUser = "resilver_replica"
 
 // accounts are the statements that the server itself runs at each start, so that no password
 // of an administrator is needed. They are of this server alone, and change nothing where all
-// is there. A server that is to get a copy has nothing but what it needs for that.
+// is there. A server that is to get a copy has nothing but what it needs for that. Only the
+// first primary makes the replication account; from then on the sidecar keeps it, see package
+// accounts.
 func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) ([]string, error) {
 	who := install.Accounts{Flavor: s.flavor, Version: s.version, Sidecar: "root", Mysqld: usualUser}
 	if cfg.MySQL.PasswordFile != "" {
@@ -30,19 +30,19 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 		}
 	}
 	out := []string{"SET SESSION sql_log_bin=0", "SET SESSION sql_mode=''"} // in which \ is an escape
-	for _, of := range []replica.GrantsOptions{who.OfSidecar(cfg), who.OfDonor(cfg)} {
+	own := who.OfSidecar(cfg)
+	own.Keep = phase != boot.PhaseJoins
+	for _, of := range []replica.GrantsOptions{own, who.OfDonor(cfg)} {
 		statements, err := replica.Grants(of)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, statements...)
 	}
-	if phase == boot.PhaseJoins {
+	if !phase.Leads() {
 		return out, nil
 	}
-	if phase.Leads() { // a server that has executed nothing is no donor
-		out = append(out, "SET SESSION sql_log_bin=1")
-	}
+	out = append(out, "SET SESSION sql_log_bin=1") // a server that has executed nothing is no donor
 	var after []string
 	if s.flavor == flavorMariaDB { // which takes no hash while a plugin checks passwords
 		out = append(out, "SET @strict=@@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation=OFF")
@@ -53,8 +53,7 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, account(s.flavor, replicationUser, "%", password.Reveal())...)
-		out = append(out, "GRANT REPLICATION SLAVE ON *.* TO "+quote.Literal(replicationUser)+"@'%'")
+		out = append(out, replica.MakeReplicationAccount(s.flavor, replicationUser, password)...)
 	}
 	if phase == boot.PhaseLeads && entrypointOf(environ) == "" {
 		first, err := firstAccounts(s.flavor, environ)
@@ -80,7 +79,7 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 	}
 	switch {
 	case value["ROOT_PASSWORD"] != "":
-		out = append(out, "ALTER USER root@localhost"+identified(flavor, value["ROOT_PASSWORD"]))
+		out = append(out, "ALTER USER root@localhost"+replica.Identified(flavor, secret.New(value["ROOT_PASSWORD"])))
 	case flavor == flavorMySQL: // nobody but the container's root
 		out = append(out, "ALTER USER root@localhost IDENTIFIED WITH auth_socket")
 	}
@@ -88,28 +87,12 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 		out = append(out, "CREATE DATABASE IF NOT EXISTS "+quote.Identifier(value["DATABASE"]))
 	}
 	if value["USER"] != "" && value["PASSWORD"] != "" {
-		out = append(out, account(flavor, value["USER"], "%", value["PASSWORD"])...)
+		out = append(out, replica.MakeAccount(flavor, value["USER"], secret.New(value["PASSWORD"]))...)
 		if value["DATABASE"] != "" {
 			out = append(out, "GRANT ALL ON "+quote.Identifier(strings.ReplaceAll(value["DATABASE"], "_", `\_`))+".* TO "+quote.Literal(value["USER"])+"@'%'")
 		}
 	}
 	return out, nil
-}
-
-// account are the statements that make one, or give it this password.
-func account(flavor, name, host, password string) []string {
-	who := quote.Literal(name) + "@" + quote.Literal(host) + identified(flavor, password)
-	return []string{"CREATE USER IF NOT EXISTS " + who, "ALTER USER " + who}
-}
-
-// identified gives an account its password in a statement that may get into the binary log.
-// MySQL writes a hash there by itself; MariaDB writes what it is told.
-func identified(flavor, password string) string {
-	if flavor != flavorMariaDB {
-		return " IDENTIFIED BY " + quote.Literal(password)
-	}
-	once := sha1.Sum([]byte(password))                                     //nolint:gosec // as mysql_native_password has it
-	return fmt.Sprintf(" IDENTIFIED BY PASSWORD '*%X'", sha1.Sum(once[:])) //nolint:gosec // the same
 }
 
 // script has the statements a line each, as the server reads them.
