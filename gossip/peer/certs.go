@@ -101,6 +101,12 @@ func InitCAOf(dir, cluster string, seed []byte) error {
 	return writeCA(dir, cluster, template, ed25519.NewKeyFromSeed(seed))
 }
 
+// fingerprint names an authority by its public key, which stays where its certificate is made anew.
+func fingerprint(publicKey []byte) string {
+	sum := sha256.Sum256(publicKey)
+	return hex.EncodeToString(sum[:8])
+}
+
 func writeCA(dir, cluster string, template *x509.Certificate, key crypto.Signer) error {
 	template.IsCA = true
 	template.BasicConstraintsValid = true

@@ -107,13 +107,13 @@ func TestCertificatesOfAClockThatIsAhead(t *testing.T) {
 		if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: right}); err != nil {
 			t.Error(err)
 		}
-		if who, err := bearerOf(cert); err != nil || !who.issued.Equal(time.Now()) {
-			t.Errorf("made at %s, counts as of %s: %v", time.Now(), who.issued, err)
+		if at := issued(cert); !at.Equal(time.Now()) {
+			t.Errorf("made at %s, counts as of %s", time.Now(), at)
 		}
 		// As earlier releases made it.
 		cert.Subject.OrganizationalUnit, cert.NotBefore = nil, right.Add(-5*time.Minute)
-		if who, err := bearerOf(cert); err != nil || !who.issued.Equal(right) {
-			t.Errorf("made at %s, counts as of %s: %v", right, who.issued, err)
+		if at := issued(cert); !at.Equal(right) {
+			t.Errorf("made at %s, counts as of %s", right, at)
 		}
 	})
 }

@@ -3,11 +3,14 @@ package peer
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +30,8 @@ type identity struct {
 	pair            *tls.Certificate
 	roots           *x509.CertPool
 	lastExpiryAlarm time.Time
+	// authorities are the fingerprints of the roots, for each read and write of a connection.
+	authorities atomic.Pointer[[]string]
 }
 
 // fileStamp is what changes when a file is replaced or rewritten.
@@ -89,8 +94,8 @@ func (id *identity) read() error {
 	if err != nil {
 		return fmt.Errorf("read the CA: %w", err)
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(text) {
+	roots, authorities := rootsOf(text)
+	if len(authorities) == 0 {
 		return fmt.Errorf("read %s: no PEM certificate in it", id.ca)
 	}
 	pair, err := tls.LoadX509KeyPair(id.cert, id.key)
@@ -100,7 +105,7 @@ func (id *identity) read() error {
 	if err := checkPeer(pair.Leaf, id.cluster, id.node); err != nil {
 		return fmt.Errorf("read %s: %w", id.cert, err)
 	}
-	if err := verifyChain([]*x509.Certificate{pair.Leaf}, roots, x509.ExtKeyUsageServerAuth); err != nil {
+	if _, err := verifyChain([]*x509.Certificate{pair.Leaf}, roots, x509.ExtKeyUsageServerAuth); err != nil {
 		var invalid x509.CertificateInvalidError
 		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
 			return fmt.Errorf("read %s: not signed by %s: %w", id.cert, id.ca, err)
@@ -109,6 +114,29 @@ func (id *identity) read() error {
 			pair.Leaf.NotBefore.UTC().Format(time.RFC3339), pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
 	id.pair, id.roots = &pair, roots
+	id.authorities.Store(&authorities)
+	return nil
+}
+
+// rootsOf are the certificates that can be read in a PEM file, and their fingerprints.
+func rootsOf(text []byte) (roots *x509.CertPool, authorities []string) {
+	roots = x509.NewCertPool()
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == pemCert {
+			roots.AddCert(cert)
+			authorities = append(authorities, fingerprint(cert.RawSubjectPublicKeyInfo))
+		}
+	}
+	return roots, authorities
+}
+
+var errGivenUp = errors.New("the authority of the certificate at the other end is not trusted any more")
+
+// trusts says why an authority that was trusted is not now.
+func (id *identity) trusts(authority string) error {
+	if !slices.Contains(*id.authorities.Load(), authority) {
+		return errGivenUp
+	}
 	return nil
 }
 
@@ -169,7 +197,7 @@ func (id *identity) clientConfig(proto, node string) *tls.Config {
 			if cs.NegotiatedProtocol != proto {
 				return errNoProtocol
 			}
-			if err := verifyChain(cs.PeerCertificates, roots, x509.ExtKeyUsageServerAuth); err != nil {
+			if _, err := verifyChain(cs.PeerCertificates, roots, x509.ExtKeyUsageServerAuth); err != nil {
 				return err
 			}
 			return checkPeer(cs.PeerCertificates[0], id.cluster, node)
@@ -177,15 +205,19 @@ func (id *identity) clientConfig(proto, node string) *tls.Config {
 	}
 }
 
-func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
+// verifyChain returns the fingerprint of the root that vouches for the first certificate.
+func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) (authority string, err error) {
 	if len(certs) == 0 {
-		return errors.New("no certificate shown")
+		return "", errors.New("no certificate shown")
 	}
 	between := x509.NewCertPool()
 	for _, c := range certs[1:] {
 		between.AddCert(c)
 	}
-	_, err := certs[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between,
+	chains, err := certs[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between,
 		KeyUsages: []x509.ExtKeyUsage{usage}})
-	return err
+	if err != nil {
+		return "", err
+	}
+	return fingerprint(chains[0][len(chains[0])-1].RawSubjectPublicKeyInfo), nil
 }

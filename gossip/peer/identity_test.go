@@ -212,3 +212,49 @@ func TestCertificateReload(t *testing.T) {
 		t.Errorf("serial %s, want %s", got, info.Serial)
 	}
 }
+
+// TestAuthorityGivenUp: connections that were made under it carry nothing any more, whoever has
+// dialled, and those of the authority that stays go on.
+func TestAuthorityGivenUp(t *testing.T) {
+	kept, old := newCluster(t, "orders"), newCluster(t, "orders")
+	own, member, thief := kept.port("db1"), kept.port("db2"), old.port("db3")
+	trust := func(by *cluster, in ...*cluster) {
+		var all []byte
+		for _, c := range in {
+			text, err := os.ReadFile(filepath.Join(c.ca, CACertFile))
+			if err != nil {
+				t.Fatal(err)
+			}
+			all = append(all, text...)
+		}
+		if err := os.WriteFile(filepath.Join(by.dir, CACertFile), all, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	trust(kept, kept, old)
+	trust(old, kept, old)
+	var ways [][2]net.Conn // from, to
+	for _, ends := range [][2]*Port{{own, member}, {own, thief}, {thief, own}} {
+		near, err := ends[0].Raft().Dial(raft.ServerAddress(ends[1].Address()), 5*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		far, err := ends[1].Raft().Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = errors.Join(near.Close(), far.Close()) })
+		ways = append(ways, [2]net.Conn{near, far}, [2]net.Conn{far, near})
+	}
+	trust(kept, kept)
+	own.Reread()
+	for i, way := range ways {
+		_, err := way[0].Write([]byte{1})
+		if err == nil {
+			_, err = way[1].Read(make([]byte, 1))
+		}
+		if errors.Is(err, errGivenUp) != (i >= 2) || i < 2 && err != nil {
+			t.Errorf("way %d: %v", i, err)
+		}
+	}
+}

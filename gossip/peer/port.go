@@ -197,7 +197,7 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 		return
 	}
 	state := conn.ConnectionState()
-	who, err := p.met(state)
+	who, err := p.met(conn)
 	if err == nil { // a removed node stays a stranger
 		raw.Release()
 	}
@@ -244,7 +244,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 		_ = raw.Close()
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
-	if _, err := p.met(conn.ConnectionState()); err != nil {
+	if _, err := p.met(conn); err != nil {
 		_ = raw.Close()
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -33,13 +34,9 @@ func (p *Port) Judge(s Standing) { p.standing.Store(&s) }
 
 // bearer is who has shown a certificate.
 type bearer struct {
-	node   string
-	issued time.Time
-}
-
-func bearerOf(cert *x509.Certificate) (bearer, error) {
-	_, node, err := names(cert)
-	return bearer{node, issued(cert)}, err
+	node      string
+	issued    time.Time
+	authority string // the fingerprint of the one that vouches for it
 }
 
 // admit says why a node may not come in, or may only ask to join.
@@ -70,11 +67,17 @@ func (p *Port) members(h http.Handler) http.Handler {
 	})
 }
 
-// met notes the certificate of a node, and refuses one that counts no more.
-func (p *Port) met(cs tls.ConnectionState) (bearer, error) {
-	cert := cs.PeerCertificates[0]
-	who, err := bearerOf(cert)
-	if err != nil {
+// met notes the certificate of a node, and refuses one that counts no more. The connection lasts
+// no longer than the trust in its authority.
+func (p *Port) met(conn *tls.Conn) (bearer, error) {
+	chain := conn.ConnectionState().PeerCertificates
+	cert := chain[0]
+	_, roots := p.id.current()
+	authority, untrusted := verifyChain(chain, roots, x509.ExtKeyUsageAny)
+	_, node, err := names(cert)
+	who := bearer{node, issued(cert), authority}
+	wireOf(conn).other, wireOf(conn).own = who, p.id
+	if err := cmp.Or(untrusted, err); err != nil {
 		return who, err
 	}
 	if standing := p.standing.Load(); standing != nil {
@@ -87,6 +90,9 @@ func (p *Port) met(cs tls.ConnectionState) (bearer, error) {
 	p.ends[who.node] = cert.NotAfter
 	return who, nil
 }
+
+// Reread puts changed certificates in force now, and not with the next connection.
+func (p *Port) Reread() { p.id.current() }
 
 // CertificateEnd is until when the certificate of a node is good: of one that answers
 // as it is now, else as it was last seen; zero where it was not since this one started.

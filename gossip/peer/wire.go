@@ -22,6 +22,9 @@ const (
 type wire struct {
 	net.Conn
 	in *bufio.Reader // nil until widened
+	// Once the handshake is over: who is at the other end, and who trusts it.
+	other bearer
+	own   *identity
 
 	mu     sync.Mutex
 	out    []byte // records that wait for the end of their write
@@ -37,11 +40,24 @@ func wireOf(c *tls.Conn) *wire {
 // widen is called before the connection carries a stream, by its only user.
 func (w *wire) widen() { w.in = bufio.NewReaderSize(w.Conn, wireBuffer) }
 
-func (w *wire) Read(b []byte) (int, error) {
+// Read ends with the trust in the other end, also where it has waited since before that.
+func (w *wire) Read(b []byte) (n int, err error) {
 	if w.in != nil {
-		return w.in.Read(b)
+		n, err = w.in.Read(b)
+	} else {
+		n, err = w.Conn.Read(b)
 	}
-	return w.Conn.Read(b)
+	if no := w.distrusted(); no != nil {
+		return 0, no
+	}
+	return n, err
+}
+
+func (w *wire) distrusted() error {
+	if w.own == nil {
+		return nil
+	}
+	return w.own.trusts(w.other.authority)
 }
 
 // ready says that the next record is here as a whole. It belongs to the reader.
@@ -49,6 +65,9 @@ func (w *wire) ready() bool { return w.in != nil && w.in.Buffered() >= maxRecord
 
 // Write keeps the records of a gather for its end.
 func (w *wire) Write(b []byte) (int, error) {
+	if no := w.distrusted(); no != nil {
+		return 0, no
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.corked {
