@@ -107,6 +107,12 @@ func fingerprint(publicKey []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
+// AuthorityOf is the fingerprint of the authority that InitCAOf makes of a seed.
+func AuthorityOf(seed []byte) string {
+	key, _ := x509.MarshalPKIXPublicKey(ed25519.NewKeyFromSeed(seed).Public()) // which knows this kind
+	return fingerprint(key)
+}
+
 func writeCA(dir, cluster string, template *x509.Certificate, key crypto.Signer) error {
 	template.IsCA = true
 	template.BasicConstraintsValid = true

@@ -45,21 +45,26 @@ func (c *Client) Reach(ctx context.Context, node, address string) watchdog.Way {
 	}
 	defer func() { _ = conn.Close() }()
 	way.Open = true
-	// Whether it takes this node's certificate shows only with its answer.
-	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+node+"/", nil)
-	if err == nil {
-		err = req.Write(conn)
-	}
-	var resp *http.Response
-	if err == nil {
-		resp, err = http.ReadResponse(bufio.NewReader(conn), req)
-	}
+	resp, err := askOnce(ctx, conn, http.MethodHead, node+"/")
 	if err != nil {
 		way.Err = err.Error()
 		return way
 	}
 	_ = resp.Body.Close()
 	return way
+}
+
+// askOnce sends the one request of a new connection. Whether the other end takes this node's
+// certificate shows only with its answer.
+func askOnce(ctx context.Context, conn net.Conn, method, target string) (*http.Response, error) {
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+target, nil)
+	if err == nil {
+		err = req.Write(conn)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(bufio.NewReader(conn), req)
 }

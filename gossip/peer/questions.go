@@ -20,6 +20,7 @@ var routes = map[string]answering{
 	"GET /v1/account":    func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Account(ctx) },
 	"GET /v1/login":      func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Login(ctx, caller(r)) },
 	"GET /v1/config":     func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
+	"GET " + secretsPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Secrets(), nil },
 	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Checkup(ctx, caller(r)) },
 	"GET " + structurePath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		is, err := h.Structure(ctx)

@@ -45,6 +45,8 @@ type Handlers struct {
 	Account func(ctx context.Context) (watchdog.Account, error)
 	// Config are this node's keys that can be set for all.
 	Config func(ctx context.Context) (watchdog.Settings, error)
+	// Secrets are those that this node's keys are made of; none outside containers.
+	Secrets func() watchdog.Secrets
 	// Origin finds a transaction in this node's binary logs.
 	Origin func(ctx context.Context, gtid string) (watchdog.Origin, error)
 	// Tunnel admits a tunnel or refuses it with an error. The function it

@@ -22,8 +22,8 @@ type Standing interface {
 	Member(node string) bool
 }
 
-// The paths for nodes that are no members yet: to join, and to learn before that whether
-// this node is the primary. State has to tell them no more.
+// The paths for nodes that are no members yet, beside secretsPath: to join, and to learn before
+// that whether this node is the primary. State has to tell them no more.
 const (
 	joinPath  = "/v1/lease"
 	statePath = "/v1/state"
@@ -54,11 +54,11 @@ func (p *Port) admit(who bearer, joins bool) error {
 	return nil
 }
 
-// members lets only members through to h, and others to their two questions.
+// members lets only members through to h, and others to their few questions.
 func (p *Port) members(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, _ := r.Context().Value(callerKey{}).(bearer)
-		if err := p.admit(who, r.URL.Path == joinPath || r.URL.Path == statePath); err != nil {
+		if err := p.admit(who, r.URL.Path == joinPath || r.URL.Path == statePath || r.URL.Path == secretsPath); err != nil {
 			w.Header().Set("Connection", "close") // the next may show a new certificate
 			p.api.refuse(w, r, err)
 			return

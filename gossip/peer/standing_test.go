@@ -14,7 +14,7 @@ import (
 )
 
 // everyPath are the routes of the port, and one that there is not.
-var everyPath = []string{statePath, "/v1/objects", structurePath, checkupPath, tunnelPath, backupPath, joinPath, "/v1/gtid-subtract", "/v1/gtid-beyond", "/v1/checksums", "/v1/account", "/v1/login", "/"}
+var everyPath = []string{statePath, "/v1/objects", structurePath, checkupPath, tunnelPath, backupPath, joinPath, "/v1/gtid-subtract", "/v1/gtid-beyond", "/v1/checksums", "/v1/account", secretsPath, "/v1/login", "/"}
 
 // TestOnlyMembersAreAnswered: who has a certificate may ask to join, and who is the
 // primary, and gets nothing else; who was removed does not even get that, by connections that are open neither.
