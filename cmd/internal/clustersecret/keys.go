@@ -1,0 +1,126 @@
+// Package clustersecret makes the certificates, the gossip key and the passwords of a cluster of
+// containers out of its one secret, and changes to another while the cluster runs: all nodes accept
+// both, then all use the new one, then an operator ends the old one.
+//
+// No secret is sent or stored: whoever has the old one could listen. Each node reads the new one
+// in its own file. Passwords are made of the oldest valid one, and so change only once nobody can
+// fetch them by it. The package touches no server and dials nobody.
+package clustersecret
+
+import (
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/config/secret"
+	"resilver/gossip/peer"
+	"resilver/healing/statedir"
+)
+
+// Files in the directory of the keys, beside the gossip key and the authorities' certificates.
+const (
+	// CertFile has the node's certificate with its key, so that both change at once.
+	CertFile = "node.pem"
+	// ReplicationFile has the password of the account that replicas log in with.
+	ReplicationFile = "replication.password"
+)
+
+// ReplicationUser is the account that replicas log in with at the primary.
+const ReplicationUser = "resilver_replica"
+
+const (
+	// Make is the command that makes a good secret.
+	Make = "openssl rand -hex 32"
+	// newMark begins the line of a further secret: a secret itself may have several lines.
+	newMark = "new:"
+	least   = 16 // characters, as all releases had it
+	// validity is that of a node's certificate, which is made anew at every start.
+	validity = 10 * 365 * 24 * time.Hour
+)
+
+// material is one secret.
+type material struct {
+	id   string // the fingerprint of its authority
+	text secret.Secret
+}
+
+func materialOf(text string) material {
+	m := material{text: secret.New(text)}
+	m.id = peer.AuthorityOf(m.derive("authority"))
+	return m
+}
+
+// parse reads the secrets of a file, the oldest first. A single one is taken as it is.
+func parse(text string) (out []material) {
+	all := strings.Split("\n"+text, "\n"+newMark)
+	if len(all) == 1 {
+		return []material{materialOf(text)}
+	}
+	for _, one := range all {
+		if one = strings.TrimSpace(one); one != "" {
+			out = append(out, materialOf(one))
+		}
+	}
+	return out
+}
+
+// derive makes 32 bytes for one use of the secret.
+func (m material) derive(what string) []byte {
+	key, _ := hkdf.Key(sha256.New, []byte(m.text.Reveal()), nil, "resilver "+what, 32) // fails only for a longer one
+	return key
+}
+
+func (m material) word(what string, bytes int) secret.Secret {
+	return secret.New(base64.StdEncoding.EncodeToString(m.derive(what)[:bytes]))
+}
+
+func (m material) ownPassword() secret.Secret { return m.word("account", 32) }
+
+// replicationPassword has the 32 characters that MySQL takes at most for a source.
+func (m material) replicationPassword() secret.Secret { return m.word("replication", 24) }
+
+// certificates are that of the secret's authority, and one of it for the node, with its key.
+func (m material) certificates(o Options) (authority, node []byte, err error) {
+	dir, err := os.MkdirTemp(o.Dir, "authority")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	out := filepath.Join(dir, "issued")
+	if err := peer.InitCAOf(dir, o.Cluster, m.derive("authority")); err != nil {
+		return nil, nil, err
+	}
+	if err := peer.Issue(dir, out, o.Cluster, o.Node, []string{o.Node}, validity); err != nil {
+		return nil, nil, err
+	}
+	authority, noAuthority := os.ReadFile(filepath.Join(dir, peer.CACertFile))
+	cert, noCert := os.ReadFile(filepath.Join(out, o.Node+".crt"))
+	key, noKey := os.ReadFile(filepath.Join(out, o.Node+".key"))
+	return authority, slices.Concat(cert, key), errors.Join(noAuthority, noCert, noKey)
+}
+
+// write makes in o.Dir what a bundle of `resilver setup` has for a node. The certificate comes
+// before the authorities: one that is ended must outlast it, and one that is added is not used yet.
+func write(o Options, valid []material, uses string) error {
+	var authorities, own []byte
+	for _, m := range valid {
+		authority, node, err := m.certificates(o)
+		if err != nil {
+			return err
+		}
+		if authorities = append(authorities, authority...); m.id == uses {
+			own = node
+		}
+	}
+	line := func(s secret.Secret) []byte { return []byte(s.Reveal() + "\n") }
+	save := func(name string, text []byte) error { return statedir.Save(filepath.Join(o.Dir, name), text) }
+	return errors.Join(save(CertFile, own), save(peer.CACertFile, authorities), save(bundle.GossipKeyFile, line(valid[0].word("gossip", 32))),
+		save(ReplicationFile, line(valid[0].replicationPassword())))
+}

@@ -1,0 +1,241 @@
+package clustersecret
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"resilver/config/secret"
+	"resilver/healing/statedir"
+	"resilver/watchdog"
+)
+
+// endedFile has, in state_dir, the fingerprints of the secrets that were ended: their file may
+// have them still.
+const endedFile = "ended-secrets.json"
+
+// Options of a Ring.
+type Options struct {
+	Cluster, Node string
+	Read          func() (string, error) // the text that has the secrets
+	Source        string                 // where that is, for messages: a file or a variable
+	Dir           string                 // for the keys
+	StateDir      string
+}
+
+// Ring is the secrets that are valid on a node. It keeps the files of their keys in step.
+type Ring struct {
+	o Options
+
+	mu      sync.Mutex
+	text    string     // as it was read last
+	file    []material // what that has
+	unread  error      // why it has none now
+	valid   []material // the oldest first
+	uses    string
+	ended   []string
+	ends    bool   // see watchdog.Secrets
+	outcast string // the fingerprint of what stands in where all secrets of the file are ended
+	written string // what the files are of
+	stored  int    // how many of ended are on disk
+	unsaved error
+}
+
+// Open reads the secrets, and writes the keys.
+func Open(o Options) (*Ring, error) {
+	r := &Ring{o: o}
+	if r.read(); r.unread != nil {
+		return nil, r.unread
+	} else if len(r.file) == 0 {
+		return nil, fmt.Errorf("%s has no secret: give all nodes the same, such as `%s` makes", o.Source, Make)
+	}
+	if _, err := statedir.Load(filepath.Join(o.StateDir, endedFile), &r.ended); err != nil {
+		return nil, fmt.Errorf("read which secrets were ended: %w; remove that file, and them from %s", err, o.Source)
+	}
+	r.stored = len(r.ended)
+	oldest := materialOf(rand.Text() + rand.Text()) // with an ended one it would be at one with the nodes that were removed
+	if i := slices.IndexFunc(r.file, func(m material) bool { return !slices.Contains(r.ended, m.id) }); i >= 0 {
+		oldest = r.file[i]
+	} else {
+		r.outcast = oldest.id
+	}
+	if n := len(oldest.text.Reveal()); n < least {
+		return nil, fmt.Errorf("the cluster's secret has %d characters: use one that `%s` makes", n, Make)
+	}
+	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+		return nil, err
+	}
+	if r.set(oldest, oldest.id); r.unsaved != nil {
+		return nil, r.unsaved
+	}
+	return r, nil
+}
+
+func (r *Ring) read() {
+	text, err := r.o.Read()
+	if r.unread = err; err == nil && text != r.text {
+		r.text, r.file = text, parse(text)
+	}
+}
+
+// after are the secrets of the file that may follow the oldest valid one. That one stays valid
+// where the file has it no more: only an operator's command ends it.
+func (r *Ring) after(oldest material) []material {
+	var out []material
+	for _, m := range r.file[index(r.file, oldest.id)+1:] {
+		if m.id != oldest.id && index(out, m.id) < 0 && !slices.Contains(r.ended, m.id) {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+func index(in []material, id string) int {
+	return slices.IndexFunc(in, func(m material) bool { return m.id == id })
+}
+
+// set has these be the oldest and the one in use, and brings the disk in step.
+func (r *Ring) set(oldest material, uses string) {
+	r.valid = slices.Insert(slices.DeleteFunc(r.after(oldest), func(m material) bool { return m.text.Simple() != "" }), 0, oldest)
+	if r.uses = uses; index(r.valid, uses) < 0 {
+		r.uses = oldest.id
+	}
+	var unwritten, unstored error
+	if is := fmt.Sprint(r.said().Valid, r.uses); is != r.written {
+		if unwritten = write(r.o, r.valid, r.uses); unwritten == nil {
+			r.written = is
+		}
+	}
+	if r.stored < len(r.ended) {
+		if unstored = statedir.Store(filepath.Join(r.o.StateDir, endedFile), r.ended); unstored == nil {
+			r.stored = len(r.ended)
+		}
+	}
+	if r.unsaved = errors.Join(unwritten, unstored); r.unsaved != nil {
+		r.unsaved = fmt.Errorf("write this node's keys: %w", r.unsaved)
+	}
+}
+
+// Reread takes in what the file has now, and says what this node has then.
+func (r *Ring) Reread() watchdog.Secrets {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.read()
+	r.set(r.valid[0], r.uses)
+	return r.said()
+}
+
+// Said is what this node has.
+func (r *Ring) Said() watchdog.Secrets {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.said()
+}
+
+func (r *Ring) said() watchdog.Secrets {
+	out := watchdog.Secrets{Uses: r.uses, Ended: slices.Clone(r.ended), Ends: r.ends}
+	for _, m := range r.valid {
+		out.Valid = append(out.Valid, m.id)
+	}
+	if r.unsaved != nil {
+		out.Pending = []string{r.unsaved.Error()}
+	}
+	return out
+}
+
+// Hear goes as far as the others have gone, and says whether that has changed anything.
+func (r *Ring) Hear(others Others) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	was, own := r.written, r.said()
+	ended := others.ended(own.Valid)
+	r.ended = append(r.ended, own.Valid[:ended]...)
+	oldest := max(ended, others.oldest(own.Valid))
+	own.Valid = own.Valid[oldest:]
+	r.set(r.valid[oldest], others.toUse(own))
+	return r.written != was
+}
+
+// Announce has this node use a valid secret, and all that have it follow, until the function that
+// it returns is called.
+func (r *Ring) Announce(id string) (over func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ends = true
+	r.set(r.valid[0], id)
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.ends = false
+	}
+}
+
+// EndBefore ends all secrets that are older than this one, for good.
+func (r *Ring) EndBefore(id string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := index(r.valid, id)
+	if i < 0 {
+		return fmt.Errorf("%s has the new secret no more", r.o.Source)
+	}
+	r.ended = append(r.ended, r.said().Valid[:i]...)
+	r.set(r.valid[i], id)
+	return r.unsaved
+}
+
+// Passwords are those of the sidecar's own account and of the replication account.
+func (r *Ring) Passwords() (own, replication secret.Secret) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.valid[0].ownPassword(), r.valid[0].replicationPassword()
+}
+
+// Agreed says that most voters have this node's oldest secret for theirs.
+func (r *Ring) Agreed(others Others) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	id := r.valid[0].id
+	return id != r.outcast && others.most(true, func(p Peer) bool { return p.Has() != nil && p.Has()[0] == id })
+}
+
+// Simple says why the oldest valid secret looks thought up; empty where it does not.
+func (r *Ring) Simple() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.valid[0].text.Simple()
+}
+
+// Source is where the secrets are read.
+func (r *Ring) Source() string { return r.o.Source }
+
+// File is where one of the keys' files is.
+func (r *Ring) File(name string) string { return filepath.Join(r.o.Dir, name) }
+
+// A gossip key that the group agrees on takes the place of the one that is made of the secret, and
+// is known to all who had that secret then. So it bears a seal, as a comment in its key file.
+const sealMark = "# "
+
+// Seal marks the text of a key file as made while no older secret than this node's was valid.
+func (r *Ring) Seal(key string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return key + r.valid[0].seal(key)
+}
+
+// Sealed says that Seal has made a text, by a secret that is valid.
+func (r *Ring) Sealed(text string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key, _, _ := strings.Cut(text, sealMark)
+	return slices.ContainsFunc(r.valid, func(m material) bool { return text == key+m.seal(key) })
+}
+
+func (m material) seal(key string) string {
+	return sealMark + hex.EncodeToString(m.derive("seal of " + key)[:16]) + "\n"
+}

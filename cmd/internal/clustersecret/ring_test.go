@@ -1,0 +1,267 @@
+package clustersecret
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/gossip/peer"
+	"resilver/watchdog"
+)
+
+const (
+	old   = "9f1c64e07b2a85d3c6e49a10f7b83d52e8a6c1947d05b3fe2c89a47160dbe35f"
+	next  = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
+	other = "c28d5f7a03e961b4d7f02a8c5e39b6141f8a0d72c5b94e63a7d1f0285c6e93b0"
+	both  = old + "\nnew: " + next
+)
+
+// node is a container: its file, and the ring of its sidecar while that runs.
+type node struct {
+	*Ring
+	o    Options
+	file string
+}
+
+func started(t *testing.T, name, file string) *node {
+	t.Helper()
+	n := &node{file: file}
+	n.o = Options{Cluster: "orders", Node: name, Source: "the file", Dir: t.TempDir(), StateDir: t.TempDir(), Read: func() (string, error) { return n.file, nil }}
+	n.start(t)
+	return n
+}
+
+func (n *node) start(t *testing.T) {
+	t.Helper()
+	var err error
+	if n.Ring, err = Open(n.o); err != nil {
+		t.Fatal(err)
+	}
+}
+
+type cluster []*node
+
+func three(t *testing.T, file string) cluster {
+	t.Helper()
+	return cluster{started(t, "db1", file), started(t, "db2", file), started(t, "db3", file)}
+}
+
+// seenBy is what a node finds of the others, as TLS lets it.
+func (c cluster) seenBy(n *node) (out Others) {
+	own := n.Reread()
+	for _, m := range c {
+		p := Peer{Node: m.o.Node, Votes: true, There: m.Ring != nil}
+		if p.There {
+			if says := m.Reread(); slices.Contains(own.Valid, says.Uses) {
+				if p.Uses = says.Uses; slices.Contains(says.Valid, own.Uses) {
+					p.Says = &says
+				}
+			}
+		}
+		if m != n {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+func (c cluster) settle() {
+	for range 3 {
+		for _, n := range c {
+			if n.Ring != nil {
+				n.Hear(c.seenBy(n))
+			}
+		}
+	}
+}
+
+func (c cluster) says(n *node) string {
+	var out []string
+	for _, f := range n.Findings(c.seenBy(n)) {
+		out = append(out, fmt.Sprintf("%s: %s -> %s", f.Verdict, f.Text, f.Cure))
+	}
+	return strings.Join(out, "\n")
+}
+
+func (n *node) has(t *testing.T, uses string, valid ...string) {
+	t.Helper()
+	var ids []string
+	for _, text := range valid {
+		ids = append(ids, materialOf(text).id)
+	}
+	if is := n.Reread(); !slices.Equal(is.Valid, ids) || is.Uses != materialOf(uses).id {
+		t.Errorf("%s has %+v, want %v, and to use %s", n.o.Node, is, ids, materialOf(uses).id)
+	}
+}
+
+// TestKeysAsReleased: a cluster keeps its keys over an upgrade, also where its secret has two lines.
+func TestKeysAsReleased(t *testing.T) {
+	n := started(t, "db1", "one secret\nof two lines")
+	for name, want := range map[string]string{bundle.GossipKeyFile: "cI56ODpcB7zVAyLIPwdtVlWBay54q6o4VJ7Zv/GECqE=\n", ReplicationFile: "y6hG3hFnd2frrDXWDQiD/FzB3CXqJz7B\n"} {
+		if got, err := os.ReadFile(n.File(name)); string(got) != want {
+			t.Errorf("%s has %q, %v", name, got, err)
+		}
+	}
+	if own, _ := n.Passwords(); own.Reveal() != "jZiXkp+EATzZDI5SJlkYaDqGs0D0LQTJDS9KkqaSx5c=" {
+		t.Error("the sidecar's password is another")
+	}
+	if err := peer.CheckFiles(peer.Options{Cluster: "orders", Node: "db1", CAFile: n.File(peer.CACertFile), CertFile: n.File(CertFile), KeyFile: n.File(CertFile)}); err != nil {
+		t.Error(err)
+	}
+	if all, _ := os.ReadDir(n.o.Dir); len(all) != 4 {
+		t.Errorf("the authority's key stays on the node: %v", all)
+	}
+	n.file += "\r\nnew: " + next + "\r"
+	n.has(t, "one secret\nof two lines", "one secret\nof two lines", next)
+}
+
+// TestChangeInAnyOrder: however files are changed and nodes look, any two that run accept each
+// other at every moment, passwords change only at the end, and who was away comes back.
+func TestChangeInAnyOrder(t *testing.T) {
+	for seed := range uint64(12) {
+		random, c := rand.New(rand.NewPCG(seed, 0)), three(t, old)
+		runs, id := c, materialOf(next).id
+		if seed%2 == 0 {
+			runs, c[2].Ring = c[:2], nil
+		}
+		until := func(done func(*node) bool, step func(*node)) {
+			for steps := 0; slices.ContainsFunc(runs, func(n *node) bool { return !done(n) }); steps++ {
+				n := runs[random.IntN(len(runs))]
+				step(n)
+				n.Hear(c.seenBy(n))
+				for _, p := range c.seenBy(n) {
+					if p.There && p.Says == nil || steps > 200 {
+						t.Fatalf("seed %d, step %d: %s has %+v, and finds %+v", seed, steps, n.o.Node, n.Said(), p)
+					}
+				}
+			}
+		}
+		until(func(n *node) bool { return len(n.Said().Valid) == 2 }, func(n *node) { n.file = []string{n.file, both, next}[random.IntN(3)] })
+		over := c[0].Announce(id)
+		until(func(n *node) bool { return n.Said().Uses == id }, func(*node) {})
+		if _, password := c[1].Passwords(); password != materialOf(old).replicationPassword() {
+			t.Error("a password is changed while the old secret would fetch it")
+		}
+		if err := c[0].EndBefore(id); err != nil {
+			t.Fatal(err)
+		}
+		if over(); strings.Contains(c.says(c[0]), "secret") {
+			t.Errorf("until the others have heard of it: %s", c.says(c[0]))
+		}
+		until(func(n *node) bool { return len(n.Said().Valid) == 1 }, func(*node) {})
+		c[2].file = []string{both, next}[seed/2%2]
+		c[2].start(t)
+		c.settle()
+		for _, n := range c {
+			if n.has(t, next, next); !n.Agreed(c.seenBy(n)) || c.says(n) != "" {
+				t.Errorf("seed %d: %s says %s", seed, n.o.Node, c.says(n))
+			}
+		}
+	}
+}
+
+// TestUsedOnceAllHaveIt: and not while a node is away, which may be the primary for a moment.
+func TestUsedOnceAllHaveIt(t *testing.T) {
+	c := three(t, old)
+	c[0].file, c[1].file = both, both
+	c.settle()
+	if says := c.says(c[0]); !strings.Contains(says, "not yet on db3") {
+		t.Error(says)
+	}
+	c[2].Ring = nil
+	c.settle()
+	c[0].has(t, old, old, next)
+	c[2].file = both
+	c[2].start(t)
+	c.settle()
+	for _, n := range c {
+		n.has(t, next, old, next)
+		if says := c.says(n); !strings.HasSuffix(says, "-> `resilver secret end`") {
+			t.Error(says)
+		}
+	}
+	for _, n := range c { // it is taken back
+		n.file = old
+	}
+	c.settle()
+	c[0].has(t, old, old)
+}
+
+// TestOldSecretEndsNothing: a thief says what he likes under it.
+func TestOldSecretEndsNothing(t *testing.T) {
+	n, ids := started(t, "db1", both), []string{materialOf(old).id, materialOf(next).id}
+	thief := Peer{Node: "db2", Votes: true, There: true, Uses: ids[0], Says: &watchdog.Secrets{Valid: ids[1:], Uses: ids[1], Ended: ids, Ends: true}}
+	n.Hear(Others{thief, thief})
+	if is := n.Said(); !slices.Equal(is.Valid, ids) || len(is.Ended) > 0 {
+		t.Errorf("%+v", is)
+	}
+}
+
+// TestEndedForGood: also after a restart by a file that has it still, or has no other.
+func TestEndedForGood(t *testing.T) {
+	c := three(t, both)
+	c.settle()
+	key := c[0].Seal("key\n")
+	if err := c[0].EndBefore(materialOf(next).id); err != nil {
+		t.Fatal(err)
+	}
+	if c[0].Sealed(key) || c[0].Sealed("key\n") || !c[1].Sealed(key) || !c[1].Sealed(c[0].Seal("key\n")) {
+		t.Error("a gossip key from before the end is not told from one after it")
+	}
+	c.settle()
+	c[1].start(t)
+	c[1].has(t, next, next)
+	c[2].file = old
+	c[2].start(t)
+	if says := c.says(c[2]); slices.Contains(c[2].Said().Valid, materialOf(old).id) || c[2].Agreed(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was ended") {
+		t.Errorf("with the ended one alone it has %+v: %s", c[2].Said(), says)
+	}
+	c[2].file = next
+	c.settle()
+	c[2].has(t, next, next)
+}
+
+// TestAnotherSecretIsNamed: at both ends, and its file can be mended while it runs.
+func TestAnotherSecretIsNamed(t *testing.T) {
+	c := three(t, old)
+	c[0].file = other
+	c[0].start(t)
+	c.settle()
+	if says := c.says(c[0]); c[0].Agreed(c.seenBy(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, is not that of db2, db3") {
+		t.Error(says)
+	}
+	if says := c.says(c[1]); !c[1].Agreed(c.seenBy(c[1])) || !strings.HasPrefix(says, "warn: db1 has another secret than the group") {
+		t.Error(says)
+	}
+	c[0].file = old
+	c.settle()
+	c[0].has(t, old, old)
+}
+
+// TestFilesThatAreAmiss: a node that runs keeps the group's secret, and says what it has not taken.
+func TestFilesThatAreAmiss(t *testing.T) {
+	for file, want := range map[string]string{
+		old + "\nnew: passwordpassword": "the new secret in the file is not taken",
+		old + "\nnew: x":                "the new secret in the file is not taken",
+		"":                              "the file lacks the group's secret",
+	} {
+		c := three(t, old)
+		c[0].file = file
+		if c[0].has(t, old, old); !strings.Contains(c.says(c[0]), want) {
+			t.Errorf("%q: %s", file, c.says(c[0]))
+		}
+	}
+	c := three(t, "a secret of all three nodes")
+	if says := c.says(c[0]); !strings.HasPrefix(says, "warn: the cluster's secret") || !strings.Contains(says, Make) {
+		t.Error(says)
+	}
+	c[0].Ring.o.Read = func() (string, error) { return "", errors.New("it is gone") }
+	if says := c.says(c[0]); !strings.Contains(says, "it is gone") || !c[0].Agreed(c.seenBy(c[0])) {
+		t.Error(says)
+	}
+}
