@@ -100,6 +100,7 @@ type Gossip struct {
 	life struct {
 		sync.Mutex
 		list    *memberlist.Memberlist
+		keys    *memberlist.Keyring
 		stop    context.CancelFunc
 		stopped bool
 	}

@@ -29,7 +29,7 @@ func (g *Gossip) Start(ctx context.Context) error {
 		stop()
 		return err
 	}
-	g.life.list, g.life.stop = list, stop
+	g.life.list, g.life.keys, g.life.stop = list, keys, stop
 	g.wg.Go(func() { g.rejoinLoop(run, list) })
 	if keys != nil && g.opts.KeyChanges != nil {
 		g.wg.Go(func() { g.turnLoop(run, keys) })

@@ -101,3 +101,14 @@ func turn(held *memberlist.Keyring, want [][]byte) error {
 	}
 	return nil
 }
+
+// Understands says how many keys this node takes gossip by, and which of them it uses; none
+// before Start, and in plain text.
+func (g *Gossip) Understands() (used []byte, all int) {
+	g.life.Lock()
+	defer g.life.Unlock()
+	if g.life.keys == nil {
+		return nil, 0
+	}
+	return g.life.keys.GetPrimaryKey(), len(g.life.keys.GetKeys())
+}

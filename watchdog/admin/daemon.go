@@ -43,6 +43,10 @@ type Daemon interface {
 	Nodes(ctx context.Context) (Nodes, error)
 	RemoveNode(ctx context.Context, r RemoveRequest, by string) error
 	GossipKey(ctx context.Context, r KeyRequest, by string) (KeyAnswer, error)
+	// Secrets are those that the nodes of a cluster of containers have, and EndSecret ends all
+	// but the newest.
+	Secrets(ctx context.Context) (Secrets, error)
+	EndSecret(ctx context.Context, r EndSecretRequest, by string) (Secrets, error)
 	// Config is what each node says of the keys that can be set for all, and Configure
 	// sets some.
 	Config(ctx context.Context) (Config, error)

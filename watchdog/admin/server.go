@@ -138,6 +138,8 @@ func (s *Server) routes() http.Handler {
 	look("/v1/nodes", func(r *http.Request, _ string) (any, error) { return d.Nodes(r.Context()) })
 	act("/v1/node/remove", memberRoute, change(d.RemoveNode))
 	act("/v1/node/key", memberRoute, answering(d.GossipKey))
+	look("/v1/secret", func(r *http.Request, _ string) (any, error) { return d.Secrets(r.Context()) })
+	act("/v1/secret/end", memberRoute, answering(d.EndSecret))
 	look("/v1/config", func(r *http.Request, _ string) (any, error) { return d.Config(r.Context()) })
 	act("/v1/config", memberRoute, answering(d.Configure))
 	look("/v1/scan", func(r *http.Request, _ string) (any, error) { return d.Scan(r.Context()) })

@@ -104,6 +104,12 @@ func (d *daemon) GossipKey(_ context.Context, r KeyRequest, by string) (KeyAnswe
 	return KeyAnswer{}, d.note("key new %v by %s", r.New, by)
 }
 
+func (d *daemon) Secrets(context.Context) (Secrets, error) { return Secrets{}, nil }
+
+func (d *daemon) EndSecret(_ context.Context, r EndSecretRequest, by string) (Secrets, error) {
+	return Secrets{}, d.note("end secret %v by %s", r.Force, by)
+}
+
 func (d *daemon) Config(context.Context) (Config, error) { return Config{Node: "db2"}, nil }
 
 func (d *daemon) Scan(context.Context) (watchdog.Scan, error) { return watchdog.Scan{}, d.note("scan") }
@@ -209,6 +215,10 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 		},
 		"key new true by " + me: func() error {
 			_, err := c.GossipKey(ctx, KeyRequest{New: true})
+			return err
+		},
+		"end secret true by " + me: func() error {
+			_, err := c.EndSecret(ctx, EndSecretRequest{Force: true})
 			return err
 		},
 		"accept db1 role only false by " + me: func() error { return c.Accept(ctx, AcceptRequest{Node: "db1"}) },

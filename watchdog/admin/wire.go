@@ -84,6 +84,8 @@ type Status struct {
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
 	FirstStart *FirstStartStatus `json:"first_start"`
+	// Secret is what is amiss with the secret of a cluster of containers, or under way.
+	Secret List[Finding] `json:"secret"`
 }
 
 // Primary names the node that the group holds for the primary; null before there is one.

@@ -34,6 +34,7 @@ type daemon struct {
 	doctor   admin.Doctor
 	config   admin.Config
 	scan     watchdog.Scan
+	secrets  []admin.Secrets                        // one after the other; the last one stays. None: it is in no container
 	events   func(since time.Time) []watchdog.Event // nil: one
 	onStatus func(n int)
 	n        int
@@ -112,6 +113,21 @@ func (d *daemon) RemoveNode(_ context.Context, r admin.RemoveRequest, _ string) 
 
 func (d *daemon) GossipKey(_ context.Context, r admin.KeyRequest, _ string) (admin.KeyAnswer, error) {
 	return admin.KeyAnswer{File: "/var/lib/resilver/gossip.key"}, d.note("key, new %v", r.New)
+}
+
+func (d *daemon) Secrets(context.Context) (admin.Secrets, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.secrets) == 0 {
+		return admin.Secrets{}, admin.Usage("no container")
+	}
+	now := d.secrets[0]
+	d.secrets = d.secrets[min(1, len(d.secrets)-1):]
+	return now, nil
+}
+
+func (d *daemon) EndSecret(ctx context.Context, _ admin.EndSecretRequest, _ string) (admin.Secrets, error) {
+	return d.Secrets(ctx)
 }
 
 func (d *daemon) Config(context.Context) (admin.Config, error) { return d.config, nil }

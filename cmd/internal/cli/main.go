@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/clustersecret"
 )
 
 // Places where things are unless a flag says otherwise.
@@ -36,6 +37,7 @@ type app struct {
 	began  bool // the command line was understood, and its command has begun
 	// answered: JSON was printed, so that an error must not print any more.
 	answered bool
+	secret   *clustersecret.Ring // of a sidecar in a container; it outlasts those that a reload ends
 }
 
 // Main runs the command that args name and returns the exit code.
@@ -105,7 +107,7 @@ func (a *app) root() *cobra.Command {
 		a.statusCommand(), a.planCommand(), a.historyCommand(), a.eventsCommand(), a.leaseCommand(), a.doctorCommand(),
 		a.rebuildCommand(), a.rejoinCommand(), a.scanCommand(), a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(),
 		a.modeCommand(), a.pauseCommand(), a.resumeCommand(), a.ackCommand(), a.acceptCommand(),
-		a.setupCommand(), a.installCommand(), a.uninstallCommand(), a.configCommand(), a.checkConfigCommand(), a.grantsCommand(), a.certsCommand(), a.nodeCommand(), a.versionCommand(),
+		a.setupCommand(), a.installCommand(), a.uninstallCommand(), a.configCommand(), a.checkConfigCommand(), a.grantsCommand(), a.certsCommand(), a.nodeCommand(), a.secretCommand(), a.versionCommand(),
 	)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)

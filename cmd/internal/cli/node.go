@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/clustersecret"
 	"resilver/watchdog/admin"
 )
 
@@ -40,7 +41,8 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 		Use: "remove NODE...", Args: cobra.MinimumNArgs(1),
 		Short: "take a node that is gone out of the cluster, and shut out its key",
 		Long: "Takes a node out of raft, gossip and status, on any other node of the cluster. What was certified for it\n" +
-			"before opens nothing any more, and the gossip key changes. Its data are not touched.\n\n" +
+			"before opens nothing any more, and the gossip key changes. Its data are not touched.\n" +
+			"In containers it is out only once the secret is changed, too: `resilver secret --help`.\n\n" +
 			"Without a majority of the sidecars nothing can be removed. Where it is lost for good, name all that are lost, on\n" +
 			"one node that is left, with --majority-lost: the others that are left follow it.",
 		RunE: func(c *cobra.Command, args []string) error {
@@ -53,6 +55,9 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 				}
 				if err == nil {
 					done = removedText(dir, status.Cluster, args)
+					if _, no := daemon.Secrets(ctx); no == nil || failureOf(no).Code != admin.CodeUsage { // in containers
+						done = "removed: " + strings.Join(args, ", ") + ". NOT shut out yet: whoever has the cluster's secret makes new certificates, and joins again. To end that, " + clustersecret.Change
+					}
 				}
 				return err
 			})

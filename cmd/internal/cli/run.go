@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/cmd/internal/container"
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
 	"resilver/healing/service"
@@ -20,14 +21,23 @@ const runName = "run"
 
 func (a *app) runCommand() *cobra.Command {
 	var file string
+	var inside bool
 	c := &cobra.Command{
 		Use: runName, GroupID: "daemon", Args: cobra.NoArgs,
 		Short: "run the sidecar, beside a mysqld",
 		RunE: func(c *cobra.Command, _ []string) error {
+			if inside {
+				var err error
+				if a.secret, err = container.Secret(a.Environ); err != nil {
+					return err
+				}
+			}
 			return a.run(c.Context(), file)
 		},
 	}
 	configFlag(c, &file)
+	c.Flags().BoolVar(&inside, containerFlag, false, "as the first process of a container runs it")
+	c.Flags().Lookup(containerFlag).Hidden = true
 	return c
 }
 
@@ -73,7 +83,7 @@ func (a *app) runBy(ctx context.Context, cfg *config.Config, m *manager, r reloa
 		m.logger.Warn("configuration", "path", w.Path, "message", w.Message, "cure", w.Cure)
 	}
 	m.keep(cfg.HTTP.Listen)
-	s, err := sidecar.New(cfg, sidecar.Options{Logger: m.logger, Version: a.Version, Failpoint: a.Failpoint,
+	s, err := sidecar.New(cfg, sidecar.Options{Logger: m.logger, Version: a.Version, Failpoint: a.Failpoint, Secret: a.secret,
 		Ready: func() { m.ready(cfg.Probe.Interval) }, Beat: m.beat, Listen: m.listen})
 	if err != nil {
 		return nil, err

@@ -147,6 +147,7 @@ func statusText(w io.Writer, s admin.Status) {
 	if s.Breaker.Open {
 		say(w, "breaker: OPEN since %s: %s; look at it, then `resilver ack`\n", stampText(s.Breaker.Since), s.Breaker.Reason)
 	}
+	secretFindings(w, s.Secret)
 	rowsText(w, s.Nodes)
 }
 

@@ -1,33 +1,23 @@
 package container
 
 import (
-	"crypto/hkdf"
-	"crypto/sha256"
-	"encoding/base64"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/clustersecret"
 	"resilver/config/secret"
-	"resilver/gossip/peer"
+	"resilver/healing/statedir"
 )
 
-const (
-	secretVariable = "RESILVER_SECRET" //nolint:gosec // the name of a variable
-	leastSecret    = 16                // characters
-	// validity is that of a node's certificate, which is made anew at every start.
-	validity = 10 * 365 * 24 * time.Hour
-	// replicationFile has the password of the account that replicas log in with.
-	replicationFile = "replication.password"
-)
+const keysDir = runDir + "/keys"
 
-// errNoSecret is what a cluster cannot begin without.
-var errNoSecret = errors.New(secretVariable + "_FILE names no file, and " + secretVariable + " is not set: give all nodes the same secret, such as `openssl rand -hex 32` makes")
+const secretVariable = "RESILVER_SECRET" //nolint:gosec // the name of a variable
 
 // orFile is a variable, or what the file holds that its _FILE names, as mounted secrets have it.
 func orFile(environ lookup, name string) (string, error) {
@@ -42,55 +32,35 @@ func orFile(environ lookup, name string) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// sharedSecret is what all certificates, keys and passwords of the cluster are made of.
-func sharedSecret(environ lookup) (secret.Secret, error) {
-	text, err := orFile(environ, secretVariable)
-	switch {
-	case err != nil:
-		return secret.Secret{}, err
-	case text == "":
-		return secret.Secret{}, errNoSecret
-	case len(text) < leastSecret:
-		return secret.Secret{}, fmt.Errorf("the cluster's secret has %d characters: use at least %d, such as `openssl rand -hex 32` makes", len(text), leastSecret)
-	}
-	return secret.New(text), nil
+// Secret is what the keys of this container's node are made of. It writes them.
+func Secret(environ []string) (*clustersecret.Ring, error) {
+	return secretIn(lookupIn(environ), keysDir)
 }
 
-// derive makes 32 bytes for one use of the secret.
-func derive(s secret.Secret, what string) ([]byte, error) {
-	return hkdf.Key(sha256.New, []byte(s.Reveal()), nil, "resilver "+what, 32)
+func secretIn(environ lookup, dir string) (*clustersecret.Ring, error) {
+	if environ(secretVariable)+environ(secretVariable+"_FILE") == "" {
+		return nil, fmt.Errorf("%[1]s_FILE names no file, and %[1]s is not set: give all nodes the same secret, such as `%s` makes", secretVariable, clustersecret.Make)
+	}
+	return clustersecret.Open(clustersecret.Options{
+		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Dir: dir, StateDir: stateDirOf(environ),
+		Source: cmp.Or(environ(secretVariable+"_FILE"), secretVariable), Read: func() (string, error) { return orFile(environ, secretVariable) },
+	})
 }
 
-// writeKeys makes in dir what a bundle of `resilver setup` has for a node.
-func writeKeys(dir, cluster, node string, s secret.Secret) error {
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
-		return err
-	}
-	for name, what := range map[string]string{bundle.GossipKeyFile: "gossip", bundle.PasswordFile: "account", replicationFile: "replication"} {
-		key, err := derive(s, what)
-		if err != nil {
-			return err
+// ownPasswordFile has the password of the sidecar's account, as the server has it. That outlasts
+// the container: one that starts with another secret must still get in, and change nothing. A full
+// disk keeps no database from starting.
+func ownPasswordFile(ring *clustersecret.Ring, stateDir string) (path string, err error) {
+	password, _ := ring.Passwords()
+	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.File(bundle.PasswordFile)} {
+		if secret.CheckFile(path) == nil {
+			return path, nil
 		}
-		if name == replicationFile {
-			key = key[:24] // MySQL takes no more than 32 characters there
-		}
-		if err := peer.WriteNew(filepath.Join(dir, name), []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600); err != nil {
-			return err
+		if err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), statedir.Save(path, []byte(password.Reveal()+"\n"))); err == nil {
+			break
 		}
 	}
-	seed, err := derive(s, "authority")
-	if err != nil {
-		return err
-	}
-	authority := filepath.Join(dir, "authority")
-	if err := os.Mkdir(authority, 0o700); err != nil {
-		return err
-	}
-	if err := peer.InitCAOf(authority, cluster, seed); err != nil {
-		return err
-	}
-	err = peer.Issue(authority, dir, cluster, node, []string{node}, validity)
-	return errors.Join(err, os.RemoveAll(authority))
+	return path, err
 }
 
 // secretFiles are the variables that name files of secrets in the configuration.
@@ -110,7 +80,7 @@ func ownSecrets(environ []string, dir string) ([]string, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		own := filepath.Join(dir, strings.ToLower(name))
-		if err := peer.WriteNew(own, text, 0o600); err != nil {
+		if err := statedir.Save(own, text); err != nil {
 			return nil, err
 		}
 		out[i] = name + "=" + own

@@ -1,85 +1,54 @@
 package container
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"resilver/config/secret"
-	"resilver/gossip/peer"
 )
 
 func TestSharedSecret(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(file, []byte("0123456789abcdef\n"), 0o644); err != nil { // as docker mounts them
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		environ map[string]string
-		fails   string
-	}{
-		{map[string]string{"RESILVER_SECRET_FILE": file}, ""},
-		{map[string]string{"RESILVER_SECRET": "0123456789abcdef"}, ""},
-		{map[string]string{"RESILVER_SECRET": "short"}, "at least 16"},
-		{map[string]string{"RESILVER_SECRET_FILE": file + "x"}, "no such file"},
-		{nil, "openssl rand"},
+	must(t, os.WriteFile(file, []byte("0123456789abcdef\n"), 0o644)) // as docker mounts them
+	valid := map[string]bool{}
+	for variable, fails := range map[string]string{
+		"RESILVER_SECRET_FILE=" + file:       "",
+		"RESILVER_SECRET=0123456789abcdef":   "",
+		"RESILVER_SECRET=short":              "has 5 characters: use one that `openssl rand",
+		"RESILVER_SECRET_FILE=" + file + "x": "no such file",
+		"RESILVER_SECRET_FILE=/dev/null":     "/dev/null has no secret",
+		"RESILVER_SECRET=":                   "openssl rand",
 	} {
-		s, err := sharedSecret(func(name string) string { return c.environ[name] })
-		if c.fails == "" && (err != nil || s.Reveal() != "0123456789abcdef") || c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails)) {
-			t.Errorf("%v: %v", c.environ, err)
+		ring, err := secretIn(lookupIn([]string{variable, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())
+		if (err == nil) != (fails == "") || err != nil && !strings.Contains(err.Error(), fails) {
+			t.Errorf("%s: %v", variable, err)
+		} else if err == nil {
+			valid[ring.Said().Uses] = true
 		}
+	}
+	if len(valid) != 1 {
+		t.Errorf("file and variable make %v", valid)
 	}
 }
 
-// TestKeysOfOneSecret: nodes that never met trust each other, and nobody with another secret.
-func TestKeysOfOneSecret(t *testing.T) {
-	dirs := map[string]string{}
-	for name, text := range map[string]string{"db1": "one secret of all", "db2": "one secret of all", "db3": "another secret..."} {
-		dirs[name] = filepath.Join(t.TempDir(), "keys")
-		for range 2 { // at each start anew
-			if err := writeKeys(dirs[name], "orders", name, secret.New(text)); err != nil {
-				t.Fatal(err)
-			}
-		}
+// TestOwnPasswordOutlastsTheSecret: a container that starts with another secret goes by the
+// password that its server has. One whose state_dir takes nothing starts all the same.
+func TestOwnPasswordOutlastsTheSecret(t *testing.T) {
+	with := func(text, stateDir string) secret.Secret {
+		ring, err := secretIn(lookupIn([]string{"RESILVER_SECRET=" + text, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())
+		must(t, err)
+		path, err := ownPasswordFile(ring, stateDir)
+		must(t, err)
+		password, err := secret.FromFile(path)
+		must(t, err)
+		return password
 	}
-	same := func(file string) (all [3]string) {
-		for i, name := range []string{"db1", "db2", "db3"} {
-			text, err := os.ReadFile(filepath.Join(dirs[name], file))
-			if err != nil {
-				t.Fatal(err)
-			}
-			all[i] = string(text)
-		}
-		return all
-	}
-	for _, file := range []string{"gossip.key", "mysql.password", replicationFile, peer.CACertFile} {
-		if all := same(file); all[0] != all[1] || all[0] == all[2] {
-			t.Errorf("%s: db1 and db2 have the same: %t; db3 too: %t", file, all[0] == all[1], all[0] == all[2])
-		}
-	}
-	if all := same(replicationFile); len(strings.TrimSpace(all[0])) > 32 {
-		t.Errorf("the password for a source has %d characters", len(all[0]))
-	}
-	if _, err := os.Stat(filepath.Join(dirs["db1"], "authority")); err == nil {
-		t.Error("the authority's key stays on the node")
-	}
-	ports := map[string]*peer.Port{}
-	for name, dir := range dirs {
-		port, err := peer.Listen(peer.Options{Address: "127.0.0.1:0", Cluster: "orders", Node: name, Logger: slog.New(slog.DiscardHandler),
-			CAFile: filepath.Join(dir, peer.CACertFile), CertFile: filepath.Join(dir, name+".crt"), KeyFile: filepath.Join(dir, name+".key"), Nodes: func() map[string]string { return nil }})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = port.Close() })
-		port.Handle(peer.Handlers{})
-		ports[name] = port
-	}
-	for from, reaches := range map[string]bool{"db1": true, "db3": false} {
-		if way := ports[from].Client().Reach(t.Context(), "db2", ports["db2"].Address()); (way.Err == "") != reaches {
-			t.Errorf("%s reaches db2: %+v", from, way)
-		}
+	dir := t.TempDir()
+	first := with("the first of two secrets", dir)
+	if with("the second of two secrets", dir) != first || with("the second of two secrets", t.TempDir()) == first || with("the first of two secrets", "/dev/null/state") != first {
+		t.Error("the password is not that of the first start")
 	}
 }
 

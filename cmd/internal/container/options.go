@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/google/renameio/v2"
@@ -43,13 +44,20 @@ func (n *node) beforeStart(ctx context.Context) error {
 		}
 	}
 	statements := []string{}
-	if rebuild == nil || !rebuild.At(watchdog.StepSwap, watchdog.StepStart) { // a copy has them, and is closed to all statements
+	copied := rebuild != nil && rebuild.At(watchdog.StepSwap, watchdog.StepStart) // it has them, and is closed to all statements
+	if !copied && (was.phase != boot.PhaseNone || !n.hasOtherSecret(ctx)) {
 		if statements, err = n.server.accounts(n.cfg, was.phase, n.environ); err != nil {
 			return err
 		}
 	}
 	n.script, err = script(statements)
 	return err
+}
+
+// hasOtherSecret says that the sidecar has found this node's secret not to be the group's.
+func (n *node) hasOtherSecret(ctx context.Context) bool {
+	status, _ := n.status(ctx)
+	return slices.ContainsFunc(status.Secret, func(f admin.Finding) bool { return f.Verdict == watchdog.Fail })
 }
 
 // part is what the server was when it was last seen: the same definition serves every node, and

@@ -1,6 +1,7 @@
 package container
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/clustersecret"
 	"resilver/config"
 	"resilver/gossip/peer"
 	"resilver/healing/private"
@@ -25,58 +27,65 @@ func lookupIn(environ []string) lookup {
 	}
 }
 
+func nodeName(environ lookup) string {
+	host, _ := os.Hostname()
+	return cmp.Or(environ("RESILVER_NODE_NAME"), host)
+}
+
+// stateDirOf is state_dir, for what comes before there is a configuration.
+func stateDirOf(environ lookup) string {
+	return cmp.Or(environ("RESILVER_STATE_DIR"), config.Default().StateDir)
+}
+
 // prepare finds the server, and writes the configuration of the sidecar with its keys.
 func prepare(ctx context.Context, o Options) (*node, error) {
 	n := &node{o: o, environ: lookupIn(o.Environ)}
-	name, cluster := n.environ("RESILVER_NODE_NAME"), n.environ("RESILVER_CLUSTER_NAME")
-	if name == "" {
-		name, _ = os.Hostname()
-	}
+	name, cluster := nodeName(n.environ), n.environ("RESILVER_CLUSTER_NAME")
 	if err := errors.Join(peer.CheckName("node", name), peer.CheckName("cluster", cluster)); err != nil {
 		return nil, fmt.Errorf("RESILVER_CLUSTER_NAME names the cluster, and the host name the node: %w", err)
 	}
-	shared, err := sharedSecret(n.environ)
+	if err := errors.Join(os.MkdirAll(runDir, 0o755), os.RemoveAll(keysDir)); err != nil {
+		return nil, err
+	}
+	ring, err := secretIn(n.environ, keysDir)
 	if err != nil {
 		return nil, err
 	}
 	if n.server, err = findServer(ctx, o.Command, name); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(runDir, 0o755); err != nil {
-		return nil, err
-	}
-	if err := writeKeys(filepath.Join(runDir, "keys"), cluster, name, shared); err != nil {
-		return nil, fmt.Errorf("make this node's keys: %w", err)
-	}
-	if n.cfg, err = n.configure(name); err != nil {
+	if n.cfg, err = n.configure(name, ring); err != nil {
 		return nil, err
 	}
 	n.warnOfSecrets(ctx)
 	named := n.server.socket
 	if err = n.directories(usualSocket); err == nil && n.server.socket != named {
-		n.cfg, err = n.configure(name)
+		n.cfg, err = n.configure(name, ring)
 	}
 	return n, err
 }
 
 // configure writes the sidecar's configuration: what variables say, and what follows from
 // there being a container.
-func (n *node) configure(name string) (*config.Config, error) {
-	key := func(file string) string { return filepath.Join(runDir, "keys", file) }
+func (n *node) configure(name string, ring *clustersecret.Ring) (*config.Config, error) {
+	key := ring.File
 	otherwise := map[string]string{
 		"node.name": name, "mysql.socket": n.server.socket, "mysql.service.kind": config.ServiceSupervise,
-		"cluster.gossip_key_file": key(bundle.GossipKeyFile), "cluster.tls.ca": key(peer.CACertFile), "cluster.tls.cert": key(name + ".crt"), "cluster.tls.key": key(name + ".key"),
-		"mysql.replication.user": replicationUser, "mysql.replication.password_file": key(replicationFile),
+		"cluster.gossip_key_file": key(bundle.GossipKeyFile), "cluster.tls.ca": key(peer.CACertFile), "cluster.tls.cert": key(clustersecret.CertFile), "cluster.tls.key": key(clustersecret.CertFile),
+		"mysql.replication.user": clustersecret.ReplicationUser, "mysql.replication.password_file": key(clustersecret.ReplicationFile),
 		"policy.former_primary": config.FormerClose, "donor.os_user": "nobody",
 		"http.listen": "0.0.0.0:" + httpPort, // of a network that is the container's own
 	}
 	if n.server.flavor == flavorMariaDB {
-		otherwise["mysql.password_file"] = key(bundle.PasswordFile)
+		var err error
+		if otherwise["mysql.password_file"], err = ownPasswordFile(ring, stateDirOf(n.environ)); err != nil {
+			return nil, err
+		}
 	}
 	if _, limit, err := private.MemoryLeft(); err == nil && limit > 0 {
 		otherwise["rebuild.mariabackup.use_memory"] = config.Size(min(max(limit/8, leastPrepares), mostPrepares)).String()
 	}
-	environ, err := ownSecrets(n.o.Environ, filepath.Join(runDir, "keys"))
+	environ, err := ownSecrets(n.o.Environ, keysDir)
 	if err != nil {
 		return nil, err
 	}

@@ -47,6 +47,9 @@ func (s *Sidecar) buildServer() error {
 	if err != nil {
 		return err
 	}
+	if s.replication, err = secretOf(s.cfg.MySQL.Replication.PasswordFile); err != nil {
+		return err
+	}
 	o := s.account(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
 	o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
 	if s.server, err = replica.Open(o); err != nil {
@@ -63,7 +66,11 @@ const privateTimeout = 10 * time.Second
 // account is this node's own at a server: the live one, or a private one during
 // a rehearsal.
 func (s *Sidecar) account(socket string, password secret.Secret, timeout time.Duration) replica.Options {
-	return replica.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.o.Logger}
+	o := replica.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.o.Logger}
+	if s.o.Secret != nil && !password.IsZero() {
+		o.Passwords = func() []secret.Secret { return s.secret.accounts.Logins() } // built later
+	}
+	return o
 }
 
 func (s *Sidecar) buildService() error {

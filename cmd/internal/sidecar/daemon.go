@@ -51,7 +51,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		w = watchdog.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
 	}
 	out.Writes = &admin.WritesStatus{Node: admin.Text(w.Node), Reason: admin.Text(w.Reason), Cure: admin.Text(w.Cure)}
-	out.Unheard = d.unheard()
+	out.Unheard, out.Secret = d.unheard(), d.secret.findings()
 	return out, nil
 }
 
@@ -59,9 +59,9 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 func (d *daemon) firstStart(view watchdog.View, state watchdog.LeaseState) watchdog.FirstStart {
 	switch phase, _ := boot.FirstStart(d.cfg.StateDir); phase {
 	case boot.PhaseWaits:
-		return watchdog.FirstStartOf(view, state, d.gossip.Unheard(), d.fresh())
+		return d.secret.holdsFirstStart(watchdog.FirstStartOf(view, state, d.gossip.Unheard(), d.fresh()), view)
 	case boot.PhaseOffers:
-		return watchdog.AdoptionOf(view, state, d.gossip.Unheard(), d.fresh())
+		return d.secret.holdsFirstStart(watchdog.AdoptionOf(view, state, d.gossip.Unheard(), d.fresh()), view)
 	case boot.PhaseArrived:
 		return watchdog.FirstStart{As: watchdog.RoleUnknown, Why: watchdog.DataArrived}
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/config/secret"
 	"resilver/healing"
 	"resilver/healing/donor"
 	"resilver/healing/method"
@@ -29,10 +28,6 @@ func (s *Sidecar) buildHealer() error {
 	if err != nil {
 		return err
 	}
-	replication, err := secretOf(cfg.MySQL.Replication.PasswordFile)
-	if err != nil {
-		return err
-	}
 	methods, err := s.methods()
 	if err != nil {
 		return err
@@ -45,7 +40,7 @@ func (s *Sidecar) buildHealer() error {
 		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.port.Client(),
 		Accounts: func(obs watchdog.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
 		Methods:  methods, MinFree: cfg.Rebuild.MinFree.Of, Preserve: append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
-		User: cfg.MySQL.Replication.User, Password: func() secret.Secret { return replication }, Account: s.port.Client().Account, Origin: s.port.Client().Origin,
+		User: cfg.MySQL.Replication.User, Password: s.replicationPassword, Account: s.port.Client().Account, Origin: s.port.Client().Origin,
 	}
 	s.instance = facts.Instance
 	s.follower = facts.Follower

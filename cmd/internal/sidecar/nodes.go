@@ -174,14 +174,17 @@ func (s *Sidecar) gossipAddress(n admin.Member) string {
 
 // changeKey commits a removal with a new gossip key; one of no node changes the key
 // alone.
-func (d *daemon) changeKey(ctx context.Context, r watchdog.Removal) error {
-	return d.leases.Remove(ctx, r, d.newGossipKey())
+func (s *Sidecar) changeKey(ctx context.Context, r watchdog.Removal) error {
+	return s.leases.Remove(ctx, r, s.newGossipKey())
 }
 
 // newGossipKey is empty where gossip is in plain text, which stays so.
-func (d *daemon) newGossipKey() string {
-	if d.cfg.Cluster.GossipKeyFile == "" {
+func (s *Sidecar) newGossipKey() string {
+	switch {
+	case s.cfg.Cluster.GossipKeyFile == "":
 		return ""
+	case s.secret != nil:
+		return s.secret.ring.Seal(gossip.NewKey())
 	}
 	return gossip.NewKey()
 }
@@ -228,8 +231,8 @@ var errKeyWaits = errors.New("the key changes once no node's sidecar is of an ea
 
 // lastKey is the newest that the cluster has agreed on; empty where that of the file is
 // in force.
-func (d *daemon) lastKey() string {
-	changes := d.leases.GossipKeys()
+func (s *Sidecar) lastKey() string {
+	changes := s.leases.GossipKeys()
 	if len(changes) == 0 {
 		return ""
 	}

@@ -20,7 +20,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"resilver/cmd/internal/clustersecret"
 	"resilver/config"
+	"resilver/config/secret"
 	"resilver/gossip"
 	"resilver/gossip/lease"
 	"resilver/gossip/peer"
@@ -49,6 +51,8 @@ type Options struct {
 	// Ready is called once every part runs, Beat with every look at the
 	// server; both may be nil.
 	Ready, Beat func()
+	// Secret is what the keys and passwords of a node in a container are made of; nil elsewhere.
+	Secret *clustersecret.Ring
 	// Listen opens the HTTP port; nil: as usual.
 	Listen func(address string) (net.Listener, error)
 }
@@ -58,43 +62,45 @@ type Sidecar struct {
 	cfg *config.Config // as the file has it; what may change meanwhile is in now
 	o   Options
 
-	server    *replica.Server
-	service   service.Service
-	settings  *settings
-	fitness   *fitness
-	secrets   [sha256.Size]byte
-	sends     *rate.Limiter // what this node sends as a donor
-	port      *peer.Port
-	gossip    *gossip.Gossip
-	leases    *lease.Node
-	known     *mysqld.Keeper
-	healer    *healing.Healer
-	curer     *threads.Curer
-	completed func(replica.SourceConfig) replica.SourceConfig // with the account of mysql.replication, where a server has none stored
-	forgetOwn func() error                                    // what was found that only this node has
-	leads     bool                                            // it took writes as the primary at the last look
-	loop      *watchdog.Loop
-	witness   *witness.Witness
-	census    *census.Census
-	strays    *census.Strays
-	scanner   *scan.Scanner
-	retention *retention.Retention
-	events    *events.Log
-	metrics   *metrics
-	contents  *contents
-	donor     *donor.Donor
-	instance  mysqld.Instance
-	mysqld    *donor.Mysqld              // what a donor knows of the server
-	others    lasting[[]watchdog.Record] // cures of the other nodes
-	candidate lasting[string]            // why this node is none
-	looked    chan struct{}              // closed after the first look at the server
-	once      sync.Once                  // closes it
-	comparing chan struct{}              // one question for checksums at a time
-	answers   answers
-	silent    silentPrimary
-	cores     cores
-	began     time.Time   // when it began to serve
-	resumed   atomic.Bool // what an earlier process left is taken up
+	server      *replica.Server
+	service     service.Service
+	settings    *settings
+	fitness     *fitness
+	secrets     [sha256.Size]byte
+	secret      *sharedSecret // nil outside containers
+	replication secret.Secret // in mysql.replication.password_file at the start
+	sends       *rate.Limiter // what this node sends as a donor
+	port        *peer.Port
+	gossip      *gossip.Gossip
+	leases      *lease.Node
+	known       *mysqld.Keeper
+	healer      *healing.Healer
+	curer       *threads.Curer
+	completed   func(replica.SourceConfig) replica.SourceConfig // with the account of mysql.replication, where a server has none stored
+	forgetOwn   func() error                                    // what was found that only this node has
+	leads       bool                                            // it took writes as the primary at the last look
+	loop        *watchdog.Loop
+	witness     *witness.Witness
+	census      *census.Census
+	strays      *census.Strays
+	scanner     *scan.Scanner
+	retention   *retention.Retention
+	events      *events.Log
+	metrics     *metrics
+	contents    *contents
+	donor       *donor.Donor
+	instance    mysqld.Instance
+	mysqld      *donor.Mysqld              // what a donor knows of the server
+	others      lasting[[]watchdog.Record] // cures of the other nodes
+	candidate   lasting[string]            // why this node is none
+	looked      chan struct{}              // closed after the first look at the server
+	once        sync.Once                  // closes it
+	comparing   chan struct{}              // one question for checksums at a time
+	answers     answers
+	silent      silentPrimary
+	cores       cores
+	began       time.Time   // when it began to serve
+	resumed     atomic.Bool // what an earlier process left is taken up
 
 	follower func(context.Context, watchdog.Observation, watchdog.View) func(*watchdog.PeerState) watchdog.Login
 
@@ -119,7 +125,7 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 		o.Beat = func() {}
 	}
 	s := &Sidecar{cfg: cfg, o: o, looked: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContents(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
-	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildLoop, s.buildEvents} {
+	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())
 		}
@@ -189,6 +195,10 @@ func (s *Sidecar) serve(ctx context.Context) error {
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.LetGo, s.donor.Restore,
 	} {
 		g.Go(func() error { return run(ctx) })
+	}
+	if s.secret != nil {
+		g.Go(func() error { return s.secret.run(ctx) })
+		g.Go(func() error { return s.secret.accounts.Run(ctx) })
 	}
 	s.cores.rest()
 	s.o.Ready()

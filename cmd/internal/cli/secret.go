@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"resilver/cmd/internal/clustersecret"
+	"resilver/healing/retry"
+	"resilver/watchdog/admin"
+)
+
+// secretEnds is for accounts and the gossip key to follow a secret's end, which takes a minute.
+const secretEnds = 3 * time.Minute
+
+func (a *app) secretCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "secret", GroupID: "setup", Args: cobra.NoArgs,
+		Short: "in containers: show which secrets each node accepts and uses, and end an old one",
+		Long:  "Secrets are shown by their fingerprints. To change one,\n" + clustersecret.Change + ".",
+		RunE: func(c *cobra.Command, _ []string) error {
+			return told(a, c, (*admin.Client).Secrets, secretsText)
+		},
+	}
+	c.AddCommand(a.secretEndCommand())
+	return c
+}
+
+func (a *app) secretEndCommand() *cobra.Command {
+	var req admin.EndSecretRequest
+	c := &cobra.Command{
+		Use: "end", Args: cobra.NoArgs,
+		Short: "end the old secret on all nodes, with the gossip key and the passwords that were made of it",
+		Long: "Run it on one node, once every node that runs has the new secret, too. It returns when the old one opens\n" +
+			"nothing any more, after about a minute. A node that is away needs the new one to come back.",
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.ask(c, secretEnds+quickAnswer, func(daemon *admin.Client, ctx context.Context) error { return a.endSecret(ctx, daemon, req) })
+		},
+	}
+	c.Flags().BoolVar(&req.Force, "force", false, "though a node that runs lacks the new one, the primary or a majority is away, or a rebuild is under way")
+	return c
+}
+
+func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.EndSecretRequest) error {
+	now, err := daemon.EndSecret(ctx, req)
+	if err != nil {
+		return err
+	}
+	if !a.json() {
+		a.printf("the old secret is ended; passwords and the gossip key follow, which takes about a minute\n")
+	}
+	valid := now.Nodes[0].Valid[0]
+	err = retry.Until(ctx, secretEnds, time.Second, func() (done bool, err error) {
+		if now, err = daemon.Secrets(ctx); err == nil {
+			err = leftOfSecret(now, valid)
+		}
+		return err == nil, err
+	})
+	if err != nil {
+		return fmt.Errorf("not all is changed yet; it goes on, and `resilver secret` shows it: %w", err)
+	}
+	if a.json() {
+		return a.printJSON(now)
+	}
+	a.printf("done: keep only the new secret, from which `new:` may go\n")
+	for _, n := range now.Nodes {
+		if n.Uses == "" {
+			a.printf("%s has had no part in it, and needs the new secret to come back\n", n.Name)
+		}
+	}
+	return nil
+}
+
+// leftOfSecret is the first thing that is still made of an older secret than this one.
+func leftOfSecret(now admin.Secrets, valid string) error {
+	for _, n := range now.Nodes {
+		switch {
+		case slices.Index(n.Valid, valid) > 0:
+			return fmt.Errorf("%s still accepts the old secret", n.Name)
+		case len(n.Pending) > 0:
+			return fmt.Errorf("%s: %s", n.Name, strings.Join(n.Pending, "; "))
+		}
+	}
+	return nil
+}
+
+// secretsText is a table of the nodes, and a line for each finding.
+func secretsText(s admin.Secrets) string {
+	rows := [][]string{{"NODE", "USES", "ACCEPTS", "WHAT"}}
+	for _, n := range s.Nodes {
+		what := strings.Join(n.Pending, "; ")
+		switch {
+		case !n.There:
+			what = "away"
+		case n.Uses == "":
+			what = "has another secret"
+		}
+		rows = append(rows, []string{n.Name, orDash(n.Uses), orDash(strings.Join(n.Valid, " ")), what})
+	}
+	var b strings.Builder
+	table(&b, rows)
+	secretFindings(&b, s.Findings)
+	return strings.TrimSpace(b.String())
+}
+
+func secretFindings(w io.Writer, found []admin.Finding) {
+	for _, f := range found {
+		say(w, "secret: %s\n", withCure(f.Text, string(f.Cure)))
+	}
+}

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"resilver/watchdog/admin"
+)
+
+// TestSecretCommands: a removal does not claim what only the end of the secret does, and that
+// returns once nothing is left of the old one.
+func TestSecretCommands(t *testing.T) {
+	with := func(db2 admin.NodeSecrets) admin.Secrets {
+		db2.Name, db2.There, db2.Uses = "db2", true, "new"
+		return admin.Secrets{Nodes: []admin.NodeSecrets{{Name: "db1", There: true, Uses: "new", Valid: []string{"new"}}, db2, {Name: "db3"}}}
+	}
+	behind, busy, done := with(admin.NodeSecrets{Valid: []string{"old", "new"}}), with(admin.NodeSecrets{Valid: []string{"new"}, Pending: []string{"the gossip key changes"}}), with(admin.NodeSecrets{Valid: []string{"new"}})
+	for args, want := range map[string]string{
+		"node remove db4": "NOT shut out yet: whoever has the cluster's secret makes new certificates",
+		"secret":          "db2   new   old new\ndb3   -     -        away",
+		"secret end":      "done: keep only the new secret, from which `new:` may go\ndb3 has had no part in it",
+	} {
+		d := &daemon{statuses: []admin.Status{{}}, secrets: []admin.Secrets{behind, busy, done}}
+		out, errs, code := run(t.Context(), append(strings.Fields(args), "--socket", serve(t, d))...)
+		if code != 0 || !strings.Contains(out, want) || args == "secret end" && len(d.secrets) > 1 {
+			t.Errorf("%s: exit code %d\n%s%s", args, code, out, errs)
+		}
+	}
+	if leftOfSecret(behind, "new") == nil || leftOfSecret(busy, "new") == nil {
+		t.Error("the end is done before it is")
+	}
+}

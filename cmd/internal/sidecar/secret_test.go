@@ -1,0 +1,152 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/clustersecret"
+	"resilver/config"
+	"resilver/gossip/peer"
+	"resilver/healing/boot"
+	"resilver/healing/retry"
+	"resilver/watchdog/admin"
+)
+
+const (
+	simpleSecret = "a secret of all three nodes"
+	madeSecret   = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
+)
+
+// contained is a sidecar as a container has it, without a server.
+type contained struct {
+	*Sidecar
+	cfg  *config.Config
+	file atomic.Value
+	end  func()
+}
+
+func (c *contained) start(t *testing.T, file string) *admin.Client {
+	t.Helper()
+	c.file.Store(file)
+	ring, err := clustersecret.Open(clustersecret.Options{Cluster: "test", Node: c.cfg.Node.Name, Source: "its file", Dir: t.TempDir(), StateDir: c.cfg.StateDir,
+		Read: func() (string, error) { return fmt.Sprint(c.file.Load()), nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert := ring.File(clustersecret.CertFile)
+	c.cfg.Cluster.TLS, c.cfg.Cluster.GossipKeyFile = config.TLS{CA: ring.File(peer.CACertFile), Cert: cert, Key: cert}, ring.File(bundle.GossipKeyFile)
+	s, err := New(c.cfg, Options{Logger: slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- s.Run(ctx) }()
+	c.Sidecar, c.end = s, sync.OnceFunc(func() {
+		if cancel(); <-ended != nil {
+			t.Errorf("%s has not ended in order", c.cfg.Node.Name)
+		}
+	})
+	t.Cleanup(c.end)
+	return await(t, c.cfg.Admin.Socket)
+}
+
+func eventually(t *testing.T, ask func() error) {
+	t.Helper()
+	if err := retry.Until(t.Context(), time.Minute, 100*time.Millisecond, func() (bool, error) {
+		err := ask()
+		return err == nil, err
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// statusSays waits for a finding about the secret.
+func statusSays(t *testing.T, c *admin.Client, text string) {
+	t.Helper()
+	eventually(t, func() error {
+		status, err := c.Status(t.Context())
+		if !slices.ContainsFunc(status.Secret, func(f admin.Finding) bool { return strings.Contains(f.Text, text) }) {
+			return errors.Join(fmt.Errorf("status does not say %q, but %+v", text, status.Secret), err)
+		}
+		return nil
+	})
+}
+
+// TestSecretIsChanged: from a simple one, which begins no cluster, while db3 has the old one alone.
+// It is shut out, is told why, and comes back once its file has the new one.
+func TestSecretIsChanged(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	var nodes [3]contained
+	var ask [3]*admin.Client
+	var join []string
+	for i := range nodes {
+		nodes[i].cfg = alone(t)
+		nodes[i].cfg.Node.Name, join = fmt.Sprint("db", i+1), append(join, nodes[i].cfg.Cluster.Join...)
+	}
+	for i := range nodes {
+		nodes[i].cfg.Cluster.Join = join
+		ask[i] = nodes[i].start(t, simpleSecret)
+	}
+	eventually(t, func() error { return nodes[0].leases.Confirm(ctx) })
+	statusSays(t, ask[0], "a stranger who reaches a node can guess it")
+	refuses := func(why string) {
+		t.Helper()
+		if _, err := ask[0].EndSecret(ctx, admin.EndSecretRequest{}); err == nil || !strings.Contains(err.Error(), why) {
+			t.Fatalf("the end of the secret: %v, want %q", err, why)
+		}
+	}
+	refuses("only one secret is valid")
+	if err := boot.NoteFirstStart(nodes[0].cfg.StateDir, boot.PhaseWaits); err != nil {
+		t.Fatal(err)
+	}
+	holds := func() bool {
+		status, err := ask[0].Status(ctx)
+		return err == nil && strings.Contains(string(status.FirstStart.Reason), "no new cluster is begun with the secret in its file")
+	}
+	if !holds() {
+		t.Error("a cluster would be begun with a simple secret")
+	}
+
+	for i := range 2 {
+		nodes[i].file.Store(simpleSecret + "\nnew: " + madeSecret)
+	}
+	refuses("the new secret is not valid on db3")
+	before := nodes[0].lastKey()
+	if _, err := ask[0].EndSecret(ctx, admin.EndSecretRequest{Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	statusSays(t, ask[2], "the secret of db3, in its file, is not that of db1, db2")
+	statusSays(t, ask[1], "db3 has another secret than the group")
+	eventually(t, func() error {
+		if key := nodes[1].lastKey(); key == before || key != nodes[0].lastKey() {
+			return errors.New("the gossip key is not changed")
+		}
+		return nodes[1].leases.Confirm(ctx)
+	})
+	if _, err := nodes[2].port.Client().State(ctx, "db1"); err == nil || nodes[2].lastKey() != before || holds() {
+		t.Errorf("the old secret still opens something, or still counts as simple: %v", err)
+	}
+
+	nodes[2].end()
+	nodes[2].start(t, madeSecret)
+	eventually(t, func() error {
+		if nodes[2].lastKey() != nodes[0].lastKey() {
+			return errors.New("db3 has not learnt the gossip key")
+		}
+		return nodes[2].leases.Confirm(ctx)
+	})
+	if keys := nodes[2].leases.GossipKeys(); len(keys) != 1 {
+		t.Errorf("the gossip key was changed %d times", len(keys))
+	}
+}

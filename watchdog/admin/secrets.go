@@ -1,0 +1,36 @@
+package admin
+
+import "context"
+
+// Secrets are those that the nodes of a cluster of containers have, by fingerprints.
+type Secrets struct {
+	Nodes    List[NodeSecrets] `json:"nodes"` // the one that answers first
+	Findings List[Finding]     `json:"findings"`
+}
+
+// NodeSecrets are those of one node.
+type NodeSecrets struct {
+	Name  string `json:"name"`
+	There bool   `json:"there"` // its sidecar has shown a certificate just now
+	Uses  Text   `json:"uses"`  // null: it is away, or uses one that is not valid here
+	// Valid are those that it is known to accept, the oldest first.
+	Valid List[string] `json:"valid"`
+	// Pending is what is still made of an ended one there.
+	Pending List[string] `json:"pending"`
+}
+
+// EndSecretRequest ends all secrets but the newest.
+type EndSecretRequest struct {
+	Force bool `json:"force"` // whoever is shut out by it
+}
+
+// Secrets asks all nodes which secrets they have.
+func (c *Client) Secrets(ctx context.Context) (Secrets, error) {
+	return get[Secrets](ctx, c, "secret")
+}
+
+// EndSecret returns once the old secrets are ended at the node that is asked; the others follow.
+func (c *Client) EndSecret(ctx context.Context, r EndSecretRequest) (out Secrets, err error) {
+	err = c.post(ctx, "secret/end", r, &out)
+	return out, err
+}
