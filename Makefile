@@ -81,7 +81,7 @@ packages: ## make deb and rpm for amd64 and arm64, in dist/; ARCHS=amd64 for tha
 	@ls -sh $(DIST)
 
 # The server's user must not read a secret, which accounts with the right FILE would then, too.
-secret = { [ -s deploy/secrets/$(1) ] || head -c 24 /dev/urandom | base64 > deploy/secrets/$(1); } && chmod 400 deploy/secrets/$(1)
+secret = { [ -s deploy/secrets/$(1) ] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' | xargs > deploy/secrets/$(1); } && chmod 400 deploy/secrets/$(1)
 
 BASE  ?=
 IMAGE ?= resilver-database
@@ -262,9 +262,12 @@ suite_trixie   = TestSetupTrixie
 suite_mysql    = TestSetupMySQL
 suite_hand     = TestHeal
 suite_containers = TestContainersMariaDB|TestContainersMySQL
+suite_secret   = TestSecretMariaDB|TestSecretMySQL
 of_containers  = ./cmd/internal/e2e/containers
+of_secret      = $(of_containers)
 system_hand       = bookworm
 system_containers = (trixie|mysql)
+system_secret     = $(system_containers)
 system         = $(or $(system_$(SUITE)),$(SUITE))
 SUITE         ?=
 
@@ -273,8 +276,8 @@ images: docker debootstrap ## make the systems that make systemd starts, ahead o
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/internal/e2e/systemd
 
 .PHONY: systemd
-systemd: docker cc debootstrap rpm ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers for those of docker compose
-	@[ -z '$(SUITE)' ] || [ -n '$(suite_$(SUITE))' ] || { echo "there is no SUITE=$(SUITE): bookworm, trixie, mysql, hand, containers" >&2; exit 2; }
+systemd: docker cc debootstrap rpm ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers or secret for those of docker compose
+	@[ -z '$(SUITE)' ] || [ -n '$(suite_$(SUITE))' ] || { echo "there is no SUITE=$(SUITE): bookworm, trixie, mysql, hand, containers, secret" >&2; exit 2; }
 	@mkdir -p .lab
 	@echo "go test $(or $(of_$(SUITE)),./cmd/internal/e2e/systemd) $(SUITE)  (all of its output goes to .lab/systemd.log)"
 	@go test -race -tags proof -timeout 25m -parallel 3 -count=1 -v $(if $(SUITE),-run '^($(suite_$(SUITE)))$$') $(or $(of_$(SUITE)),./cmd/internal/e2e/systemd) \

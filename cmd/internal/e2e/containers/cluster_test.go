@@ -23,7 +23,10 @@ const deploy = "../../../../deploy"
 // patience is for two cores that run three servers, and copy one of them.
 const patience = 2 * time.Minute
 
-const appPassword = "of-the-application"
+const (
+	appPassword = "of-the-application"
+	madeSecret  = "9f1c64e07b2a85d3c6e49a10f7b83d52e8a6c1947d05b3fe2c89a47160dbe35f"
+)
 
 // quicker is what a user would put beside compose.yaml to have faults healed sooner, an
 // account for an application, and a socket in a directory that is not the server's.
@@ -38,6 +41,8 @@ const quicker = `services:
 type cluster struct {
 	t        *testing.T
 	dir      string
+	image    string
+	project  string // the name that compose gives to what belongs to the cluster
 	engine   engine
 	password string // of the servers' root
 	environ  []string
@@ -49,30 +54,31 @@ type engine struct {
 	client  string
 	recipe  string // Dockerfile of the base
 	open    []string
+	close   string
 	promote []string // makes a replica the primary
 }
 
 var engines = map[string]engine{
-	"mariadb": {system: "trixie", client: "mariadb",
+	"mariadb": {system: "trixie", client: "mariadb", close: "SET GLOBAL read_only=ON",
 		recipe:  "COPY entrypoint.sh /usr/local/bin/docker-entrypoint.sh\n",
 		promote: []string{"STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only=OFF"}},
 	"mysql": {system: "mysql", client: "mysql",
-		open:    []string{"SET GLOBAL super_read_only=OFF"},
+		open: []string{"SET GLOBAL super_read_only=OFF"}, close: "SET GLOBAL super_read_only=ON",
 		promote: []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF"}},
 }
 
 // up builds the image and starts a cluster of it with two commands, as the manual says.
-func up(t *testing.T, name string) *cluster {
+func up(t *testing.T, name, secret string) *cluster {
 	t.Helper()
 	e := engines[name]
 	system, err := box.Image(t.Context(), e.system, t.Logf)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, dir: t.TempDir(), engine: e, password: "it's \"secret\""}
+	c := &cluster{t: t, dir: t.TempDir(), image: tag(name), engine: e, password: "it's \"secret\""}
 	c.build(name, system)
 	c.write("compose.override.yaml", quicker)
-	c.write("secrets/cluster", "a secret of all three nodes\n")
+	c.write("secrets/cluster", secret+"\n")
 	c.write("secrets/root", c.password+"\n")
 	for _, name := range []string{"cluster", "root"} { // as `make image` has them
 		if err := os.Chmod(filepath.Join(c.dir, "secrets", name), 0o400); err != nil {
@@ -84,7 +90,8 @@ func up(t *testing.T, name string) *cluster {
 		t.Fatal(err)
 	}
 	c.write("compose.yaml", string(text))
-	c.environ = append(os.Environ(), "RESILVER_IMAGE="+tag(name), fmt.Sprintf("COMPOSE_PROJECT_NAME=resilver-test-%s-%d", name, os.Getpid()))
+	c.project = fmt.Sprintf("resilver-test-%s-%d", name, os.Getpid())
+	c.environ = append(os.Environ(), "RESILVER_IMAGE="+c.image, "COMPOSE_PROJECT_NAME="+c.project)
 	t.Cleanup(func() {
 		if t.Failed() {
 			c.logs()
@@ -163,7 +170,7 @@ func (c *cluster) logs() {
 // container is the id of a node's container, empty where it has none.
 func (c *cluster) container(node string) string {
 	c.t.Helper()
-	return strings.TrimSpace(c.compose("ps", "--quiet", node))
+	return c.docker("ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+c.project, "--filter", "label=com.docker.compose.service="+node)
 }
 
 // docker runs a command of docker, and returns what it printed.

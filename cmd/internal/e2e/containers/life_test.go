@@ -30,7 +30,7 @@ func TestContainersMySQL(t *testing.T) { live(t, "mysql") }
 // live is a life of a cluster: a row is lost, the primary's machine with its volumes, a container
 // dies, and an old primary comes back. Each time all nodes end healthy, with the same rows.
 func live(t *testing.T, engine string) {
-	c := up(t, engine)
+	c := up(t, engine, madeSecret)
 	c.healthy("db1")
 	c.sql("db1", "CREATE DATABASE IF NOT EXISTS shop", "CREATE TABLE "+table+" (id INT PRIMARY KEY AUTO_INCREMENT, n INT)",
 		"INSERT INTO "+table+" (n) VALUES (1), (2), (3), (4), (5)")
@@ -53,7 +53,7 @@ func live(t *testing.T, engine string) {
 	c.sql("db2", "INSERT INTO "+table+" (n) VALUES (6), (7)")
 	c.compose("rm", "--force", "-v", "db1")
 	for _, volume := range []string{"_db1", "_db1-state"} {
-		c.docker("volume", "rm", c.project()+volume)
+		c.docker("volume", "rm", c.project+volume)
 	}
 	c.compose("up", "--detach", "db1")
 	c.equal("db2")
@@ -84,12 +84,6 @@ func live(t *testing.T, engine string) {
 	for _, node := range []string{"db1", "db2", "db3"} {
 		c.stops(node)
 	}
-}
-
-// project is the name that compose gives to what belongs to the cluster.
-func (c *cluster) project() string {
-	name, _, _ := strings.Cut(c.docker("inspect", "--format", `{{index .Config.Labels "com.docker.compose.project"}}`, c.container("db3")), "\n")
-	return name
 }
 
 // healthy waits until docker calls every container that, and primary is the one that takes
@@ -183,7 +177,7 @@ func (c *cluster) leavesNoOrphans(node string) {
 func (c *cluster) hidesPasswords(primary string) {
 	c.t.Helper()
 	id := c.container(primary)
-	passwords := c.docker("exec", id, "sh", "-c", "cat /run/secrets/* /run/resilver/keys/*password") + "\n" + appPassword + "\n"
+	passwords := c.docker("exec", id, "sh", "-c", "cat /run/secrets/* $(find /run/resilver/keys /var/lib/resilver -maxdepth 1 -name '*password')") + "\n" + appPassword + "\n"
 	const search = `grep -rlsF -D skip -f - /run /tmp /etc /var/lib/mysql /var/lib/resilver /var/log /proc/[0-9]*/environ /proc/[0-9]*/cmdline`
 	cmd := exec.CommandContext(c.t.Context(), "docker", "exec", "--interactive", "--user", "mysql", id, "env", "-i", "sh", "-c", search)
 	cmd.Stdin = strings.NewReader(passwords + "MYSQLD_PARENT_PID=1\n") // which it must find

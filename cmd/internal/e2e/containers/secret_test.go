@@ -1,0 +1,264 @@
+//go:build proof
+
+package containers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"resilver/healing/retry"
+)
+
+const (
+	simpleSecret = "passwordpassword"
+	nextSecret   = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
+	// account is what a server has of the replication account's password.
+	account = "SELECT HEX(authentication_string) FROM mysql.user WHERE user='resilver_replica'"
+)
+
+func TestSecretMariaDB(t *testing.T) { secrets(t, "mariadb") }
+
+func TestSecretMySQL(t *testing.T) { secrets(t, "mysql") }
+
+// secrets is the life of a cluster's secret. Each part begins where the one before has ended.
+func secrets(t *testing.T, engine string) {
+	c := up(t, engine, simpleSecret)
+	for _, part := range []func(*cluster){simpleIsRefused, simpleGoesOn, changedWhileItRuns, primaryWithAnother, accountIsAltered} {
+		if part(c); t.Failed() {
+			return
+		}
+	}
+}
+
+func simpleIsRefused(c *cluster) {
+	c.t.Log("no cluster is begun with a simple secret")
+	c.says("db1", "status", "leader db")
+	for _, node := range []string{"db1", "db2", "db3"} {
+		c.logged(c.container(node), "no new cluster is begun with the secret in /run/secrets/cluster")
+	}
+	c.says("db1", "status", "put one in its place that `openssl rand -hex 32` makes, and restart all nodes")
+	if made := c.docker("exec", c.container("db1"), "ls", "/var/lib/mysql"); made != "" {
+		c.t.Errorf("data were made: %s", made)
+	}
+	c.restartAll(madeSecret)
+	c.sql("db1", "CREATE DATABASE IF NOT EXISTS shop", "CREATE TABLE "+table+" (id INT PRIMARY KEY AUTO_INCREMENT, n INT)")
+	c.writes("db1")
+}
+
+func simpleGoesOn(c *cluster) {
+	c.t.Log("a cluster that has a simple secret goes on, and is told")
+	before := c.sql("db1", account)
+	c.restartAll(simpleSecret)
+	c.eventually("the account is of that secret", func() error {
+		if c.sql("db1", account) == before {
+			return errors.New("it is as before")
+		}
+		return nil
+	})
+	c.writes("db1")
+	for _, command := range []string{"status", "doctor"} {
+		c.says("db2", command, "a stranger who reaches a node can guess it")
+	}
+}
+
+func changedWhileItRuns(c *cluster) {
+	c.t.Log("the secret is changed under writes, while db3 is off")
+	if said, _ := c.resilver("db1", "node", "remove", "--force", "db4"); !strings.Contains(said, "NOT shut out yet") {
+		c.t.Errorf("node remove says %s", said)
+	}
+	c.stops("db3")
+	c.eventually("the removal's gossip key is in force", func() error { // which the removed node could fetch
+		if said, err := c.resilver("db2", "secret"); err != nil || strings.Contains(said, "the gossip key changes") {
+			return errors.Join(errors.New(said), err)
+		}
+		return nil
+	})
+	gossipKey, old := c.gossipKey("db1"), c.docker("exec", c.container("db1"), "cat", "/run/resilver/keys/replication.password")
+	session := c.asReplica("db2", "db1", old, "SELECT SLEEP(600)")
+	if err := session.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	started := c.docker("inspect", "--format", "{{.State.StartedAt}}", c.container("db1"), c.container("db2"))
+	served := c.serves("db1", "db2")
+	c.write("secrets/cluster", simpleSecret+"\nnew: "+nextSecret+"\n")
+	c.says("db2", "status", "a new secret is valid, and the old one still is")
+	began := time.Now()
+	said, err := c.resilver("db2", "secret", "end")
+	c.t.Logf("after %s: %s", time.Since(began).Round(time.Second), said)
+	if served(); err != nil || !strings.Contains(said, "db3 has had no part in it") {
+		c.t.Fatal(err)
+	}
+	if now := c.docker("inspect", "--format", "{{.State.StartedAt}}", c.container("db1"), c.container("db2")); now != started || c.gossipKey("db1") == gossipKey {
+		c.t.Error("a container was restarted, or the gossip key is as it was")
+	}
+	cut := time.AfterFunc(stopLimit, func() { _ = session.Process.Kill() })
+	if err := session.Wait(); !cut.Stop() || err == nil {
+		c.t.Errorf("a session of the old password has outlasted it: %v", err)
+	}
+	for _, node := range []string{"db1", "db2"} {
+		if out, err := c.asReplica("db2", node, old, "SELECT 1").CombinedOutput(); err == nil || !strings.Contains(string(out), "1045") {
+			c.t.Errorf("the old password at %s: %s", node, out)
+		}
+	}
+
+	c.t.Log("db4, which was removed, stays out, and db3 comes back")
+	removed := c.docker("run", "--detach", "--network", c.project+"_default", "--hostname", "db4", "--env", "RESILVER_SECRET="+simpleSecret,
+		"--env", "RESILVER_CLUSTER_NAME=orders", "--env", "RESILVER_CLUSTER_JOIN=db1:7373,db2:7373,db3:7373", c.image)
+	defer c.docker("rm", "--force", "--volumes", removed)
+	c.logged(removed, "the secret of db4, in RESILVER_SECRET, is not that of db1, db2")
+	c.write("secrets/cluster", nextSecret+"\n")
+	c.compose("start", "db3")
+	c.writes("db1")
+	if said, _ := c.resilver("db1", "node", "list"); strings.Contains(said, "is back") {
+		c.t.Errorf("the removed node has joined:\n%s", said)
+	}
+	if said, err := c.resilver("db3", "drill", "--follow"); err != nil { // which logs in at a copy of another's accounts
+		c.t.Errorf("%v\n%s", err, said)
+	}
+}
+
+func primaryWithAnother(c *cluster) {
+	c.t.Log("the primary is restarted with another secret")
+	accounts := "SELECT user, host, HEX(authentication_string) FROM mysql.user ORDER BY 1, 2"
+	before, file := c.sql("db1", accounts), filepath.Join(c.dir, "secrets/cluster")
+	if err := os.Rename(file, file+".kept"); err != nil { // which the others have mounted
+		c.t.Fatal(err)
+	}
+	c.write("secrets/cluster", madeSecret)
+	c.compose("restart", "db1")
+	c.logged(c.container("db1"), "the secret of db1, in /run/secrets/cluster, is not that of db2, db3")
+	c.says("db1", "status", "is not that of db2, db3")
+	c.says("db3", "status", "db1 has another secret than the group")
+	c.eventually("db1 takes writes", func() error {
+		_, err := c.ask("db1", "INSERT INTO "+table+" (n) VALUES (0)")
+		return err
+	})
+	if c.equal("db1"); c.sql("db1", accounts) != before {
+		c.t.Error("an account was changed")
+	}
+	if err := os.Rename(file+".kept", file); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func accountIsAltered(c *cluster) {
+	c.t.Log("the replication account is altered at the primary, which is restarted, and lost")
+	c.sql("db1", "ALTER USER resilver_replica IDENTIFIED BY 'Of-an-operator-1'")
+	c.compose("restart", "db1")
+	c.writes("db1")
+	c.sql("db2", append(c.engine.open, "SET sql_log_bin=0", "ALTER USER resilver_replica IDENTIFIED BY 'Of-an-operator-2'", c.engine.close)...)
+	password := c.docker("exec", c.container("db1"), "cat", "/run/resilver/keys/replication.password")
+	c.eventually("the account is the same on all nodes", func() error {
+		for _, node := range []string{"db1", "db2", "db3"} {
+			if out, err := c.asReplica("db3", node, password, "SELECT 1").CombinedOutput(); err != nil {
+				return fmt.Errorf("%s: %w: %s", node, err, out)
+			}
+		}
+		return nil
+	})
+	c.says("db3", "doctor", "replication-account")
+	c.stops("db1")
+	c.sql("db2", c.engine.promote...)
+	c.docker("exec", c.container("db2"), "resilver", "accept", "--role-only", "db2")
+	c.compose("start", "db1")
+	c.writes("db2")
+}
+
+// restartAll is the way of old to another secret.
+func (c *cluster) restartAll(secret string) {
+	c.t.Helper()
+	c.compose("stop")
+	c.write("secrets/cluster", secret+"\n")
+	c.compose("start")
+	c.healthy("db1")
+}
+
+// writes waits until all are healthy, and have a row that the primary is given then.
+func (c *cluster) writes(primary string) {
+	c.t.Helper()
+	c.healthy(primary)
+	c.sql(primary, "INSERT INTO "+table+" (n) VALUES (0)")
+	c.equal(primary)
+}
+
+func (c *cluster) resilver(node string, args ...string) (string, error) {
+	out, err := exec.CommandContext(c.t.Context(), "docker", append([]string{"exec", c.container(node), "resilver"}, args...)...).CombinedOutput()
+	return string(out), err
+}
+
+// says waits until a command on a node prints a text.
+func (c *cluster) says(node, command, text string) {
+	c.t.Helper()
+	c.eventually(node+" says "+text, func() error {
+		if said, _ := c.resilver(node, command); !strings.Contains(said, text) {
+			return errors.New(said)
+		}
+		return nil
+	})
+}
+
+// logged waits until the log of a container has a text.
+func (c *cluster) logged(container, text string) {
+	c.t.Helper()
+	c.eventually("the log says "+text, func() error {
+		if !strings.Contains(c.docker("logs", container), text) {
+			return errors.New("it does not")
+		}
+		return nil
+	})
+}
+
+func (c *cluster) gossipKey(node string) string {
+	c.t.Helper()
+	return c.docker("exec", c.container(node), "sh", "-c", `cat "$(resilver node key)"`)
+}
+
+// asReplica is a statement by the replication account, from one node at the server of another.
+func (c *cluster) asReplica(from, at, password, statement string) *exec.Cmd {
+	return exec.CommandContext(c.t.Context(), "docker", "exec", "--env", "MYSQL_PWD="+password, c.container(from),
+		c.engine.client, "--host="+at, "--user=resilver_replica", "--skip-reconnect", "--execute", statement)
+}
+
+// serves writes at the primary again and again, until the function that it returns is called. Each
+// row must be taken, and soon be at the replica; both sidecars must have a majority all the time,
+// and the primary be the one for balancers.
+func (c *cluster) serves(primary, replica string) (end func()) {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var runs sync.WaitGroup
+	runs.Go(func() {
+		rounds, longest := 0, time.Duration(0)
+		for ; retry.Wait(ctx, 100*time.Millisecond) == nil; rounds++ {
+			id, err := c.ask(primary, "INSERT INTO "+table+" (n) VALUES (1)", "SELECT LAST_INSERT_ID()")
+			written := time.Now()
+			if err == nil {
+				err = retry.Until(c.t.Context(), stopLimit, 50*time.Millisecond, func() (bool, error) {
+					if got, err := c.ask(replica, "SELECT id FROM "+table+" WHERE id="+id); got != id {
+						return false, errors.Join(errors.New("the replica stands still"), err)
+					}
+					return true, nil
+				})
+			}
+			longest = max(longest, time.Since(written))
+			for _, node := range []string{primary, replica} {
+				if said, _ := c.resilver(node, "status", "-o", "json"); !strings.Contains(said, `"quorum": true`) || !strings.Contains(said, "\"writes\": {\n    \"node\": \""+primary) {
+					err = errors.Join(err, errors.New(said))
+				}
+			}
+			if err != nil {
+				c.t.Errorf("round %d: %v", rounds, err)
+			}
+		}
+		c.t.Logf("%d rounds of a write and a look; a row was seen at the replica after %s at most", rounds, longest.Round(time.Millisecond))
+	})
+	end = func() { cancel(); runs.Wait() }
+	c.t.Cleanup(end)
+	return end
+}
