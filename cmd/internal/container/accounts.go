@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/internal/install"
 	"resilver/config"
 	"resilver/config/secret"
@@ -12,9 +13,6 @@ import (
 	"resilver/quote"
 	"resilver/watchdog/replica"
 )
-
-// replicationUser is the account that replicas log in with at the primary.
-const replicationUser = "resilver_replica"
 
 // accounts are the statements that the server itself runs at each start, so that no password
 // of an administrator is needed. They are of this server alone, and change nothing where all
@@ -48,12 +46,12 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 		out = append(out, "SET @strict=@@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation=OFF")
 		after = []string{"SET GLOBAL strict_password_validation=@strict"}
 	}
-	if cfg.MySQL.Replication.User == replicationUser {
+	if cfg.MySQL.Replication.User == clustersecret.ReplicationUser {
 		password, err := secret.FromFile(cfg.MySQL.Replication.PasswordFile)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, replica.MakeReplicationAccount(s.flavor, replicationUser, password)...)
+		out = append(out, replica.MakeReplicationAccount(s.flavor, clustersecret.ReplicationUser, password)...)
 	}
 	if phase == boot.PhaseLeads && entrypointOf(environ) == "" {
 		first, err := firstAccounts(s.flavor, environ)

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/internal/lab"
 	"resilver/config"
 	"resilver/config/secret"
@@ -102,7 +103,7 @@ func newKept(t *testing.T, engine string) *kept {
 		if c.maria() {
 			change = "CHANGE MASTER TO MASTER_USER='%s', MASTER_PASSWORD='%s'"
 		}
-		c.sql(n, "STOP REPLICA", fmt.Sprintf(change, replicationUser, c.wanted().Replication.Reveal()), "START REPLICA")
+		c.sql(n, "STOP REPLICA", fmt.Sprintf(change, clustersecret.ReplicationUser, c.wanted().Replication.Reveal()), "START REPLICA")
 	}
 	return c
 }
@@ -113,7 +114,7 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 	n := &keptNode{Node: at, ownFile: filepath.Join(state, "own")}
 	cfg := config.Default()
 	cfg.MySQL.User, cfg.MySQL.PasswordFile = "keeper", n.ownFile // the lab has an account of the usual name
-	cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = replicationUser, filepath.Join(state, "replica")
+	cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = clustersecret.ReplicationUser, filepath.Join(state, "replica")
 	must(t, os.WriteFile(n.ownFile, []byte(passwordOf("own", 0).Reveal()), 0o600))
 	must(t, os.WriteFile(cfg.MySQL.Replication.PasswordFile, []byte(c.wanted().Replication.Reveal()), 0o600))
 	version, err := n.Version(t.Context())
@@ -124,7 +125,7 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 	}
 	statements, err := (&server{flavor: c.Engine(), version: version}).accounts(cfg, phase, lookupIn(nil))
 	must(t, err)
-	if !primary && strings.Contains(strings.Join(statements, ";"), replicationUser) {
+	if !primary && strings.Contains(strings.Join(statements, ";"), clustersecret.ReplicationUser) {
 		t.Error("a later start touches the replication account")
 	}
 	if c.maria() {
@@ -138,7 +139,7 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
 	n.keeper, err = accounts.New(accounts.Options{
-		Server: n.db, Source: mysqld.Live{Server: n.db}.SourceConfig, StateDir: state, User: replicationUser, OwnFile: n.ownFile, Logger: log,
+		Server: n.db, Source: mysqld.Live{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, OwnFile: n.ownFile, Logger: log,
 		Wanted: c.wanted, Primary: func() bool { return primary },
 		Agreed: func(context.Context) bool { c.asked.Add(1); return c.agreed.Load() },
 		Differing: func(context.Context) (names []string) {
@@ -200,7 +201,7 @@ func (c *kept) level() {
 }
 
 func (c *kept) login(n *keptNode, password secret.Secret) error {
-	return replica.TryLogin(c.t.Context(), replica.SourceConfig{Host: n.Address, Port: n.Port, User: replicationUser, Password: password, GetSourcePublicKey: true})
+	return replica.TryLogin(c.t.Context(), replica.SourceConfig{Host: n.Address, Port: n.Port, User: clustersecret.ReplicationUser, Password: password, GetSourcePublicKey: true})
 }
 
 // right waits until the wanted password lets a replica in at all nodes.
@@ -242,8 +243,8 @@ func TestAccountsAreKept(t *testing.T) {
 }
 
 func (c *kept) changedOnReplicas() {
-	must(c.t, c.nodes[1].Alone(c.t.Context(), "DROP USER "+replicationUser))
-	must(c.t, c.nodes[2].Alone(c.t.Context(), "ALTER USER "+replicationUser+" IDENTIFIED BY 'An0ther-one'"))
+	must(c.t, c.nodes[1].Alone(c.t.Context(), "DROP USER "+clustersecret.ReplicationUser))
+	must(c.t, c.nodes[2].Alone(c.t.Context(), "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"))
 	c.keep(c.nodes[1:]...)
 	c.pending("is missing", c.nodes[1])
 	c.pending("has another password", c.nodes[2])
@@ -253,18 +254,18 @@ func (c *kept) changedOnReplicas() {
 
 func (c *kept) changedOnPrimary() {
 	for _, change := range []string{"ALTER USER %s IDENTIFIED BY 'An0ther-one'", "DROP USER %s", "REVOKE REPLICATION SLAVE ON *.* FROM %s"} {
-		c.sql(c.nodes[0], fmt.Sprintf(change, replicationUser))
+		c.sql(c.nodes[0], fmt.Sprintf(change, clustersecret.ReplicationUser))
 		c.right()
 	}
-	c.sql(c.nodes[0], "ALTER USER "+replicationUser+" IDENTIFIED BY 'An0ther-one' REQUIRE SSL ACCOUNT LOCK")
+	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one' REQUIRE SSL ACCOUNT LOCK")
 	c.until("four warnings", func() (bool, string) {
 		return strings.Count(c.said.String(), "RESILVER_MYSQL_REPLICATION_USER") == 4, ""
 	})
-	c.sql(c.nodes[0], "ALTER USER "+replicationUser+" REQUIRE NONE")
+	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" REQUIRE NONE")
 	if err := c.login(c.nodes[0], c.wanted().Replication); !errors.Is(err, replica.ErrRefused) {
 		c.t.Errorf("the operator's lock is gone: %v", err)
 	}
-	c.sql(c.nodes[0], "ALTER USER "+replicationUser+" ACCOUNT UNLOCK")
+	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" ACCOUNT UNLOCK")
 	c.right()
 }
 
@@ -272,7 +273,7 @@ func (c *kept) changedOnPrimary() {
 func (c *kept) newSecret() {
 	t, ctx, on, off := c.t, c.t.Context(), c.nodes[:2], c.nodes[2]
 	old := c.wanted()
-	stays, err := sql.Open("mysql", fmt.Sprintf("%s:%s@unix(%s)/", replicationUser, old.Replication.Reveal(), on[1].Socket))
+	stays, err := sql.Open("mysql", fmt.Sprintf("%s:%s@unix(%s)/", clustersecret.ReplicationUser, old.Replication.Reveal(), on[1].Socket))
 	must(t, err)
 	defer func() { _ = stays.Close() }()
 	session, err := stays.Conn(ctx)
@@ -341,7 +342,7 @@ func (c *kept) newSecret() {
 // refused ends the replicas' connections once the primary has the wanted password.
 func (c *kept) refused() {
 	c.until("the primary's account", func() (bool, string) { return c.login(c.nodes[0], c.wanted().Replication) == nil, "" })
-	ids, err := c.nodes[0].db.SessionsOf(c.t.Context(), replicationUser)
+	ids, err := c.nodes[0].db.SessionsOf(c.t.Context(), clustersecret.ReplicationUser)
 	must(c.t, err)
 	must(c.t, c.nodes[0].db.EndSessions(c.t.Context(), ids)) // as its keeper would, ten seconds later
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/internal/lab"
 	"resilver/config"
 	"resilver/healing/boot"
@@ -50,7 +51,7 @@ func TestNoPasswordForFile(t *testing.T) {
 
 	const password = "Hidden-0f-" // how all of them begin
 	cfg := config.Default()
-	cfg.MySQL.PasswordFile, cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = filepath.Join(dir, "sidecar"), replicationUser, filepath.Join(dir, "replica")
+	cfg.MySQL.PasswordFile, cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = filepath.Join(dir, "sidecar"), clustersecret.ReplicationUser, filepath.Join(dir, "replica")
 	for _, path := range []string{cfg.MySQL.PasswordFile, cfg.MySQL.Replication.PasswordFile} {
 		must(t, os.WriteFile(path, []byte(password+filepath.Base(path)), 0o600))
 	}

@@ -69,6 +69,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	out.Report = s.report(facts)
 	found := checkup.Judge(facts)
 	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
+	found = append(found, s.secret.findingsNow(ctx)...)
 	out.OK, out.Findings = found.OK(), admin.List[admin.Finding](found)
 	return out
 }

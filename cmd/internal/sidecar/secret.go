@@ -119,6 +119,14 @@ func (k *sharedSecret) findings() []admin.Finding {
 	return k.ring.Findings(*k.heard.Load())
 }
 
+// findingsNow are those after all others were asked.
+func (k *sharedSecret) findingsNow(ctx context.Context) []admin.Finding {
+	if k != nil {
+		k.ask(ctx)
+	}
+	return k.findings()
+}
+
 // ask asks all others now, and follows them. Another certificate may get other answers: those
 // are heard at once, as they may end the secret that is still trusted here.
 func (k *sharedSecret) ask(ctx context.Context) clustersecret.Others {
