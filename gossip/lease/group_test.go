@@ -3,6 +3,8 @@ package lease
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -343,6 +345,36 @@ func TestHandleRefusesStrangers(t *testing.T) {
 			if b, err := n.Handle(t.Context(), c.caller, []byte(c.body)); err == nil {
 				t.Errorf("%s: answered %s", name, b)
 			}
+		}
+	})
+}
+
+// TestLeaderOutlastsItsConnections: with one follower left, a single heartbeat that fails would
+// end it.
+func TestLeaderOutlastsItsConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 1, three()...)
+		defer g.stopAll()
+		for _, s := range g.seats {
+			s.tune = func(o *Options) { o.TTL = time.Minute } // whose heartbeats are the rarest
+		}
+		g.startAll()
+		g.stop(g.other(g.leader()))
+		leader := g.node(g.leader())
+		inst, done := leader.instance()
+		defer done()
+		term := inst.raft.CurrentTerm()
+		for range 30 {
+			g.net.mu.Lock()
+			open := slices.Collect(maps.Keys(g.net.conns))
+			g.net.mu.Unlock()
+			for _, c := range open {
+				_ = c.Close()
+			}
+			time.Sleep(3 * time.Second)
+		}
+		if now := inst.raft.CurrentTerm(); now != term || !leader.State().Quorum {
+			t.Errorf("term %d has become %d", term, now)
 		}
 	})
 }

@@ -105,7 +105,7 @@ func newRaft(c *raft.Config, i *instance, snaps raft.SnapshotStore, dir string) 
 		if err = refound(c, i, snaps); err != nil {
 			return
 		}
-		if r, err = raft.NewRaft(c, i.machine, i.store, i.store, snaps, i.trans); err != nil {
+		if r, err = raft.NewRaft(c, i.machine, i.store, i.store, snaps, transport{i.trans}); err != nil {
 			err = damaged(dir, err)
 		}
 	}()

@@ -137,7 +137,7 @@ func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	}
 	conn, err := l.under.Dial(raft.ServerAddress(hostPort), timeout)
 	if err != nil {
-		return nil, fmt.Errorf("dial raft peer %s: %w", id, err)
+		return nil, fmt.Errorf("%w %s: %w", errDial, id, err)
 	}
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := conn.Write(append([]byte{byte(len(id))}, id...)); err != nil {
@@ -152,6 +152,26 @@ func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 func (l *layer) Close() error {
 	l.cancel()
 	return nil
+}
+
+var errDial = errors.New("dial raft peer")
+
+// transport sends entries and heartbeats again where a connection that it has kept turns out dead,
+// as after a change of certificates. Raft would wait for the next heartbeat, and a leader with a
+// single follower left has stepped down by then.
+type transport struct{ *raft.NetworkTransport }
+
+// AppendEntries implements raft.Transport. A follower may be sent the same ones twice.
+func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
+	began := time.Now()
+	for range rpcPool + 1 {
+		*resp = raft.AppendEntriesResponse{}
+		err = t.NetworkTransport.AppendEntries(id, to, args, resp)
+		if err == nil || errors.Is(err, errDial) || time.Since(began) > rpcTimeout/10 {
+			break
+		}
+	}
+	return err
 }
 
 // boundConn is a connection that ends with its layer. An accepted one checks the
