@@ -71,7 +71,8 @@ func (g *Gossip) turnLoop(ctx context.Context, held *memberlist.Keyring) {
 	for retry.Wait(ctx, retry.Beat(turnEvery)) == nil {
 		now := time.Now()
 		want := ring(g.opts.Keys, g.changes(now), now)
-		if slices.EqualFunc(held.GetKeys(), want, bytes.Equal) {
+		sorted := func(keys [][]byte) [][]byte { return slices.SortedFunc(slices.Values(keys), bytes.Compare) }
+		if bytes.Equal(held.GetPrimaryKey(), want[0]) && slices.EqualFunc(sorted(held.GetKeys()), sorted(want), bytes.Equal) {
 			continue
 		}
 		if err := turn(held, want); err != nil {
