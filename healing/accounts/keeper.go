@@ -21,6 +21,9 @@ import (
 const (
 	busyPace = time.Second
 	restPace = 2 * time.Second
+	// afterLook keeps passes off the beat of the probe, which would find the threads stopped in
+	// that moment, and have balancers do without all replicas at once.
+	afterLook = 300 * time.Millisecond
 )
 
 // Passwords are those that are made of the cluster's secret; a zero one is not kept.
@@ -98,7 +101,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		if k.pass(ctx).Pending != "" {
 			pace = busyPace
 		}
-		if retry.Wait(ctx, retry.Beat(pace)) != nil {
+		if retry.Wait(ctx, retry.Beat(pace)+afterLook) != nil {
 			return nil
 		}
 	}
