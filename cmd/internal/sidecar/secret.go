@@ -43,8 +43,9 @@ type sharedSecret struct {
 	s        *Sidecar
 	ring     *clustersecret.Ring
 	accounts *accounts.Keeper
-	gossips  string    // the secret that the key of cluster.gossip_key_file was made of
-	keyDue   time.Time // when that key is changed from here; of run alone
+	gossips  string // the secret that the key of cluster.gossip_key_file was made of
+	// Of run alone: when a new gossip key was last not called for, and last asked for.
+	keyFine, keyTried time.Time
 
 	asking sync.Mutex // so that what was heard last is the newest
 	heard  atomic.Pointer[clustersecret.Others]
@@ -54,7 +55,7 @@ func (s *Sidecar) buildSecret() (err error) {
 	if s.o.Secret == nil {
 		return nil
 	}
-	k := &sharedSecret{s: s, ring: s.o.Secret, gossips: s.o.Secret.Said().Valid[0]}
+	k := &sharedSecret{s: s, ring: s.o.Secret, gossips: s.o.Secret.Said().Valid[0], keyFine: time.Now()}
 	k.heard.Store(&clustersecret.Others{})
 	s.secret = k
 	k.accounts, err = accounts.New(accounts.Options{
@@ -226,18 +227,14 @@ func (k *sharedSecret) renewKey(ctx context.Context, others clustersecret.Others
 	oldest := k.ring.Said().Valid[0]
 	behind := slices.ContainsFunc(others, func(p clustersecret.Peer) bool { return p.Has() != nil && p.Has()[0] != oldest })
 	if !k.oldKey() || behind || !k.ring.Agreed(others) {
-		k.keyDue = time.Time{}
+		k.keyFine = time.Now()
 		return
 	}
-	if k.keyDue.IsZero() {
-		if k.keyDue = time.Now(); k.s.leases.State().Leader != k.s.cfg.Node.Name {
-			k.keyDue = k.keyDue.Add(keyTurn)
-		}
-	}
-	if time.Now().Before(k.keyDue) {
+	leads := k.s.leases.State().Leader == k.s.cfg.Node.Name
+	if !leads && time.Since(k.keyFine) < keyTurn || time.Since(k.keyTried) < keyTurn {
 		return
 	}
-	k.keyDue = time.Now().Add(keyTurn)
+	k.keyTried = time.Now()
 	if err := k.s.changeKey(ctx, watchdog.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
 		k.s.o.Logger.Warn("the gossip key is not changed yet", "error", err)
 	}

@@ -75,13 +75,14 @@ func changedWhileItRuns(c *cluster) {
 		c.t.Errorf("node remove says %s", said)
 	}
 	c.stops("db3")
-	c.eventually("the removal's gossip key is in force", func() error { // which the removed node could fetch
-		if said, err := c.resilver("db2", "secret"); err != nil || strings.Contains(said, "the gossip key changes") {
-			return errors.Join(errors.New(said), err)
+	gossipKey := ""
+	c.eventually("the removal has changed the gossip key, to one that the removed node could fetch", func() (err error) {
+		if gossipKey = c.gossipKey("db1"); !strings.Contains(gossipKey, "#") {
+			err = errors.New("it is that of the file")
 		}
-		return nil
+		return err
 	})
-	gossipKey, old := c.gossipKey("db1"), c.docker("exec", c.container("db1"), "cat", "/run/resilver/keys/replication.password")
+	old := c.docker("exec", c.container("db1"), "cat", "/run/resilver/keys/replication.password")
 	session := c.asReplica("db2", "db1", old, "SELECT SLEEP(600)")
 	if err := session.Start(); err != nil {
 		c.t.Fatal(err)
@@ -120,9 +121,12 @@ func changedWhileItRuns(c *cluster) {
 	if said, _ := c.resilver("db1", "node", "list"); strings.Contains(said, "is back") {
 		c.t.Errorf("the removed node has joined:\n%s", said)
 	}
-	if said, err := c.resilver("db3", "drill", "--follow"); err != nil { // which logs in at a copy of another's accounts
-		c.t.Errorf("%v\n%s", err, said)
-	}
+	c.eventually("a copy of another's accounts is rehearsed", func() error {
+		if said, err := c.resilver("db3", "drill", "--follow"); err != nil {
+			return fmt.Errorf("%w: %s", err, said)
+		}
+		return nil
+	})
 }
 
 func primaryWithAnother(c *cluster) {
