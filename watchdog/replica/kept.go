@@ -34,9 +34,14 @@ func MakeAccount(flavor, user string, password secret.Secret) []string {
 	return []string{"CREATE USER IF NOT EXISTS " + who, "ALTER USER " + who}
 }
 
-// MakeReplicationAccount are those, and the right to replicate. A lock stays as it is.
+// MakeReplicationAccount are those, and the right to replicate. A second password goes, a
+// lock stays as it is.
 func MakeReplicationAccount(flavor, user string, password secret.Secret) []string {
-	return append(MakeAccount(flavor, user, password), "GRANT REPLICATION SLAVE ON *.* TO "+anyHost(user))
+	out := MakeAccount(flavor, user, password)
+	if flavor != flavorMariaDB {
+		out = append(out, "ALTER USER "+anyHost(user)+" DISCARD OLD PASSWORD")
+	}
+	return append(out, "GRANT REPLICATION SLAVE ON *.* TO "+anyHost(user))
 }
 
 // ReplicationAccount is what a server has stored of an account at host '%'. Two are equal where
@@ -72,8 +77,8 @@ var (
 	notPassword  = []uint16{wrongPassword, 1862, 1698}
 )
 
-// HasPassword says whether that is the account's password. MySQL salts its hashes, so there it
-// takes a login over the socket.
+// HasPassword says whether that is the account's password. Where MySQL keeps it in an unusual
+// form that takes a login over the socket, which an account that wants a certificate never lets in.
 func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password secret.Secret) (bool, error) {
 	if !a.Exists || a.expired {
 		return false, nil
@@ -81,6 +86,9 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	flavor, err := in(ctx, s, func(ss *session) (string, error) { return ss.version.flavor, nil })
 	if err != nil || flavor == flavorMariaDB {
 		return a.plugin == "mysql_native_password" && a.hash.Reveal() == nativeHash(password), err
+	}
+	if is, known := hashOf(a.hash.Reveal(), password.Reveal()); known {
+		return is, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.o.Timeout)
 	defer cancel()

@@ -257,7 +257,11 @@ func (c *kept) changedOnPrimary() {
 		c.sql(c.nodes[0], fmt.Sprintf(change, clustersecret.ReplicationUser))
 		c.right()
 	}
-	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one' REQUIRE SSL ACCOUNT LOCK")
+	retain := " RETAIN CURRENT PASSWORD" // which newSecret would find
+	if c.maria() {
+		retain = ""
+	}
+	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"+retain+" REQUIRE X509 ACCOUNT LOCK")
 	c.until("four warnings", func() (bool, string) {
 		return strings.Count(c.said.String(), "RESILVER_MYSQL_REPLICATION_USER") == 4, ""
 	})
