@@ -123,6 +123,9 @@ func (k *Keeper) pass(ctx context.Context) State {
 		if err == nil {
 			continue
 		}
+		if replica.LacksRight(err) { // as a copy from a donor of an earlier release does
+			err = fmt.Errorf("%w; the sidecar's account gets its rights when the server starts: restart this container", err)
+		}
 		pending = append(pending, err.Error())
 		if _, waits := errors.AsType[waiting](err); !waits && !errors.Is(err, replica.ErrDown) {
 			failed = append(failed, err.Error())
@@ -151,6 +154,9 @@ func (k *Keeper) keep(ctx context.Context, state *State) []error {
 	sources, err := k.ready(ctx)
 	if err != nil {
 		k.work.source = source{} // it may come back with other data
+		return []error{err}
+	}
+	if err := k.startStopped(ctx, sources); err != nil {
 		return []error{err}
 	}
 	own := k.keepOwn(ctx)

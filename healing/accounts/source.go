@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 )
@@ -60,7 +62,7 @@ func (k *Keeper) keepSource(ctx context.Context, sources []watchdog.SourceStatus
 		case !s.pause.over():
 			err = s.pause.why
 		default:
-			err = k.store(ctx, c)
+			err = k.store(ctx, c, src)
 			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, waiting("it was given the right one a moment ago")))
 		}
 	}
@@ -71,7 +73,7 @@ func (k *Keeper) keepSource(ctx context.Context, sources []watchdog.SourceStatus
 	return nil
 }
 
-func (k *Keeper) store(ctx context.Context, c replica.SourceConfig) error {
+func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src watchdog.SourceStatus) error {
 	c.Password = k.work.want.Replication
 	if err := replica.TryLogin(ctx, c); err != nil && !errors.Is(err, replica.ErrUntried) {
 		return err
@@ -79,9 +81,31 @@ func (k *Keeper) store(ctx context.Context, c replica.SourceConfig) error {
 	if err := k.mayChange(ctx); err != nil {
 		return err
 	}
-	if err := k.o.Server.SetSourcePassword(ctx, c); err != nil {
+	_ = statedir.Store(k.stoppedPath(), src.Applier.Running != watchdog.ThreadStopped || src.Applier.Errno != 0) // a full disk holds nothing up
+	if err := errors.Join(k.o.Server.SetSourcePassword(ctx, c), statedir.Remove(k.stoppedPath())); err != nil {
 		return err
 	}
 	k.o.Logger.Info("this replica logs in at its source with the password of the present secret")
 	return nil
+}
+
+// stoppedPath is there while threads stand for a new password, and says whether the applier is
+// among those to be started again.
+func (k *Keeper) stoppedPath() string { return filepath.Join(k.o.StateDir, "threads-stopped.json") }
+
+// startStopped starts what an earlier process has stopped: that would count as an operator's stop.
+func (k *Keeper) startStopped(ctx context.Context, sources []watchdog.SourceStatus) error {
+	var applier bool
+	there, err := statedir.Load(k.stoppedPath(), &applier)
+	if err == nil && !there {
+		return nil
+	}
+	if err == nil && len(sources) == 1 && sources[0].Receiver.Running == watchdog.ThreadStopped {
+		start := k.o.Server.Reconnect
+		if applier {
+			start = k.o.Server.StartApplier
+		}
+		err = start(ctx)
+	}
+	return errors.Join(err, statedir.Remove(k.stoppedPath())) // once: later it may be an operator's
 }

@@ -189,3 +189,6 @@ func (s *Server) EndSessions(ctx context.Context, ids []uint64) error {
 		return nil
 	})
 }
+
+// LacksRight says that a statement was refused for a right that the Server's account has not.
+func LacksRight(err error) bool { return slices.Contains([]uint16{1044, 1227, 1410}, errno(err)) }

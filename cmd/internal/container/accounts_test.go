@@ -22,6 +22,7 @@ import (
 	"resilver/healing/accounts"
 	"resilver/healing/boot"
 	"resilver/healing/mysqld"
+	"resilver/healing/statedir"
 	"resilver/watchdog/replica"
 )
 
@@ -360,6 +361,10 @@ func (c *kept) stored(n *keptNode) {
 }
 
 func (c *kept) stoppedThreads() {
+	c.sql(c.nodes[1], "STOP REPLICA") // as by a sidecar that was killed in the middle of a change
+	must(c.t, statedir.Store(filepath.Join(filepath.Dir(c.nodes[1].ownFile), "threads-stopped.json"), true))
+	c.threads(c.nodes[1], "Yes Yes 0")
+
 	c.sql(c.nodes[1], "STOP REPLICA SQL_THREAD")
 	c.sql(c.nodes[2], "STOP REPLICA IO_THREAD")
 	c.secret.Add(1)
