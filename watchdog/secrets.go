@@ -8,6 +8,8 @@ type Secrets struct {
 	Ended []string `json:"ended"`
 	// Ends says that an operator is ending all older ones here: who has the one in use is to use it.
 	Ends bool `json:"ends"`
+	// Password is the fingerprint of the replication account's, where that is an operator's own.
+	Password string `json:"password"` //nolint:gosec // no password
 	// Pending is what is still made of an ended one here, in words.
 	Pending []string `json:"pending"`
 	// AccountDiffers says that its server has not the replication account of the oldest.

@@ -14,7 +14,7 @@ import (
 const FindingID = "secret"
 
 // Change says how a cluster gets another secret.
-const Change = "add the line `" + newMark + " SECRET` to the secret of every node, with one that `" + Make + "` makes, then run `resilver secret end`"
+const Change = "make one by `" + Make + "`, add it as a line `" + newMark + " SECRET` to the secret of every node, then run `resilver secret end`"
 
 // Findings are what an operator should know of this node's secrets and of those of the others.
 func (r *Ring) Findings(others Others) (out []admin.Finding) {
@@ -31,9 +31,17 @@ func (r *Ring) Findings(others Others) (out []admin.Finding) {
 	case oldest.id == r.outcast:
 		say(watchdog.Fail, "", cure, "the secret of %s, in %s, was ended: it takes no part in the cluster, and changes no account", r.o.Node, source)
 		return out
-	case len(apart) > 0 && !others.most(true, func(p Peer) bool { return p.There && !slices.Contains(apart, p.Node) }):
+	case others.most(false, func(p Peer) bool { return slices.Contains(apart, p.Node) }):
 		say(watchdog.Fail, "", cure, "the secret of %s, in %s, is not that of %s: it takes no part in the cluster, and changes no account", r.o.Node, source, strings.Join(apart, ", "))
 		return out
+	case len(apart) > 0 && !others.most(true, func(p Peer) bool { return p.There && !slices.Contains(apart, p.Node) }):
+		say(watchdog.Fail, "", "compare them, and mend the one that was changed", "the secret of %s, in %s, is not that of %s, and neither has a majority: no account is changed",
+			r.o.Node, source, strings.Join(apart, ", "))
+		return out
+	}
+	if differ := others.Which(r.otherPassword); len(differ) > 0 {
+		say(admin.Warn, "", "give all nodes the same RESILVER_MYSQL_REPLICATION_PASSWORD_FILE, or none",
+			"%s has another password for the replication account than %s: the account gets that of a majority with the primary in it", r.o.Node, strings.Join(differ, ", "))
 	}
 	for _, node := range apart {
 		say(admin.Warn, node, "give it the group's; where it has the new one alone, run `resilver secret end`", "%s has another secret than the group, and takes no part in it", node)
@@ -45,6 +53,9 @@ func (r *Ring) Findings(others Others) (out []admin.Finding) {
 		if why := m.text.Simple(); why != "" {
 			say(admin.Warn, "", "put one in its place that `"+Make+"` makes", "the new secret in %s is not taken: it %s", source, why)
 		}
+	}
+	if last := len(r.file) - 1; last >= 0 && slices.Contains(r.ended, r.file[last].id) {
+		say(admin.Warn, "", "put one in its place that `"+Make+"` makes", "the last secret in %s is not taken: it was ended", source)
 	}
 	switch {
 	case r.unread != nil:

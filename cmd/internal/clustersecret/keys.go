@@ -59,12 +59,21 @@ func materialOf(text string) material {
 
 // parse reads the secrets of a file, the oldest first. A single one is taken as it is.
 func parse(text string) (out []material) {
-	all := strings.Split("\n"+text, "\n"+newMark)
-	if len(all) == 1 {
-		return []material{materialOf(text)}
+	var all []string
+	for i, part := range strings.Split(text, newMark) {
+		last := len(all) - 1
+		// A line that was appended to a file without a final newline has no beginning of its own.
+		if i == 0 || all[last] == "" || strings.HasSuffix(all[last], "\n") || secret.New(strings.TrimSpace(part)).Simple() == "" {
+			all = append(all, part)
+		} else {
+			all[last] += newMark + part
+		}
 	}
 	for _, one := range all {
-		if one = strings.TrimSpace(one); one != "" {
+		if len(all) > 1 {
+			one = strings.TrimSpace(one)
+		}
+		if one != "" {
 			out = append(out, materialOf(one))
 		}
 	}

@@ -71,22 +71,33 @@ func (o Others) ended(valid []string) (n int) {
 }
 
 // oldest is the place of the secret that is the oldest for most voters. Those before it were never
-// the group's, or are ended, and nobody has told.
-func (o Others) oldest(valid []string) int {
+// the group's, or are ended, and nobody has told. This node counts among these where its file has
+// given up its oldest, and that shuts nobody out.
+func (o Others) oldest(valid []string, givenUp bool) int {
 	return max(0, slices.IndexFunc(valid, func(id string) bool {
-		return o.most(false, func(p Peer) bool { return p.Says != nil && p.Uses == id && p.Has()[0] == id })
+		has := func(p Peer) bool { return p.Says != nil && p.Uses == id && p.Has()[0] == id }
+		return slices.ContainsFunc(o, has) && o.most(givenUp && id != valid[0] && !o.lack(id), has)
 	}))
 }
 
-// toUse is the newest secret that shuts nobody out, or that an operator or most voters have chosen.
-// Nobody begins with it while a node is away: that may be the primary, for a moment.
+func (o Others) lack(id string) bool {
+	return slices.ContainsFunc(o, func(p Peer) bool { return p.Lacks(id) })
+}
+
+// toUse is the secret that an operator has chosen, or the only one that most voters let in; else
+// the newest that shuts nobody out. Nobody begins with that while a node is away: it may be the
+// primary, for a moment.
 func (o Others) toUse(own watchdog.Secrets) string {
+	for _, id := range own.Valid[1:] {
+		announces := func(p Peer) bool { return p.Uses == id && p.Says != nil && p.Says.Ends }
+		insists := func(p Peer) bool { return p.Uses == id && p.Says == nil }
+		if own.Uses == id && own.Ends || slices.ContainsFunc(o, announces) || o.most(false, insists) {
+			return id
+		}
+	}
+	all := !slices.ContainsFunc(o, func(p Peer) bool { return p.Has() == nil })
 	for _, id := range slices.Backward(own.Valid[1:]) {
-		uses := func(p Peer) bool { return p.Uses == id }
-		announces := func(p Peer) bool { return uses(p) && p.Says != nil && p.Says.Ends }
-		chosen := own.Uses == id && own.Ends || slices.ContainsFunc(o, announces) || o.most(false, uses)
-		begun := own.Uses == id || slices.ContainsFunc(o, uses) || !slices.ContainsFunc(o, func(p Peer) bool { return p.Has() == nil })
-		if chosen || begun && !slices.ContainsFunc(o, func(p Peer) bool { return p.Lacks(id) }) {
+		if !o.lack(id) && (all || own.Uses == id || slices.ContainsFunc(o, func(p Peer) bool { return p.Uses == id })) {
 			return id
 		}
 	}

@@ -33,18 +33,19 @@ type Options struct {
 type Ring struct {
 	o Options
 
-	mu      sync.Mutex
-	text    string     // as it was read last
-	file    []material // what that has
-	unread  error      // why it has none now
-	valid   []material // the oldest first
-	uses    string
-	ended   []string
-	ends    bool   // see watchdog.Secrets
-	outcast string // the fingerprint of what stands in where all secrets of the file are ended
-	written string // what the files are of
-	stored  int    // how many of ended are on disk
-	unsaved error
+	mu       sync.Mutex
+	text     string     // as it was read last
+	file     []material // what that has
+	unread   error      // why it has none now
+	valid    []material // the oldest first
+	uses     string
+	ended    []string
+	password string // see watchdog.Secrets
+	ends     bool   // see watchdog.Secrets
+	outcast  string // the fingerprint of what stands in where all secrets of the file are ended
+	written  string // what the files are of
+	stored   int    // how many of ended are on disk
+	unsaved  error
 }
 
 // Open reads the secrets, and writes the keys.
@@ -139,7 +140,7 @@ func (r *Ring) Said() watchdog.Secrets {
 }
 
 func (r *Ring) said() watchdog.Secrets {
-	out := watchdog.Secrets{Uses: r.uses, Ended: slices.Clone(r.ended), Ends: r.ends}
+	out := watchdog.Secrets{Uses: r.uses, Ended: slices.Clone(r.ended), Ends: r.ends, Password: r.password}
 	for _, m := range r.valid {
 		out.Valid = append(out.Valid, m.id)
 	}
@@ -156,7 +157,7 @@ func (r *Ring) Hear(others Others) bool {
 	was, own := r.written, r.said()
 	ended := others.ended(own.Valid)
 	r.ended = append(r.ended, own.Valid[:ended]...)
-	oldest := max(ended, others.oldest(own.Valid))
+	oldest := max(ended, others.oldest(own.Valid, index(r.file, own.Valid[0]) < 0))
 	own.Valid = own.Valid[oldest:]
 	r.set(r.valid[oldest], others.toUse(own))
 	return r.written != was
@@ -196,12 +197,22 @@ func (r *Ring) Passwords() (own, replication secret.Secret) {
 	return r.valid[0].ownPassword(), r.valid[0].replicationPassword()
 }
 
-// Agreed says that most voters have this node's oldest secret for theirs.
+// Agreed says that most voters have this node's oldest secret for theirs, and no other password of
+// an operator's own for the replication account.
 func (r *Ring) Agreed(others Others) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := r.valid[0].id
-	return id != r.outcast && others.most(true, func(p Peer) bool { return p.Has() != nil && p.Has()[0] == id })
+	return id != r.outcast && others.most(true, func(p Peer) bool { return p.Has() != nil && p.Has()[0] == id && !r.otherPassword(p) })
+}
+
+func (r *Ring) otherPassword(p Peer) bool { return p.Says != nil && p.Says.Password != r.password }
+
+// OwnPassword tells of a password for the replication account that is not made of the secret.
+func (r *Ring) OwnPassword(password secret.Secret) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.password = materialOf(r.o.Cluster + password.Reveal()).id
 }
 
 // Simple says why the oldest valid secret looks thought up; empty where it does not.

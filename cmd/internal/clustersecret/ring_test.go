@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/config/secret"
 	"resilver/gossip/peer"
 	"resilver/watchdog"
 )
@@ -116,8 +117,13 @@ func TestKeysAsReleased(t *testing.T) {
 	if all, _ := os.ReadDir(n.o.Dir); len(all) != 4 {
 		t.Errorf("the authority's key stays on the node: %v", all)
 	}
-	n.file += "\r\nnew: " + next + "\r"
-	n.has(t, "one secret\nof two lines", "one secret\nof two lines", next)
+	for _, line := range []string{"\r\nnew: " + next + "\r", "new: " + next} { // also where the file had no end of line
+		n.file = "one secret\nof two lines" + line
+		n.has(t, "one secret\nof two lines", "one secret\nof two lines", next)
+	}
+	const words = "this is my new: secret of all nodes"
+	started(t, "db1", words).has(t, words, words)
+	started(t, "db1", "new: "+next).has(t, next, next)
 }
 
 // TestChangeInAnyOrder: however files are changed and nodes look, any two that run accept each
@@ -185,11 +191,13 @@ func TestUsedOnceAllHaveIt(t *testing.T) {
 			t.Error(says)
 		}
 	}
-	for _, n := range c { // it is taken back
-		n.file = old
-	}
+	c = append(c, started(t, "db4", both), started(t, "db5", both))
 	c.settle()
-	c[0].has(t, old, old)
+	c[0].file = old // it is taken back, on one node so far
+	c.settle()
+	for _, n := range c[1:] {
+		n.has(t, old, old, next)
+	}
 }
 
 // TestOldSecretEndsNothing: a thief says what he likes under it.
@@ -216,6 +224,9 @@ func TestEndedForGood(t *testing.T) {
 	c.settle()
 	c[1].start(t)
 	c[1].has(t, next, next)
+	if c[1].file = next + "\nnew: " + old; !strings.Contains(c.says(c[1]), "is not taken: it was ended") {
+		t.Error(c.says(c[1]))
+	}
 	c[2].file = old
 	c[2].start(t)
 	if says := c.says(c[2]); slices.Contains(c[2].Said().Valid, materialOf(old).id) || c[2].Agreed(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was ended") {
@@ -241,6 +252,34 @@ func TestAnotherSecretIsNamed(t *testing.T) {
 	c[0].file = old
 	c.settle()
 	c[0].has(t, old, old)
+
+	two := cluster{c[0], started(t, "db2", other)}
+	if says := two.says(two[0]); !strings.Contains(says, "is not that of db2, and neither has a majority") {
+		t.Error(says)
+	}
+	two[1].file = old
+	two.settle()
+	two[1].has(t, old, old)
+}
+
+// TestOwnPasswordNeedsAMajority: a primary that comes with another one locks nobody out.
+func TestOwnPasswordNeedsAMajority(t *testing.T) {
+	c := three(t, old)
+	for i, agreed := range []bool{false, true} {
+		if c[i].OwnPassword(secret.New("of an operator")); c[0].Agreed(c.seenBy(c[0])) != agreed || !strings.Contains(c.says(c[0]), "db1 has another password") {
+			t.Errorf("with %d nodes: %s", i+1, c.says(c[0]))
+		}
+	}
+}
+
+// TestLinesInAnotherOrder: all follow the node that ends the old secret.
+func TestLinesInAnotherOrder(t *testing.T) {
+	c := three(t, both+"\nnew: "+other)
+	c[0].file = old + "\nnew: " + other + "\nnew: " + next
+	c.settle()
+	defer c[0].Announce(materialOf(next).id)()
+	c.settle()
+	c[1].has(t, next, old, next, other)
 }
 
 // TestFilesThatAreAmiss: a node that runs keeps the group's secret, and says what it has not taken.

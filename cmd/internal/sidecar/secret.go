@@ -58,6 +58,9 @@ func (s *Sidecar) buildSecret() (err error) {
 	k := &sharedSecret{s: s, ring: s.o.Secret, gossips: s.o.Secret.Said().Valid[0], keyFine: time.Now()}
 	k.heard.Store(&clustersecret.Others{})
 	s.secret = k
+	if r := s.cfg.MySQL.Replication; r.User == clustersecret.ReplicationUser && r.PasswordFile != k.ring.File(clustersecret.ReplicationFile) {
+		k.ring.OwnPassword(s.replication)
+	}
 	k.accounts, err = accounts.New(accounts.Options{
 		Server: s.server, Source: mysqld.Live{Server: s.server}.SourceConfig, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
 		User: clustersecret.ReplicationUser, OwnFile: s.cfg.MySQL.PasswordFile, Wanted: k.passwords,
@@ -152,42 +155,57 @@ func (k *sharedSecret) ask(ctx context.Context) clustersecret.Others {
 	}
 }
 
-// askEach asks the members of the group, and before there is one the hosts of the join list.
-func (k *sharedSecret) askEach(ctx context.Context) clustersecret.Others {
+// askEach asks the members of the group. Before there is one, and for those that are not at their
+// last address, it asks the hosts of the join list: gossip may have another key by now.
+func (k *sharedSecret) askEach(ctx context.Context) (out clustersecret.Others) {
 	s := k.s
-	nodes := slices.DeleteFunc(s.nodes(), func(n admin.Member) bool { return !n.Joined })
-	if len(nodes) == 0 {
-		for _, seed := range s.gossip.Expected() {
-			nodes = append(nodes, admin.Member{Address: admin.Text(net.JoinHostPort(hostOf(seed), strconv.Itoa(s.cfg.Cluster.PeerPort))), Votes: true})
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, secretAsk)
-	defer cancel()
-	out := make(clustersecret.Others, len(nodes))
-	var asked sync.WaitGroup
-	for i, n := range nodes {
-		out[i] = clustersecret.Peer{Node: n.Name, Votes: n.Votes}
+	members := slices.DeleteFunc(s.nodes(), func(n admin.Member) bool { return !n.Joined })
+	var addresses []string
+	for _, n := range members {
 		if n.Name != s.cfg.Node.Name {
-			asked.Go(func() { k.note(&out[i], s.port.Client().Secrets(ctx, string(n.Address))) })
+			out, addresses = append(out, clustersecret.Peer{Node: n.Name, Votes: n.Votes}), append(addresses, string(n.Address))
 		}
 	}
-	asked.Wait()
-	return slices.DeleteFunc(out, func(p clustersecret.Peer) bool { return p.Node == s.cfg.Node.Name })
+	if len(members) == 0 || slices.ContainsFunc(members, func(n admin.Member) bool { return !n.Alive }) {
+		for _, seed := range s.gossip.Expected() {
+			if address := net.JoinHostPort(hostOf(seed), strconv.Itoa(s.cfg.Cluster.PeerPort)); !slices.Contains(addresses, address) {
+				addresses = append(addresses, address)
+			}
+		}
+	}
+	for _, shown := range k.askAt(ctx, addresses) {
+		switch i := slices.IndexFunc(out, func(p clustersecret.Peer) bool { return p.Node == shown.Node }); {
+		case len(members) == 0 && shown.Node != s.cfg.Node.Name:
+			out = append(out, k.peerOf(shown, true))
+		case i >= 0 && out[i].Uses == "":
+			out[i] = k.peerOf(shown, out[i].Votes)
+		}
+	}
+	return out
 }
 
-// note takes what was shown at a node's address for that node's, unless another has the address by now.
-func (k *sharedSecret) note(p *clustersecret.Peer, shown peer.Shown) {
-	if shown.Node == "" || p.Node != "" && p.Node != shown.Node {
-		return
+func (k *sharedSecret) askAt(ctx context.Context, addresses []string) []peer.Shown {
+	ctx, cancel := context.WithTimeout(ctx, secretAsk)
+	defer cancel()
+	out := make([]peer.Shown, len(addresses))
+	var asked sync.WaitGroup
+	for i, address := range addresses {
+		asked.Go(func() { out[i] = k.s.port.Client().Secrets(ctx, address) })
 	}
-	p.Node, p.There, p.Uses, p.Says = shown.Node, true, shown.Authority, shown.Says
+	asked.Wait()
+	return out
+}
+
+func (k *sharedSecret) peerOf(shown peer.Shown, votes bool) clustersecret.Peer {
+	p := clustersecret.Peer{Node: shown.Node, Votes: votes, There: shown.Node != "", Uses: shown.Authority, Says: shown.Says}
 	if k.s.cfg.Cluster.TLS.Cert == k.ring.File(clustersecret.CertFile) || p.Uses == "" {
-		return
+		return p
 	}
 	// The certificates are an operator's own, and vouch for what a node says.
 	if p.Uses = k.ring.Said().Valid[0]; p.Says != nil {
 		p.Uses = p.Says.Uses
 	}
+	return p
 }
 
 // said is what this node has now; nothing outside containers.

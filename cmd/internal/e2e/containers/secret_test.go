@@ -168,7 +168,8 @@ func accountIsAltered(c *cluster) {
 		}
 		return nil
 	})
-	c.says("db3", "doctor", "replication-account")
+	c.says("db3", "doctor --all", "replication-account")
+	c.says("db3", "doctor", "nothing to mend")
 	c.stops("db1")
 	c.sql("db2", c.engine.promote...)
 	c.docker("exec", c.container("db2"), "resilver", "accept", "--role-only", "db2")
@@ -202,7 +203,7 @@ func (c *cluster) resilver(node string, args ...string) (string, error) {
 func (c *cluster) says(node, command, text string) {
 	c.t.Helper()
 	c.eventually(node+" says "+text, func() error {
-		if said, _ := c.resilver(node, command); !strings.Contains(said, text) {
+		if said, _ := c.resilver(node, strings.Fields(command)...); !strings.Contains(said, text) {
 			return errors.New(said)
 		}
 		return nil
