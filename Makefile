@@ -262,12 +262,15 @@ suite_trixie   = TestSetupTrixie
 suite_mysql    = TestSetupMySQL
 suite_hand     = TestHeal
 suite_containers = TestContainersMariaDB|TestContainersMySQL
-suite_secret   = TestSecretMariaDB|TestSecretMySQL
+suite_secret   = TestSecretMariaDB
+suite_secret-mysql = TestSecretMySQL
 of_containers  = ./cmd/internal/e2e/containers
 of_secret      = $(of_containers)
+of_secret-mysql = $(of_containers)
 system_hand       = bookworm
 system_containers = (trixie|mysql)
-system_secret     = $(system_containers)
+system_secret     = trixie
+system_secret-mysql = mysql
 system         = $(or $(system_$(SUITE)),$(SUITE))
 SUITE         ?=
 
@@ -276,8 +279,8 @@ images: docker debootstrap ## make the systems that make systemd starts, ahead o
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/internal/e2e/systemd
 
 .PHONY: systemd
-systemd: docker cc debootstrap rpm ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers or secret for those of docker compose
-	@[ -z '$(SUITE)' ] || [ -n '$(suite_$(SUITE))' ] || { echo "there is no SUITE=$(SUITE): bookworm, trixie, mysql, hand, containers, secret" >&2; exit 2; }
+systemd: docker cc debootstrap rpm ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers, secret or secret-mysql for those of docker compose
+	@[ -z '$(SUITE)' ] || [ -n '$(suite_$(SUITE))' ] || { echo "there is no SUITE=$(SUITE): bookworm, trixie, mysql, hand, containers, secret, secret-mysql" >&2; exit 2; }
 	@mkdir -p .lab
 	@echo "go test $(or $(of_$(SUITE)),./cmd/internal/e2e/systemd) $(SUITE)  (all of its output goes to .lab/systemd.log)"
 	@go test -race -tags proof -timeout 25m -parallel 3 -count=1 -v $(if $(SUITE),-run '^($(suite_$(SUITE)))$$') $(or $(of_$(SUITE)),./cmd/internal/e2e/systemd) \
