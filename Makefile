@@ -111,14 +111,14 @@ series: build cc
 .PHONY: promtool
 promtool:
 	@command -v promtool >/dev/null || .servers/promtool/bin/promtool --version >/dev/null 2>&1 || \
-		sh cmd/internal/lab/get-server.sh promtool .servers/promtool
+		sh cmd/resilver-lab/lab/get-server.sh promtool .servers/promtool
 
 .PHONY: demo
 demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 for that one
 	bin/resilver-lab demo --engine $(ENGINE) --server '$(SERVER)'
 
 PARTS   ?= copy repair rejoin scan
-results  = cmd/internal/lab/bench/results
+results  = cmd/resilver-lab/bench/results
 sizes_copy   = --data 2GiB
 sizes_repair = --small 100MB --data 3GB
 sizes_rejoin = --small 200MB --data 4GB
@@ -159,7 +159,7 @@ crash: ## disturb a modelled rebuild at every point, in a minute; RESILVER_SEED=
 	RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 go test -trimpath -count=1 ./healing/crash
 
 # Packages are tested in this order; the longest must not begin last.
-longest := ./cmd/internal/e2e ./watchdog/replica ./healing/method
+longest := ./cmd/resilver-lab/e2e ./watchdog/replica ./healing/method
 
 .PHONY: test
 test: series crash ## run the tests, on real servers, with the race detector
@@ -192,7 +192,7 @@ disks:
 # The quick tests of the package, which make test runs, are none of the proofs. One
 # is in every part: all others have networks that are whole.
 PART ?= 1/1
-proofs = $(sort TestCutAtStop $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/internal/e2e/proof_*_test.go | cut -c 6- | sort | \
+proofs = $(sort TestCutAtStop $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/resilver-lab/e2e/proof_*_test.go | cut -c 6- | sort | \
 	awk -v part=$(PART) 'BEGIN {split(part, p, "/")} NR % p[2] == p[1] % p[2]'))
 empty :=
 
@@ -210,7 +210,7 @@ seen = $(filter TestWritesFollowThePrimary TestBalancerFile TestReadsGoOnThrough
 proof: disks networks $(if $(seen),clients) cc lab ## run the long proofs on real clusters: faults, crashes, refusals; PART=2/3 for a third of them
 	@mkdir -p .lab
 	@echo "$(words $(proofs)) proofs, part $(PART)  (all of their output goes to .lab/proof.log)"
-	@go test -race -tags proof -timeout 50m -parallel 4 -count=1 -v -run '^($(subst $(empty) ,|,$(strip $(proofs))))$$' ./cmd/internal/e2e \
+	@go test -race -tags proof -timeout 50m -parallel 4 -count=1 -v -run '^($(subst $(empty) ,|,$(strip $(proofs))))$$' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/proof.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^--- |DATA RACE') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/proof.log:"; awk '$(said)' .lab/proof.log; \
 		.ci/again .lab/proof.log -race -tags proof -timeout 50m; }; \
@@ -220,7 +220,7 @@ proof: disks networks $(if $(seen),clients) cc lab ## run the long proofs on rea
 faults: build cc lab ## bring about every fault of the lab on both engines, and see what the sidecars make of it
 	@mkdir -p .lab
 	@echo "TestFaults  (all of its output goes to .lab/faults.log)"
-	@go test -race -tags proof -timeout 15m -count=1 -v -run '^TestFaults$$' ./cmd/internal/e2e \
+	@go test -race -tags proof -timeout 15m -count=1 -v -run '^TestFaults$$' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/faults.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/faults.log:"; awk '$(said)' .lab/faults.log; exit 1; }; \
 		sleep 1; $(call slowest,.lab/faults.log)
@@ -235,7 +235,7 @@ chaos: disks build cc lab ## kill programs and cut the power in the middle of re
 	@grep -qsF '"$(VERSION)"' .lab/crash.json || $(MAKE) --no-print-directory crash
 	@echo "some of the crash matrix, for $(MINUTES) minutes  (all of its output goes to .lab/chaos.log)"
 	@failed=0; RESILVER_CHAOS=$(CURDIR)/.lab/chaos.jsonl RESILVER_CHAOS_REVISION=$(VERSION) RESILVER_CHAOS_SEED=$(SEED) RESILVER_CHAOS_CELLS='$(CELLS)' RESILVER_CHAOS_MINUTES=$(MINUTES) \
-		go test -race -tags proof -timeout $$(($(MINUTES) + 30))m -count=1 -v -run TestInvariant5CrashMatrix ./cmd/internal/e2e \
+		go test -race -tags proof -timeout $$(($(MINUTES) + 30))m -count=1 -v -run TestInvariant5CrashMatrix ./cmd/resilver-lab/e2e \
 		> >(tee .lab/chaos.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE|cells to choose from|back in service after|cells are left') 2>&1 || failed=$$?; \
 		bin/resilver-lab reliability --from .lab/chaos.jsonl --markdown docs/reliability.md; exit $$failed
 
@@ -244,7 +244,7 @@ hiccups: networks cc lab ## see that no replica is rebuilt for nothing: MINUTES=
 	@mkdir -p .lab
 	@echo "hiccups for $(MINUTES) minutes  (all of their output goes to .lab/hiccups.log)"
 	@RESILVER_HICCUPS_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
-		go test -race -tags proof -timeout $$(($(MINUTES) + 20))m -count=1 -v -run '^TestHiccups$$' ./cmd/internal/e2e \
+		go test -race -tags proof -timeout $$(($(MINUTES) + 20))m -count=1 -v -run '^TestHiccups$$' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/hiccups.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^ *--- |DATA RACE|^ +[0-9.]+ s  db|for nothing') 2>&1
 
 .PHONY: divergence
@@ -252,7 +252,7 @@ divergence: cc lab ## change replicas behind replication's back, and see that th
 	@mkdir -p .lab
 	@echo "diverging replicas for $(MINUTES) minutes  (all of their output goes to .lab/divergence.log)"
 	@RESILVER_DIVERGENCE_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
-		go test -race -tags proof -timeout $$(($(MINUTES) + 20))m -count=1 -v -run '^Test(Divergence|Scan)$$' ./cmd/internal/e2e \
+		go test -race -tags proof -timeout $$(($(MINUTES) + 20))m -count=1 -v -run '^Test(Divergence|Scan)$$' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/divergence.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^ *--- |DATA RACE|RESILVER_SEED=| rounds: |again after|rows differ|never had') 2>&1
 
 # The tests of each suite, and the system that its machines have. One takes 3 to 7
@@ -264,7 +264,7 @@ suite_hand     = TestHeal
 suite_containers = TestContainersMariaDB|TestContainersMySQL
 suite_secret   = TestSecretMariaDB
 suite_secret-mysql = TestSecretMySQL
-of_containers  = ./cmd/internal/e2e/containers
+of_containers  = ./cmd/resilver-lab/e2e/containers
 of_secret      = $(of_containers)
 of_secret-mysql = $(of_containers)
 system_hand       = bookworm
@@ -276,14 +276,14 @@ SUITE         ?=
 
 .PHONY: images
 images: docker debootstrap ## make the systems that make systemd starts, ahead of time
-	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/internal/e2e/systemd
+	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
 systemd: docker cc debootstrap rpm ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers, secret or secret-mysql for those of docker compose
 	@[ -z '$(SUITE)' ] || [ -n '$(suite_$(SUITE))' ] || { echo "there is no SUITE=$(SUITE): bookworm, trixie, mysql, hand, containers, secret, secret-mysql" >&2; exit 2; }
 	@mkdir -p .lab
-	@echo "go test $(or $(of_$(SUITE)),./cmd/internal/e2e/systemd) $(SUITE)  (all of its output goes to .lab/systemd.log)"
-	@go test -race -tags proof -timeout 25m -parallel 3 -count=1 -v $(if $(SUITE),-run '^($(suite_$(SUITE)))$$') $(or $(of_$(SUITE)),./cmd/internal/e2e/systemd) \
+	@echo "go test $(or $(of_$(SUITE)),./cmd/resilver-lab/e2e/systemd) $(SUITE)  (all of its output goes to .lab/systemd.log)"
+	@go test -race -tags proof -timeout 25m -parallel 3 -count=1 -v $(if $(SUITE),-run '^($(suite_$(SUITE)))$$') $(or $(of_$(SUITE)),./cmd/resilver-lab/e2e/systemd) \
 		> >(tee .lab/systemd.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^ *--- |DATA RACE') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/systemd.log:"; awk '$(said)' .lab/systemd.log; \
 		.ci/again .lab/systemd.log -race -tags proof -timeout 25m; }
@@ -298,7 +298,7 @@ lint: ## check format, go vet and the linters of .golangci.yml
 
 .PHONY: screenshots
 screenshots: clients cc lab ## take the manual's pictures of the status page anew, from a real rebuild
-	RESILVER_SCREENSHOTS=$(CURDIR)/docs go test -race -tags proof -timeout 10m -count=1 -run '^TestStatusPage$$' ./cmd/internal/e2e
+	RESILVER_SCREENSHOTS=$(CURDIR)/docs go test -race -tags proof -timeout 10m -count=1 -run '^TestStatusPage$$' ./cmd/resilver-lab/e2e
 
 .PHONY: docs
 docs: ## write the lists in the manual that are made from the code

@@ -12,8 +12,8 @@ import (
 	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
 
-	"resilver/cmd/internal/lab"
-	"resilver/cmd/internal/lab/bench"
+	"resilver/cmd/resilver-lab/bench"
+	"resilver/cmd/resilver-lab/lab"
 	"resilver/config"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/cmd/internal/lab/bench"
+	"resilver/cmd/resilver-lab/bench"
 )
 
 // saved is a file of results as -o json prints them.

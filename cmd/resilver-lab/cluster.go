@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"resilver/cmd/internal/lab"
+	"resilver/cmd/resilver-lab/lab"
 )
 
 func upCmd(dir *string) *cobra.Command {

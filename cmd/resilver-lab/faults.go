@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"resilver/cmd/internal/lab"
+	"resilver/cmd/resilver-lab/lab"
 )
 
 func breakCmd(dir *string) *cobra.Command {

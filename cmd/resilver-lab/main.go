@@ -1,6 +1,6 @@
 // Command resilver-lab runs real clusters on this machine, breaks them, and
 // looks whether they healed. Here are its commands and flags; what they do is in
-// cmd/internal/lab.
+// cmd/resilver-lab/lab.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"resilver/cmd/internal/lab"
+	"resilver/cmd/resilver-lab/lab"
 	"resilver/quote"
 )
 

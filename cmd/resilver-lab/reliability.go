@@ -9,7 +9,7 @@ import (
 	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
 
-	"resilver/cmd/internal/lab/chaos"
+	"resilver/cmd/resilver-lab/chaos"
 )
 
 func reliabilityCmd() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 )
 
 // The properties are as systemd 252 gives them for mariadb.service; the rest
-// is proved on a real one by cmd/internal/e2e/systemd.
+// is proved on a real one by cmd/resilver-lab/e2e/systemd.
 func TestSystemdStatus(t *testing.T) {
 	const now = time.Hour
 	second := uint64(time.Second / time.Microsecond)

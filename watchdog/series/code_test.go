@@ -81,7 +81,7 @@ func TestTheLabAndTests(t *testing.T) {
 			t.Errorf("%s: not every MySQL knows %q", at, newer)
 		}
 	}
-	literals(t, "../../cmd/internal/lab", hold)
+	literals(t, "../../cmd/resilver-lab", hold)
 	for _, dir := range []string{"../replica", "../../healing", "../../cmd"} {
 		literalsOf(t, dir, true, hold)
 	}

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"resilver/cmd/internal/clustersecret"
-	"resilver/cmd/internal/lab"
+	"resilver/cmd/resilver-lab/lab"
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing/accounts"

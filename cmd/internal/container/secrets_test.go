@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/internal/clustersecret"
-	"resilver/cmd/internal/lab"
+	"resilver/cmd/resilver-lab/lab"
 	"resilver/config"
 	"resilver/healing/boot"
 	"resilver/healing/private"

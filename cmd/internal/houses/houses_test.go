@@ -26,6 +26,9 @@ const (
 	forAll   = " may be imported by all"
 )
 
+// lab may import everything, and nothing else may import it or what lies below it.
+const lab = "cmd/resilver-lab"
+
 var quoted = regexp.MustCompile("`([^`]+)`")
 
 // table is what the page allows.
@@ -149,15 +152,21 @@ func TestImportsGoDownOrToWatchdog(t *testing.T) {
 			t.Fatal(err)
 		}
 		house := strings.TrimPrefix(p.ImportPath, "resilver/")
-		if below, is := strings.CutPrefix(house, "cmd/internal/"); is && below != "" {
+		switch {
+		case strings.HasPrefix(house, "cmd/internal/"):
 			house = "cmd/internal/…"
+		case strings.HasPrefix(house, lab):
+			house = lab
 		}
 		if _, known := table.may[house]; !known && !slices.Contains(table.free, house) {
 			t.Errorf("%s is no house of docs/architecture.md", house)
 		}
 		for _, imported := range p.Imports {
-			if ours, is := strings.CutPrefix(imported, "resilver/"); is && !table.allows(house, ours) {
+			switch ours, is := strings.CutPrefix(imported, "resilver/"); {
+			case is && !table.allows(house, ours):
 				t.Errorf("%s imports %s, which the table does not allow", house, ours)
+			case is && house != lab && strings.HasPrefix(ours, lab):
+				t.Errorf("%s imports %s: the lab is no part of the product", p.ImportPath, ours)
 			}
 		}
 	}

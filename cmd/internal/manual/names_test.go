@@ -89,7 +89,7 @@ func TestKeysExist(t *testing.T) {
 
 // TestTestsExist: a test that is named as a proof is there.
 func TestTestsExist(t *testing.T) {
-	short := map[string]string{"e2e": "cmd/internal/e2e", "systemd": "cmd/internal/e2e/systemd"}
+	short := map[string]string{"e2e": "cmd/resilver-lab/e2e", "systemd": "cmd/resilver-lab/e2e/systemd"}
 	sources := map[string]string{}
 	for _, p := range pages(t) {
 		for _, code := range p.code {

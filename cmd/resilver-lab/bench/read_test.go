@@ -1,0 +1,67 @@
+package bench
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+func TestUsageOfSelf(t *testing.T) {
+	u, err := usageOf(os.Getpid())
+	if err != nil || u.rss <= u.anonymous || u.anonymous <= 0 || u.cpu < 0 {
+		t.Errorf("this process uses %+v, %v", u, err)
+	}
+	if _, err := usageOf(-1); err == nil {
+		t.Error("a process that does not exist has a usage")
+	}
+}
+
+func TestDiskOf(t *testing.T) {
+	for dir, want := range map[string]string{"/proc/self": "proc, proc", "/no/such/directory": ""} {
+		if got := diskOf(dir); got != want {
+			t.Errorf("%s lies on %q, want %q", dir, got, want)
+		}
+	}
+}
+
+func TestWithin(t *testing.T) {
+	at := func(s float64) time.Time { return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second))) }
+	commits := []timed{{at(0), 5 * time.Second}, {at(6), time.Second}, {at(9.9), 3 * time.Second}, {at(20), 9 * time.Second}}
+	if got := within(slices.Clone(commits), at(5.5), at(10)); len(got) != 2 || got[0] != commits[1] || got[1] != commits[2] {
+		t.Errorf("%v, want the two in the middle: the first ended before, the last began after", got)
+	}
+	if got := within(slices.Clone(commits), at(15), at(16)); len(got) != 0 {
+		t.Errorf("%v, want none", got)
+	}
+}
+
+func TestSteps(t *testing.T) {
+	r := &watchdog.Record{Steps: []watchdog.StepTime{{Name: watchdog.StepPreflight, Seconds: 1}, {Name: watchdog.StepStage, Seconds: 4}, {Name: watchdog.StepStop, Seconds: 0.5}}}
+	if got := lab.StepSeconds(r, watchdog.StepStage); got != 4 {
+		t.Errorf("stage took %v, want 4", got)
+	}
+	if got := lab.StepSeconds(r, watchdog.Steps()...); got != 5.5 {
+		t.Errorf("all steps took %v, want 5.5", got)
+	}
+}
+
+func TestCopiedPosition(t *testing.T) {
+	dir := t.TempDir()
+	if got, err := copiedPosition(dir); err == nil {
+		t.Errorf("a copy without a position has %q", got)
+	}
+	file := filepath.Join(dir, "xtrabackup_binlog_info")
+	for text, want := range map[string]string{"binlog.000001\t2253\t0-1-10\n": "0-1-10", "binlog.000001\t2253\n": "", "": ""} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := copiedPosition(dir); got != want || (err == nil) != (want != "") {
+			t.Errorf("the position in %q is %q, %v, want %q", text, got, err, want)
+		}
+	}
+}

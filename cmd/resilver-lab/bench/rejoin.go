@@ -1,0 +1,155 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+// ownTransactions are what an old primary has made while nobody replicated from it.
+const ownTransactions = 100
+
+// What is measured is from the moment when the old primary answers, closed by its option file,
+// and its sidecar is started, until both threads of its replication run.
+var (
+	homeClean  = Figure{Name: "home.clean", Text: "an old primary with nothing of its own", Unit: seconds}
+	homeOwn    = Figure{Name: "home.own", Text: "one with 100 transactions of its own", Unit: seconds}
+	homeCopied = Figure{Name: "home.copied", Text: "one that lacks purged logs, by a copy", Unit: seconds}
+)
+
+// declaredRejoin are the figures of old primaries in the order of the document.
+func declaredRejoin(sizes []int) (fs figures) {
+	for _, mb := range sizes {
+		fs.declare(fmt.Sprintf("From its return to its replicating, with %d MB", mb), homeClean.of(mb), homeOwn.of(mb), homeCopied.of(mb))
+	}
+	return fs
+}
+
+// rejoinGoals are the project's for old primaries that come back.
+func rejoinGoals(largest int) []goal {
+	clean, own, copied := homeClean.of(largest), homeOwn.of(largest), homeCopied.of(largest)
+	return []goal{
+		{"a return without anything of its own against a copy", nil, ratio(clean, copied), 1, false, times},
+		{"a return with transactions of its own against a copy", nil, ratio(own, copied), 1, false, times},
+	}
+}
+
+// rejoins measures how an old primary becomes a replica of the one that has taken its place.
+func (b *bench) rejoins(ctx context.Context) (*Result, error) {
+	sizes := slices.Compact(b.sizes())
+	b.figures = declaredRejoin(sizes)
+	b.set = map[string]string{"policy.errant": "archive", "policy.broken_for": "1100ms", "policy.errant_confirm": "500ms"}
+	for _, mb := range sizes {
+		if err := b.withLab(ctx, mb, b.rejoinsIn); err != nil {
+			return nil, err
+		}
+	}
+	return b.judged(rejoinGoals(b.DataMB)), nil
+}
+
+func (b *bench) rejoinsIn(ctx context.Context, s *site) error {
+	none := func(context.Context) error { return nil }
+	if err := closes(s.primary.OptionFile()); err != nil {
+		return err
+	}
+	if err := s.recorded(ctx); err != nil {
+		return err
+	}
+	if err := s.rounds(ctx, "primaries die", []measure{
+		s.comesHome(homeClean.of(s.mb), string(watchdog.RungFollow), none, none),
+		s.comesHome(homeOwn.of(s.mb), watchdog.MethodRewind, s.writesAlone, s.goesOn),
+	}); err != nil {
+		return err
+	}
+	return s.take(ctx, s.comesHome(homeCopied.of(s.mb), "", none, s.purges)) // no goal goes by the time that it takes
+}
+
+// comesHome has the primary's machine die after last, and the replica take its place, who does
+// next; then the old one comes back. Without a method, it is one that copies.
+func (s *site) comesHome(f Figure, method string, last, next func(context.Context) error) measure {
+	return measure{f.Text, func(ctx context.Context) error {
+		old := s.primary
+		dies := func(ctx context.Context) error { return errors.Join(old.Die(), s.replica.TakeOver(ctx, s.donor)) }
+		if err := inTurn(ctx, last, dies); err != nil {
+			return err
+		}
+		s.primary, s.replica = s.replica, old
+		if err := inTurn(ctx, s.recorded, next, old.StartServer); err != nil {
+			return err
+		}
+		began := time.Now()
+		if err := old.StartSidecar(); err != nil {
+			return err
+		}
+		if err := lab.Poll(ctx, healDeadline, quickPace, old.Name+" to replicate", old.Replicating); err != nil {
+			return err
+		}
+		s.note(f, time.Since(began).Seconds())
+		return s.cameBy(ctx, method, began)
+	}}
+}
+
+// recorded waits until the sidecars hold the primary for it.
+func (s *site) recorded(ctx context.Context) error {
+	return s.c.WaitRecorded(ctx, s.primary, bootDeadline)
+}
+
+// closes has a server come up closed to writers, as the option files of replicas do.
+func closes(optionFile string) error {
+	f, err := os.OpenFile(optionFile, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString("\nread_only=ON\n")
+	return errors.Join(err, f.Close())
+}
+
+// cameBy waits until the history says how the old primary became a replica.
+func (s *site) cameBy(ctx context.Context, method string, since time.Time) error {
+	r, err := s.healed(ctx, since)
+	if err != nil {
+		return err
+	}
+	if r.Method != method && (method != "" || r.Bytes == 0) {
+		return fmt.Errorf("it came back by %s, with %d bytes copied", r.Method, r.Bytes)
+	}
+	s.saySteps(r)
+	return nil
+}
+
+// writesAlone has the primary make transactions that no other node gets.
+func (s *site) writesAlone(ctx context.Context) error {
+	if err := errors.Join(s.replica.SQL(ctx, "STOP REPLICA"), s.donor.SQL(ctx, "STOP REPLICA")); err != nil {
+		return err
+	}
+	return s.primary.SQL(ctx, changes(s.mb, ownTransactions)...)
+}
+
+// goesOn has the new primary number further than the old one has: on MariaDB that one waits
+// for it.
+func (s *site) goesOn(ctx context.Context) error {
+	return s.primary.SQL(ctx, changes(s.mb, 2*ownTransactions)...)
+}
+
+// changes are of rows at equal distances, each a transaction.
+func changes(mb, n int) (out []string) {
+	apart := mb * lab.RowsPerMB / (n + 1)
+	for _, where := range scattered(apart, apart*n, 1) {
+		out = append(out, touch+where)
+	}
+	return out
+}
+
+// purges has the new primary purge what the old one lacks.
+func (s *site) purges(ctx context.Context) error {
+	if err := s.primary.SQL(ctx, touch+" WHERE id = 1", "FLUSH BINARY LOGS"); err != nil {
+		return err
+	}
+	return s.primary.PurgeLogs(ctx, bootDeadline)
+}

@@ -1,0 +1,49 @@
+package bench
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestRejoinGoals: an old primary that needs no copy must be back before one that does.
+func TestRejoinGoals(t *testing.T) {
+	for own, met := range map[float64]bool{5: true, 15: false} {
+		fs := declaredRejoin([]int{20, 200})
+		fs.add(homeClean.of(200).Name, 4)
+		fs.add(homeOwn.of(200).Name, own)
+		fs.add(homeCopied.of(200).Name, 10)
+		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", Figures: fs, Verdicts: judge(rejoinGoals(200), lab.MariaDB, fs)}
+		if r.Met() != met {
+			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
+		}
+		page, err := Document([]*Result{&r})
+		if err != nil || !strings.Contains(string(page), "| one that lacks purged logs, by a copy | 10.00 s | 10.00 |\n\n## How") {
+			t.Errorf("%v\n%s", err, page)
+		}
+	}
+}
+
+// TestChanges: each is of a row that every table of that size has.
+func TestChanges(t *testing.T) {
+	if got := changes(1, ownTransactions); len(got) != ownTransactions || got[0] == got[1] {
+		t.Errorf("%d changes: %.200v", len(got), got)
+	}
+}
+
+// TestCloses: the line has a line of its own, whatever the file ends with.
+func TestCloses(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "my.cnf")
+	if err := os.WriteFile(file, []byte("[mysqld]\nport=1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := closes(file); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(file); err != nil || string(text) != "[mysqld]\nport=1\nread_only=ON\n" {
+		t.Errorf("%q, %v", text, err)
+	}
+}

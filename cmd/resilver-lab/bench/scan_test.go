@@ -1,0 +1,117 @@
+package bench
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// scanned is a result of comparisons that meets each goal at its limit, but for what is given.
+func scanned(engine string, given map[string]float64) *Result {
+	fs := declaredScan(engine)
+	for i := range fs {
+		value := 10.0
+		switch fs[i].Name {
+		case byScan.commit.Name:
+			value = 30
+		case byTool.commit.Name:
+			value = 50
+		}
+		if v, there := given[fs[i].Name]; there {
+			value = v
+		}
+		fs.add(fs[i].Name, value)
+	}
+	return &Result{Part: OfScan, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only scan", Rounds: 1,
+		Figures: fs, Verdicts: judge(scanGoals, engine, fs)}
+}
+
+// TestScanGoals: each is met at its limit, and missed beyond it.
+func TestScanGoals(t *testing.T) {
+	if r := scanned(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals) {
+		t.Errorf("%+v", r.Verdicts)
+	}
+	for goal, name := range []string{byScan.time.Name, byScan.commit.Name} {
+		for i, v := range scanned(lab.MariaDB, map[string]float64{name: 31}).Verdicts {
+			if v.Met == (i == goal) {
+				t.Errorf("with %s at 31, %q is %s", name, v.Goal, v.Word())
+			}
+		}
+	}
+}
+
+// TestLongerCommits: where commits hardly take longer beside either, noise is not held against
+// noise, and nothing is judged that was not measured.
+func TestLongerCommits(t *testing.T) {
+	for _, c := range []struct{ without, ours, theirs, want float64 }{
+		{10, 30, 50, 0.5}, {10, 9, 50, 0}, {10, 11, 10.1, 0.5}, {10, 14, 8, 2},
+	} {
+		fs := declaredScan(lab.MariaDB)
+		fs.add(noScan.commit.Name, c.without)
+		fs.add(byScan.commit.Name, c.ours)
+		if _, measured := longerCommits(fs); measured {
+			t.Error("judged without the other's commits")
+		}
+		fs.add(byTool.commit.Name, c.theirs)
+		if got, measured := longerCommits(fs); got != c.want || !measured {
+			t.Errorf("%+v: %v, %t", c, got, measured)
+		}
+	}
+}
+
+// TestScanPage: each engine has its own table, and one without goals has none of them.
+func TestScanPage(t *testing.T) {
+	page, err := Document([]*Result{scanned(lab.MySQL, nil), scanned(lab.MariaDB, nil)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "## All rows compared\n")
+	mysql, mariadb, found := strings.Cut(section, "### mariadb 1.2.3, all rows\n")
+	if !found || !strings.Contains(mysql, "### mysql 1.2.3, all rows\n") || strings.Contains(mysql, "| goal |") {
+		t.Errorf("the page has\n%s", section)
+	}
+	for _, want := range []string{"| 0.50 × | ≤ 0.5 × | met |", "| " + byTool.time.Text + " | 10.00 s | 10.00 |"} {
+		if !strings.Contains(mariadb, want) || strings.Contains(mysql, want) {
+			t.Errorf("the page does not say %q of MariaDB alone:\n%s", want, section)
+		}
+	}
+}
+
+// TestMayChecksum: who lacks the other tool is told how to get it, and MySQL needs none.
+func TestMayChecksum(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	if err := mayChecksum(lab.MariaDB); err == nil || !strings.Contains(err.Error(), "apt-get install percona-toolkit") {
+		t.Errorf("without the program: %v", err)
+	}
+	if err := mayChecksum(lab.MySQL); err != nil {
+		t.Errorf("MySQL is measured without it: %v", err)
+	}
+}
+
+func TestSlowest(t *testing.T) {
+	for n, want := range map[int]time.Duration{1: 1, 99: 99, 100: 99, 101: 100, 1000: 990} {
+		var commits []timed
+		for i := n; i > 0; i-- {
+			commits = append(commits, timed{took: time.Duration(i)})
+		}
+		if got := slowest(commits); got != want {
+			t.Errorf("the slowest hundredth of %d begins at %d, want %d", n, got, want)
+		}
+	}
+}
+
+// TestAddOrChange: every changed row is there.
+func TestAddOrChange(t *testing.T) {
+	s := &site{bench: &bench{Options: Options{DataMB: 1}}}
+	seen := map[string]bool{}
+	for turn := range 2 * lab.RowsPerMB {
+		if text := s.addOrChange(turn); turn%2 == 1 {
+			seen[text] = true
+		}
+	}
+	if seen[touch+" WHERE id = 0"] || seen[touch+" WHERE id = 901"] || len(seen) < 400 {
+		t.Errorf("%d rows of %d are changed", len(seen), lab.RowsPerMB)
+	}
+}

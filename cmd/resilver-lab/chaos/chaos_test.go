@@ -1,0 +1,129 @@
+package chaos
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestCells: every point has a cell for every column, once, and where mysqld
+// is down on purpose its supervisor stands in for it.
+func TestCells(t *testing.T) {
+	for _, engine := range lab.Engines() {
+		all := Cells(engine)
+		if len(all) != len(Points())*len(Columns()) {
+			t.Errorf("%s: %d cells of %d points", engine, len(all), len(Points()))
+		}
+		seen := map[Cell]bool{}
+		for _, c := range all {
+			if seen[c] {
+				t.Errorf("%s twice", c)
+			}
+			seen[c] = true
+			if down := down(c.Point); c.Victim == Mysqld && down || c.Victim == Supervisor && !down {
+				t.Errorf("%s: is mysqld down there? %t", c, down)
+			}
+		}
+	}
+	if !Survives("stop.end") || !Survives("settle.end") || Survives("stop.ending") || Survives("preflight.begin") {
+		t.Error("a rebuild goes on from stop.end on, and not before")
+	}
+}
+
+// TestDiagonal: each point once, on one of the engines, and every victim as
+// often as any other on each; a supervisor too.
+func TestDiagonal(t *testing.T) {
+	at := map[string]int{}
+	for _, engine := range lab.Engines() {
+		turns := map[Victim]int{}
+		diagonal := Diagonal(engine)
+		for _, c := range diagonal {
+			if !slices.Contains(Cells(engine), c) {
+				t.Errorf("%s is no cell", c)
+			}
+			at[c.Point]++
+			turns[c.Victim]++
+		}
+		if turns[Supervisor] == 0 {
+			t.Errorf("%s: no supervisor is killed: %v", engine, turns)
+		}
+		turns[Mysqld] += turns[Supervisor]
+		for _, victim := range Columns() {
+			if n, share := turns[victim], len(diagonal)/len(Columns()); n < share || n > share+1 {
+				t.Errorf("%s: %s has %d turns of %d: %v", engine, victim, n, len(diagonal), turns)
+			}
+		}
+	}
+	for _, point := range Points() {
+		if at[point] != 1 {
+			t.Errorf("%s: %d times", point, at[point])
+		}
+	}
+}
+
+// TestShuffled: a seed is an order and the pauses, of which a part of the
+// cells has the same.
+func TestShuffled(t *testing.T) {
+	all := Cells(lab.MySQL)
+	first, pauses := Shuffled(all, 7)
+	again, _ := Shuffled(all, 7)
+	other, _ := Shuffled(all, 8)
+	if !slices.Equal(first, again) || slices.Equal(first, other) || slices.Equal(first, all) {
+		t.Error("the order does not follow the seed")
+	}
+	half, same := Shuffled(all[:len(all)/2], 7)
+	var rest []Cell
+	for _, c := range first {
+		if slices.Contains(half, c) {
+			rest = append(rest, c)
+			if pauses[c] != same[c] || pauses[c] >= longestPause {
+				t.Errorf("%s pauses %s, and %s among fewer", c, pauses[c], same[c])
+			}
+		}
+	}
+	if !slices.Equal(rest, half) {
+		t.Error("the order is another one among fewer cells")
+	}
+}
+
+// TestResume: what has a result of this revision comes last; a line that was
+// being written when the run was killed is none, and the next one is whole.
+func TestResume(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "chaos.jsonl")
+	all := Cells(lab.MySQL)
+	if rs, err := Load(file); err != nil || len(rs) != 0 {
+		t.Fatalf("of no file: %v, %v", rs, err)
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(Append(file, &Result{Cell: all[0], Revision: "a", Passed: true}))
+	must(Append(file, &Result{Cell: all[1], Revision: "b", Reason: "it\nfailed"}))
+	torn, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0)
+	must(err)
+	_, err = torn.WriteString(`{"engine":"mysql","po`)
+	must(err)
+	must(torn.Close())
+	rs, err := Load(file)
+	if err != nil || len(rs) != 2 || rs[1].Reason != "it\nfailed" {
+		t.Fatalf("%+v, %v", rs, err)
+	}
+	if order, fresh := FreshFirst(all, rs, "a"); fresh != len(all)-1 || !slices.Equal(order, append(slices.Clone(all[1:]), all[0])) {
+		t.Errorf("%d are fresh of %d, first %s, last %s", fresh, len(all), order[0], order[len(order)-1])
+	}
+	must(Append(file, &Result{Cell: all[2], Revision: "a"}))
+	if rs, err = Load(file); err != nil || len(rs) != 3 || rs[2].Cell != all[2] {
+		t.Fatalf("after a torn line: %+v, %v", rs, err)
+	}
+	must(os.WriteFile(file, []byte("{}\nno JSON\n"), 0o600))
+	if _, err := Load(file); err == nil || !strings.Contains(err.Error(), "chaos.jsonl:2") {
+		t.Errorf("of a damaged file: %v", err)
+	}
+}

@@ -1,0 +1,70 @@
+package chaos
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestDocument: the page says how much ran, where, when, and what failed; of a
+// cell that ran twice the last run counts.
+func TestDocument(t *testing.T) {
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	of := func(point string, victim Victim, o Outcome, seconds float64, passed bool) Result {
+		at = at.Add(12 * time.Hour)
+		return Result{Cell: Cell{lab.MySQL, point, victim}, Version: "mysql 1.2.3", Revision: "abc", Seed: 7, Time: at, Outcome: o, Served: seconds / 2, Healed: seconds, Passed: passed, Reason: "why | not"}
+	}
+	results := []Result{
+		of("swap.begin", Supervisor, OldData, 99, false), of("swap.begin", Supervisor, Healed, 4, true), of("stop.begin", Mysqld, Healed, 6, true),
+		of("stage.end", DonorMysqld, OldData, 12, true), of("own.end", Sidecar, "", 0, false), of("own.begin", Sidecar, Healed, 1, true),
+	}
+	page, err := Document(results, nil, "resilver-lab reliability")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"`resilver-lab reliability`", "figures are missing", "**5 of 320 cells ran, 1 failed**, from 2026-01-03 to 2026-01-05, the last at revision `abc`, with mysql 1.2.3.",
+		" 3 replicas were healed by the same", " 1 by the next", "| swap | – | 1 | – | – | – |", "| stage | – | – | – | 1 | – |", "| own | **1 of 2** | – | – | – | – |",
+		"| mysqld | 2 | 2.0 | 3.0 | 4.0 | 6.0 |", "- mysql own.end sidecar, on 2026-01-04 at revision `abc`, seed 7: why | not"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page does not say %q", want)
+		}
+	}
+	if _, err := Document(nil, &Model{}, "x"); err == nil {
+		t.Error("a page without servers")
+	}
+}
+
+// TestModel: the page has the model's figures, where there are any.
+func TestModel(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "crash.json")
+	if m, err := LoadModel(file); m != nil || err != nil {
+		t.Fatalf("of no file: %v, %v", m, err)
+	}
+	line := `{"time":"2026-12-19T20:00:00Z","revision":"abc1234","seed":7,"cells":312,"all":1512,"calls":250,"points":41,"orders":["rebuild","drill"],"layouts":["flat"],"blows":["disk full"],"seconds":38,"failed":0}`
+	if err := os.WriteFile(file, []byte(line+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	m, err := LoadModel(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := Document([]Result{{Cell: All()[0]}}, m, "x")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"**312 of 1512 cells, and 250 rebuilds disturbed right before or after a call that changes something: none failed**, on 2026-12-19 in 38 s at revision `abc1234`; `make crash RESILVER_SEED=7` repeats", "| rebuild, drill |", "| 41, "} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page does not say %q", want)
+		}
+	}
+	if err := os.WriteFile(file, []byte("no JSON"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := LoadModel(file); err == nil {
+		t.Error("a damaged file is read")
+	}
+}

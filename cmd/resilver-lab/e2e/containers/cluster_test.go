@@ -1,0 +1,219 @@
+//go:build proof
+
+package containers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/testmachine"
+	"resilver/healing/retry"
+)
+
+const deploy = "../../../../deploy"
+
+// patience is for two cores that run three servers, and copy one of them.
+const patience = 2 * time.Minute
+
+const (
+	appPassword = "of-the-application"
+	madeSecret  = "9f1c64e07b2a85d3c6e49a10f7b83d52e8a6c1947d05b3fe2c89a47160dbe35f"
+)
+
+// quicker is what a user would put beside compose.yaml to have faults healed sooner, an
+// account for an application, and a socket in a directory that is not the server's.
+const quicker = `services:
+  db1: &quicker {environment: {RESILVER_POLICY_BROKEN_FOR: 5s, RESILVER_POLICY_COOLDOWN: 1s, RESILVER_POLICY_BUDGET_CLUSTER_PER_HOUR: 20,
+    MYSQL_USER: app, MYSQL_PASSWORD: ` + appPassword + `}}
+  db2: *quicker
+  db3: {<<: *quicker, command: [--socket=/run/mysql.sock]}
+`
+
+// cluster is a project of compose, in a directory of its own.
+type cluster struct {
+	t        *testing.T
+	dir      string
+	image    string
+	project  string // the name that compose gives to what belongs to the cluster
+	engine   engine
+	password string // of the servers' root
+	environ  []string
+}
+
+// engine is what differs between the servers' images.
+type engine struct {
+	system  string // of testmachine.Image
+	client  string
+	recipe  string // Dockerfile of the base
+	open    []string
+	close   string
+	promote []string // makes a replica the primary
+}
+
+var engines = map[string]engine{
+	"mariadb": {system: "trixie", client: "mariadb", close: "SET GLOBAL read_only=ON",
+		recipe:  "COPY entrypoint.sh /usr/local/bin/docker-entrypoint.sh\n",
+		promote: []string{"STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only=OFF"}},
+	"mysql": {system: "mysql", client: "mysql",
+		open: []string{"SET GLOBAL super_read_only=OFF"}, close: "SET GLOBAL super_read_only=ON",
+		promote: []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF"}},
+}
+
+// up builds the image and starts a cluster of it with two commands, as the manual says.
+func up(t *testing.T, name, secret string) *cluster {
+	t.Helper()
+	e := engines[name]
+	system, err := testmachine.Image(t.Context(), e.system, t.Logf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{t: t, dir: t.TempDir(), image: tag(name), engine: e, password: "it's \"secret\""}
+	c.build(name, system)
+	c.write("compose.override.yaml", quicker)
+	c.write("secrets/cluster", secret+"\n")
+	c.write("secrets/root", c.password+"\n")
+	for _, name := range []string{"cluster", "root"} { // as `make image` has them
+		if err := os.Chmod(filepath.Join(c.dir, "secrets", name), 0o400); err != nil {
+			t.Fatal(err)
+		}
+	}
+	text, err := os.ReadFile(filepath.Join(deploy, "compose.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.write("compose.yaml", string(text))
+	c.project = fmt.Sprintf("resilver-test-%s-%d", name, os.Getpid())
+	c.environ = append(os.Environ(), "RESILVER_IMAGE="+c.image, "COMPOSE_PROJECT_NAME="+c.project)
+	t.Cleanup(func() {
+		if t.Failed() {
+			c.logs()
+		}
+		if out, err := c.composeIn(context.Background(), "down", "--volumes", "--timeout", "5"); err != nil {
+			t.Errorf("the cluster is left behind: %v\n%s", err, out)
+		}
+	})
+	c.compose("up", "--detach")
+	return c
+}
+
+func tag(name string) string { return fmt.Sprintf("resilver-test-%s:%d", name, os.Getpid()) }
+
+// build makes the base of a system that has the server in it, and the image of that. The system's
+// packages have made a datadir, which no node must take for its own.
+func (c *cluster) build(name, system string) {
+	c.t.Helper()
+	c.write("base/Dockerfile", "FROM "+system+"\n"+c.engine.recipe)
+	entrypoint, err := os.ReadFile("entrypoint.sh")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.write("base/entrypoint.sh", string(entrypoint))
+	for _, argv := range [][]string{
+		{"go", "build", "-o", filepath.Join(c.dir, "bin/resilver"), "resilver/cmd/resilver"},
+		{"docker", "build", "--tag", tag(name) + "-base", filepath.Join(c.dir, "base")},
+		{"docker", "build", "--file", filepath.Join(deploy, "container/Dockerfile"), "--build-arg", "BASE=" + tag(name) + "-base", "--tag", tag(name), filepath.Join(c.dir, "bin")},
+	} {
+		cmd := exec.CommandContext(c.t.Context(), argv[0], argv[1:]...)
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "DOCKER_BUILDKIT=0")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			c.t.Fatalf("%v: %v\n%s", argv, err, out)
+		}
+	}
+	c.t.Cleanup(func() { _ = exec.Command("docker", "rmi", "--force", tag(name), tag(name)+"-base").Run() })
+}
+
+func (c *cluster) write(name, text string) {
+	c.t.Helper()
+	path := filepath.Join(c.dir, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// composeIn runs compose, the one that is there: a plugin of docker, or a program of its own.
+func (c *cluster) composeIn(ctx context.Context, args ...string) (string, error) {
+	argv := []string{"docker", "compose"}
+	if path, err := exec.LookPath("docker-compose"); err == nil {
+		argv = []string{path}
+	}
+	argv = slices.Concat(argv, args)
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Dir, cmd.Env = c.dir, c.environ
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (c *cluster) compose(args ...string) string {
+	c.t.Helper()
+	out, err := c.composeIn(c.t.Context(), args...)
+	if err != nil {
+		c.t.Fatalf("compose %v: %v\n%s", args, err, out)
+	}
+	return out
+}
+
+func (c *cluster) logs() {
+	for _, name := range []string{"db1", "db2", "db3"} {
+		out, _ := c.composeIn(context.Background(), "logs", "--no-color", "--tail", "60", name)
+		c.t.Logf("=== the end of %s\n%s", name, out)
+	}
+}
+
+// container is the id of a node's container, empty where it has none.
+func (c *cluster) container(node string) string {
+	c.t.Helper()
+	return c.docker("ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+c.project, "--filter", "label=com.docker.compose.service="+node)
+}
+
+// docker runs a command of docker, and returns what it printed.
+func (c *cluster) docker(args ...string) string {
+	c.t.Helper()
+	out, err := exec.CommandContext(c.t.Context(), "docker", args...).CombinedOutput()
+	if err != nil {
+		c.t.Fatalf("docker %v: %v\n%s", args, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// ask has a node's server carry out statements as its root, over the socket.
+func (c *cluster) ask(node string, statements ...string) (string, error) {
+	cmd := exec.CommandContext(c.t.Context(), "docker", "exec", "--interactive", "--env", "MYSQL_PWD="+c.password, c.container(node),
+		c.engine.client, "--user=root", "--batch", "--skip-column-names")
+	cmd.Stdin = strings.NewReader(strings.Join(statements, ";\n") + ";\n")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", node, err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+func (c *cluster) sql(node string, statements ...string) string {
+	c.t.Helper()
+	out, err := c.ask(node, statements...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return out
+}
+
+// eventually waits for what a user waits for.
+func (c *cluster) eventually(what string, ask func() error) {
+	c.t.Helper()
+	began := time.Now()
+	err := retry.Until(c.t.Context(), patience, time.Second, func() (bool, error) {
+		err := ask()
+		return err == nil, err
+	})
+	if err != nil {
+		c.t.Fatalf("%s: %v", what, err)
+	}
+	c.t.Logf("%s after %s", what, time.Since(began).Round(time.Second))
+}

@@ -1,0 +1,116 @@
+//go:build proof
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+// judged is what a fault of the lab is to be taken for.
+type judged struct {
+	Reason string        `json:"reason"`
+	Cure   watchdog.Rung `json:"cure"`
+	// Planned is the cure once the sidecar has asked the others, where one look at its own server
+	// says another.
+	Planned watchdog.Rung `json:"planned"`
+	// Heals is the reason under which a mild cure ends it, with nobody's help; empty where
+	// the cause stays, or a copy would be due.
+	Heals string `json:"heals"`
+	// Refused is the guard that refuses a copy which would be for nothing.
+	Refused string `json:"refused"`
+}
+
+// fewestFaults is how many the lab must know for each engine.
+const fewestFaults = 40
+
+// TestFaults brings about every fault of the lab on one replica of each engine, one
+// after the other. Its sidecar must find the reason and the cure, and try the mild ones
+// by itself; what needs a copy or an operator is repaired by the lab, as copies have
+// proofs of their own.
+func TestFaults(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "watchdog", "testdata", "faults.json"))
+	must(t, err)
+	var all map[string]judged
+	must(t, json.Unmarshal(text, &all))
+	onEngines(t, func(t *testing.T, engine string) {
+		// The lab's repair goes past what the replica cannot apply, so that it lacks tables and rows
+		// from then on. A census, whose first look is at a random time, or a scan would rightly say so
+		// during a later fault.
+		c := upOn(t, engine, map[string]string{"policy.broken_for": "1h", "policy.systemic_window": "2h", "policy.errant_confirm": "0s",
+			"verify.census": "0s", "scan.every": "0s"})
+		n, done := c.Node(2), 0
+		for _, f := range lab.Faults() {
+			if f.Only != "" && f.Only != engine || f.Name == "source-full" { // the sidecars take the one connection that it leaves
+				continue
+			}
+			want, ok := all[f.Name+" "+engine]
+			if !ok {
+				want, ok = all[f.Name]
+			}
+			if !ok {
+				t.Errorf("%s: faults.json does not say what it is", f.Name)
+				continue
+			}
+			if !t.Run(f.Name, func(t *testing.T) { fault(t, c, n, f.Name, want) }) {
+				must(t, c.Repair(t.Context(), n))
+				wellAgain(t, n)
+			}
+			done++
+		}
+		if done < fewestFaults {
+			t.Errorf("%d faults, want %d", done, fewestFaults)
+		}
+		if rs, err := n.History(t.Context()); err != nil || len(rs) > 0 {
+			t.Errorf("rebuilt: %+v, %v", rs, err)
+		}
+	})
+}
+
+// fault brings one about and sees to it that the replica is well afterwards.
+func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) {
+	began := time.Now()
+	if want.Heals != "" {
+		wellAgain(t, n) // what is healed is this one alone
+	}
+	before, err := n.Cures(t.Context())
+	must(t, err)
+	must(t, c.Break(t.Context(), n, name))
+	if want.Heals == "" {
+		must(t, lab.WaitFor(t.Context(), 30*time.Second, fmt.Sprintf("%s to be found %+v", n.Name, want), func(ctx context.Context) (bool, string) {
+			plan, err := n.Plan(ctx)
+			if err != nil {
+				return false, err.Error()
+			}
+			refused := want.Refused == "" || slices.ContainsFunc(watchdog.Failing(plan.Guards), func(g watchdog.Guard) bool { return g.ID == want.Refused })
+			return string(plan.Diagnosis.Reason) == want.Reason && watchdog.Rung(plan.Rung) == cmp.Or(want.Planned, want.Cure) && refused,
+				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, watchdog.Failing(plan.Guards))
+		}))
+		must(t, c.Repair(t.Context(), n)) // the next fault is another one at once
+		t.Logf("%s in %.1f s", want.Reason, time.Since(began).Seconds())
+		return
+	}
+	must(t, lab.WaitFor(t.Context(), 90*time.Second, n.Name+" to cure "+want.Heals, func(ctx context.Context) (bool, string) {
+		// What the replica applies proves sooner than time that it is well.
+		if err := c.Node(1).SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('on')"); err != nil {
+			return false, err.Error()
+		}
+		cures, err := n.Cures(ctx)
+		if err != nil || len(cures) == len(before) {
+			return false, fmt.Sprint("nothing was tried, ", err)
+		}
+		c := cures[0]
+		return c.Cause.Reason == want.Heals && c.Outcome == watchdog.Healed, fmt.Sprintf("%s of %s: %s %s", c.Method, c.Cause.Reason, c.Outcome, c.Error)
+	}))
+	t.Logf("%s healed by itself in %.1f s", want.Heals, time.Since(began).Seconds())
+}

@@ -1,0 +1,138 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// hiccupKind is a fault that passes: bring returns when its cause is gone.
+type hiccupKind struct {
+	name    string
+	primary bool          // it befalls the primary, else a replica
+	most    time.Duration // how long it may last
+	bring   func(ctx context.Context, h *hiccups, n *lab.Node, lasts time.Duration) error
+}
+
+var hiccupKinds = []hiccupKind{
+	{"is cut off", false, 90 * time.Second, isCutOff},
+	{"is cut off", true, 90 * time.Second, isCutOff},
+	{"is killed", false, time.Second, isKilled},
+	{"is killed", true, time.Second, isKilled},
+	{"is shut down", false, 20 * time.Second, isShutDown},
+	{"is shut down", true, time.Minute, isShutDown},
+	{"is stopped by an operator", false, 30 * time.Second, isStopped},
+	{"has a row locked", false, 30 * time.Second, isLocked},
+	{"has its applier killed", false, 10 * time.Second, hasKilled("applier")},
+	{"has its receiver killed", false, 10 * time.Second, hasKilled("receiver")},
+	{"has its sidecar killed", false, 20 * time.Second, losesSidecar},
+	{"has its sidecar killed", true, 20 * time.Second, losesSidecar},
+	{"has too many connections", true, 30 * time.Second, isCrowded},
+}
+
+func isCutOff(ctx context.Context, h *hiccups, n *lab.Node, lasts time.Duration) error {
+	return errors.Join(h.CutOff(ctx, n), lab.Pause(ctx, lasts), h.Mend(ctx))
+}
+
+func isKilled(ctx context.Context, _ *hiccups, n *lab.Node, _ time.Duration) error {
+	return errors.Join(n.Kill(ctx, lab.Mysqld), n.StartServer(ctx))
+}
+
+func isShutDown(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+	err := errors.Join(n.SQL(ctx, "SHUTDOWN"), lab.WaitFor(ctx, time.Minute, n.Name+" to end", func(context.Context) (bool, string) {
+		return n.PID(lab.Mysqld) == 0, "it runs"
+	}), lab.Pause(ctx, lasts))
+	return errors.Join(err, n.StartServer(ctx))
+}
+
+// isStopped: what an operator has stopped, nobody else starts.
+func isStopped(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+	if err := errors.Join(n.SQL(ctx, "STOP REPLICA"), lab.Pause(ctx, lasts)); err != nil {
+		return err
+	}
+	status, err := n.Replica(ctx)
+	if err == nil && (status["Replica_IO_Running"] != "No" || status["Replica_SQL_Running"] != "No") {
+		err = errors.New("it was started against the operator's will")
+	}
+	return errors.Join(err, n.SQL(ctx, "START REPLICA"))
+}
+
+// isLocked keeps the applier from the end of the table that the load writes to, for
+// longer than it tries.
+func isLocked(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) (err error) {
+	statements := []string{"BEGIN", "SELECT id FROM lab.writes ORDER BY id DESC LIMIT 1 FOR UPDATE"}
+	if n.Engine() == lab.MySQL { // which lets nobody lock a row while this is on
+		if err := n.SQL(ctx, "SET GLOBAL super_read_only = OFF"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, n.SQL(ctx, "SET GLOBAL super_read_only = ON")) }()
+	}
+	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		for _, statement := range statements {
+			if _, err := conn.ExecContext(ctx, statement); err != nil {
+				return fmt.Errorf("%s: %w", statement, err)
+			}
+		}
+		err := lab.Pause(ctx, 8*time.Second+lasts)
+		_, end := conn.ExecContext(ctx, "ROLLBACK")
+		return errors.Join(err, end)
+	})
+}
+
+// hasKilled ends a thread of replication by KILL. All but MySQL's applier show then
+// what they show after STOP REPLICA, so that an operator must start them.
+func hasKilled(thread string) func(context.Context, *hiccups, *lab.Node, time.Duration) error {
+	return func(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+		find := map[string]string{
+			"mysql applier":    "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME = 'thread/sql/replica_sql'",
+			"mysql receiver":   "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME = 'thread/sql/replica_io'",
+			"mariadb applier":  "SELECT ID FROM information_schema.processlist WHERE COMMAND = 'Slave_SQL'",
+			"mariadb receiver": "SELECT ID FROM information_schema.processlist WHERE COMMAND = 'Slave_IO'",
+		}[n.Engine()+" "+thread]
+		id, err := n.Value(ctx, find)
+		if err != nil {
+			return err
+		}
+		if err := n.SQL(ctx, "KILL "+id); err != nil || n.Engine() == lab.MySQL && thread == "applier" {
+			return err
+		}
+		return errors.Join(lab.Pause(ctx, lasts), n.SQL(ctx, "START REPLICA"))
+	}
+}
+
+func losesSidecar(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+	return errors.Join(n.Kill(ctx, lab.Sidecar), lab.Pause(ctx, lasts), n.StartSidecar())
+}
+
+// isCrowded: clients take all connections, while the replicas have to connect anew.
+func isCrowded(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+	dumps, err := n.Rows(ctx, "SELECT ID AS id FROM information_schema.processlist WHERE COMMAND LIKE 'Binlog Dump%'")
+	if err != nil {
+		return err
+	}
+	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		statements := []string{"SET GLOBAL max_connections = 10"}
+		for _, dump := range dumps {
+			statements = append(statements, "KILL "+dump["id"])
+		}
+		var clients sync.WaitGroup
+		for range 12 {
+			clients.Go(func() { _, _ = n.Value(ctx, fmt.Sprintf("SELECT SLEEP(%f)", lasts.Seconds())) }) // the last ones are refused
+		}
+		var errs []error
+		for _, statement := range statements {
+			_, err := conn.ExecContext(ctx, statement)
+			errs = append(errs, err)
+		}
+		clients.Wait()
+		_, err := conn.ExecContext(ctx, "SET GLOBAL max_connections = 100")
+		return errors.Join(append(errs, err)...)
+	})
+}

@@ -1,0 +1,108 @@
+//go:build proof
+
+package e2e
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestDemo is `resilver-lab demo`, run by an ordinary user, on MySQL at the
+// size that `make demo` has: both replicas heal, nothing is missing, and the
+// exit code says so. Interrupted at its start, or in the middle of a copy, it leaves
+// nothing behind and fails; and it fails where a row was changed on one node.
+func TestDemo(t *testing.T) { onEngines(t, demo) }
+
+func demo(t *testing.T, engine string) {
+	someone := ordinaryUser(t, engine)
+	var size []string
+	if engine == lab.MySQL {
+		interrupted(t, someone, engine, "copying", syscall.SIGINT)
+	} else {
+		interrupted(t, someone, engine, "nodes in", syscall.SIGTERM)
+		size = []string{"--data", "60"}
+	}
+
+	d := someone.demo(t, engine, size...)
+	if code := d.end(t); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	text := d.text()
+	for _, then := range []string{`repaired`, `copying .*\[#+\.*\] +\d+%.* rehearsed .* swapped`} { // one rebuild after the other
+		told := regexp.MustCompile(`(?s)^.*?noticed +db\d is .*? confirmed .*? lease .*? ` + then + ` .*? replicating `).FindString(text)
+		if told == "" {
+			t.Error("it does not tell the story of each rebuild")
+		}
+		_, text, _ = strings.Cut(text, " replicating ")
+	}
+	text = d.text()
+	for _, want := range []string{`(?m)^NODE +FAULT +DETECTED +COPIED +FROM +OUTAGE +TOTAL$`, `(?m)^db2 +row-missing +after .* rows? in .* s$`,
+		`(?m)^db3 +purged +after .* MB in .* s$`, `equal`, `It took \d+ s in all`, `cleaned up`} {
+		if !regexp.MustCompile(want).MatchString(text) {
+			t.Errorf("it does not say %s", want)
+		}
+	}
+	d.leftNothing(t)
+	if engine == lab.MariaDB {
+		oneRowChanged(t, engine)
+	}
+}
+
+// interrupted: two Ctrl-C, or what service managers send, once the
+// demonstration has come to a line.
+func interrupted(t *testing.T, who runner, engine, line string, sig syscall.Signal) {
+	t.Helper()
+	d := who.demo(t, engine, "--data", "20")
+	d.says(t, line)
+	for range 2 {
+		must(t, syscall.Kill(-d.cmd.Process.Pid, sig))
+	}
+	if code := d.end(t); code != 1 {
+		t.Errorf("interrupted at %q: exit code %d, want 1", line, code)
+	}
+	d.leftNothing(t)
+}
+
+// oneRowChanged: a row is changed on the primary behind replication's back, as
+// a corrupted page would. The copy is taken from a replica, and lacks it.
+func oneRowChanged(t *testing.T, engine string) {
+	t.Helper()
+	d := runner{}.demo(t, engine, "--data", "20")
+	d.says(t, "db3 is off")
+	c, err := lab.Open(d.dir, logWriter{t})
+	must(t, err)
+	// The load comes to this row only after half an hour.
+	must(t, c.Node(1).SQL(t.Context(), "SET sql_log_bin=0", "UPDATE lab.bulk SET body='changed' WHERE id=5"))
+	must(t, c.Close())
+	if code := d.end(t); code != 1 {
+		t.Errorf("with a row that differs: exit code %d, want 1", code)
+	}
+	if text := d.text(); !strings.Contains(text, "differs from db1 in table `lab`.`bulk`") || !strings.Contains(text, "the nodes are not equal") {
+		t.Error("it does not say which table differs")
+	}
+	d.leftNothing(t)
+}
+
+// TestMakeDemoInterrupted: Ctrl-C reaches make and all that it started.
+func TestMakeDemoInterrupted(t *testing.T) {
+	t.Parallel()
+	mod, err := exec.CommandContext(t.Context(), "go", "env", "GOMOD").Output()
+	must(t, err)
+	cmd := exec.CommandContext(t.Context(), "make", "demo", "ENGINE="+lab.MySQL)
+	cmd.Dir = filepath.Dir(strings.TrimSpace(string(mod)))
+	d := watch(t, cmd)
+	d.says(t, "nodes in")
+	for range 2 {
+		must(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGINT))
+	}
+	if code := d.end(t); code == 0 {
+		t.Error("interrupted: exit code 0")
+	}
+	d.leftNothing(t)
+}

@@ -1,0 +1,43 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestDumpAtThePrimary: mysqldump, at its defaults, writes a dump that goes past the binary log
+// and whose GTIDs count as purged. Restored at the primary it reaches no replica, and all of them
+// break alike at the next write. `plan` names the cause, nothing is copied by itself, as the dump
+// may have taken the place of other data, and the command that the guard names heals each.
+func TestDumpAtThePrimary(t *testing.T) {
+	t.Parallel()
+	c := upOn(t, lab.MySQL, map[string]string{"policy.cooldown": "1s"})
+	must(t, c.Node(1).SQL(t.Context(), // as in the dump, in its order
+		"SET @@SESSION.SQL_LOG_BIN=0", "SET @@GLOBAL.GTID_PURGED='+530aeefd-fe20-11f1-9680-02fc00000001:1-7'",
+		"CREATE DATABASE shop", "CREATE TABLE shop.item (id INT PRIMARY KEY)", "INSERT INTO shop.item VALUES (1), (2), (3)"))
+	must(t, c.Node(1).SQL(t.Context(), "INSERT INTO shop.item VALUES (4)"))
+	must(t, lab.WaitFor(t.Context(), time.Minute, "the cause to be named", func(ctx context.Context) (bool, string) {
+		plan, err := c.Node(3).Plan(ctx)
+		if err != nil {
+			return false, err.Error()
+		}
+		return strings.Contains(strings.Join(plan.Warnings, " "), "as after a dump"), fmt.Sprint(plan.Warnings)
+	}))
+	for _, n := range []*lab.Node{c.Node(2), c.Node(3)} {
+		if ended := rebuilds(t, n); ended > 0 {
+			t.Errorf("%s was rebuilt by itself", n.Name)
+		}
+		if code, said := resilver(t, n, "rebuild", "--override", "not-systemic", "--follow"); code != 0 {
+			t.Fatalf("%s: %d, %s", n.Name, code, said)
+		}
+		healed(t, n, 1)
+	}
+	equal(t, c)
+}

@@ -1,0 +1,81 @@
+//go:build proof
+
+package e2e
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+// TestMariaDBOptionFileSpoilsADonor: the option file of the best donor has a
+// section for nightly backups that leave a database out. It is not copied from,
+// and says why; nothing is missing from what is healed by another one.
+func TestMariaDBOptionFileSpoilsADonor(t *testing.T) {
+	t.Parallel()
+	c := upOn(t, lab.MariaDB, map[string]string{"policy.mode": "observe"})
+	n, donor := c.Node(2), c.Node(3)
+	before := identityOf(t, n)
+	text, err := os.ReadFile(donor.OptionFile())
+	must(t, err)
+	must(t, os.WriteFile(donor.OptionFile(), append(text, "\n[mariabackup]\ndatabases-exclude=lab\n"...), 0o644))
+	breakIt(t, c, n, "row-missing")
+	refuses(t, n, "mode", time.Minute)
+	plan, err := n.Plan(t.Context())
+	must(t, err)
+	for _, d := range plan.Donors {
+		if fit := d.Name != donor.Name; d.Fit != fit || !fit && !strings.Contains(strings.Join(d.Reasons, " "), "--databases-exclude") {
+			t.Errorf("donor %s fits: %t, because %v", d.Name, d.Fit, d.Reasons)
+		}
+	}
+	if code, said := resilver(t, n, "rebuild", "--from", donor.Name); code != 3 || !strings.Contains(said, "--databases-exclude") {
+		t.Errorf("rebuild --from %s: exit code %d: %s", donor.Name, code, said)
+	}
+	must(t, n.Set(map[string]string{"policy.mode": "heal"}))
+	restart(t, c, n)
+	if r := healed(t, n, 1); r.Donor != "db1" {
+		t.Errorf("healed from %s, want db1", r.Donor)
+	}
+	before.unchanged(t, n)
+	equal(t, c)
+}
+
+// TestMariaDBTwoDomains: the primary writes in two GTID domains. A copy of a
+// replica and one of the primary are taken up in both of them.
+func TestMariaDBTwoDomains(t *testing.T) {
+	t.Parallel()
+	c := upOn(t, lab.MariaDB, map[string]string{"policy.mode": "observe", "policy.cooldown": "1s"})
+	primary, n := c.Node(1), c.Node(2)
+	inDomain := func(id string) {
+		t.Helper()
+		must(t, primary.SQL(t.Context(), "SET SESSION gtid_domain_id="+id, "INSERT INTO lab.faults (note) VALUES ('domain "+id+"')"))
+	}
+	stopLoad := underLoad(t, c)
+	inDomain("7")
+	for i, donor := range []string{"db3", "db1"} {
+		before := identityOf(t, n)
+		inDomain("7")
+		breakIt(t, c, n, "row-missing")
+		diagnosed(t, n, watchdog.ClassDivergent)
+		inDomain("7")
+		cli(t, n, 0, "rebuild", "--from", donor)
+		if r := healed(t, n, i+1); r.Donor != donor {
+			t.Errorf("healed from %s, want %s", r.Donor, donor)
+		}
+		before.unchanged(t, n)
+		inDomain("7")
+		inDomain("8")
+		executed, err := primary.Executed(t.Context())
+		must(t, err)
+		if strings.Count(executed, ",") != 2 {
+			t.Errorf("the primary is at %s: want three domains", executed)
+		}
+		must(t, n.WaitExecuted(t.Context(), executed, time.Minute))
+	}
+	stopLoad()
+	equal(t, c)
+}

@@ -1,0 +1,135 @@
+//go:build proof
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/chaos"
+)
+
+// TestInvariant5CrashMatrix: at a point of a rebuild one of the programs
+// involved dies by SIGKILL, or the power of the replica's machine fails, and it
+// is brought back. Every time the rebuild goes on and heals the replica, or the
+// old data are in service, broken as before, until another rebuild has healed
+// it; no row is missing anywhere, and no process and no file is left. Each point
+// once, engines and victims taking turns; with RESILVER_CHAOS, see make chaos,
+// as many cells of all as the minutes allow.
+func TestInvariant5CrashMatrix(t *testing.T) {
+	c := clock{lasts: 24 * time.Hour}
+	if text := os.Getenv("RESILVER_CHAOS_MINUTES"); text != "" {
+		minutes, err := strconv.Atoi(text)
+		must(t, err)
+		c.lasts = time.Duration(minutes) * time.Minute
+	}
+	onEngines(t, func(t *testing.T, engine string) { crashMatrix(t, engine, &c) })
+}
+
+func crashMatrix(t *testing.T, engine string, c *clock) {
+	run := chaosRun(t, engine)
+	for cluster, before := 1, -1; len(run.todo) > 0 && len(run.todo) != before && !c.over(); cluster++ {
+		before = len(run.todo)
+		// A cell that has failed has spoilt its cluster for the others.
+		t.Run(fmt.Sprintf("cluster-%d", cluster), func(t *testing.T) {
+			m := upMatrix(t, engine)
+			for ok := true; ok && len(run.todo) > 0 && !c.over(); {
+				c.start()
+				ok = run.next(t, m)
+			}
+		})
+	}
+	if len(run.todo) > 0 {
+		t.Logf("%s: %d cells are left to other runs", engine, len(run.todo))
+	}
+}
+
+// clock runs for both engines, from the first cell on.
+type clock struct {
+	lasts time.Duration
+	end   atomic.Pointer[time.Time]
+}
+
+func (c *clock) start() {
+	end := time.Now().Add(c.lasts)
+	c.end.CompareAndSwap(nil, &end)
+}
+
+// over says that no further cell may begin.
+func (c *clock) over() bool {
+	end := c.end.Load()
+	return end != nil && time.Now().After(*end)
+}
+
+// cells is a run through some of the matrix.
+type cells struct {
+	todo     []chaos.Cell
+	pauses   map[chaos.Cell]time.Duration
+	seed     uint64
+	file     string // of results; empty: none
+	revision string
+}
+
+// chaosRun is what the environment asks for.
+func chaosRun(t *testing.T, engine string) *cells {
+	t.Helper()
+	r := &cells{seed: 1, file: os.Getenv("RESILVER_CHAOS"), revision: os.Getenv("RESILVER_CHAOS_REVISION"), todo: chaos.Diagonal(engine)}
+	only := os.Getenv("RESILVER_CHAOS_CELLS")
+	if r.file != "" || only != "" {
+		r.todo = nil
+		match, err := regexp.Compile(only)
+		must(t, err)
+		for _, cell := range chaos.Cells(engine) {
+			if match.MatchString(cell.String()) {
+				r.todo = append(r.todo, cell)
+			}
+		}
+	}
+	if text := os.Getenv("RESILVER_CHAOS_SEED"); text != "" {
+		var err error
+		r.seed, err = strconv.ParseUint(text, 10, 64)
+		must(t, err)
+	}
+	r.todo, r.pauses = chaos.Shuffled(r.todo, r.seed)
+	fresh := len(r.todo)
+	if r.file != "" {
+		done, err := chaos.Load(r.file)
+		must(t, err)
+		r.todo, fresh = chaos.FreshFirst(r.todo, done, r.revision)
+	}
+	t.Logf("%s: %d cells to choose from, %d of them not run at this revision; seed %d", engine, len(r.todo), fresh, r.seed)
+	return r
+}
+
+// next runs a cell and notes what came of it.
+func (r *cells) next(t *testing.T, m *matrix) bool {
+	t.Helper()
+	cell := r.todo[0]
+	r.todo = r.todo[1:]
+	result := chaos.Result{Cell: cell, Version: m.c.Version(), Revision: r.revision, Seed: r.seed, Pause: r.pauses[cell], Time: time.Now().UTC(), Left: []string{},
+		Reason: "the cell did not come to its end; the log of the run says more"}
+	result.Passed = t.Run(strings.ReplaceAll(cell.Point+" "+string(cell.Victim), " ", "-"), func(t *testing.T) {
+		result.Reason = said(m.run(t, &result))
+		if result.Reason != "" {
+			t.Fatal(result.Reason)
+		}
+	})
+	if r.file != "" {
+		must(t, chaos.Append(r.file, &result))
+	}
+	t.Logf("%s %s: %s, back in service after %.1f s, healed after %.1f s", time.Now().Format("15:04:05"), cell, result.Outcome, result.Served, result.Healed)
+	return result.Passed
+}
+
+func said(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}

@@ -1,0 +1,312 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+// TestRowsByOneRule: random rows are missing, others or too many on a replica, on both and at
+// the primary, and replication breaks at one of them. What a replica alone lacks or has otherwise
+// is given the primary's, all else stays, and each row that went is in a file that replays. Rows
+// that only a replica has are kept when a copy takes its data's place, and the file with them
+// gives them to all nodes.
+func TestRowsByOneRule(t *testing.T) { onEngines(t, rowsByOneRule) }
+
+func rowsByOneRule(t *testing.T, engine string) {
+	set := map[string]string{"scan.every": "0s"}
+	for k, v := range repairing {
+		set[k] = v
+	}
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: set})
+	seed := number(t, "RESILVER_SEED", 1)
+	r := &ruled{Cluster: c, r: rand.New(rand.NewPCG(uint64(seed), uint64(len(engine))))} //nolint:gosec // cases to try, no secret
+	t.Logf("RESILVER_SEED=%d", seed)
+	must(t, c.Node(1).SQL(t.Context(), "CREATE DATABASE ruled"))
+	for n := range 2 {
+		r.round(t, n)
+	}
+	r.givenBack(t)
+	r.copied(t)
+}
+
+// givenBack: the file that a comparison writes brings back what the primary has lost. Each replica
+// that stops at it is repaired, and nothing is copied.
+func (r *ruled) givenBack(t *testing.T) {
+	t.Helper()
+	db1, replicas := r.Node(1), r.Nodes[1:]
+	must(t, db1.SQL(t.Context(), "CREATE TABLE ruled.lost (id INT PRIMARY KEY, at TIMESTAMP(3) NULL, name VARCHAR(20) UNIQUE, note TEXT)",
+		"INSERT INTO ruled.lost VALUES (1, '2026-01-02 03:04:05.678', 'Ä', 'ein Text'), (2, NULL, NULL, ''), (3, NULL, 'c', 'x')"))
+	for _, n := range replicas {
+		follows(t, n, db1)
+	}
+	must(t, db1.Session(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
+		_, err := conn.ExecContext(ctx, "SET sql_log_bin = 0")
+		if err == nil {
+			_, err = conn.ExecContext(ctx, "DELETE FROM ruled.lost WHERE id < 3")
+		}
+		return err
+	}))
+	if code, said := resilver(t, replicas[0], "scan", "ruled.lost"); code != 1 {
+		t.Fatalf("%d, %s", code, said)
+	}
+	is, err := replicas[0].Scan(t.Context())
+	must(t, err)
+	at := slices.IndexFunc(is.Differ, func(d watchdog.TableDiffer) bool { return d.Table == "lost" && d.Surplus == 2 })
+	if at < 0 {
+		t.Fatalf("%+v", is.Differ)
+	}
+	replayFile(t, db1, is.Differ[at].File, quoted("ruled.lost"), quoted("ruled.lost"))
+	want, err := db1.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
+	if must(t, err); len(want) != 3 {
+		t.Errorf("the primary has %v", want)
+	}
+	for _, n := range replicas {
+		follows(t, n, db1)
+		resilver(t, n, "scan", "ruled.lost") // whose code is for all tables that differ
+		is, err := n.Scan(t.Context())
+		must(t, err)
+		now, err := n.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
+		must(t, err)
+		if slices.ContainsFunc(is.Differ, func(d watchdog.TableDiffer) bool { return d.Table == "lost" }) || !reflect.DeepEqual(now, want) {
+			t.Errorf("%s: %v, want %v; %+v", n.Name, now, want, is.Differ)
+		}
+		noOldData(t, n)
+	}
+}
+
+// ruled is a cluster with a table for each round, whose rows are values by their keys.
+type ruled struct {
+	*lab.Cluster
+	r     *rand.Rand
+	table string
+}
+
+type valueOf map[int]int
+
+func (r *ruled) rows(t *testing.T, n *lab.Node, table string) valueOf {
+	t.Helper()
+	all, err := n.Rows(t.Context(), "SELECT id, v FROM "+table)
+	must(t, err)
+	out := valueOf{}
+	for _, row := range all {
+		id, err := strconv.Atoi(row["id"])
+		must(t, err)
+		out[id], err = strconv.Atoi(row["v"])
+		must(t, err)
+	}
+	return out
+}
+
+func (r *ruled) round(t *testing.T, n int) {
+	t.Helper()
+	db1, db2, db3 := r.Node(1), r.Node(2), r.Node(3)
+	r.table = fmt.Sprintf("ruled.t%d", n)
+	var values []string
+	for id := 1; id <= 200; id++ {
+		values = append(values, fmt.Sprintf("(%d, %d, 'text')", id, id))
+	}
+	must(t, db1.SQL(t.Context(), "CREATE TABLE "+r.table+" (id INT PRIMARY KEY, v INT, note TEXT)", "INSERT INTO "+r.table+" VALUES "+strings.Join(values, ", ")))
+	for _, n := range []*lab.Node{db2, db3} {
+		follows(t, n, db1)
+	}
+	r.damage(t, []*lab.Node{db1}, 4)
+	r.damage(t, []*lab.Node{db2}, 12)
+	r.damage(t, []*lab.Node{db3}, 6)
+	r.damage(t, []*lab.Node{db2, db3}, 6)
+	var broken int
+	onDB3 := r.rows(t, db3, r.table)
+	for id := range r.rows(t, db1, r.table) { // db2 loses it, too, and stops there alone
+		if _, has := onDB3[id]; has {
+			broken = id
+			break
+		}
+	}
+	must(t, behind(t.Context(), db2, func(ctx context.Context, conn *sql.Conn) error {
+		_, err := conn.ExecContext(ctx, fmt.Sprintf("DELETE FROM %s WHERE id = %d", r.table, broken))
+		return err
+	}))
+	was := map[*lab.Node]valueOf{db2: r.rows(t, db2, r.table), db3: r.rows(t, db3, r.table)}
+	ended := rebuilds(t, db2)
+	must(t, db1.SQL(t.Context(), fmt.Sprintf("UPDATE %s SET v = 7777 WHERE id = %d", r.table, broken)))
+	healed(t, db2, ended+1)
+	there := r.rows(t, db1, r.table)
+	want := func(n, other *lab.Node) valueOf {
+		out := valueOf{}
+		for id := range 400 {
+			is, has := was[n][id]
+			at, lives := there[id]
+			theirs, have := was[other][id]
+			if lives && (id == broken || have && theirs == at) {
+				is, has = at, true
+			}
+			if has {
+				out[id] = is
+			}
+		}
+		return out
+	}
+	r.becomes(t, db2, want(db2, db3)) // by itself, after its repair
+	resilver(t, db3, "scan")          // nothing else looks at it
+	r.becomes(t, db3, want(db3, db2))
+	for n, before := range was {
+		delete(before, broken) // which the primary has changed for all
+		r.kept(t, n, before, r.rows(t, n, r.table))
+	}
+	if now := r.rows(t, db1, r.table); !reflect.DeepEqual(now, there) {
+		t.Errorf("the primary's rows were changed: %v, were %v", now, there)
+	}
+}
+
+// damage changes rows of nodes alike, behind replication's back.
+func (r *ruled) damage(t *testing.T, nodes []*lab.Node, times int) {
+	t.Helper()
+	var statements []string
+	for range times {
+		id := 1 + r.r.IntN(200)
+		switch r.r.IntN(3) {
+		case 0:
+			statements = append(statements, fmt.Sprintf("DELETE FROM %s WHERE id = %d", r.table, id))
+		case 1:
+			statements = append(statements, fmt.Sprintf("UPDATE %s SET v = %d WHERE id = %d", r.table, 5000+r.r.IntN(1000), id))
+		default:
+			if nodes[0] != r.Node(1) {
+				statements = append(statements, fmt.Sprintf("REPLACE INTO %s VALUES (%d, %d, 'only here')", r.table, 200+id/2, 9000+r.r.IntN(900)))
+			}
+		}
+	}
+	for _, n := range nodes {
+		change := func(ctx context.Context, conn *sql.Conn) error {
+			for _, s := range append([]string{"SET sql_log_bin = 0"}, statements...) {
+				if _, err := conn.ExecContext(ctx, s); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		if n == r.Node(1) {
+			must(t, n.Session(t.Context(), change))
+		} else {
+			must(t, behind(t.Context(), n, change))
+		}
+	}
+}
+
+// becomes waits until a node has these rows, and no others.
+func (r *ruled) becomes(t *testing.T, n *lab.Node, want valueOf) {
+	t.Helper()
+	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to have the rows that it should", func(ctx context.Context) (bool, string) {
+		differ := ""
+		for id, now := range r.rows(t, n, r.table) {
+			if v, is := want[id]; !is || v != now {
+				differ += fmt.Sprintf(" %d=%d (want %d, %t)", id, now, v, is)
+			}
+		}
+		for id := range want {
+			if _, is := r.rows(t, n, r.table)[id]; !is && differ == "" {
+				differ = fmt.Sprintf(" %d is missing", id)
+			}
+		}
+		is, err := n.Scan(ctx)
+		return differ == "" && err == nil && !inDoubt(n), fmt.Sprintf("%s:%s; %+v, %v", r.table, differ, is.Differ, err)
+	}))
+}
+
+// kept: each row that went from a node is in a file there, and comes back by it.
+func (r *ruled) kept(t *testing.T, n *lab.Node, before, now valueOf) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(areaOf(t, n), "repairs", "2*.sql"))
+	must(t, err)
+	const again = "ruled.again" // without a key, so that all of them stay
+	must(t, r.Node(1).SQL(t.Context(), "DROP TABLE IF EXISTS "+again, "CREATE TABLE "+again+" (id INT, v INT, note TEXT)"))
+	for _, f := range files {
+		replayFile(t, r.Node(1), f, quoted(r.table), quoted(again))
+	}
+	all, err := r.Node(1).Rows(t.Context(), "SELECT id, v FROM "+again)
+	must(t, err)
+	back := map[string]bool{}
+	for _, row := range all {
+		back[row["id"]+" "+row["v"]] = true
+	}
+	went := 0
+	for id, v := range before {
+		if at, is := now[id]; is && at == v {
+			continue
+		}
+		if went++; !back[fmt.Sprint(id, " ", v)] {
+			t.Errorf("%s: the row %d=%d is gone, and in none of %v", n.Name, id, v, files)
+		}
+	}
+	t.Logf("%s: %d rows went, each is in a file", n.Name, went)
+}
+
+func quoted(table string) string { return "`" + strings.ReplaceAll(table, ".", "`.`") + "`" }
+
+// replayFile runs those statements of a file that are about a table, on another one in its place.
+func replayFile(t *testing.T, n *lab.Node, file, of, in string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	must(t, err)
+	must(t, n.Session(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
+		for line := range strings.Lines(string(text)) {
+			if strings.HasPrefix(line, "--") || !strings.HasPrefix(line, "SET ") && !strings.Contains(line, of) {
+				continue
+			}
+			if _, err := conn.ExecContext(ctx, strings.Replace(line, of, in, 1)); err != nil {
+				return fmt.Errorf("%s: %w", line, err)
+			}
+		}
+		return nil
+	}))
+}
+
+// copied: a copy keeps the rows that only db2 had, and their file gives them to all nodes.
+func (r *ruled) copied(t *testing.T) {
+	t.Helper()
+	db1, db2 := r.Node(1), r.Node(2)
+	had, there := r.rows(t, db2, r.table), r.rows(t, db1, r.table)
+	ended := rebuilds(t, db2)
+	if code, said := resilver(t, db2, "rebuild", "--follow"); code != 0 {
+		t.Fatalf("%d, %s", code, said)
+	}
+	rec := healed(t, db2, ended+1)
+	kept := rec.OnlyHere
+	if kept == nil || kept.Unread != "" {
+		t.Fatalf("history says nothing of rows that only %s had: %+v", db2.Name, kept)
+	}
+	t.Logf("%s", kept)
+	for table := range 2 {
+		name := quoted(fmt.Sprintf("ruled.t%d", table))
+		replayFile(t, db1, kept.File, name, name)
+	}
+	for id, v := range had {
+		if _, is := there[id]; !is {
+			there[id] = v
+		}
+	}
+	if now := r.rows(t, db1, r.table); !reflect.DeepEqual(now, there) {
+		t.Errorf("the primary has %v, want %v", now, there)
+	}
+	for _, n := range r.Nodes[1:] {
+		follows(t, n, db1)
+		for id, v := range had {
+			if now, is := r.rows(t, n, r.table)[id]; there[id] == v && (!is || now != v) {
+				t.Errorf("%s has not got %d=%d back", n.Name, id, v)
+			}
+		}
+	}
+}

@@ -1,0 +1,262 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+// TestScan: rows that no transaction meets are found where a replica has them otherwise, and
+// get the primary's values, while others are written to, tables come and go, and another
+// server becomes the primary. No other rows are ever said to differ. `make divergence` runs it
+// for minutes.
+func TestScan(t *testing.T) { onEngines(t, scans) }
+
+func scans(t *testing.T, engine string) {
+	minutes, seed := number(t, "RESILVER_DIVERGENCE_MINUTES", 0), number(t, "RESILVER_SEED", 1)
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: map[string]string{
+		"scan.every": "10s", "repair.max_rows": "20000", "policy.broken_for": "10m", "policy.systemic_window": "20m", "policy.errant_confirm": "500ms"}})
+	s := &scanned{Cluster: c}
+	alarms := s.watch(t)
+	end := time.Now().Add(time.Duration(minutes) * time.Minute)
+	for n := 0; !t.Failed() && (n < 2 || time.Now().Before(end)); n++ {
+		s.round(t, seed+n)
+		must(t, c.Promote(t.Context(), c.Node(2+n%2)))
+		must(t, c.WaitAgreed(t.Context(), time.Minute))
+	}
+	s.leavesSeveral(t)
+	s.leavesExcluded(t)
+	s.killed(t)
+	alarms()
+}
+
+// leavesSeveral: what replicas have alike, and otherwise than the primary, is an operator's to
+// decide.
+func (s *scanned) leavesSeveral(t *testing.T) {
+	t.Helper()
+	primary, replicas := s.roles(t)
+	must(t, primary.SQL(t.Context(), "CREATE DATABASE still", "CREATE TABLE still.rows (id INT PRIMARY KEY, v VARCHAR(20))", "INSERT INTO still.rows VALUES (1, 'a'), (2, 'b'), (3, 'c')"))
+	for _, n := range replicas {
+		follows(t, n, primary)
+		damaged(t, n, "UPDATE still.rows SET v = 'theirs' WHERE id = 2")
+	}
+	for i, n := range replicas {
+		code, said := resilver(t, n, "scan", "still.rows")
+		if v, err := n.Value(t.Context(), "SELECT v FROM still.rows WHERE id = 2"); code != 1 || !strings.Contains(said, "on "+replicas[1-i].Name+" too") || v != "theirs" || err != nil {
+			t.Errorf("%s: %d, %s; the row has %q, %v", n.Name, code, said, v, err)
+		}
+		is, err := n.Scan(t.Context())
+		if must(t, err); len(is.Differ) != 1 {
+			t.Fatalf("%+v", is)
+		}
+		kept, err := os.ReadFile(is.Differ[0].File)
+		if must(t, err); !strings.Contains(string(kept), "'theirs'") || !strings.Contains(string(kept), "'b'") {
+			t.Errorf("both versions are not in %s:\n%s", is.Differ[0].File, kept)
+		}
+	}
+	must(t, primary.SQL(t.Context(), "UPDATE still.rows SET v = 'theirs' WHERE id = 2")) // he finds that they are right
+	for _, n := range replicas {
+		if code, said := resilver(t, n, "scan"); code != 0 {
+			t.Errorf("%s: %d, %s", n.Name, code, said)
+		}
+	}
+}
+
+// leavesExcluded: tables that differ on purpose stay as they are, as the one in which
+// pt-table-checksum has each replica write its own sums.
+func (s *scanned) leavesExcluded(t *testing.T) {
+	t.Helper()
+	primary, replicas := s.roles(t)
+	must(t, primary.SQL(t.Context(), "CREATE DATABASE percona", "CREATE TABLE percona.checksums (chunk INT PRIMARY KEY, this_crc BIGINT)",
+		"SET SESSION binlog_format = STATEMENT", "REPLACE INTO percona.checksums SELECT 1, CRC32(@@datadir)"))
+	for _, n := range replicas {
+		follows(t, n, primary)
+		if code, said := resilver(t, n, "scan"); code != 0 || !strings.Contains(said, "left out: percona.checksums: verify.exclude has percona\n") {
+			t.Errorf("%s: %d, %s", n.Name, code, said)
+		}
+		if code, said := resilver(t, n, "scan", "percona.checksums"); code != 3 || !strings.Contains(said, "resilver config verify.exclude") {
+			t.Errorf("%s: %d, %s", n.Name, code, said)
+		}
+		if own, err := n.Value(t.Context(), "SELECT this_crc = CRC32(@@datadir) FROM percona.checksums"); own != "1" || err != nil {
+			t.Errorf("%s: it has another server's sum: %s, %v", n.Name, own, err)
+		}
+	}
+	must(t, primary.SQL(t.Context(), "DROP DATABASE percona"))
+}
+
+// killed: a sidecar that dies while the applier stands has it go on when it is back.
+func (s *scanned) killed(t *testing.T) {
+	t.Helper()
+	_, replicas := s.roles(t)
+	n := replicas[0]
+	restartWith(t, n, "repair.mending=kill")
+	damaged(t, n, "DELETE FROM still.rows WHERE id = 1")
+	died(t, n)
+	n.Env()
+	must(t, n.StartSidecar())
+	wellAgain(t, n)
+	if code, said := resilver(t, n, "scan"); code != 0 {
+		t.Errorf("%d, %s", code, said)
+	}
+	if v, err := n.Value(t.Context(), "SELECT v FROM still.rows WHERE id = 1"); v != "a" || err != nil {
+		t.Errorf("the row has %q, %v", v, err)
+	}
+	strict(t, n)
+}
+
+func (s *scanned) roles(t *testing.T) (primary *lab.Node, replicas []*lab.Node) {
+	t.Helper()
+	primary, err := s.Primary(t.Context())
+	must(t, err)
+	return primary, slices.DeleteFunc(slices.Clone(s.Nodes), func(n *lab.Node) bool { return n == primary })
+}
+
+// scanned is a cluster whose replicas are compared all the time.
+type scanned struct{ *lab.Cluster }
+
+// round has one replica differ in tables that nobody writes to, by a seed.
+func (s *scanned) round(t *testing.T, seed int) {
+	began := time.Now()
+	r := rand.New(rand.NewPCG(uint64(seed), uint64(len(s.Engine())))) //nolint:gosec // cases to try, no secret
+	primary, replicas := s.roles(t)
+	still := &writer{primary: primary, wrote: map[string]map[uint64]bool{}}
+	busy := &writer{primary: primary, wrote: map[string]map[uint64]bool{}}
+	for i := range 3 {
+		still.tables = append(still.tables, newTable(r, s.Engine(), fmt.Sprintf("still%d", seed), i))
+		busy.tables = append(busy.tables, newTable(r, s.Engine(), fmt.Sprintf("busy%d", seed), i))
+	}
+	must(t, primary.SQL(t.Context(), fmt.Sprintf("CREATE DATABASE still%d", seed), fmt.Sprintf("CREATE DATABASE busy%d", seed)))
+	must(t, still.fill(t.Context(), r))
+	must(t, busy.fill(t.Context(), r))
+	stop, changes := busy.start(t.Context(), rand.New(rand.NewPCG(r.Uint64(), 1))), changing(t, primary) //nolint:gosec // as above
+	defer func() { _ = stop() }()
+	for _, n := range replicas {
+		follows(t, n, primary)
+	}
+	n := replicas[r.IntN(len(replicas))]
+	must(t, behind(t.Context(), n, func(ctx context.Context, conn *sql.Conn) error {
+		for _, table := range still.tables {
+			for range 1 + r.IntN(40) {
+				for _, statement := range table.damage(r) {
+					_, _ = conn.ExecContext(ctx, statement) // some are refused by a key
+				}
+			}
+		}
+		return nil
+	}))
+	s.repaired(t, n, still)
+	ddl := changes()
+	must(t, stop())
+	for _, n := range replicas {
+		follows(t, n, primary)
+	}
+	res, err := s.Check(t.Context(), time.Minute)
+	if must(t, err); !res.OK() {
+		for _, table := range busy.tables {
+			busy.show(t, n, table)
+		}
+		t.Logf("%s", res) // of MariaDB's by more than the values
+	}
+	t.Logf("RESILVER_SEED=%d: %s is the primary's again after %.1f s, beside %d commits and %d changes of tables", seed, n.Name, time.Since(began).Seconds(), busy.commits, ddl)
+	must(t, primary.SQL(t.Context(), fmt.Sprintf("DROP DATABASE still%d", seed), fmt.Sprintf("DROP DATABASE busy%d", seed)))
+	for _, n := range replicas { // one of them is the next primary
+		follows(t, n, primary)
+	}
+}
+
+// repaired waits until a replica has all rows of the primary by itself, and has those removed
+// that only it has.
+func (s *scanned) repaired(t *testing.T, n *lab.Node, w *writer) {
+	t.Helper()
+	var held []string
+	must(t, lab.WaitFor(t.Context(), 6*time.Minute, n.Name+" to have all rows of the primary", func(ctx context.Context) (bool, string) {
+		is, err := n.Scan(ctx)
+		if err != nil {
+			return false, err.Error()
+		}
+		held = nil
+		for _, d := range is.Differ {
+			if d.Why == "" || d.Missing+d.Other > 0 && !strings.Contains(d.Why, "in the way") {
+				return false, fmt.Sprintf("%s: %s", &d, d.Why)
+			}
+			held = append(held, d.TableName.String())
+		}
+		for _, table := range w.tables {
+			if lacks := w.lacks(t, n, table); lacks > 0 && !slices.ContainsFunc(held, func(name string) bool { return strings.ReplaceAll(table.name, "`", "") == name }) {
+				return false, fmt.Sprintf("it lacks %d rows of %s: %+v", lacks, table.name, is)
+			}
+		}
+		return true, ""
+	}))
+	if code, said := resilver(t, n, "scan", "--remove-surplus"); code != 0 {
+		t.Errorf("scan --remove-surplus: %d, %s", code, said)
+	}
+	for _, table := range w.tables {
+		if differ := w.show(t, n, table); differ > 0 {
+			t.Errorf("%d rows of %s differ", differ, table.name)
+		}
+	}
+}
+
+// lacks is how many rows of the primary's a replica does not have.
+func (w *writer) lacks(t *testing.T, n *lab.Node, table *randomTable) (lacks int) {
+	t.Helper()
+	there, err := w.primary.Rows(t.Context(), table.exactly())
+	must(t, err)
+	here, err := n.Rows(t.Context(), table.exactly())
+	must(t, err)
+	has := map[string]bool{}
+	for _, r := range here {
+		has[fmt.Sprintf("%q", r)] = true
+	}
+	for _, r := range there {
+		if !has[fmt.Sprintf("%q", r)] {
+			lacks++
+		}
+	}
+	return lacks
+}
+
+// watch sees that no table is ever said to differ in which nobody has changed anything.
+func (s *scanned) watch(t *testing.T) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for lab.Pause(ctx, 100*time.Millisecond) == nil {
+			for _, n := range s.Nodes {
+				is, err := n.Scan(ctx)
+				for _, d := range is.Differ {
+					if err == nil && d.Any() && !strings.HasPrefix(d.Schema, "still") {
+						t.Errorf("%s: %s: %s", n.Name, &d, d.Why)
+					}
+				}
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+		for _, n := range s.Nodes {
+			all, err := records(t.Context(), n, n.Name)
+			must(t, err)
+			for _, r := range all {
+				if r.Trigger != watchdog.TriggerScan || r.Outcome == watchdog.Failed {
+					t.Errorf("%s: %s of %s for %s: %s", n.Name, r.Outcome, r.Trigger, r.Cause.Reason, r.Error)
+				}
+			}
+			t.Logf("%s: rows were repaired %d times", n.Name, len(all))
+		}
+	}
+}

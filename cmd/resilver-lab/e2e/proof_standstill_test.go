@@ -1,0 +1,77 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+)
+
+// TestStandstillIsNamed: a replica whose disk is full, that dies on it, or that ends at
+// each start is called so in `status` and `plan`, with what ends it, and while it hangs in
+// `doctor`. Nothing is rebuilt, and it goes on by itself once the cause is gone.
+func TestStandstillIsNamed(t *testing.T) { onEngines(t, standstill) }
+
+func standstill(t *testing.T, engine string) {
+	if os.Geteuid() != 0 {
+		t.Fatal("only root can mount a small file system to fill")
+	}
+	disk := smallDisk(t, "1g")
+	c := upOn(t, engine, nil)
+	n := c.Node(2)
+	must(t, n.StopSidecar(t.Context()))
+	must(t, n.StopServer(t.Context()))
+	moveTo(t, n.Datadir, disk)
+	must(t, n.StartServer(t.Context()))
+	must(t, n.StartSidecar())
+	together(t, c)
+	must(t, n.WaitReplicating(t.Context(), time.Minute))
+	known(t, n)
+	before := begun(t, c)
+	stopLoad := underLoad(t, c)
+
+	free := fill(t, disk, 0)
+	named(t, n, watchdog.ReasonDiskFull, "is full: ", "make the file system larger", "doctor")
+	must(t, n.Kill(t.Context(), lab.Mysqld))
+	named(t, n, watchdog.ReasonDiskFull, "is full: ", "make the file system larger")
+	free()
+	must(t, n.WaitReplicating(t.Context(), 3*time.Minute))
+
+	options, err := os.ReadFile(n.OptionFile())
+	must(t, err)
+	must(t, os.WriteFile(n.OptionFile(), append(options, "\nno_such_option=1\n"...), 0o644))
+	must(t, n.Kill(t.Context(), lab.Mysqld))
+	named(t, n, watchdog.ReasonServerDies, "no_such_option", "mend what its error log names")
+	must(t, os.WriteFile(n.OptionFile(), options, 0o644))
+	must(t, n.WaitReplicating(t.Context(), 3*time.Minute))
+	stopLoad()
+	if now := begun(t, c); now != before {
+		t.Errorf("%d rebuilds, want none", now-before)
+	}
+	equal(t, c)
+}
+
+// named waits until a node's state has that reason, and holds what people read of it.
+func named(t *testing.T, n *lab.Node, reason, detail, cure string, also ...string) {
+	t.Helper()
+	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be "+reason, func(ctx context.Context) (bool, string) {
+		self, err := n.Self(ctx)
+		return err == nil && string(self.Reason) == reason && strings.Contains(string(self.Detail), detail), present(ctx, n)
+	}))
+	// A server that its manager starts again and again is another for moments.
+	for _, command := range append([]string{"status", "plan"}, also...) {
+		must(t, lab.WaitFor(t.Context(), 30*time.Second, fmt.Sprintf("%s to say %q and %q", command, detail, cure), func(ctx context.Context) (bool, string) {
+			out, errs, code, err := n.Resilver(ctx, command)
+			t.Logf("%s, exit code %d:\n%s%s", command, code, out, errs)
+			text := strings.Join(strings.Fields(out), " ")
+			return err == nil && strings.Contains(text, detail) && strings.Contains(text, cure), out
+		}))
+	}
+}

@@ -1,0 +1,169 @@
+//go:build proof
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/user"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
+)
+
+// observed is a line of the record: what a replica said of a fault.
+type observed struct {
+	Fault    string         `json:"fault"`
+	Engine   string         `json:"engine"`
+	Version  string         `json:"version"`
+	Locale   string         `json:"locale"` // lc_messages of both servers
+	Receiver observedThread `json:"receiver"`
+	Applier  observedThread `json:"applier"`
+}
+
+type observedThread struct {
+	Running watchdog.Thread `json:"running"`
+	State   string          `json:"state"`
+	Errno   int             `json:"errno"`
+	Message string          `json:"message"`
+	GTID    string          `json:"gtid"`
+}
+
+// telling are the faults that are recorded in other languages too: one of each
+// kind of text.
+var telling = []string{"row-missing", "duplicate-key", "parent-missing", "table-missing", "column-type", "user-exists",
+	"user-missing-grant", "routine-missing", "lock-wait", "applier-killed", "wrong-password", "source-unreachable",
+	"right-revoked", "purged", "relay-log-damaged", "relay-log-missing", "server-id-equal", "errant-transaction", "events-lost"}
+
+// parallel are the faults that show themselves otherwise where MariaDB applies
+// in parallel. They are recorded with "-parallel" behind their names.
+var parallel = []string{"row-missing", "applier-killed", "worker-killed", "errant-transaction"}
+
+// TestRecordFaults is no proof: it brings about every fault of the lab, and
+// appends to the file that RESILVER_OBSERVED names what the product sees of
+// each. With that, tests of the diagnosis have the words of real servers.
+func TestRecordFaults(t *testing.T) {
+	path := os.Getenv("RESILVER_OBSERVED")
+	if path == "" {
+		t.Fatal("RESILVER_OBSERVED names no file to append to")
+	}
+	for _, run := range []struct {
+		engine, server, locale string
+		faults                 []string // empty: all
+	}{
+		{lab.MySQL, "", "en_US", nil},
+		{lab.MariaDB, "10.11", "en_US", nil},
+		{lab.MariaDB, "11.8", "en_US", nil},
+		{lab.MySQL, "", "de_DE", telling},
+		{lab.MariaDB, "10.11", "de_DE", telling},
+		{lab.MySQL, "", "ja_JP", telling[:6]},
+		{lab.MariaDB, "10.11", "fr_FR", telling[:6]},
+		{lab.MariaDB, "11.8", "en_US", parallel},
+	} {
+		options, as := []string{"lc_messages=" + run.locale, "sync_binlog=0", "innodb_flush_log_at_trx_commit=0"}, ""
+		if slices.Equal(run.faults, parallel) {
+			options, as = append(options, "slave_parallel_threads=4"), "-parallel"
+		}
+		t.Run(run.engine+run.server+"-"+run.locale+as, func(t *testing.T) {
+			c := bareUp(t, lab.Options{Engine: run.engine, Server: run.server, Nodes: 2, Mysqld: options})
+			for _, f := range lab.Faults() {
+				if f.Only != "" && f.Only != run.engine || run.faults != nil && !slices.Contains(run.faults, f.Name) {
+					continue
+				}
+				line, err := record(t.Context(), c, f.Name)
+				if err != nil {
+					t.Errorf("%s: %v", f.Name, err)
+				} else {
+					line.Fault, line.Locale = f.Name+as, run.locale
+					must(t, appendLine(path, line))
+				}
+				must(t, c.Repair(t.Context(), c.Node(2)))
+			}
+		})
+	}
+}
+
+// bareUp starts servers without sidecars, that end with the test.
+func bareUp(t *testing.T, o lab.Options) *lab.Cluster {
+	t.Helper()
+	dir, err := lab.NewDir("record")
+	must(t, err)
+	release, err := lab.Tether(dir)
+	must(t, err)
+	o.Dir, o.Out = dir, logWriter{t}
+	c, err := lab.Up(t.Context(), o)
+	t.Cleanup(func() { must(t, release()) })
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	return c
+}
+
+// record brings a fault about and looks at the replica as a sidecar does.
+func record(ctx context.Context, c *lab.Cluster, fault string) (*observed, error) {
+	n := c.Node(2)
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if err := c.Break(ctx, n, fault); err != nil {
+		return nil, err
+	}
+	self, err := user.Current()
+	if err != nil {
+		return nil, err
+	}
+	who := map[string]string{lab.MySQL: "root", lab.MariaDB: self.Username}
+	server, err := replica.Open(replica.Options{Socket: n.Socket, User: who[n.Engine()], Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	defer server.Disconnect() //nolint:errcheck // it only looked
+	o := server.Observe(ctx)
+	source := o.Source()
+	if source == nil {
+		return nil, fmt.Errorf("it sees no source: %s", o.Err)
+	}
+	plain := func(s watchdog.ThreadStatus) observedThread {
+		return observedThread{s.Running, s.State, s.Errno, plainly(c, s.Message), plainly(c, s.GTID)}
+	}
+	version, _, _ := strings.Cut(o.Version, "-") // without the distribution's
+	return &observed{Fault: fault, Engine: n.Engine(), Version: version,
+		Receiver: plain(source.Receiver), Applier: plain(source.Applier)}, nil
+}
+
+// anyUUID is a server's: it is another in each lab, and has the machine's address.
+var anyUUID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+
+// plainly has no path and no address of this machine.
+func plainly(c *lab.Cluster, text string) string {
+	host, err := os.Hostname()
+	if err != nil {
+		host = "-"
+	}
+	return strings.NewReplacer(c.Dir, "/var/lib", c.Node(1).Address, "10.0.0.1", c.Node(2).Address, "10.0.0.2",
+		"127.0.0.1", "10.0.0.2", host+"-relay-bin", "db2-relay-bin").Replace(anyUUID.ReplaceAllString(text, "00000000-0000-0000-0000-000000000001"))
+}
+
+func appendLine(path string, line *observed) error {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(line); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text.Bytes())
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,167 @@
+//go:build proof
+
+package systemd
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/cmd/resilver-lab/testmachine"
+	"resilver/watchdog"
+)
+
+// later are machines that a cluster may get afterwards.
+var later = []string{"db4", "db5", "db6"}
+
+// comeAndGo: two stock machines, whose servers are as their package leaves them, become
+// replicas by one command each; one is lost for good, and another takes its place.
+func comeAndGo(f *fleet, l *load) {
+	db4, db5 := f.stock("db4"), f.stock("db5")
+	f.refusesNamesake(db4)
+	f.lacksTool(db4)
+	f.join(db4, "--provision")
+	f.join(db5, "")
+	f.counts(5)
+	db5.must(db5.Cut(f.t.Context()))
+	f.nodes[0].wait("the lost node can be removed", func() bool {
+		_, code := f.nodes[0].try("resilver node remove db5")
+		return code == 0
+	})
+	f.again("--remove", "db5")
+	db6 := f.stock("db6")
+	f.join(db6, "--provision")
+	f.counts(5)
+	f.equal(l)
+	f.leave(db4, db6)
+}
+
+// stockJoins: a server without GTIDs, with the server_id of its package.
+func stockJoins(f *fleet, _ *load) {
+	m := f.stock("db4")
+	f.join(m, "--provision")
+	f.counts(4)
+	f.leave(m)
+}
+
+// leave takes machines out of the cluster again, and looks at what is left there.
+func (f *fleet) leave(nodes ...*machine) {
+	f.t.Helper()
+	for _, m := range nodes {
+		m.sh("resilver uninstall --purge")
+		if out := m.sh("ls -d " + staging + " " + state + " /etc/resilver 2>/dev/null || true"); out != "" {
+			f.t.Errorf("after a purge there is still %s", out)
+		}
+		f.nodes[0].wait("it can be removed", func() bool {
+			_, code := f.nodes[0].try("resilver node remove " + m.name)
+			return code == 0
+		})
+		f.again("--remove", m.name)
+	}
+	f.together()
+}
+
+// stock is a new machine with a server that nobody has touched, and with its bundle.
+func (f *fleet) stock(name string) *machine {
+	f.t.Helper()
+	image, err := testmachine.Image(f.t.Context(), f.suite, f.t.Logf)
+	f.must(err)
+	b, err := f.net.Start(f.t.Context(), image, name)
+	f.must(err)
+	m := machineOf(f.t, b, name, f.engine)
+	m.answers()
+	f.again("--add", name+"="+f.net.Address(name))
+	for _, file := range []string{filepath.Join(f.bin, "resilver"), filepath.Join(f.authority, name+".bundle")} {
+		m.must(m.Copy(f.t.Context(), file, "/root/"))
+	}
+	return m
+}
+
+// join is the one command that makes a machine a node of the cluster; without the flag it
+// asks, on a terminal.
+func (f *fleet) join(m *machine, flag string) {
+	f.t.Helper()
+	install, began := "./resilver install "+m.name+".bundle "+flag, time.Now()
+	if flag == "" {
+		install = "(sleep 5; echo y; sleep 1) | script -qec '" + install + "' /dev/null"
+	}
+	f.t.Logf("%s\n%s is a replica after %.0f s", m.sh("cd /root && "+install+" 2>&1"), m.name, time.Since(began).Seconds())
+	m.settles()
+	at := f.nodes[0].sql(f.engine.position)
+	if got := m.sql(strings.Replace(f.engine.reached, "?", "'"+at+"'", 1)); got != "0" {
+		f.t.Errorf("%s has not got to %s: %s", m.name, at, got)
+	}
+	if is, want := m.sql("CHECKSUM TABLE app.bulk EXTENDED"), f.nodes[0].sql("CHECKSUM TABLE app.bulk EXTENDED"); is != want {
+		f.t.Errorf("%s has %s, the primary %s", m.name, is, want)
+	}
+}
+
+// counts waits until the cluster has so many nodes, and all are well.
+func (f *fleet) counts(n int) {
+	f.t.Helper()
+	f.nodes[0].wait("all nodes are well", func() bool {
+		s := status(f.nodes[0])
+		return len(s.Nodes) == n && !slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Health != string(watchdog.HealthHealthy) })
+	})
+}
+
+// lacksTool: a machine without the package that copies need is told so before anything is
+// changed there.
+func (f *fleet) lacksTool(m *machine) {
+	f.t.Helper()
+	m.sh("mv /usr/bin/mariadb-backup /root/")
+	for flags, fails := range map[string]bool{" --dry-run": false, " --provision": true} {
+		if out, code := m.try("cd /root && ./resilver install " + m.name + ".bundle" + flags); code != 0 != fails || !strings.Contains(out, "apt-get install mariadb-backup") {
+			f.t.Errorf("%s without a tool: %d %s", flags, code, out)
+		}
+	}
+	m.sh("mv /root/mariadb-backup /usr/bin/")
+}
+
+// refusesNamesake: the bundle of a node that is alive is refused on a machine that is not
+// that node, before anything is changed.
+func (f *fleet) refusesNamesake(m *machine) {
+	f.t.Helper()
+	f.again("--renew", "db1")
+	m.must(m.Copy(f.t.Context(), filepath.Join(f.authority, "db1.bundle"), "/root/"))
+	before := m.sh("ls -lR /etc | md5sum")
+	if out, code := m.try("cd /root && ./resilver install db1.bundle"); code == 0 || !strings.Contains(out, "db4.bundle") {
+		f.t.Errorf("the bundle of a node that lives elsewhere: %d %s", code, out)
+	}
+	if m.sh("ls -lR /etc | md5sum") != before {
+		f.t.Error("something was changed")
+	}
+}
+
+// settings: what is set for all nodes by one command each holds everywhere, and for one that
+// was away once it is back.
+func (f *fleet) settings() {
+	f.t.Helper()
+	away := f.nodes[2]
+	away.sh("systemctl stop resilver")
+	for _, command := range []string{"resilver config set policy.broken_for=2m", "resilver mode heal"} {
+		if out := f.nodes[1].sh(command); !strings.Contains(out, "db3 does not have it yet") {
+			f.t.Errorf("%s: %s", command, out)
+		}
+	}
+	away.sh("systemctl start resilver")
+	for _, m := range f.nodes {
+		m.wait("it has what was set for all", func() bool {
+			out, _ := m.try("resilver config policy")
+			return strings.Count(out, "all nodes, by root") == 2 && !strings.Contains(out, "begins once") && !strings.Contains(out, "on db") && !strings.Contains(out, "not known")
+		})
+	}
+	f.nodes[0].sh("resilver config unset policy.broken_for")
+}
+
+// again runs setup once more, where it was run first.
+func (f *fleet) again(args ...string) {
+	f.t.Helper()
+	cmd := exec.CommandContext(f.t.Context(), filepath.Join(f.bin, "resilver"), append([]string{"setup", "--cluster", "orders"}, args...)...) //nolint:gosec // built here
+	cmd.Dir = f.authority
+	if out, err := cmd.CombinedOutput(); err != nil {
+		f.t.Fatalf("setup %v: %v\n%s", args, err, out)
+	}
+}

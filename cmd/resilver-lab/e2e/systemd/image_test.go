@@ -1,0 +1,22 @@
+//go:build proof
+
+package systemd
+
+import (
+	"testing"
+
+	"resilver/cmd/resilver-lab/testmachine"
+)
+
+// TestImages makes what the machines start from, or finds it made: `make images`
+// runs it alone, ahead of time.
+func TestImages(t *testing.T) {
+	for _, suite := range []string{"bookworm", "trixie", "mysql"} {
+		t.Run(suite, func(t *testing.T) {
+			t.Parallel()
+			if _, err := testmachine.Image(t.Context(), suite, t.Logf); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}

@@ -1,0 +1,136 @@
+//go:build proof
+
+package systemd
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/cmd/resilver-lab/testmachine"
+)
+
+// pack makes the packages of this machine's architecture as a user does.
+func pack(t *testing.T, version string) (deb, rpm string) {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := exec.CommandContext(t.Context(), "make", "-C", "../../../..", "packages", "VERSION="+version, "ARCHS=amd64", "DIST="+dir).CombinedOutput(); err != nil {
+		t.Fatalf("make packages: %v\n%s", err, out)
+	}
+	for end, path := range map[string]*string{"deb": &deb, "rpm": &rpm} {
+		found, err := filepath.Glob(filepath.Join(dir, "*."+end))
+		if err != nil || len(found) != 1 {
+			t.Fatalf("packages: %v %v", found, err)
+		}
+		*path = found[0]
+	}
+	return deb, rpm
+}
+
+// packaged are the files that a package brings for the machine to run.
+var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service"}
+
+// TestPackage: installing one touches no server and starts nothing; a newer one
+// is taken up by the sidecar itself; one goes only where resilver lets it.
+func TestPackage(t *testing.T) {
+	t.Parallel()
+	first, rpm := pack(t, "v1.2.0")
+	next, _ := pack(t, "v1.2.0-12-gabc1234")
+	t.Run("RPM", func(t *testing.T) { rpmHolds(t, rpm) })
+	image, err := testmachine.Image(t.Context(), "bookworm", t.Logf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := testmachine.Start(t.Context(), image, "db1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := machineOf(t, b, "db1", mariadb)
+	m.must(m.Copy(t.Context(), first, "/root/first.deb"))
+	m.must(m.Copy(t.Context(), next, "/root/next.deb"))
+
+	const server = "systemctl show --property MainPID,NRestarts,DropInPaths,NeedDaemonReload mariadb.service mariadb.socket; find /etc/mysql /etc/systemd | xargs ls -ld"
+	before := m.sh(server)
+	m.sh("dpkg --install /root/first.deb")
+	m.sh("ls " + strings.Join(packaged, " ") + " /usr/share/doc/resilver/resilver.example.yaml /usr/share/doc/resilver/prometheus/resilver.rules.yml /usr/share/doc/resilver/grafana/resilver.json /usr/share/doc/resilver/NOTICES")
+	if got := m.sh("getent passwd resilver-donor"); !strings.HasSuffix(got, ":/nonexistent:/usr/sbin/nologin") {
+		t.Errorf("the user is %s", got)
+	}
+	m.sh("systemctl start resilver.service") // there is no configuration yet
+	if got := m.show("resilver.service", "ActiveState --property ConditionResult"); !strings.Contains(got, "inactive") || !strings.Contains(got, "no") {
+		t.Errorf("the sidecar is %s", got)
+	}
+	if out, _ := m.try("systemctl is-enabled resilver.service resilver-finish.service"); out != "disabled\ndisabled" {
+		t.Errorf("the units are %s", out)
+	}
+
+	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
+	m.must(m.Write(t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
+	m.sh("systemctl start resilver.service && resilver status")
+	m.sh("dpkg --install /root/next.deb")
+	m.wait("the sidecar is the new one", func() bool {
+		out, _ := m.try("journalctl --no-pager --unit resilver.service | grep -c 'msg=watching.*version=v1.2.0-12-gabc1234'")
+		return out == "1" && m.show("resilver.service", "ActiveState") == "active"
+	})
+	if got := m.show("resilver.service", "NRestarts"); got != "1" { // 0 after a restart by the package
+		t.Errorf("it was started again %s times by systemd", got)
+	}
+	m.sh("systemctl stop resilver.service")
+	if after := m.sh(server); after != before {
+		t.Errorf("the server was\n%s\nand is\n%s", before, after)
+	}
+	removed(m)
+}
+
+// removed: the program takes away what holds the server to it before it goes, and
+// stays where a rebuild is not finished.
+func removed(m *machine) {
+	m.must(m.Copy(m.t.Context(), deploy+"/mysql.service.d", "/etc/systemd/system/"))
+	m.sh("systemctl enable --now resilver.service; touch /var/lib/resilver/journal.json")
+	if out, code := m.try("dpkg --remove resilver"); code == 0 || !strings.Contains(out, "a rebuild is not finished") {
+		m.t.Errorf("removed in the middle of a rebuild: %s", out)
+	}
+	m.sh("ls " + strings.Join(packaged, " "))
+	m.sh("rm /var/lib/resilver/journal.json; dpkg --purge resilver")
+	for _, path := range packaged {
+		if _, code := m.try("ls " + path); code == 0 {
+			m.t.Errorf("%s is still there", path)
+		}
+	}
+	if got := m.show("resilver.service", "ActiveState"); got != "inactive" {
+		m.t.Errorf("the sidecar is %s", got)
+	}
+	m.sh("ls /etc/resilver/resilver.yaml /var/lib/resilver && systemctl restart " + unit)
+	m.answers()
+}
+
+// rpmHolds looks into a package that this system cannot install.
+func rpmHolds(t *testing.T, path string) {
+	ask := func(args ...string) string {
+		out, err := exec.CommandContext(t.Context(), "rpm", append([]string{"--query", "--package", path}, args...)...).Output()
+		if err != nil {
+			t.Fatalf("rpm %v: %v", args, err)
+		}
+		return string(out)
+	}
+	if got := ask("--queryformat", "%{VERSION} %{ARCH}"); got != "1.2.0 x86_64" {
+		t.Errorf("it is %s", got)
+	}
+	files, scripts := ask("--list"), ask("--scripts")
+	for _, want := range packaged {
+		if !strings.Contains(files, want+"\n") {
+			t.Errorf("it lacks %s:\n%s", want, files)
+		}
+	}
+	for _, name := range []string{"installed", "remove", "removed"} {
+		text, err := os.ReadFile("../../../../deploy/packages/" + name + ".sh")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(scripts, strings.TrimSpace(string(text))) {
+			t.Errorf("it lacks the script %s:\n%s", name, scripts)
+		}
+	}
+}

@@ -1,0 +1,180 @@
+package testmachine
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// recipe grows when what is done to the tree below changes.
+const recipe = 1
+
+// system is what an image has in it.
+type system struct {
+	suite, packages string
+	// newer are packages of Debian's next release, as MySQL's server.
+	newer string
+}
+
+const (
+	booted      = "systemd,systemd-sysv,dbus"
+	withMariaDB = booted + ",mariadb-server,mariadb-backup"
+)
+
+var systems = map[string]system{
+	"bookworm": {"bookworm", withMariaDB, ""},
+	"trixie":   {"trixie", withMariaDB, ""},
+	"mysql":    {"trixie", booted + ",procps", "mysql-server"},
+}
+
+// making keeps tests that run side by side from making an image each for
+// itself: one lock for each system, as two images can be made at a time.
+var making sync.Map
+
+// Image makes the image of a system, a release of Debian with its MariaDB or, as
+// mysql, the newest one with MySQL, or finds the one made before, and returns its
+// name. Making it takes one to three minutes, and needs root.
+func Image(ctx context.Context, of string, log func(format string, args ...any)) (string, error) {
+	s, known := systems[of]
+	if !known {
+		return "", fmt.Errorf("no system is called %q", of)
+	}
+	lock, _ := making.LoadOrStore(of, new(sync.Mutex))
+	lock.(*sync.Mutex).Lock()
+	defer lock.(*sync.Mutex).Unlock()
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s%s %d", s.suite, s.packages, s.newer, recipe))
+	name := fmt.Sprintf("resilver-systemd:%x", sum[:6])
+	if _, err := exec.LookPath("docker"); err != nil {
+		return "", fmt.Errorf("docker is needed to test with systemd: %w", err)
+	}
+	if out, err := run(ctx, "docker", "images", "-q", name); err != nil || strings.TrimSpace(out) != "" {
+		return name, err
+	}
+	if _, err := exec.LookPath("debootstrap"); err != nil {
+		return "", fmt.Errorf("debootstrap is needed to make a system with systemd (as root: apt-get install debootstrap): %w", err)
+	}
+	from, err := archive(ctx, s.suite)
+	if err != nil {
+		return "", err
+	}
+	dir, err := os.MkdirTemp("", "resilver-image-")
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	log("making the image %s of %s, one to three minutes", name, of)
+	begun := time.Now()
+	root := filepath.Join(dir, "root")
+	if out, err := run(ctx, "debootstrap", "--variant=minbase", "--include="+s.packages, s.suite, root, from); err != nil {
+		return "", fmt.Errorf("debootstrap: %w\n%s", err, tail(out))
+	}
+	if s.newer != "" {
+		if err := s.addNewer(ctx, root, from); err != nil {
+			return "", err
+		}
+	}
+	for _, gone := range []string{"var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/man"} {
+		if err := os.RemoveAll(filepath.Join(root, gone)); err != nil {
+			return "", err
+		}
+	}
+	if err := load(ctx, root, name); err != nil {
+		return "", err
+	}
+	log("made in %s", time.Since(begun).Round(time.Second))
+	return name, nil
+}
+
+// addNewer installs packages of the next release, whose servers must not be started
+// here. One that finds the usual port taken by a server of this machine writes down
+// another for itself, and one that is copied must not keep its UUID.
+func (s system) addNewer(ctx context.Context, root, from string) error {
+	for path, text := range map[string]string{"etc/apt/sources.list.d/next.list": "deb " + from + " sid main\n", "usr/sbin/policy-rc.d": "#!/bin/sh\nexit 101\n"} {
+		if err := os.WriteFile(filepath.Join(root, path), []byte(text), 0o755); err != nil { //nolint:gosec // the second one is a program
+			return err
+		}
+	}
+	for _, argv := range [][]string{{"update"}, {"-y", "--no-install-recommends", "install", "--target-release", "sid", s.newer}} {
+		if out, err := run(ctx, append([]string{"chroot", root, "apt-get", "-o", "Acquire::Check-Valid-Until=false"}, argv...)...); err != nil {
+			return fmt.Errorf("install %s: %w\n%s", s.newer, err, tail(out))
+		}
+	}
+	var errs []error
+	for _, gone := range []string{"usr/sbin/policy-rc.d", "etc/mysql/mysql.conf.d/99-port-backoff.cnf", "var/lib/mysql/auto.cnf"} {
+		errs = append(errs, os.RemoveAll(filepath.Join(root, gone)))
+	}
+	return errors.Join(errs...)
+}
+
+// archive is where this machine gets its packages of the suite from, or those of
+// its own release.
+func archive(ctx context.Context, suite string) (string, error) {
+	out, err := run(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(CREATED_BY) $(RELEASE) $(REPO_URI)")
+	if err != nil {
+		return "", fmt.Errorf("ask apt where packages are: %w", err)
+	}
+	other := ""
+	for line := range strings.Lines(out) {
+		word := strings.Fields(line)
+		if len(word) != 3 || word[0] != "Packages" {
+			continue
+		}
+		switch {
+		case word[1] == suite:
+			return word[2], nil
+		case !strings.Contains(word[1], "-"): // neither -updates nor -security
+			other = word[2]
+		}
+	}
+	if other == "" {
+		return "", errors.New("apt on this machine knows of no archive")
+	}
+	return other, nil
+}
+
+// load packs the tree into an image.
+func load(ctx context.Context, root, name string) error {
+	pack := command(ctx, "tar", "-C", root, "-c", ".")
+	take := command(ctx, "docker", "import", "-", name)
+	r, w := io.Pipe()
+	pack.Stdout, take.Stdin = w, r
+	go func() { _ = w.CloseWithError(pack.Run()) }()
+	out, err := take.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("docker import: %w\n%s", err, tail(string(out)))
+	}
+	return nil
+}
+
+// run runs a program and returns all that it printed.
+func run(ctx context.Context, argv ...string) (string, error) {
+	out, err := command(ctx, argv...).CombinedOutput()
+	if err != nil && ctx.Err() != nil {
+		err = errors.Join(err, context.Cause(ctx))
+	}
+	return string(out), err
+}
+
+func command(ctx context.Context, argv ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Env = append(os.Environ(), "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = time.Second
+	return cmd
+}
+
+// tail is the end of a program's output.
+func tail(out string) string {
+	lines := strings.Split(strings.TrimSpace(out), "\n")
+	return strings.Join(lines[max(0, len(lines)-15):], "\n")
+}
