@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Variables begin with this; the rest of the name is the key's path, as in

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/quote"
 )
 
 // unitRule is what systemd calls a service (systemd.unit(5)).

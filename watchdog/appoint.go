@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Appointable says whether an operator may make the node the primary on record, and what

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // FirstStart is what becomes of a node whose server has no data at all yet, or data that are not

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/config/size"
-	"resilver/quote"
 )
 
 // OldData is a directory of data that a rebuild has set aside, and what it

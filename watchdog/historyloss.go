@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Doubt is why a node's data are not trusted, though it may replicate without an

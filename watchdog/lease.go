@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Phase of a lease. A critical lease does not expire.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // A failover by hand often leaves the old source configured on the new primary.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Result is how a rebuild ended.

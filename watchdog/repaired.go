@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // MethodRepair is the method of a rebuild that copied nothing.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Writes says where the cluster's writes go, in words that quote nobody.

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // version is set when a release is built.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"resilver/cmd/internal/cli"
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // version is set by the build.

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // The connections of a port are read in turns. An idle sidecar has one core, and those who

@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"resilver/config/quote"
 	"resilver/healing/regular"
-	"resilver/quote"
 )
 
 // Logs are the binary logs of a server, or the relay logs of one channel.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/healing/private"
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 func peerUID(c *net.UnixConn) string {

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/config/quote"
 	"resilver/healing/datadir"
-	"resilver/quote"
 )
 
 // Named are the entries inside the datadir that the server's options name and that

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // roleProbe is a server that is started to end at once.

@@ -5,9 +5,9 @@ import (
 	"os"
 	"slices"
 
+	"resilver/config/quote"
 	"resilver/healing/gtids"
 	"resilver/healing/journal"
-	"resilver/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 )

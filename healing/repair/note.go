@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
-	"resilver/quote"
 	"resilver/watchdog"
 )
 

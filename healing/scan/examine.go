@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"resilver/config/quote"
 	"resilver/healing/compare"
-	"resilver/quote"
 	"resilver/watchdog"
 )
 

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/healing/regular"
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // dialTimeout bounds the question who listens on a socket.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // Supervised is the mysqld of a Supervisor, reached through its socket.

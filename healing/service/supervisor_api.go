@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // api is the supervisor's HTTP server on its unix socket: GET /v1/status,

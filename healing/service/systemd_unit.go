@@ -12,7 +12,7 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 	"golang.org/x/sys/unix"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Values of the properties that are branched on (org.freedesktop.systemd1(5)).

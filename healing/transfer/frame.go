@@ -11,7 +11,7 @@ import (
 	"io"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // A stream is a greeting and then frames. Each frame's checksum goes over its

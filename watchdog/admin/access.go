@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // caller is the process at the other end of a connection.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/unixhttp"
 	"resilver/watchdog"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // Unreachable means that no daemon answers at the socket.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"resilver/gossip/connlimit"
-	"resilver/unixhttp"
 	"resilver/watchdog"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // Limits of the server.

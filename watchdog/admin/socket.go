@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/quote"
-	"resilver/unixhttp"
+	"resilver/config/quote"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // The rights of the socket and of a directory that has to be made for it.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

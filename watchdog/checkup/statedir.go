@@ -7,9 +7,9 @@ import (
 	"os"
 	"syscall"
 
+	"resilver/config/quote"
 	"resilver/config/size"
 	"resilver/healing/statedir"
-	"resilver/quote"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // MissingRights are the statements that give the sidecar's own account what it

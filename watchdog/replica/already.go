@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog/replica/rowlog"
 )
 

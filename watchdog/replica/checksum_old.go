@@ -1,6 +1,6 @@
 package replica
 
-import "resilver/quote"
+import "resilver/config/quote"
 
 // expression is what a column adds to the sum without a name, by which sidecars of the
 // release before compare. The other is column.parts.

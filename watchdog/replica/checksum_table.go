@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

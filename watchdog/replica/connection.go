@@ -14,7 +14,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/config/secret"
-	"resilver/unixhttp"
+	"resilver/watchdog/admin/unixhttp"
 	"resilver/watchdog/series"
 )
 

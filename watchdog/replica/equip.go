@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Equipment is what resilver needs in a server, as far as it can be had without a

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // DisableEvents leaves every enabled event of a private server to the source,

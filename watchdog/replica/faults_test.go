@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

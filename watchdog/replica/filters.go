@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Filter is one replication filter, as the server writes it.

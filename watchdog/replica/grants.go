@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/quote"
 	"resilver/watchdog/series"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/quote"
 )
 
 // Identified gives an account its password in a statement that may get into the binary log.

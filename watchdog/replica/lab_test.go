@@ -21,7 +21,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"go.uber.org/goleak"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/series/seriestest"
 )

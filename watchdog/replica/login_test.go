@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // login tries an account; says is what a refusal must say, "" for a success,

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

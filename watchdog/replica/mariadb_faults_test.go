@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // maria is the one pair of MariaDB, started by the first test that asks.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/quote"
 	"resilver/watchdog"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

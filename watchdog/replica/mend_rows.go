@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Object is something that was made by SQL: a schema, table, view, sequence,

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // Own is what schema mysql says of one server alone, by table: the code that it

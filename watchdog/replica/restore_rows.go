@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
 )

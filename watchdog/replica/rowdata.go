@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

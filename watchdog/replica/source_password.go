@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/retry"
-	"resilver/quote"
 	"resilver/watchdog"
 )
 

@@ -3,8 +3,8 @@ package replica
 import (
 	"testing"
 
+	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/quote"
 	"resilver/watchdog"
 )
 

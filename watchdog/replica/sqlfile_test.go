@@ -11,8 +11,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"resilver/quote"
-	"resilver/quote/quotetest"
+	"resilver/config/quote"
+	"resilver/config/quote/quotetest"
 	"resilver/watchdog"
 )
 

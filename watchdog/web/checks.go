@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"resilver/unixhttp"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // check is the answer of a health check.

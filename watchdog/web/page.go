@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"net/http"
 
-	"resilver/unixhttp"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // The page is plain files, as they are written. It asks for the two values that the

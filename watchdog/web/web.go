@@ -18,9 +18,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"resilver/gossip/connlimit"
-	"resilver/unixhttp"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/admin/unixhttp"
 )
 
 // Options of a Web. All but Open and Config are required.

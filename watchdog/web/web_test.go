@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/crypto/bcrypt"
 
-	"resilver/quote/quotetest"
+	"resilver/config/quote/quotetest"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

@@ -18,9 +18,9 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/gossip"
 	"resilver/gossip/peer"
-	"resilver/quote"
 )
 
 // Files beside those of the certificate authority (peer.InitCA).

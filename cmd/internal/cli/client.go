@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog/admin"
 )
 

@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 )
 

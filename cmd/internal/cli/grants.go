@@ -13,8 +13,8 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/install"
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/quote"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/series"
 )

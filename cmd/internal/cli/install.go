@@ -12,7 +12,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/install"
 	"resilver/config"
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog/admin"
 )
 

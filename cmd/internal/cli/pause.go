@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/bundle"
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // authoritySuffix ends the name of the directory that a cluster's authority is in.

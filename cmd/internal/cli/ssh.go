@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // remoteLimit bounds one command on a node; a restart of mysqld takes longest.

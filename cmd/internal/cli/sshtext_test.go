@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // TestOtherSidesText: what ssh and the other machine say is shown as text, the doctor's in

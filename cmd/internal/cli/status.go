@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/config/quote"
 	"resilver/healing/retry"
-	"resilver/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

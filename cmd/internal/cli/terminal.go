@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // terminal is where commands write: text of somebody else's goes through it as text, and no

@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/quote"
-	"resilver/quote/quotetest"
+	"resilver/config/quote"
+	"resilver/config/quote/quotetest"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

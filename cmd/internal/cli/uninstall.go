@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/install"
+	"resilver/config/quote"
 	"resilver/config/size"
-	"resilver/quote"
 )
 
 // removed is the JSON of uninstall.

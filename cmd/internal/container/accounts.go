@@ -8,9 +8,9 @@ import (
 	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/internal/install"
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/config/secret"
 	"resilver/healing/boot"
-	"resilver/quote"
 	"resilver/watchdog/replica"
 )
 

@@ -179,7 +179,7 @@ func TestNamesAreQuotedInOnePlace(t *testing.T) {
 		if err == nil && d.IsDir() && strings.HasPrefix(d.Name(), ".") && path != root {
 			return fs.SkipDir
 		}
-		if err != nil || filepath.Ext(path) != ".go" || filepath.Dir(path) == filepath.Join(root, "quote") {
+		if err != nil || filepath.Ext(path) != ".go" || filepath.Dir(path) == filepath.Join(root, "config", "quote") {
 			return err
 		}
 		text, err := os.ReadFile(path)
@@ -196,7 +196,7 @@ func TestNamesAreQuotedInOnePlace(t *testing.T) {
 // TestTopLevel keeps the top level to what the design lists.
 func TestTopLevel(t *testing.T) {
 	want := []string{"CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "Makefile", "README.md", "cmd", "config", "deploy", "docs", "go.mod", "go.sum",
-		"gossip", "healing", "quote", "unixhttp", "watchdog"}
+		"gossip", "healing", "watchdog"}
 	entries, err := os.ReadDir(filepath.Join("..", "..", ".."))
 	if err != nil {
 		t.Fatal(err)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/gossip/peer"
-	"resilver/quote"
 )
 
 // maxOff is how far this machine's clock may be from those of the others. `resilver

@@ -16,7 +16,7 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // replicationFile has the password of the account that an empty server is to replicate with.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"resilver/cmd/internal/bundle"
-	"resilver/quote"
+	"resilver/config/quote"
 	"resilver/watchdog/admin"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/config/quote"
 	"resilver/healing/datadir"
-	"resilver/quote"
 	"resilver/watchdog/replica"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/retry"
 	"resilver/healing/service"
-	"resilver/quote"
 	"resilver/watchdog/admin"
 )
 

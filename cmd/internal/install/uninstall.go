@@ -9,13 +9,13 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/healing/datadir"
 	"resilver/healing/donor"
 	"resilver/healing/journal"
 	"resilver/healing/layout"
 	"resilver/healing/mysqld"
 	"resilver/healing/service"
-	"resilver/quote"
 )
 
 // RemoveOptions say how much goes.

@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/deploy"
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
 	"resilver/healing/service"
-	"resilver/quote"
 )
 
 // Where things lie.

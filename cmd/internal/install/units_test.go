@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/config/quote/quotetest"
 	"resilver/healing/service"
-	"resilver/quote/quotetest"
 )
 
 func textOf(files []file, path string) string {

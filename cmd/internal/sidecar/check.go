@@ -6,11 +6,11 @@ import (
 	"io/fs"
 
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/config/secret"
 	"resilver/gossip/lease"
 	"resilver/gossip/peer"
 	"resilver/healing/donor"
-	"resilver/quote"
 	"resilver/watchdog/web"
 )
 

@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/gossip"
 	"resilver/gossip/peer"
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
-	"resilver/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

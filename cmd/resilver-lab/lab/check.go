@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // CheckResult is what Check found.

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"resilver/cmd/resilver-lab/testmachine"
-	"resilver/quote"
+	"resilver/config/quote"
 )
 
 // fleet is a primary, db1, and two replicas: stock machines that replicate, to

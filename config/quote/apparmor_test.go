@@ -3,7 +3,7 @@ package quote
 import (
 	"testing"
 
-	"resilver/quote/quotetest"
+	"resilver/config/quote/quotetest"
 )
 
 func TestAppArmor(t *testing.T) {

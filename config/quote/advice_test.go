@@ -64,7 +64,7 @@ func pieces(e ast.Expr, values []ast.Expr, next *int) (out []piece) {
 func TestCommandsInAdvice(t *testing.T) {
 	files, constant := token.NewFileSet(), map[string]bool{}
 	var all []ast.Node
-	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		switch name := d.Name(); {
 		case err != nil:
 			return err

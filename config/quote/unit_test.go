@@ -7,7 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"resilver/quote/quotetest"
+	"resilver/config/quote/quotetest"
 )
 
 // TestUnit: systemd reads every path back as it was, or it was refused.

@@ -5,7 +5,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"resilver/quote/quotetest"
+	"resilver/config/quote/quotetest"
 )
 
 func TestYAML(t *testing.T) {

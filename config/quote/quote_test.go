@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/quote/quotetest"
+	"resilver/config/quote/quotetest"
 )
 
 func TestShell(t *testing.T) {
