@@ -1,6 +1,8 @@
 package lab
 
 import (
+	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"text/tabwriter"
+	"time"
 
 	"github.com/google/renameio/v2"
 
@@ -136,6 +140,25 @@ func (c *Cluster) Version() string { return c.setup.Engine + " " + c.setup.Versi
 // Binary is the path of resilver, empty in a lab of bare mysqlds.
 func (c *Cluster) Binary() string { return c.setup.Resilver }
 
+// Tool is the path of a program that belongs to the lab's servers.
+func (c *Cluster) Tool(name string) string {
+	return filepath.Join(filepath.Dir(c.setup.Mysqld), name)
+}
+
+// ServerUser is the system user that the lab's mysqlds run as.
+func (c *Cluster) ServerUser() string { return c.id.OS }
+
+// Mysqld is the lab's server program, and the user and group that it runs as.
+func (c *Cluster) Mysqld() (program string, uid, gid int) {
+	return c.setup.Mysqld, c.id.uid, c.id.gid
+}
+
+// secret reads one of the lab's passwords.
+func (c *Cluster) secret(name string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(c.Dir, name))
+	return strings.TrimSpace(string(text)), err
+}
+
 // others are all nodes but n.
 func (c *Cluster) others(n *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == n })
@@ -163,4 +186,165 @@ func (c *Cluster) writeJSON(name string, value any) error {
 // say reports progress.
 func (c *Cluster) say(format string, args ...any) {
 	fmt.Fprintf(c.out, format+"\n", args...)
+}
+
+// The ports of every node, each on an address of its own.
+const (
+	mysqlPort  = 3306
+	gossipPort = 7373
+	peerPort   = 7374
+	httpPort   = 7375
+)
+
+// Description is a node as lab.json names it.
+type Description struct {
+	Name           string `json:"name"`
+	Address        string `json:"address"`
+	Port           int    `json:"port"`
+	Socket         string `json:"mysql_socket"`
+	Datadir        string `json:"datadir"`
+	AdminSocket    string `json:"admin_socket"`
+	Config         string `json:"config"`
+	ErrorLog       string `json:"error_log"`
+	MysqldPIDFile  string `json:"mysqld_pid_file"`
+	SidecarPIDFile string `json:"sidecar_pid_file"`
+	Namespace      string `json:"network_namespace,omitempty"` // in a lab with hosts
+}
+
+// Node is one mysqld of a lab and its sidecar.
+type Node struct {
+	Description
+	index   int // 1 for db1
+	dir     string
+	cluster *Cluster
+	db      *sql.DB
+	// set are configuration keys of this node alone, over those of the lab.
+	set map[string]string
+	// env is added to the environment of the next sidecar that is started.
+	env []string
+}
+
+// newNode describes node number index of a lab in dir.
+func newNode(c *Cluster, dir string, subnet, index int) (*Node, error) {
+	name := fmt.Sprintf("db%d", index)
+	home := filepath.Join(dir, name)
+	pidFile, errorLog, err := c.engine.traces(home)
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{
+		Description: Description{
+			Name:           name,
+			Address:        fmt.Sprintf("127.0.%d.%d", subnet, index),
+			Port:           mysqlPort,
+			Socket:         filepath.Join(home, "run", "mysqld.sock"),
+			Datadir:        filepath.Join(home, "data"),
+			AdminSocket:    filepath.Join(home, "sidecar", "resilver.sock"),
+			Config:         filepath.Join(home, "resilver.yaml"),
+			ErrorLog:       errorLog,
+			MysqldPIDFile:  pidFile,
+			SidecarPIDFile: filepath.Join(home, "sidecar", "sidecar.pid"),
+		},
+		index: index, dir: home, cluster: c, set: map[string]string{},
+	}
+	if c.setup.Hosts {
+		n.Address = fmt.Sprintf("10.77.%d.%d", subnet, index)
+		n.Namespace = namespaceOf(subnet, name)
+	}
+	db, err := OpenSocket(n.Socket, c.engine.user(c.id))
+	if err != nil {
+		return nil, err
+	}
+	n.db = db
+	return n, nil
+}
+
+// Engine is what the node's server is: MySQL or MariaDB.
+func (n *Node) Engine() string { return n.cluster.Engine() }
+
+// Series is the series of the node's server, as 11.8.
+func (n *Node) Series() string { return n.cluster.Series() }
+
+// Layout is where the node's server has its files.
+func (n *Node) Layout() string { return n.cluster.setup.Layout }
+
+// OptionFile is the path of the node's my.cnf.
+func (n *Node) OptionFile() string { return filepath.Join(n.dir, "my.cnf") }
+
+// StateDir is the state directory of the node's sidecar.
+func (n *Node) StateDir() string { return filepath.Join(n.dir, "state") }
+
+// SidecarLog is where the node's sidecar logs to.
+func (n *Node) SidecarLog() string { return filepath.Join(n.dir, "sidecar", "sidecar.log") }
+
+// SuperviseLog is where the supervisor of the node's mysqld logs to.
+func (n *Node) SuperviseLog() string { return filepath.Join(n.dir, "sidecar", "supervise.log") }
+
+// SuperviseSocket is where the supervisor of the node's mysqld listens.
+func (n *Node) SuperviseSocket() string { return filepath.Join(n.StateDir(), "supervise.sock") }
+
+// HTTPAddress is where the node's sidecar serves its metrics.
+func (n *Node) HTTPAddress() string { return fmt.Sprintf("%s:%d", n.Address, httpPort) }
+
+// gossip is the node's address for gossip.
+func (n *Node) gossip() string { return fmt.Sprintf("%s:%d", n.Address, gossipPort) }
+
+// Overview is the lab in a table: what runs, what the servers say of
+// themselves, what the sidecars say of them, and where the network is cut.
+func (c *Cluster) Overview(ctx context.Context) string {
+	var text strings.Builder
+	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(w, "NODE\tADDRESS\tMYSQLD\tSIDECAR\tWRITES\tREPLICATION\tSIDECAR SAYS")
+	for _, n := range c.Nodes {
+		fmt.Fprintf(w, "%s\t%s:%d\t%s\t%s\t%s\n", n.Name, n.Address, n.Port,
+			running(n.PID(Mysqld)), running(n.PID(Sidecar)), strings.Join(n.summary(ctx), "\t"))
+	}
+	if err := w.Flush(); err != nil {
+		return err.Error()
+	}
+	if cuts, err := c.cuts(ctx); err != nil {
+		fmt.Fprintln(&text, "cut: unknown:", err)
+	} else if len(cuts) > 0 {
+		fmt.Fprintln(&text, "cut:", strings.Join(cuts, ", "))
+	}
+	return text.String()
+}
+
+func running(pid int) string {
+	if pid == 0 {
+		return "off"
+	}
+	return fmt.Sprintf("pid %d", pid)
+}
+
+// summary is what the node's server and sidecar say, in three short texts.
+func (n *Node) summary(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	out := []string{"?", "?", "-"}
+	if readOnly, err := n.Value(ctx, "SELECT @@global.read_only"); err == nil {
+		out[0] = map[string]string{"0": "yes", "1": "no"}[readOnly]
+	}
+	switch status, err := n.Replica(ctx); {
+	case err != nil:
+	case status == nil:
+		out[1] = "no source"
+	default:
+		out[1] = fmt.Sprintf("receiver %s, applier %s", status["Replica_IO_Running"], status["Replica_SQL_Running"])
+		for _, errno := range []string{status["Last_IO_Errno"], status["Last_SQL_Errno"]} {
+			if errno != "0" {
+				out[1] += ", error " + errno
+			}
+		}
+	}
+	if self, err := n.Self(ctx); err == nil {
+		out[2] = fmt.Sprintf("%s, %s", self.Role, self.Health)
+		if self.Reason != "" {
+			out[2] += fmt.Sprintf(" (%s)", self.Reason)
+		}
+		if self.Rebuild != nil {
+			out[2] += fmt.Sprintf(", rebuild at %s", self.Rebuild.Step)
+		}
+	}
+	return out
 }

@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
+	"os/user"
 	"path/filepath"
 	"regexp"
 	"syscall"
-	"time"
 )
 
 // place is where a lab keeps what it fetched and what it makes.
@@ -125,36 +126,124 @@ func repository() string {
 	return ""
 }
 
-// withLock runs f while this process alone holds the lock file.
-func withLock(ctx context.Context, path string, f func() error) (err error) {
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return fmt.Errorf("open a lock: %w", err)
-	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	if err := flock(ctx, file); err != nil {
-		return err
-	}
-	return f()
-}
-
-// flock waits for the lock on an open file; closing the file gives it back.
-func flock(ctx context.Context, file *os.File) error {
-	for {
-		err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		if !errors.Is(err, syscall.EWOULDBLOCK) {
-			if err != nil {
-				return fmt.Errorf("lock %s: %w", file.Name(), err)
-			}
-			return nil
-		}
-		if err := Pause(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("wait for the lock %s: %w", file.Name(), err)
-		}
-	}
-}
-
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
+
+// identity says as whom a lab's programs run.
+type identity struct {
+	Self  string // who runs the lab, and its sidecars
+	OS    string // mysqld's user
+	Donor string // who dials a donor's socket for the clone tunnel
+	uid   int    // of OS
+	gid   int
+	root  bool
+}
+
+// whoami takes unprivileged users that exist on any system for root, so that
+// ownership and rights are really exercised; an ordinary user is all three.
+func whoami() (identity, error) {
+	self, err := user.Current()
+	if err != nil {
+		return identity{}, fmt.Errorf("look up the current user: %w", err)
+	}
+	id := identity{Self: self.Username, OS: self.Username, Donor: self.Username, uid: os.Getuid(), gid: os.Getgid()}
+	if id.uid != 0 {
+		return id, nil
+	}
+	daemon, err := user.Lookup("daemon")
+	if err != nil {
+		return identity{}, fmt.Errorf("look up mysqld's user: %w", err)
+	}
+	id.root, id.OS, id.Donor = true, daemon.Username, "nobody"
+	if _, err := user.Lookup(id.Donor); err != nil {
+		return identity{}, fmt.Errorf("look up the donor's user: %w", err)
+	}
+	if _, err := fmt.Sscan(daemon.Uid+" "+daemon.Gid, &id.uid, &id.gid); err != nil {
+		return identity{}, fmt.Errorf("read mysqld's uid and gid: %w", err)
+	}
+	return id, nil
+}
+
+// ownTree gives a directory, with all that is in it, to mysqld's user, as
+// chown -R does.
+func (id identity) ownTree(dir string) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return os.Lchown(path, id.uid, id.gid)
+	})
+}
+
+// mkdirOwned makes a directory that belongs to mysqld's user.
+func (id identity) mkdirOwned(path string, mode fs.FileMode) error {
+	if err := os.Mkdir(path, mode); err != nil {
+		return err
+	}
+	return id.ownTree(path)
+}
+
+// copyTree copies a datadir at rest to dst, which must not exist, and gives it
+// to mysqld's user. Extents are shared where the file system can.
+func (id identity) copyTree(ctx context.Context, src, dst string) error {
+	if _, err := output(ctx, "cp", "-a", "--reflink=auto", "--no-target-directory", src, dst); err != nil {
+		return fmt.Errorf("copy the template: %w", err)
+	}
+	return id.ownTree(dst)
+}
+
+// mayReach says whether mysqld's user can walk down to path, as far as path
+// exists. It looks at mode bits only.
+func (id identity) mayReach(path string) (bool, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return false, fmt.Errorf("make a path absolute: %w", err)
+	}
+	for {
+		var stat syscall.Stat_t
+		switch err := syscall.Stat(path, &stat); {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return false, fmt.Errorf("look at %s: %w", path, err)
+		case !id.mayTraverse(stat):
+			return false, nil
+		}
+		if path == "/" {
+			return true, nil
+		}
+		path = filepath.Dir(path)
+	}
+}
+
+func (id identity) mayTraverse(stat syscall.Stat_t) bool {
+	switch {
+	case int(stat.Uid) == id.uid:
+		return stat.Mode&0o100 != 0
+	case int(stat.Gid) == id.gid:
+		return stat.Mode&0o010 != 0
+	default:
+		return stat.Mode&0o001 != 0
+	}
+}
+
+// AsServer prepares a program that runs as mysqld's user, in a group of its
+// own that dies with ctx.
+func (c *Cluster) AsServer(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := command(ctx, program, args...)
+	if c.id.root {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(c.id.uid), Gid: uint32(c.id.gid)}
+	}
+	return cmd
+}
+
+// Area makes a directory of that name in the lab's own, which belongs to
+// mysqld's user.
+func (c *Cluster) Area(name string) (string, error) {
+	dir := filepath.Join(c.Dir, name)
+	return dir, c.id.mkdirOwned(dir, 0o755)
+}
+
+// Own gives a tree to mysqld's user.
+func (c *Cluster) Own(dir string) error { return c.id.ownTree(dir) }

@@ -8,6 +8,42 @@ import (
 	"time"
 )
 
+// lead makes a replica the primary.
+var lead = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"} // super_read_only goes with it
+
+// Promote makes the node the primary, as an operator would by force:
+// without waiting for what it lacks. The old primary, where it runs, and all others
+// follow it.
+func (c *Cluster) Promote(ctx context.Context, n *Node) error {
+	old, err := c.Primary(ctx)
+	if err != nil {
+		return err
+	}
+	if err := old.SQL(ctx, "SET GLOBAL "+c.engine.closed); err != nil {
+		return err
+	}
+	if err := n.SQL(ctx, lead...); err != nil {
+		return err
+	}
+	for _, other := range c.others(n) {
+		if err := other.Attach(ctx, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// TakeOver makes a replica the primary with the statements of failover tools, in their order,
+// and leaves the old one as it is. The others follow it.
+func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
+	for _, other := range others {
+		if err := other.Attach(ctx, n); err != nil {
+			return err
+		}
+	}
+	return n.SQL(ctx, lead...)
+}
+
 // FailoverState is a state between two primaries, which people and tools leave behind.
 type FailoverState struct {
 	Name    string
@@ -149,15 +185,6 @@ var (
 		return h.cluster.WaitRecorded(ctx, n, showDeadline)
 	}}
 )
-
-// succeeds runs a command of resilver on the node's machine.
-func (n *Node) succeeds(ctx context.Context, args ...string) error {
-	_, said, code, err := n.Resilver(ctx, args...)
-	if err == nil && code != 0 {
-		err = fmt.Errorf("resilver %s: exit %d: %s", strings.Join(args, " "), code, strings.TrimSpace(said))
-	}
-	return err
-}
 
 func statements(did string, list ...string) deed {
 	return deed{did, func(ctx context.Context, _ *handover, n *Node) error { return n.SQL(ctx, list...) }}

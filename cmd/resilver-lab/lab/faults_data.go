@@ -1,5 +1,33 @@
 package lab
 
+import (
+	"cmp"
+)
+
+// divergence is a fault of what a replica has: statements on the replica alone,
+// and then one on the primary that the replica cannot apply.
+type divergence struct {
+	name, summary string
+	before        string // made on both
+	local         string // on the replica alone
+	primary       string // empty: the same as on the replica
+	// The numbers of the error at which the replica stops; empty: this engine
+	// goes on without a word.
+	mysql, mariadb string
+}
+
+func (d divergence) fault() Fault {
+	f := Fault{Name: d.name, Summary: d.summary, inject: steps(newRow, onPrimary(d.before), caughtUp,
+		alone(d.local), onPrimary(cmp.Or(d.primary, d.local)), applierFails(d.mysql, d.mariadb))}
+	switch {
+	case d.mariadb == "":
+		f.Only = MySQL
+	case d.mysql == "":
+		f.Only = MariaDB
+	}
+	return f
+}
+
 // rowFaults are rows that differ.
 var rowFaults = []divergence{
 	{"row-missing", "a row is deleted on the replica behind replication's back, then updated on the primary",
@@ -73,4 +101,140 @@ var columnFaults = []divergence{
 		"ALTER TABLE lab.pair_%d MODIFY COLUMN word VARCHAR(30)", "1054", "1054"},
 	{"column-exists", "the primary adds a column that the replica has",
 		pair, "ALTER TABLE lab.pair_%d ADD COLUMN more INT", "", "1060", "1060"},
+}
+
+const (
+	single = "CREATE TABLE lab.missing_%d (id BIGINT NOT NULL PRIMARY KEY)"
+	ranges = "CREATE TABLE lab.parts_%d (id INT NOT NULL PRIMARY KEY) PARTITION BY RANGE (id) " +
+		"(PARTITION p0 VALUES LESS THAN (10), PARTITION p1 VALUES LESS THAN (20), PARTITION p2 VALUES LESS THAN (30))"
+)
+
+// tableFaults are tables, and what belongs to them, that one side has.
+var tableFaults = []divergence{
+	{"table-missing", "a table is dropped on the replica behind replication's back, then written on the primary",
+		single, "DROP TABLE lab.missing_%d",
+		"INSERT INTO lab.missing_%d VALUES (1)", "1146", "1146"},
+	{"table-missing-alter", "the primary alters a table that the replica lacks",
+		single, "DROP TABLE lab.missing_%d",
+		"ALTER TABLE lab.missing_%d ADD COLUMN more INT", "1146", "1146"},
+	{"table-missing-drop", "the primary drops a table that the replica lacks",
+		single, "DROP TABLE lab.missing_%d", "", "1051", ""},
+	{"table-exists", "the primary creates a table that the replica has",
+		"", "CREATE TABLE lab.exists_%d (id INT NOT NULL PRIMARY KEY)", "", "1050", ""},
+	{"table-exists-rename", "the primary renames a table to a name that the replica has",
+		single, "CREATE TABLE lab.renamed_%d (id INT NOT NULL PRIMARY KEY)",
+		"RENAME TABLE lab.missing_%d TO lab.renamed_%d", "1050", "1050"},
+	{"parent-in-use", "the primary drops a table that a foreign key of the replica alone refers to",
+		single, "CREATE TABLE lab.user_%d (id BIGINT NOT NULL PRIMARY KEY, FOREIGN KEY (id) REFERENCES lab.missing_%d (id))",
+		"DROP TABLE lab.missing_%d", "3730", "1451"},
+	{"parent-table-missing", "the primary creates a foreign key to a table that the replica lacks",
+		single, "DROP TABLE lab.missing_%d",
+		"CREATE TABLE lab.user_%d (id BIGINT NOT NULL PRIMARY KEY, FOREIGN KEY (id) REFERENCES lab.missing_%d (id))", "1824", "1005"},
+	{"foreign-key-missing", "the primary drops a foreign key that the replica lacks",
+		"CREATE TABLE lab.self_%d (id INT NOT NULL PRIMARY KEY, other INT, CONSTRAINT self_%d FOREIGN KEY (other) REFERENCES lab.self_%d (id))",
+		"ALTER TABLE lab.self_%d DROP FOREIGN KEY self_%d", "", "1091", "1091"},
+	{"index-exists", "the primary adds an index that the replica has",
+		single, "ALTER TABLE lab.missing_%d ADD INDEX more (id)", "", "1061", "1061"},
+	{"index-missing", "the primary drops an index that the replica lacks",
+		"CREATE TABLE lab.indexed_%d (id INT NOT NULL PRIMARY KEY, number INT, KEY more (number))",
+		"ALTER TABLE lab.indexed_%d DROP INDEX more", "", "1091", "1091"},
+	{"primary-key-exists", "the primary adds a primary key to a table that has one on the replica",
+		"CREATE TABLE lab.keyless_%d (id INT NOT NULL)",
+		"ALTER TABLE lab.keyless_%d ADD PRIMARY KEY (id)", "", "1068", "1068"},
+	{"partition-missing", "the primary drops a partition that the replica lacks",
+		ranges, "ALTER TABLE lab.parts_%d DROP PARTITION p1", "", "1507", "1507"},
+	{"partition-last", "the primary drops a partition that is the replica's last",
+		ranges, "ALTER TABLE lab.parts_%d DROP PARTITION p1, p2",
+		"ALTER TABLE lab.parts_%d DROP PARTITION p0", "1508", "1508"},
+	{"partition-exists", "the primary adds a partition that the replica has",
+		ranges, "ALTER TABLE lab.parts_%d ADD PARTITION (PARTITION p3 VALUES LESS THAN (40))",
+		"ALTER TABLE lab.parts_%d ADD PARTITION (PARTITION p3 VALUES LESS THAN (50))", "1517", "1517"},
+	{"partition-order", "the primary adds a partition below the replica's last one",
+		ranges, "ALTER TABLE lab.parts_%d ADD PARTITION (PARTITION p4 VALUES LESS THAN (50))",
+		"ALTER TABLE lab.parts_%d ADD PARTITION (PARTITION p3 VALUES LESS THAN (40))", "1493", "1493"},
+	{"partition-not", "the primary drops a partition of a table that has none on the replica",
+		ranges, "ALTER TABLE lab.parts_%d REMOVE PARTITIONING",
+		"ALTER TABLE lab.parts_%d DROP PARTITION p1", "1505", "1505"},
+}
+
+const (
+	routine = "CREATE PROCEDURE lab.routine_%d () SELECT 1"
+	event   = "CREATE EVENT lab.event_%d ON SCHEDULE EVERY 1 YEAR DO DO 1"
+	trigger = "CREATE TRIGGER lab.trigger_%d BEFORE INSERT ON lab.missing_%d FOR EACH ROW SET @seen=1"
+)
+
+// objectFaults are databases, and what is in them beside tables, that one side has.
+var objectFaults = []divergence{
+	{"database-missing", "the primary creates a table in a database that the replica lacks",
+		"CREATE DATABASE lab_%d", "DROP DATABASE lab_%d",
+		"CREATE TABLE lab_%d.new (id INT NOT NULL PRIMARY KEY)", "1049", "1049"},
+	{"database-missing-row", "the primary writes a table of a database that the replica lacks",
+		"CREATE DATABASE lab_%d; CREATE TABLE lab_%d.rows (id INT NOT NULL PRIMARY KEY)", "DROP DATABASE lab_%d",
+		"INSERT INTO lab_%d.rows VALUES (1)", "1049", "1146"},
+	{"database-missing-drop", "the primary drops a database that the replica lacks",
+		"CREATE DATABASE lab_%d", "DROP DATABASE lab_%d", "", "1008", ""},
+	{"database-exists", "the primary creates a database that the replica has",
+		"", "CREATE DATABASE lab_%d", "", "1007", ""},
+	{"view-exists", "the primary creates a view that the replica has",
+		"", "CREATE VIEW lab.view_%d AS SELECT 1", "", "1050", "1050"},
+	{"view-missing", "the primary drops a view that the replica lacks",
+		"CREATE VIEW lab.view_%d AS SELECT 1", "DROP VIEW lab.view_%d", "", "1051", "4092"},
+	{"routine-exists", "the primary creates a procedure that the replica has",
+		"", routine, "", "1304", "1304"},
+	{"routine-missing", "the primary drops a procedure that the replica lacks",
+		routine, "DROP PROCEDURE lab.routine_%d", "", "1305", "1305"},
+	{"trigger-exists", "the primary creates a trigger that the replica has",
+		single, trigger, "", "1359", "1359"},
+	{"event-exists", "the primary creates an event that the replica has",
+		"", event, "", "1537", "1537"},
+	{"event-missing", "the primary drops an event that the replica lacks",
+		event, "DROP EVENT lab.event_%d", "", "1539", "1539"},
+	{"tablespace-exists", "the primary creates a tablespace that the replica has",
+		"", "CREATE TABLESPACE space_%d ADD DATAFILE 'local_%d.ibd'",
+		"CREATE TABLESPACE space_%d ADD DATAFILE 'space_%d.ibd'", "1813", ""},
+	{"tablespace-missing", "the primary drops a tablespace that the replica lacks",
+		"CREATE TABLESPACE space_%d ADD DATAFILE 'space_%d.ibd'", "DROP TABLESPACE space_%d", "", "3510", ""},
+	{"strict-table-exists", "the primary creates a table that the replica has, which is told to be strict",
+		"", strictly + "CREATE TABLE lab.exists_%d (id INT NOT NULL PRIMARY KEY)", "CREATE TABLE lab.exists_%d (id INT NOT NULL PRIMARY KEY)", "", "1050"},
+	{"strict-table-missing", "the primary drops a table that the replica lacks, which is told to be strict",
+		single, strictly + "DROP TABLE lab.missing_%d", "DROP TABLE lab.missing_%d", "", "1051"},
+	{"strict-database-exists", "the primary creates a database that the replica has, which is told to be strict",
+		"", strictly + "CREATE DATABASE lab_%d", "CREATE DATABASE lab_%d", "", "1007"},
+	{"strict-sequence-exists", "the primary creates a sequence that the replica has, which is told to be strict",
+		"", strictly + "CREATE SEQUENCE lab.sequence_%d", "CREATE SEQUENCE lab.sequence_%d", "", "1050"},
+	{"strict-sequence-missing", "the primary drops a sequence that the replica lacks, which is told to be strict",
+		"CREATE SEQUENCE lab.sequence_%d", strictly + "DROP SEQUENCE lab.sequence_%d", "DROP SEQUENCE lab.sequence_%d", "", "4091"},
+}
+
+// strictly has MariaDB stop at definitions that it would otherwise make fit.
+const strictly = "SET GLOBAL slave_ddl_exec_mode=STRICT; "
+
+const (
+	account = "CREATE USER user_%d"
+	granted = account + "; GRANT SELECT ON lab.* TO user_%d"
+)
+
+// accountFaults are accounts and rights that one side has.
+var accountFaults = []divergence{
+	{"user-exists", "the primary creates an account that the replica has",
+		"", account, "", "1396", "1396"},
+	{"user-missing", "the primary drops an account that the replica lacks",
+		account, "DROP USER user_%d", "", "1396", "1396"},
+	{"user-missing-alter", "the primary alters an account that the replica lacks",
+		account, "DROP USER user_%d", "ALTER USER user_%d IDENTIFIED BY 'new'", "1396", "1396"},
+	{"user-missing-grant", "the primary gives a right to an account that the replica lacks",
+		account, "DROP USER user_%d", "GRANT SELECT ON lab.* TO user_%d", "1410", "1133"},
+	{"grant-missing", "the primary takes a right on a database that the replica never gave",
+		granted, "REVOKE SELECT ON lab.* FROM user_%d", "", "1141", "1141"},
+	{"grant-missing-table", "the primary takes a right on a table that the replica never gave",
+		account + "; GRANT SELECT ON lab.faults TO user_%d", "REVOKE SELECT ON lab.faults FROM user_%d", "", "1147", "1147"},
+	{"grant-missing-all", "the primary takes all rights of an account that the replica lacks",
+		granted, "DROP USER user_%d", "REVOKE ALL PRIVILEGES, GRANT OPTION FROM user_%d", "1269", "1269"},
+	{"grant-missing-routine", "the primary takes a right on a procedure that the replica never gave",
+		routine + "; " + account + "; GRANT EXECUTE ON PROCEDURE lab.routine_%d TO user_%d",
+		"REVOKE EXECUTE ON PROCEDURE lab.routine_%d FROM user_%d", "", "1403", "1403"},
+	{"role-exists", "the primary creates a role that the replica has",
+		"", "CREATE ROLE role_%d", "", "1396", "1396"},
+	{"role-missing", "the primary gives a role that the replica lacks",
+		"CREATE ROLE role_%d; " + account, "DROP ROLE role_%d", "GRANT role_%d TO user_%d", "3523", "1959"},
 }

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,122 @@ import (
 	"strconv"
 	"strings"
 )
+
+var threadFaults = []Fault{
+	{"threads-stopped", "both replication threads are stopped, as by an operator", "",
+		steps(onReplica("STOP REPLICA"), shows("Replica_SQL_Running", "No"))},
+	{"receiver-stopped", "the receiver alone is stopped, as by an operator", "",
+		steps(onReplica("STOP REPLICA IO_THREAD"), shows("Replica_IO_Running", "No"))},
+	{"applier-stopped", "the applier alone is stopped, as by an operator", "",
+		steps(onReplica("STOP REPLICA SQL_THREAD"), shows("Replica_SQL_Running", "No"))},
+	{"receiver-killed", "the receiver's thread is killed", "",
+		steps(kill(func(e *engine) string { return e.receiverThread }), shows("Replica_IO_Running", "No"))},
+	{"applier-killed", "the applier's thread is killed", "",
+		steps(kill(func(e *engine) string { return e.applierThread }), shows("Replica_SQL_Running", "No"))},
+	{"worker-killed", "the thread that applies a transaction is killed in the middle of it", "",
+		steps(impatient(30), // it would try again
+			blocked(steps(kill(func(*engine) string { return lockWaiter }), shows("Replica_SQL_Running", "No"))))},
+	{"lock-wait", "a client of the replica holds a row's lock until the applier gives up", "",
+		steps(impatient(1), blocked(applierFails("1205", "1205")))},
+	// Each holds a row that the other wants. The server ends the one that has
+	// changed less, so the client changes more.
+	{"deadlock", "a client of the replica and the applier wait for each other, and the applier has to give way", "",
+		steps(newRow, onPrimary("INSERT INTO lab.faults (id, note) VALUES (%d+1, 'new')"), caughtUp, impatient(30),
+			client("UPDATE lab.faults SET note='deadlock' WHERE id=%d+1; INSERT INTO lab.faults (note) VALUES ('heavy')"+strings.Repeat(", ('heavy')", 19),
+				steps(onPrimary("BEGIN; UPDATE lab.faults SET note='deadlock' WHERE id=%d; UPDATE lab.faults SET note='deadlock' WHERE id=%d+1; COMMIT"), lockAwaited),
+				"UPDATE lab.faults SET note='deadlock' WHERE id=%d"),
+			applierFails("1213", "1213"))},
+}
+
+// kill ends a thread of the replica that a query of the engine's finds.
+func kill(query func(*engine) string) step {
+	return func(ctx context.Context, i *injection) error {
+		id, err := i.thread(ctx, query(i.engine))
+		if err != nil {
+			return err
+		}
+		return i.node.SQL(ctx, "KILL "+id)
+	}
+}
+
+// thread waits until a query finds a thread of the replica.
+func (i *injection) thread(ctx context.Context, query string) (id string, err error) {
+	err = WaitFor(ctx, showDeadline, "a thread to be there", func(ctx context.Context) (bool, string) {
+		id, err = i.node.Value(ctx, query)
+		return err == nil && id != "", fmt.Sprint(id, err)
+	})
+	return id, err
+}
+
+// lockWaiter finds the replica's thread that waits for a lock.
+const lockWaiter = "SELECT MAX(trx_mysql_thread_id) FROM information_schema.innodb_trx WHERE trx_state='LOCK WAIT'"
+
+func lockAwaited(ctx context.Context, i *injection) error {
+	_, err := i.thread(ctx, lockWaiter)
+	return err
+}
+
+// impatient has the applier try once, and wait for a lock for some seconds.
+func impatient(seconds int) step {
+	return func(ctx context.Context, i *injection) error {
+		return i.node.SQL(ctx, "STOP REPLICA SQL_THREAD", fmt.Sprintf("SET GLOBAL innodb_lock_wait_timeout=%d", seconds),
+			"SET GLOBAL "+i.engine.replica+"transaction_retries=0", "START REPLICA SQL_THREAD")
+	}
+}
+
+// blocked takes a step while a client of the replica holds a lock that the applier wants.
+func blocked(s step) step {
+	return steps(newRow, client("SELECT * FROM lab.faults WHERE id=%d FOR UPDATE",
+		steps(onPrimary("UPDATE lab.faults SET note='locked' WHERE id=%d"), s), ""))
+}
+
+var sourceFaults = []Fault{
+	{"wrong-password", "the replica is given a wrong password for its source", "", follow("PASSWORD='wrong'", "1045", "1045")},
+	{"source-unreachable", "the replica is given a port of its source where no server listens", "", follow("PORT=3305", "2003", "2003")}, // every server of a lab has 3306
+	{"source-unknown", "the replica is given a name of its source that does not exist", "", follow("HOST='nowhere.invalid'", "2005", "2005")},
+	{"source-untrusted", "the replica wants a certificate of its source whose CA it does not find", "",
+		follow("SSL=1, SSL_VERIFY_SERVER_CERT=1, SSL_CA='/nowhere.pem'", "2026", "2026")},
+	{"source-full", "the source has as many connections as it may", MySQL, // MariaDB has ten at least
+		steps(full, onReplica("STOP REPLICA IO_THREAD; START REPLICA IO_THREAD"), receiverFails("1040", ""))},
+	{"receiver-gave-up", "the receiver has given up, and its source is back", MySQL,
+		steps(onReplica("STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_RETRY_COUNT=2; START REPLICA"),
+			func(ctx context.Context, i *injection) error { return i.node.WaitReplicating(ctx, showDeadline) },
+			func(ctx context.Context, i *injection) error { return i.primary.StopServer(ctx) },
+			shows("Replica_IO_Running", "No"),
+			func(ctx context.Context, i *injection) error { return i.primary.StartServer(ctx) })},
+	{"password-gave-up", "the receiver has given up after a wrong password", MySQL,
+		steps(follow("PASSWORD='wrong', RETRY_COUNT=2", "1045", ""), shows("Replica_IO_Running", "No"))},
+	{"account-dropped", "the account by which the replica enters its source is dropped", "",
+		refused("DROP USER follower_%d", "1045", "1045 1698")}, // who is not there is asked for any plugin's proof
+	{"account-locked", "the account by which the replica enters its source is locked", "",
+		refused("ALTER USER follower_%d ACCOUNT LOCK", "3118", "4151")},
+	{"account-expired", "the password of the replica's account on its source has expired", "",
+		refused("ALTER USER follower_%d PASSWORD EXPIRE", "1862", "1820")},
+	{"account-tls", "the replica's account on its source is let in by TLS alone, which the replica does not use", "",
+		refused("ALTER USER follower_%d REQUIRE SSL", "1045", "1045")},
+	{"right-revoked", "the replica's account on its source may not replicate any more", "",
+		refused("REVOKE REPLICATION SLAVE ON *.* FROM follower_%d", "13120", "1597")},
+}
+
+// full has the primary take its replicas' connections, and one more of the lab's.
+func full(ctx context.Context, i *injection) error {
+	return i.primary.SQL(ctx, fmt.Sprintf("SET GLOBAL max_connections=%d", len(i.cluster.Nodes)-1))
+}
+
+// follow changes settings of the replica's source, parted by ", " and named less
+// their prefix, and waits for the receiver's error.
+func follow(settings, mysql, mariadb string) step {
+	return func(ctx context.Context, i *injection) error {
+		change := i.engine.change + i.engine.prefix + strings.ReplaceAll(settings, ", ", ", "+i.engine.prefix)
+		return steps(onReplica("STOP REPLICA; "+change+"; START REPLICA"), receiverFails(mysql, mariadb))(ctx, i)
+	}
+}
+
+// refused has the source refuse an account that was made for this replica.
+func refused(refuse, mysql, mariadb string) step {
+	return steps(newRow, onPrimary("CREATE USER follower_%d IDENTIFIED BY 'follows'; GRANT REPLICATION SLAVE ON *.* TO follower_%d; "+refuse),
+		follow("USER='follower_%d', PASSWORD='follows', SSL=0", mysql, mariadb))
+}
 
 var logFaults = []Fault{
 	{"purged", "the primary purges binary logs that the stopped replica still needs", "",
@@ -31,26 +148,6 @@ func purge(ctx context.Context, i *injection) error {
 		return err
 	}
 	return i.primary.PurgeLogs(ctx, showDeadline)
-}
-
-// WaitReceived waits until a node has received a set of transactions, applied
-// or not. A node whose receiver is stopped for good receives nothing and has
-// nothing to lose.
-func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
-	return WaitFor(ctx, showDeadline, n.Name+" to receive "+gtids, func(ctx context.Context) (bool, string) {
-		status, err := n.Replica(ctx)
-		if err != nil {
-			return false, err.Error()
-		}
-		if status == nil || status["Replica_IO_Running"] == "No" {
-			return true, ""
-		}
-		missing, err := n.cluster.engine.missing(ctx, n, gtids, n.cluster.engine.received(status))
-		if err != nil {
-			return false, err.Error()
-		}
-		return missing == "", "it lacks " + missing
-	})
 }
 
 // overwriteAt writes nonsense at a position of a file.
@@ -91,24 +188,6 @@ func spoilSource(spoil func(path string) error) step {
 		}
 		return logsLost(ctx, i)
 	})
-}
-
-// bringBack returns the logs that a fault has spoiled.
-func (i *injection) bringBack(ctx context.Context) error {
-	base, err := i.primary.Value(ctx, "SELECT @@global.log_bin_basename")
-	if err != nil {
-		return err
-	}
-	kept, err := filepath.Glob(base + ".*" + away)
-	if err != nil {
-		return err
-	}
-	for _, path := range kept {
-		if err := os.Rename(path, strings.TrimSuffix(path, away)); err != nil {
-			return fmt.Errorf("bring back a binary log: %w", err)
-		}
-	}
-	return nil
 }
 
 // closeLog has the primary begin a new binary log, and names the one before it,
@@ -191,4 +270,77 @@ func relayIndex(ctx context.Context, i *injection) error {
 		return fmt.Errorf("remove the list of relay logs: %w", err)
 	}
 	return i.node.StartServer(ctx)
+}
+
+// hiddenPositions is where a fault puts MariaDB's table of positions. In the
+// schema mysql the server would find it by its name.
+const hiddenPositions = "lab.hidden_positions"
+
+var settingFaults = []Fault{
+	{"server-id-equal", "the replica has the server_id of its source", "", steps(func(ctx context.Context, i *injection) error {
+		return i.node.SQL(ctx, "STOP REPLICA", fmt.Sprintf("SET GLOBAL server_id=%d", i.primary.index), "START REPLICA")
+	}, receiverFails("13117", "1593"))},
+	{"packet-too-small", "the replica takes only small events, and the primary writes a large row", "", steps(func(ctx context.Context, i *injection) error {
+		return i.node.SQL(ctx, "STOP REPLICA", "SET GLOBAL "+i.engine.replica+"max_allowed_packet=1024", "START REPLICA")
+	}, newRow, onPrimary("CREATE TABLE lab.large_%d (id INT NOT NULL PRIMARY KEY, body BLOB); INSERT INTO lab.large_%d VALUES (1, REPEAT('x', 20000))"),
+		receiverFails("13125", "1153"))},
+	{"errant-transaction", "a client writes on the replica, with a transaction of its own", "", errant},
+	{"ahead-of-source", "the replica says that it has more of its source's transactions than the source", "",
+		steps(newRow, onReplica("STOP REPLICA"), ahead, onReplica("START REPLICA"), logsLost)},
+	{"temporary-table-lost", "the replica restarts, and the primary copies from a temporary table by statement", "",
+		steps(newRow, onPrimary("CREATE TABLE lab.copied_%d (id INT NOT NULL PRIMARY KEY)"), temporaryLost)},
+	{"positions-missing", "the replica's table of positions is gone", MariaDB, steps(alone("RENAME TABLE mysql.gtid_slave_pos TO "+hiddenPositions),
+		onPrimary("INSERT INTO lab.faults (note) VALUES ('no position')"), applierFails("", "1942"))},
+	// More rows of a table without transactions than the log's cache takes.
+	{"events-lost", "the primary has not logged all that it wrote, and says so in its log", "",
+		steps(newRow, onPrimary("CREATE TABLE lab.lost_%d (id INT NOT NULL PRIMARY KEY, body TEXT) ENGINE=MyISAM; SET GLOBAL max_binlog_stmt_cache_size=4096"),
+			fails(onPrimary("INSERT INTO lab.lost_%d VALUES (1, REPEAT('x', 20000)), (2, REPEAT('x', 20000)), (3, REPEAT('x', 20000)), (4, REPEAT('x', 20000))")),
+			onPrimary("SET GLOBAL max_binlog_stmt_cache_size=DEFAULT"), applierFails("13119", "1590"))},
+	{"other-outcome", "a statement fails on the primary, having written rows, and not on the replica", "",
+		steps(newRow, onPrimary("CREATE TABLE lab.outcome_%d (id INT NOT NULL, PRIMARY KEY (id)) ENGINE=MyISAM"), caughtUp,
+			alone("ALTER TABLE lab.outcome_%d DROP PRIMARY KEY"), fails(onPrimary(byStatement+"INSERT INTO lab.outcome_%d VALUES (1), (1)")),
+			shows("Replica_SQL_Running", "No"))},
+}
+
+// careless begins statements of a client that writes on the replica, with a trace
+// in its binary log.
+const careless = "SET SESSION sql_log_bin=1; "
+
+// errant is no error on MySQL. MariaDB's replica stops at the next transaction
+// of the primary, which has the same number.
+func errant(ctx context.Context, i *injection) error {
+	wrote := alone(careless + "INSERT INTO lab.faults (id, note) SELECT MAX(id)+1000, 'errant' FROM lab.faults AS rows_there")
+	if i.engine.name == MySQL {
+		return wrote(ctx, i)
+	}
+	return steps(wrote, onPrimary("INSERT INTO lab.faults (note) VALUES ('same number')"), applierFails("", "1950"))(ctx, i)
+}
+
+// temporaryLost has the primary write from a table that only its session and,
+// until it restarts, the replica's applier have.
+func temporaryLost(ctx context.Context, i *injection) error {
+	return i.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		err := i.between(ctx, conn, byStatement+"CREATE TEMPORARY TABLE lab.temporary_%d (id INT NOT NULL PRIMARY KEY); INSERT INTO lab.temporary_%d VALUES (1)",
+			steps(caughtUp, func(ctx context.Context, i *injection) error {
+				return errors.Join(i.node.StopServer(ctx), i.node.StartServer(ctx))
+			}),
+			"INSERT INTO lab.copied_%d SELECT * FROM lab.temporary_%d")
+		if err != nil {
+			return err
+		}
+		return applierFails("1146", "1146")(ctx, i)
+	})
+}
+
+// ahead is what a replica is whose source has lost its last transactions. On MySQL the
+// one has data: an empty one would be no loss, and its sidecar would take it back.
+func ahead(ctx context.Context, i *injection) error {
+	if i.engine.name == MariaDB {
+		return alone(careless+fmt.Sprintf("SET GLOBAL gtid_slave_pos='0-%d-999999'", i.primary.index))(ctx, i)
+	}
+	uuid, err := i.primary.Value(ctx, "SELECT @@server_uuid")
+	if err != nil {
+		return err
+	}
+	return alone(careless+"SET gtid_next='"+uuid+":999999'; UPDATE lab.faults SET note='ahead' WHERE id=%d; SET gtid_next=AUTOMATIC")(ctx, i)
 }

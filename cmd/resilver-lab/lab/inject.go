@@ -10,6 +10,24 @@ import (
 	"time"
 )
 
+// Fault is one way to break the replication of a node, for real. Its tables and
+// accounts are its own, so that what Repair passes over harms no other fault.
+type Fault struct {
+	Name    string
+	Summary string // one line
+	Only    string // the one engine that knows it; empty: both do
+	inject  step
+}
+
+// Faults are all faults, by the order in which list-faults shows them.
+func Faults() []Fault {
+	var faults []Fault
+	for _, d := range slices.Concat(rowFaults, columnFaults, tableFaults, objectFaults, accountFaults) {
+		faults = append(faults, d.fault())
+	}
+	return slices.Concat(faults, threadFaults, sourceFaults, logFaults, relayFaults, settingFaults)
+}
+
 // injection is a fault being injected.
 type injection struct {
 	cluster *Cluster
@@ -70,6 +88,16 @@ func steps(list ...step) step {
 			if err := s(ctx, i); err != nil {
 				return err
 			}
+		}
+		return nil
+	}
+}
+
+// fails wants a step to fail.
+func fails(s step) step {
+	return func(ctx context.Context, i *injection) error {
+		if s(ctx, i) == nil {
+			return errors.New("the primary took what it should refuse")
 		}
 		return nil
 	}

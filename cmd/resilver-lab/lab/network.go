@@ -4,13 +4,106 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// claims is where this machine's labs keep each other off their addresses:
+// a link by the number of the network to the lab's directory. A link whose
+// directory is gone is free again.
+const claims = "/tmp/resilver-lab.claims"
+
+// claim takes a free network 127.0.X.0 for the lab in dir.
+func claim(ctx context.Context, dir string, nodes int) (subnet int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	folder, err := claimsFolder()
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, folder.Close()) }()
+	if err := flock(ctx, folder); err != nil {
+		return 0, err
+	}
+	for x := 1; x <= 254; x++ {
+		link := claimOf(x)
+		if holder, err := os.Readlink(link); err == nil {
+			if exists(holder) || os.Remove(link) != nil {
+				continue // in use, or left behind by another user
+			}
+		}
+		if !vacant(ctx, x, nodes) || inhabited(ctx, x) {
+			continue
+		}
+		if err := os.Symlink(dir, link); err != nil {
+			return 0, fmt.Errorf("claim a network: %w", err)
+		}
+		return x, nil
+	}
+	return 0, errors.New("claim a network: every 127.0.X.0 is taken; end a lab with resilver-lab down")
+}
+
+// claimsFolder opens the folder of claims, which all users of the machine share.
+func claimsFolder() (*os.File, error) {
+	err := os.Mkdir(claims, 0o755)
+	if err == nil {
+		err = os.Chmod(claims, 0o777|fs.ModeSticky)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, fmt.Errorf("make the folder of claims: %w", err)
+	}
+	folder, err := os.Open(claims)
+	if err != nil {
+		return nil, fmt.Errorf("open the folder of claims: %w", err)
+	}
+	return folder, nil
+}
+
+func claimOf(subnet int) string { return filepath.Join(claims, strconv.Itoa(subnet)) }
+
+// usurper is the lab that has claimed the network of the one in dir, whose own
+// claim was lost, as in a reboot; empty: none.
+func usurper(subnet int, dir string) string {
+	holder, err := os.Readlink(claimOf(subnet))
+	if err != nil || holder == dir || !exists(holder) {
+		return ""
+	}
+	return holder
+}
+
+// unclaim gives the network back, if the claim is still that of dir.
+func unclaim(subnet int, dir string) error {
+	holder, err := os.Readlink(claimOf(subnet))
+	if err != nil || holder != dir {
+		return nil //nolint:nilerr // no claim of ours: nothing to give back
+	}
+	return os.Remove(claimOf(subnet))
+}
+
+// vacant says that the ports a lab needs are free.
+func vacant(ctx context.Context, subnet, nodes int) bool {
+	for node := 1; node <= nodes; node++ {
+		for _, port := range []int{mysqlPort, gossipPort, peerPort, httpPort} {
+			var lc net.ListenConfig
+			l, err := lc.Listen(ctx, "tcp4", fmt.Sprintf("127.0.%d.%d:%d", subnet, node, port))
+			if err != nil || l.Close() != nil {
+				return false
+			}
+		}
+	}
+	return true
+}
 
 // namespaces is where ip has the names of network namespaces.
 const namespaces = "/run/netns"
@@ -147,4 +240,72 @@ func (n *Node) OnHost(f func() error) error {
 		}()
 	}()
 	return <-ended
+}
+
+// makeCuts prepares the switch for cuts: a table whose rules drop packets on
+// their way from port to port.
+func (c *Cluster) makeCuts(ctx context.Context) error {
+	return c.filter(ctx, "add table bridge cuts", "add chain bridge cuts forward { type filter hook forward priority 0; }")
+}
+
+// filter gives commands to the packet filter of the switch: all or none.
+func (c *Cluster) filter(ctx context.Context, commands ...string) error {
+	if !c.setup.Hosts {
+		return errors.New("this lab has no hosts that can be cut: start one with resilver-lab up --hosts")
+	}
+	if _, err := c.nft(ctx, strings.Join(commands, "\n")); err != nil {
+		return fmt.Errorf("change the network's cuts: %w", err)
+	}
+	return nil
+}
+
+func (c *Cluster) nft(ctx context.Context, commands string) ([]byte, error) {
+	return output(ctx, "nsenter", "--net="+namespaceOf(c.setup.Subnet, switchName), "nft", commands)
+}
+
+// lose is the rule by which what a sends to b is lost without a word, so that
+// connections hang. Who has which address is still known: on a real network a
+// router between them would know.
+func lose(a, b *Node) string {
+	return fmt.Sprintf("add rule bridge cuts forward iifname %s oifname %s ether type != arp drop", a.Name, b.Name)
+}
+
+// lostWay finds such a rule in what nft lists.
+var lostWay = regexp.MustCompile(`iifname "(\w+)" oifname "(\w+)"`)
+
+// cuts are the ways on which packets are lost, as "db1 to db2".
+func (c *Cluster) cuts(ctx context.Context) ([]string, error) {
+	if !c.setup.Hosts {
+		return nil, nil
+	}
+	rules, err := c.nft(ctx, "list chain bridge cuts forward")
+	var ways []string
+	for _, m := range lostWay.FindAllSubmatch(rules, -1) {
+		ways = append(ways, fmt.Sprintf("%s to %s", m[1], m[2]))
+	}
+	slices.Sort(ways)
+	return slices.Compact(ways), err
+}
+
+// Cut cuts the network between two nodes of a lab with hosts, until Mend; cuts
+// add up.
+func (c *Cluster) Cut(ctx context.Context, a, b *Node) error {
+	return c.filter(ctx, lose(a, b), lose(b, a))
+}
+
+// CutOneWay loses what a sends to b; what b sends still arrives.
+func (c *Cluster) CutOneWay(ctx context.Context, a, b *Node) error { return c.filter(ctx, lose(a, b)) }
+
+// CutOff cuts a node from all others.
+func (c *Cluster) CutOff(ctx context.Context, a *Node) error {
+	var rules []string
+	for _, b := range c.others(a) {
+		rules = append(rules, lose(a, b), lose(b, a))
+	}
+	return c.filter(ctx, rules...)
+}
+
+// Mend ends all cuts.
+func (c *Cluster) Mend(ctx context.Context) error {
+	return c.filter(ctx, "flush chain bridge cuts forward")
 }

@@ -3,35 +3,9 @@ package lab
 import (
 	"context"
 	"fmt"
-	"os"
-	"slices"
 	"strings"
-	"syscall"
 	"time"
 )
-
-// replUser replicates in every lab.
-const replUser = "repl"
-
-// createAccounts makes the accounts on db1, from where they replicate.
-func (c *Cluster) createAccounts(ctx context.Context) error {
-	password, err := c.secret(replPassword)
-	if err != nil {
-		return err
-	}
-	statements := []string{
-		fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED BY '%s'", replUser, password),
-		fmt.Sprintf("GRANT REPLICATION SLAVE ON *.* TO '%s'@'%%'", replUser),
-	}
-	if c.setup.Resilver != "" {
-		grants, err := c.Node(1).grants(ctx)
-		if err != nil {
-			return err
-		}
-		statements = append(statements, grants...)
-	}
-	return c.Node(1).SQL(ctx, statements...)
-}
 
 // Attach makes the node replicate from source, whatever it did before.
 func (n *Node) Attach(ctx context.Context, source *Node) error {
@@ -52,31 +26,6 @@ func (n *Node) Attach(ctx context.Context, source *Node) error {
 		e.change+fmt.Sprintf("%[1]sHOST='%[2]s', %[1]sPORT=%[3]d, %[1]sUSER='%[4]s', %[1]sPASSWORD='%[5]s', %[6]s",
 			e.prefix, source.Address, source.Port, replUser, password, e.auto),
 		"START REPLICA")...)
-}
-
-// lead makes a replica the primary.
-var lead = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"} // super_read_only goes with it
-
-// Promote makes the node the primary, as an operator would by force:
-// without waiting for what it lacks. The old primary, where it runs, and all others
-// follow it.
-func (c *Cluster) Promote(ctx context.Context, n *Node) error {
-	old, err := c.Primary(ctx)
-	if err != nil {
-		return err
-	}
-	if err := old.SQL(ctx, "SET GLOBAL "+c.engine.closed); err != nil {
-		return err
-	}
-	if err := n.SQL(ctx, lead...); err != nil {
-		return err
-	}
-	for _, other := range c.others(n) {
-		if err := other.Attach(ctx, n); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Primary is the node that accepts writes; an error where none or more than
@@ -159,49 +108,23 @@ func (n *Node) WaitExecuted(ctx context.Context, gtids string, within time.Durat
 	})
 }
 
-// Die ends all that runs on a node at once, as a power cut does.
-func (n *Node) Die() error {
-	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
-		if pid := n.PID(p); pid != 0 { // mysqld may end with its supervisor
-			if err := signal(pid, syscall.SIGKILL); err != nil {
-				return err
-			}
+// WaitReceived waits until a node has received a set of transactions, applied
+// or not. A node whose receiver is stopped for good receives nothing and has
+// nothing to lose.
+func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
+	return WaitFor(ctx, showDeadline, n.Name+" to receive "+gtids, func(ctx context.Context) (bool, string) {
+		status, err := n.Replica(ctx)
+		if err != nil {
+			return false, err.Error()
 		}
-	}
-	return nil
-}
-
-// TakeOver makes a replica the primary with the statements of failover tools, in their order,
-// and leaves the old one as it is. The others follow it.
-func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
-	for _, other := range others {
-		if err := other.Attach(ctx, n); err != nil {
-			return err
+		if status == nil || status["Replica_IO_Running"] == "No" {
+			return true, ""
 		}
-	}
-	return n.SQL(ctx, lead...)
-}
-
-// WaitRecorded waits until the sidecars' group holds a node for the primary.
-func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to be the primary on record", func(context.Context) (bool, string) {
-		var said []string // each line begins with its time
-		for _, leader := range c.Nodes {
-			text, err := os.ReadFile(leader.SidecarLog())
-			if err != nil {
-				return false, err.Error()
-			}
-			for line := range strings.Lines(string(text)) {
-				if strings.Contains(line, `msg="the group has a new primary"`) {
-					said = append(said, line)
-				}
-			}
+		missing, err := n.cluster.engine.missing(ctx, n, gtids, n.cluster.engine.received(status))
+		if err != nil {
+			return false, err.Error()
 		}
-		if len(said) == 0 {
-			return false, "none is"
-		}
-		last := slices.Max(said)
-		return strings.Contains(last, " primary="+n.Name+" "), last
+		return missing == "", "it lacks " + missing
 	})
 }
 

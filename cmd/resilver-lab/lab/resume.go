@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -52,6 +54,24 @@ func (c *Cluster) Repair(ctx context.Context, n *Node) error {
 			return err
 		}
 	}
+}
+
+// bringBack returns the logs that a fault has spoiled.
+func (i *injection) bringBack(ctx context.Context) error {
+	base, err := i.primary.Value(ctx, "SELECT @@global.log_bin_basename")
+	if err != nil {
+		return err
+	}
+	kept, err := filepath.Glob(base + ".*" + away)
+	if err != nil {
+		return err
+	}
+	for _, path := range kept {
+		if err := os.Rename(path, strings.TrimSuffix(path, away)); err != nil {
+			return fmt.Errorf("bring back a binary log: %w", err)
+		}
+	}
+	return nil
 }
 
 // goOn has the replica follow the primary from where it is, past what it cannot

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -39,6 +40,15 @@ func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr str
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode(), nil
 }
 
+// succeeds runs a command of resilver on the node's machine.
+func (n *Node) succeeds(ctx context.Context, args ...string) error {
+	_, said, code, err := n.Resilver(ctx, args...)
+	if err == nil && code != 0 {
+		err = fmt.Errorf("resilver %s: exit %d: %s", strings.Join(args, " "), code, strings.TrimSpace(said))
+	}
+	return err
+}
+
 // Ask runs a command of resilver that prints JSON, and reads it.
 func (n *Node) Ask(ctx context.Context, into any, args ...string) error {
 	stdout, stderr, code, err := n.Resilver(ctx, append(args, "-o", "json")...)
@@ -68,6 +78,17 @@ func (n *Node) Plan(ctx context.Context) (admin.Plan, error) {
 func (n *Node) History(ctx context.Context) ([]watchdog.Record, error) {
 	all, err := query(ctx, n, (*admin.Client).History)
 	return slices.DeleteFunc(all, isCure), err
+}
+
+// StepSeconds is how long these steps of a rebuild took.
+func StepSeconds(r *watchdog.Record, steps ...watchdog.Step) float64 {
+	sum := 0.0
+	for _, took := range r.Steps {
+		if slices.Contains(steps, took.Name) {
+			sum += took.Seconds
+		}
+	}
+	return sum
 }
 
 // Cures are the cures without a copy that it knows of.
@@ -161,4 +182,27 @@ func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
 		return nil, fmt.Errorf("%s: its sidecar's status does not name it", n.Name)
 	}
 	return self, nil
+}
+
+// WaitRecorded waits until the sidecars' group holds a node for the primary.
+func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
+	return WaitFor(ctx, within, n.Name+" to be the primary on record", func(context.Context) (bool, string) {
+		var said []string // each line begins with its time
+		for _, leader := range c.Nodes {
+			text, err := os.ReadFile(leader.SidecarLog())
+			if err != nil {
+				return false, err.Error()
+			}
+			for line := range strings.Lines(string(text)) {
+				if strings.Contains(line, `msg="the group has a new primary"`) {
+					said = append(said, line)
+				}
+			}
+		}
+		if len(said) == 0 {
+			return false, "none is"
+		}
+		last := slices.Max(said)
+		return strings.Contains(last, " primary="+n.Name+" "), last
+	})
 }

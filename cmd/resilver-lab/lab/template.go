@@ -64,6 +64,29 @@ func (s *Server) workshop(id identity, dir string) error {
 	return os.WriteFile(filepath.Join(dir, "my.cnf"), []byte(seedOptions(dir, s, id)), 0o644)
 }
 
+// seedOptions is the my.cnf of a template while it is being made: nothing in
+// it outlives it, so durability would only cost time.
+func seedOptions(dir string, s *Server, id identity) string {
+	lines := []string{
+		"[mysqld]",
+		"datadir=" + filepath.Join(dir, "data"),
+		"socket=" + filepath.Join(dir, "sock"),
+		"pid_file=" + filepath.Join(dir, "pid"),
+		"log_error=" + filepath.Join(dir, "seed.err"),
+		"tmpdir=" + dir,
+		"skip_networking=ON",
+		"skip_log_bin=ON",
+		"innodb_buffer_pool_size=256M",
+		"innodb_flush_log_at_trx_commit=0",
+		"innodb_doublewrite=OFF",
+	}
+	lines = append(lines, s.engine.seededOptions...)
+	if id.root {
+		lines = append(lines, "user="+id.OS)
+	}
+	return strings.Join(append(lines, s.engine.paths(s.Root)...), "\n") + "\n"
+}
+
 // initialise makes an empty datadir in a workshop.
 func (s *Server) initialise(ctx context.Context, id identity, dir string) error {
 	if err := s.engine.initialise(ctx, s, id, filepath.Join(dir, "my.cnf")); err != nil {
@@ -143,19 +166,6 @@ func (s *Server) fill(ctx context.Context, db *sql.DB, dataMB int) error {
 		}
 	}
 	return nil
-}
-
-// waitAnswer waits until a server answers a query.
-func waitAnswer(ctx context.Context, db *sql.DB, within time.Duration) error {
-	return WaitFor(ctx, within, "mysqld to answer", func(ctx context.Context) (bool, string) {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		var one string
-		if err := db.QueryRowContext(ctx, "SELECT 1").Scan(&one); err != nil {
-			return false, strings.TrimSpace(err.Error())
-		}
-		return true, ""
-	})
 }
 
 // Empty gives the node a freshly initialised server: its data are removed, and

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"time"
+
+	"resilver/watchdog/series"
 )
 
 // Options say what lab to start.
@@ -180,6 +183,24 @@ func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err 
 	return errors.Join(c.makeCerts(ctx), c.checkConfigs(ctx))
 }
 
+// makeCerts makes the lab's CA, a certificate for each node and the gossip
+// key, as an operator would.
+func (c *Cluster) makeCerts(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
+	defer cancel()
+	if _, err := output(ctx, c.setup.Resilver, "certs", "init", "--dir", c.certs(), "--cluster", "lab"); err != nil {
+		return fmt.Errorf("make the lab's CA: %w", err)
+	}
+	for _, n := range c.Nodes {
+		_, err := output(ctx, c.setup.Resilver, "certs", "issue", "--dir", c.certs(), "--out", c.certs(),
+			"--cluster", "lab", "--node", n.Name, "--host", n.Address)
+		if err != nil {
+			return fmt.Errorf("make the certificate of %s: %w", n.Name, err)
+		}
+	}
+	return nil
+}
+
 // checkConfigs finds a wrong key of Options.Set, which all nodes have, before anything runs.
 func (c *Cluster) checkConfigs(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
@@ -230,4 +251,59 @@ func (c *Cluster) boot(ctx context.Context) error {
 	}
 	c.say("%d replicas replicate", len(c.Nodes)-1)
 	return nil
+}
+
+// replUser replicates in every lab.
+const replUser = "repl"
+
+// sidecarAccount is as whom a sidecar enters its own server.
+const sidecarAccount = "resilver"
+
+// createAccounts makes the accounts on db1, from where they replicate.
+func (c *Cluster) createAccounts(ctx context.Context) error {
+	password, err := c.secret(replPassword)
+	if err != nil {
+		return err
+	}
+	statements := []string{
+		fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED BY '%s'", replUser, password),
+		fmt.Sprintf("GRANT REPLICATION SLAVE ON *.* TO '%s'@'%%'", replUser),
+	}
+	if c.setup.Resilver != "" {
+		grants, err := c.Node(1).grants(ctx)
+		if err != nil {
+			return err
+		}
+		statements = append(statements, grants...)
+	}
+	return c.Node(1).SQL(ctx, statements...)
+}
+
+// grants are the statements of `resilver grants` for the node's server.
+func (n *Node) grants(ctx context.Context) ([]string, error) {
+	c := n.cluster
+	version, err := n.Version(ctx)
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"grants", "-o", "json", "--config", c.Node(1).Config, "--flavor", c.Engine(), "--os-user", c.id.Self, "--mysqld-user", c.id.OS}
+	if series.Supported(c.Engine(), version) { // a newer one gets those of the newest
+		args = append(args, "--series", series.Number(version/100))
+	}
+	if c.Engine() == MariaDB {
+		args = append(args, "--password-file", filepath.Join(c.Dir, sidecarPassword))
+	}
+	text, err := output(ctx, c.setup.Resilver, args...)
+	if err != nil {
+		return nil, fmt.Errorf("make the accounts: %w", err)
+	}
+	var accounts []struct{ Statements []string }
+	if err := json.Unmarshal(text, &accounts); err != nil {
+		return nil, fmt.Errorf("make the accounts: %w", err)
+	}
+	var all []string
+	for _, a := range accounts {
+		all = append(all, a.Statements...)
+	}
+	return all, nil
 }

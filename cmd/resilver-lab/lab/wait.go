@@ -2,7 +2,10 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"syscall"
 	"time"
 
 	"resilver/healing/retry"
@@ -35,3 +38,32 @@ func Poll(ctx context.Context, within, every time.Duration, what string, cond fu
 
 // Pause waits, but not longer than the context lives.
 func Pause(ctx context.Context, d time.Duration) error { return retry.Wait(ctx, d) }
+
+// withLock runs f while this process alone holds the lock file.
+func withLock(ctx context.Context, path string, f func() error) (err error) {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		return fmt.Errorf("open a lock: %w", err)
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if err := flock(ctx, file); err != nil {
+		return err
+	}
+	return f()
+}
+
+// flock waits for the lock on an open file; closing the file gives it back.
+func flock(ctx context.Context, file *os.File) error {
+	for {
+		err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if !errors.Is(err, syscall.EWOULDBLOCK) {
+			if err != nil {
+				return fmt.Errorf("lock %s: %w", file.Name(), err)
+			}
+			return nil
+		}
+		if err := Pause(ctx, 100*time.Millisecond); err != nil {
+			return fmt.Errorf("wait for the lock %s: %w", file.Name(), err)
+		}
+	}
+}
