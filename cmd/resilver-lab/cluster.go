@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"resilver/cmd/resilver-lab/demo"
 	"resilver/cmd/resilver-lab/lab"
 )
 
@@ -226,14 +227,14 @@ func checkCmd(dir *string) *cobra.Command {
 }
 
 func demoCmd() *cobra.Command {
-	o := lab.DemoOptions{Out: os.Stdout}
+	o := demo.Options{Out: os.Stdout}
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Show a cluster that heals itself under steady writes, and the proof that nothing was lost",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Live = term.IsTerminal(int(os.Stdout.Fd()))
-			return lab.Demo(cmd.Context(), o)
+			return demo.Run(cmd.Context(), o)
 		},
 	}
 	serverFlags(cmd, &o.Engine, &o.Server)

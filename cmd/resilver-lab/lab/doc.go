@@ -26,5 +26,5 @@
 //
 // It simulates nothing, reaches no host but this one (and apt's registry, to
 // get a server where none is installed), and is no part of the daemon. What is
-// measured on a lab is in ../bench, the crash matrix in ../chaos.
+// measured on a lab is in ../bench, the crash matrix in ../chaos, the demo in ../demo.
 package lab

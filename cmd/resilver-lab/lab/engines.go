@@ -20,6 +20,15 @@ const (
 // Engines are the names of the engines that a lab can run.
 func Engines() []string { return []string{MySQL, MariaDB} }
 
+// EngineTitle is an engine's name as in a sentence.
+func EngineTitle(name string) (string, error) {
+	e, err := engineOf(name)
+	if err != nil {
+		return "", err
+	}
+	return e.title, nil
+}
+
 // engine is what a lab does in one way on MySQL and in another on MariaDB.
 type engine struct {
 	name  string

@@ -43,7 +43,7 @@ func (c *Cluster) injection(primary, n *Node) *injection {
 
 // Break injects a fault into a replica and returns when the node shows it.
 func (c *Cluster) Break(ctx context.Context, n *Node, fault string) error {
-	f, err := faultOf(fault)
+	f, err := FaultNamed(fault)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,8 @@ func (c *Cluster) Break(ctx context.Context, n *Node, fault string) error {
 	return nil
 }
 
-func faultOf(name string) (Fault, error) {
+// FaultNamed is the fault of that name.
+func FaultNamed(name string) (Fault, error) {
 	var names []string
 	for _, f := range Faults() {
 		if f.Name == name {

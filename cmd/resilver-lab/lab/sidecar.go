@@ -146,7 +146,7 @@ func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 		return "no leader"
 	}
 	for _, n := range c.Nodes {
-		seen, want := nodeIn(s, n.Name), watchdog.RoleReplica
+		seen, want := NodeIn(s, n.Name), watchdog.RoleReplica
 		if n == primary {
 			want = watchdog.RolePrimary
 		}
@@ -162,8 +162,8 @@ func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 	return ""
 }
 
-// nodeIn is a node's entry in a status; nil where it has none.
-func nodeIn(s *admin.Status, name string) *admin.NodeStatus {
+// NodeIn is a node's entry in a status; nil where it has none.
+func NodeIn(s *admin.Status, name string) *admin.NodeStatus {
 	i := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Name == name })
 	if i < 0 {
 		return nil
@@ -177,7 +177,7 @@ func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	self := nodeIn(&s, n.Name)
+	self := NodeIn(&s, n.Name)
 	if self == nil {
 		return nil, fmt.Errorf("%s: its sidecar's status does not name it", n.Name)
 	}

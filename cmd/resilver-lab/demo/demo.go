@@ -1,4 +1,7 @@
-package lab
+// Package demo is what `make demo` shows: a lab whose replicas break and heal, told
+// as it happens. demo.go runs and prints it; story.go makes milestones of what a
+// sidecar says. It only watches: all healing is the sidecars' own.
+package demo
 
 import (
 	"bytes"
@@ -13,11 +16,12 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 )
 
-// DemoOptions say how the demonstration runs.
-type DemoOptions struct {
+// Options say how the demonstration runs.
+type Options struct {
 	Binary string // path of resilver
 	Engine string // mysql | mariadb
 	Server string // the series of the server, as 11.8; empty: any
@@ -37,8 +41,8 @@ const healDeadline = 3 * time.Minute
 
 // demo is a demonstration under way.
 type demo struct {
-	DemoOptions
-	cluster *Cluster
+	Options
+	cluster *lab.Cluster
 	start   time.Time
 	drawn   bool  // an unfinished line with a bar stands on the terminal
 	quarter int64 // of the copy, that was shown last
@@ -53,26 +57,26 @@ type act struct {
 	record       watchdog.Record
 }
 
-// Demo shows a cluster that heals itself: three nodes under steady writes,
+// Run shows a cluster that heals itself: three nodes under steady writes,
 // two faults one after the other, and the proof that nothing was lost. Its
 // error is nil only if all of that is true. It leaves nothing behind.
-func Demo(ctx context.Context, o DemoOptions) (err error) {
-	d := &demo{DemoOptions: o, start: time.Now()}
-	engine, err := engineOf(d.Engine)
+func Run(ctx context.Context, o Options) (err error) {
+	d := &demo{Options: o, start: time.Now()}
+	title, err := lab.EngineTitle(d.Engine)
 	if err != nil {
 		return err
 	}
-	dir, err := NewDir("demo")
+	dir, err := lab.NewDir("demo")
 	if err != nil {
 		return err
 	}
-	release, err := Tether(dir)
+	release, err := lab.Tether(dir)
 	if err != nil {
 		return errors.Join(err, os.Remove(dir))
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	d.heading("Three real " + engine.title + " servers on this machine, a sidecar beside each")
-	d.cluster, err = Up(ctx, Options{Dir: dir, Engine: d.Engine, Server: d.Server, Binary: o.Binary, DataMB: d.DataMB, Out: indented{o.Out},
+	d.heading("Three real " + title + " servers on this machine, a sidecar beside each")
+	d.cluster, err = lab.Up(ctx, lab.Options{Dir: dir, Engine: d.Engine, Server: d.Server, Binary: o.Binary, DataMB: d.DataMB, Out: indented{o.Out},
 		Set: map[string]string{"donor.max_rate": watchableRate}})
 	if err != nil {
 		return err
@@ -111,8 +115,8 @@ func (d *demo) run(ctx context.Context) (err error) {
 }
 
 // act breaks a node, watches its sidecar heal it, and tells what it sees.
-func (d *demo) act(ctx context.Context, n *Node, fault string) error {
-	f, err := faultOf(fault)
+func (d *demo) act(ctx context.Context, n *lab.Node, fault string) error {
+	f, err := lab.FaultNamed(fault)
 	if err != nil {
 		return err
 	}
@@ -123,7 +127,7 @@ func (d *demo) act(ctx context.Context, n *Node, fault string) error {
 	d.tell(begin, "broken", f.Summary)
 	s := newStory(n.Name)
 	var last snapshot
-	err = WaitFor(ctx, healDeadline, n.Name+" to heal", func(ctx context.Context) (bool, string) {
+	err = lab.WaitFor(ctx, healDeadline, n.Name+" to heal", func(ctx context.Context) (bool, string) {
 		last = look(ctx, n, begin, s.told)
 		for _, l := range s.tell(time.Now(), last) {
 			d.tell(begin, l.what.String(), l.text)
@@ -146,10 +150,10 @@ func (d *demo) act(ctx context.Context, n *Node, fault string) error {
 
 // look asks the sidecar of a node for what the story needs next; what it
 // cannot answer now is left out.
-func look(ctx context.Context, n *Node, since time.Time, told milestone) snapshot {
+func look(ctx context.Context, n *lab.Node, since time.Time, told milestone) snapshot {
 	var snap snapshot
 	if status, err := n.Status(ctx); err == nil {
-		snap.self, snap.lease = nodeIn(&status, n.Name), status.Lease
+		snap.self, snap.lease = lab.NodeIn(&status, n.Name), status.Lease
 	}
 	if told < confirmed {
 		if plan, err := n.Plan(ctx); err == nil {
@@ -193,7 +197,7 @@ func (d *demo) table() string {
 			what, step, from = watchdog.Rows(a.record.Repaired.Added), watchdog.StepRepair, a.record.Repaired.From
 		}
 		fmt.Fprintf(w, "%s\t%s\tafter %.1f s\t%s in %.1f s\t%s\t%s\t%.1f s\n", a.node, a.fault, a.noticedAfter.Seconds(),
-			what, StepSeconds(&a.record, step), from, outage, a.healedAfter.Seconds())
+			what, lab.StepSeconds(&a.record, step), from, outage, a.healedAfter.Seconds())
 	}
 	if err := w.Flush(); err != nil {
 		return err.Error()
