@@ -4,8 +4,14 @@
 //
 // It reads no secret (it only looks whether their files may be read by
 // others), opens no connection, and knows none of the packages that use its
-// values. deploy/resilver.example.yaml is the reference of every key. A new key is
-// a field here with its default, and a check in validate.go.
+// values. deploy/resilver.example.yaml is the reference of every key.
+//
+// Where to look:
+//   - policy.go: the keys of policy, with their defaults and checks. A new one is added there,
+//     and to the example; those who decide find it in watchdog.Policy.
+//   - config.go: all other keys and their defaults; validate.go: their checks.
+//   - load.go, decode.go, environment.go: how a file, or the variables of a container, are read.
+//   - shared.go: what `resilver config set` sets for all nodes.
 package config
 
 import (
@@ -112,57 +118,6 @@ type Probe struct {
 	Timeout  time.Duration `yaml:"timeout"` // of one whole probe
 }
 
-// The modes of policy.
-const (
-	ModeHeal    = "heal"
-	ModeObserve = "observe"
-)
-
-// What becomes of transactions that only the broken node has.
-const (
-	ErrantRefuse  = "refuse"  // the node is left to an operator
-	ErrantArchive = "archive" // they are written down where they can be replayed, and the node is rebuilt
-)
-
-// What becomes of a former primary that comes back and accepts writes.
-const (
-	FormerClose = "close" // it is closed to writers
-	FormerLeave = "leave" // it is only named
-)
-
-// What becomes of a node whose source is gone, or that was the primary and is closed.
-const (
-	FollowAuto  = "auto"  // it follows the present primary by itself
-	FollowNever = "never" // it is only named
-)
-
-// Policy says when a rebuild may begin.
-type Policy struct {
-	Mode           string        `yaml:"mode"`
-	BrokenFor      time.Duration `yaml:"broken_for"`
-	Cooldown       time.Duration `yaml:"cooldown"`
-	Budget         Budget        `yaml:"budget"`
-	KeepServing    int           `yaml:"keep_serving"` // healthy nodes, the primary included
-	MaxBytes       Size          `yaml:"max_bytes"`    // 0: no limit
-	SystemicWindow time.Duration `yaml:"systemic_window"`
-	Errant         string        `yaml:"errant"`
-	ErrantConfirm  time.Duration `yaml:"errant_confirm"`
-	FormerPrimary  string        `yaml:"former_primary"`
-	Follow         string        `yaml:"follow"`
-	Drill          string        `yaml:"drill"` // see DrillSchedule; empty: never
-	// Errors are cures by the number of a replication error.
-	Errors map[string]string `yaml:"errors"`
-}
-
-// Cures are the values of Policy.Errors, the mildest first.
-var Cures = []string{"wait", "restart-threads", "refetch", "rebuild"}
-
-// Budget bounds the number of rebuilds.
-type Budget struct {
-	NodePerDay     int `yaml:"node_per_day"`
-	ClusterPerHour int `yaml:"cluster_per_hour"`
-}
-
 // The methods of copying.
 const (
 	MethodAuto        = "auto"
@@ -207,7 +162,7 @@ type Tool struct {
 
 // Repair is when single rows are repaired in place of a copy.
 type Repair struct {
-	MaxRows int `yaml:"max_rows"` // 0: never
+	MaxRows int `yaml:"max_rows" shared:"yes"` // 0: never
 }
 
 // Repairs says that automatic rebuilds first try to repair single rows.
@@ -217,21 +172,21 @@ func (c *Config) Repairs() bool {
 
 // Scan is how running replicas are compared with the primary, row by row.
 type Scan struct {
-	Every   time.Duration `yaml:"every"`    // each table once; 0: never
-	MaxRate Size          `yaml:"max_rate"` // of tables per second, 0: no limit
+	Every   time.Duration `yaml:"every" shared:"yes"`    // each table once; 0: never
+	MaxRate Size          `yaml:"max_rate" shared:"yes"` // of tables per second, 0: no limit
 }
 
 // Verify is when a copy is good, and a rebuilt replica counts as healed.
 type Verify struct {
-	Checksum string        `yaml:"checksum"` // off | sample | full
-	Sample   time.Duration `yaml:"sample"`
-	MaxLag   time.Duration `yaml:"max_lag"`
-	Stall    time.Duration `yaml:"stall"`
-	Census   time.Duration `yaml:"census"`
+	Checksum string        `yaml:"checksum" shared:"yes"` // off | sample | full
+	Sample   time.Duration `yaml:"sample" shared:"yes"`
+	MaxLag   time.Duration `yaml:"max_lag" shared:"yes"`
+	Stall    time.Duration `yaml:"stall" shared:"yes"`
+	Census   time.Duration `yaml:"census" shared:"yes"`
 	// PrimaryOnly are schemas and tables (schema.table) that no replica need have.
-	PrimaryOnly []string `yaml:"primary_only"`
+	PrimaryOnly []string `yaml:"primary_only" shared:"yes"`
 	// Exclude are schemas and tables whose rows may differ, with * and ?.
-	Exclude []string `yaml:"exclude"`
+	Exclude []string `yaml:"exclude" shared:"yes"`
 }
 
 // How much of a copy is compared with the primary.
@@ -250,10 +205,10 @@ const (
 
 // Donor is what copying may cost the node that is copied from.
 type Donor struct {
-	Primary string        `yaml:"primary"`
-	MaxLag  time.Duration `yaml:"max_lag"`
-	MaxRate Size          `yaml:"max_rate"` // bytes per second, 0: no limit
-	OSUser  string        `yaml:"os_user"`  // dials mysqld's socket for the copy
+	Primary string        `yaml:"primary" shared:"yes"`
+	MaxLag  time.Duration `yaml:"max_lag" shared:"yes"`
+	MaxRate Size          `yaml:"max_rate" shared:"yes"` // bytes per second, 0: no limit
+	OSUser  string        `yaml:"os_user"`               // dials mysqld's socket for the copy
 }
 
 // Quarantine is how long old datadirs are kept.
@@ -304,20 +259,8 @@ func Default() *Config {
 		Lease: Lease{TTL: 2 * time.Minute, CriticalMax: 15 * time.Minute},
 		MySQL: MySQL{Socket: "/run/mysqld/mysqld.sock", User: "resilver",
 			Service: Service{Kind: ServiceSystemd, Unit: "mysql.service", Start: []string{}, Stop: []string{}, Status: []string{}}},
-		Probe: Probe{Interval: time.Second, Timeout: 900 * time.Millisecond},
-		Policy: Policy{
-			Mode:           ModeHeal,
-			BrokenFor:      time.Minute,
-			Cooldown:       10 * time.Minute,
-			Budget:         Budget{NodePerDay: 2, ClusterPerHour: 3},
-			KeepServing:    1,
-			SystemicWindow: 10 * time.Minute,
-			Errant:         ErrantRefuse,
-			ErrantConfirm:  10 * time.Second,
-			FormerPrimary:  FormerLeave,
-			Follow:         FollowAuto,
-			Errors:         map[string]string{},
-		},
+		Probe:  Probe{Interval: time.Second, Timeout: 900 * time.Millisecond},
+		Policy: defaultPolicy(),
 		Rebuild: Rebuild{
 			Methods:      []string{MethodAuto},
 			MinFree:      Space{Percent: 5},

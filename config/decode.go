@@ -94,7 +94,7 @@ func (d *decoder) entries(n *yaml.Node, path string, each func(path string, key,
 // section reads a mapping into a struct.
 func (d *decoder) section(n *yaml.Node, path string, v reflect.Value) {
 	d.entries(n, path, func(p string, key, value *yaml.Node) {
-		field, ok := fieldOf(v, key.Value)
+		field, _, ok := fieldOf(v, key.Value)
 		if !ok {
 			cure := "remove it"
 			if near := nearest(key.Value, v); near != "" {
@@ -218,4 +218,14 @@ func kindOf(n *yaml.Node) string {
 	default:
 		return n.Value
 	}
+}
+
+// fieldOf returns the field of the struct v that key names, and its tags.
+func fieldOf(v reflect.Value, key string) (reflect.Value, reflect.StructTag, bool) {
+	for field, value := range v.Fields() {
+		if name, ok := field.Tag.Lookup("yaml"); ok && name == key {
+			return value, field.Tag, true
+		}
+	}
+	return reflect.Value{}, "", false
 }

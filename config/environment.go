@@ -58,7 +58,7 @@ func isSection(v reflect.Value) bool {
 func misspelt(name string, known map[string]string) error {
 	rest, ours := strings.CutPrefix(name, variablePrefix)
 	section, _, _ := strings.Cut(strings.ToLower(rest), "_")
-	if v, is := fieldOf(reflect.ValueOf(Default()).Elem(), section); !ours || !is || !isSection(v) {
+	if v, _, is := fieldOf(reflect.ValueOf(Default()).Elem(), section); !ours || !is || !isSection(v) {
 		return nil
 	}
 	names := slices.Sorted(maps.Keys(known))

@@ -42,7 +42,7 @@ func TestEveryKeyHasAVariable(t *testing.T) {
 		if path == "cluster.name" || path == "cluster.join" || path == "rebuild.deadlines" {
 			continue
 		}
-		v, ok := c.find(path)
+		v, _, ok := c.find(path)
 		if !ok {
 			t.Fatalf("%s leads to %s, which is no key", name, path)
 		}

@@ -2,16 +2,6 @@ package config
 
 import "reflect"
 
-// fieldOf returns the field of the struct v that key names.
-func fieldOf(v reflect.Value, key string) (reflect.Value, bool) {
-	for field, value := range v.Fields() {
-		if name, ok := field.Tag.Lookup("yaml"); ok && name == key {
-			return value, true
-		}
-	}
-	return reflect.Value{}, false
-}
-
 // nearest returns the key of the struct v that is one or two slips away from
 // word, "" where none is.
 func nearest(word string, v reflect.Value) string {

@@ -14,20 +14,13 @@ import (
 // liveSections are those that a running sidecar takes in anew.
 var liveSections = []string{"policy", "donor", "verify", "repair", "scan"}
 
-// sharedKeys are all that one voice may set for all nodes: how long, how often, how much,
-// which mode. Any node's key can be that voice, so a key that names a user, a program, a
-// path, a right or an address never belongs here.
-var sharedKeys = []string{
-	"policy.mode", "policy.broken_for", "policy.cooldown", "policy.budget.node_per_day", "policy.budget.cluster_per_hour",
-	"policy.keep_serving", "policy.max_bytes", "policy.systemic_window", "policy.errant", "policy.errant_confirm",
-	"policy.former_primary", "policy.follow", "policy.drill", "policy.errors",
-	"donor.primary", "donor.max_lag", "donor.max_rate",
-	"verify.checksum", "verify.sample", "verify.max_lag", "verify.stall", "verify.census", "verify.primary_only", "verify.exclude",
-	"repair.max_rows", "scan.every", "scan.max_rate",
+// Shared says that one voice may set a key for all nodes, which its field allows by the tag
+// shared: how long, how often, how much, which mode. Any node's key can be that voice, so a key
+// that names a user, a program, a path, a right or an address never has the tag.
+func Shared(path string) bool {
+	_, tag, ok := new(Config).find(path)
+	return ok && tag.Get("shared") == "yes"
 }
-
-// Shared says that a key can be set for all nodes.
-func Shared(path string) bool { return slices.Contains(sharedKeys, path) }
 
 // SetupPolicy is what `resilver setup` says of the policy. These lines are nobody's choice
 // for a node: a setting for all nodes counts before them, whatever mode the first names.
@@ -63,7 +56,7 @@ type Key struct {
 // LiveKeys are all of them, in the order of the manual.
 func (c *Config) LiveKeys() (out []Key) {
 	for _, section := range liveSections {
-		v, _ := fieldOf(reflect.ValueOf(c).Elem(), section)
+		v, _, _ := fieldOf(reflect.ValueOf(c).Elem(), section)
 		out = append(out, c.keysOf(section, v)...)
 	}
 	return out
@@ -166,7 +159,7 @@ func (c *Config) with(settings map[string]string) (*Config, Problems) {
 func (c *Config) set(path, value string) Problems {
 	d := decoder{origin: &c.origin}
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
-	into, ok := c.find(path)
+	into, _, ok := c.find(path)
 	if !ok {
 		return Problems{{Path: path, Message: "unknown key", Cure: "`resilver config` lists them"}}
 	}
@@ -188,19 +181,18 @@ func (c *Config) set(path, value string) Problems {
 	return d.problems
 }
 
-// find is the value at path, where that is no section.
-func (c *Config) find(path string) (reflect.Value, bool) {
-	v := reflect.ValueOf(c).Elem()
+// find is the value at path and the tags of its field, where that is no section.
+func (c *Config) find(path string) (v reflect.Value, tag reflect.StructTag, ok bool) {
+	v = reflect.ValueOf(c).Elem()
 	for key := range strings.SplitSeq(path, ".") {
-		var ok bool
 		if v.Kind() != reflect.Struct {
-			return v, false
+			return v, "", false
 		}
-		if v, ok = fieldOf(v, key); !ok {
-			return v, false
+		if v, tag, ok = fieldOf(v, key); !ok {
+			return v, "", false
 		}
 	}
-	return v, !isSection(v)
+	return v, tag, !isSection(v)
 }
 
 // DiffersBeyondLive says that the two differ in more than their LiveKeys.

@@ -63,7 +63,7 @@ func TestWhatDoesNotFitANodeIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestEveryKeyCanBeSetForAll: of the list, to what it is, as it is shown.
+// TestEveryKeyCanBeSetForAll: of those that change while a sidecar runs, to what it is, as it is shown.
 func TestEveryKeyCanBeSetForAll(t *testing.T) {
 	c := read(t, node+"policy: {errors: {3100: wait, 1950: rebuild}, drill: '@weekly', max_bytes: 1GiB}\nverify: {primary_only: [shop.scratch, logs]}\n")
 	bare, settings := read(t, node), map[string]string{}
@@ -88,9 +88,6 @@ func TestEveryKeyCanBeSetForAll(t *testing.T) {
 		if k.Value != keys[i].Value || k.Line != 0 || k.Value != c.LiveKeys()[i].Value {
 			t.Errorf("%+v, want %+v", k, keys[i])
 		}
-	}
-	if len(settings) != len(sharedKeys) {
-		t.Errorf("%d keys, the list has %d", len(settings), len(sharedKeys))
 	}
 	for _, path := range []string{"mysql.socket", "policy", "policy.budget", "policy.modes", "policy.errors.3100", "lease.ttl", ""} {
 		if CheckShared(map[string]string{path: "1"}) == nil {
@@ -133,7 +130,11 @@ func TestOtherKeysAreEachNodesOwn(t *testing.T) {
 			own = append(own, Default().keysOf(field.Tag.Get("yaml"), value)...)
 		}
 	}
+	all := len(own)
 	own = slices.DeleteFunc(own, func(k Key) bool { return Shared(k.Path) })
+	if shared, live := all-len(own), len(Default().LiveKeys()); shared != live-1 { // donor.os_user
+		t.Errorf("%d keys may be set for all, and %d can change while a sidecar runs", shared, live)
+	}
 	if len(own) < 40 {
 		t.Fatalf("%d keys", len(own))
 	}

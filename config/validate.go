@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -124,38 +123,6 @@ func (c *Config) checkMySQL(k *checker) {
 	k.positive("probe.interval", c.Probe.Interval)
 	k.positive("probe.timeout", c.Probe.Timeout)
 	k.longer("probe.interval", c.Probe.Interval, "probe.timeout", c.Probe.Timeout)
-}
-
-// maxErrantConfirm keeps the questions before a rebuild, and those of a plan, in
-// their own time limits.
-const maxErrantConfirm = time.Minute
-
-func (c *Config) checkPolicy(k *checker) {
-	p := c.Policy
-	k.oneOf("policy.mode", p.Mode, ModeHeal, ModeObserve)
-	k.positive("policy.broken_for", p.BrokenFor)
-	k.longer("policy.broken_for", p.BrokenFor, "probe.interval", c.Probe.Interval)
-	k.notNegative("policy.cooldown", p.Cooldown)
-	k.atLeastOne("policy.budget.node_per_day", p.Budget.NodePerDay, "1 or more; policy.mode: observe rebuilds nothing")
-	k.atLeastOne("policy.budget.cluster_per_hour", p.Budget.ClusterPerHour, "1 or more; policy.mode: observe rebuilds nothing")
-	k.atLeastOne("policy.keep_serving", p.KeepServing, "the primary counts: 1 or more")
-	k.positive("policy.systemic_window", p.SystemicWindow)
-	k.longer("policy.systemic_window", p.SystemicWindow, "policy.broken_for", p.BrokenFor)
-	k.oneOf("policy.errant", p.Errant, ErrantRefuse, ErrantArchive)
-	k.notNegative("policy.errant_confirm", p.ErrantConfirm)
-	k.atMost("policy.errant_confirm", p.ErrantConfirm, maxErrantConfirm)
-	k.oneOf("policy.former_primary", p.FormerPrimary, FormerClose, FormerLeave)
-	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
-	for errno, cure := range p.Errors {
-		path := "policy.errors." + errno
-		if n, err := strconv.Atoi(errno); err != nil || n < 1 {
-			k.bad(path, fmt.Sprintf("%q is not an error number", errno), "write it as `resilver plan` shows it, as 1032")
-		}
-		k.oneOf(path, cure, Cures...)
-	}
-	if _, err := p.DrillSchedule(); err != nil {
-		k.bad("policy.drill", err.Error(), "write minute, hour, day, month and weekday, as CRON_TZ=Europe/Berlin 30 3 * * 0; without a zone it is UTC")
-	}
 }
 
 func (c *Config) checkRebuild(k *checker) {

@@ -83,7 +83,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	facts := l.o.Gatherer.Gather(ctx, l.o.Cluster.View(), w)
 	in = l.input()
 	in.Facts, in.Wish = &facts, w
-	in.Policy.Archive = in.Policy.Archive || w.Archive
+	in.Policy = in.Policy.Archiving(w.Archive)
 	in.Override = in.granted() // raft asks some of these guards again at the grant
 	d := Decide(in, time.Now())
 	return d, Order{
@@ -108,7 +108,7 @@ func (l *Loop) after(last Record, now time.Time) {
 		l.givenUp, l.gaveUp = 0, ""
 		return
 	}
-	l.notBefore, l.gaveUp = now.Add(pauseAfter(last, l.givenUp, l.o.Policy().Budget.Cooldown)), last.Error
+	l.notBefore, l.gaveUp = now.Add(pauseAfter(last, l.givenUp, l.o.Policy().Cooldown)), last.Error
 	l.givenUp = min(l.givenUp+1, 10)
 }
 

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 var now = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
@@ -62,8 +64,7 @@ func broken() Input {
 		View:      v,
 		Diagnosis: Diagnosis{Class: ClassDivergent, Reason: "row-missing", Since: StampOf(now.Add(-2 * time.Minute)), Evidence: Evidence{GTID: "uuid-db1:101"}},
 		Lease:     LeaseState{Quorum: true, ClusterID: "c"},
-		Policy: Policy{BrokenFor: time.Minute, SystemicWindow: 10 * time.Minute, KeepServing: 1, DonorPrimary: PrimaryLastResort,
-			DonorMaxLag: 30 * time.Second, Fresh: 5 * time.Second, Budget: Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: 10 * time.Minute}},
+		Policy:    defaultPolicy(),
 		Facts: &Facts{
 			Self: self, Primary: &PeerState{Observation: primary}, Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
 			Errant: none, Local: Local{Asked: true}, Staging: none, Memory: none, Closed: none, NextID: NextID{ID: 2, By: ByOptionFiles}, Closable: Closable{Answer: none}, Account: none, Service: none, Encrypted: none, Engines: none,
@@ -145,7 +146,7 @@ func TestInvariant1PrimaryIsNeverOverridden(t *testing.T) {
 
 func TestManualIsTheOperatorsJudgement(t *testing.T) {
 	in := broken()
-	in.Manual, in.Policy.Observe = true, true
+	in.Manual, in.Policy.Mode = true, config.ModeObserve
 	in.Diagnosis = Diagnosis{Class: ClassHealthy}
 	change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now) }) // no concern of a healthy node
 	if d := Decide(in, now); !d.WouldAct {
@@ -233,18 +234,18 @@ func TestDonors(t *testing.T) {
 		{"lacks what is purged", func(in *Input) { in.Facts.Donors[1].Purged.Text = "u:1" }, "db1", "purged"},
 		{"other version", func(in *Input) { in.Facts.Donors[1].State.Observation.VersionNumber = 80400 }, "db1", "runs"},
 		{"failed with it last time", func(in *Input) {
-			in.Policy.DonorPrimary = PrimaryAllowed
+			in.Policy.Donor.Primary = config.PrimaryAllowed
 			in.Lease.History = []Record{{Node: "db2", Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))}}
 		}, "db1", ""},
 		{"failed with it last time, drilled since", func(in *Input) {
-			in.Policy.DonorPrimary = PrimaryAllowed
+			in.Policy.Donor.Primary = config.PrimaryAllowed
 			in.Lease.History = []Record{
 				{Node: "db2", Trigger: TriggerDrill, Donor: "db3", Outcome: Passed, Started: StampOf(now.Add(-time.Hour)), Ended: StampOf(now.Add(-time.Minute))},
 				{Node: "db2", Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))},
 			}
 		}, "db1", ""},
 		{"a drill failed with it", func(in *Input) {
-			in.Policy.DonorPrimary = PrimaryAllowed
+			in.Policy.Donor.Primary = config.PrimaryAllowed
 			in.Lease.History = []Record{{Node: "db2", Trigger: TriggerDrill, Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))}}
 		}, "db3", ""},
 		{"being rebuilt", func(in *Input) {
@@ -259,10 +260,10 @@ func TestDonors(t *testing.T) {
 		{"configured out", func(in *Input) { change(in.View, "db3", func(n *NodeView) { n.MayDonate = false }) }, "db1", "never"},
 		{"no answer", func(in *Input) { in.Facts.Donors[1] = DonorFacts{Node: "db3", Err: "timeout"} }, "db1", "did not answer"},
 		{"primary never", func(in *Input) {
-			in.Policy.DonorPrimary = PrimaryNever
+			in.Policy.Donor.Primary = config.PrimaryNever
 			in.Facts.Donors[1].Errant.Text = "u:1"
 		}, "", "does not have"},
-		{"primary allowed but a replica is better", func(in *Input) { in.Policy.DonorPrimary = PrimaryAllowed }, "db3", ""},
+		{"primary allowed but a replica is better", func(in *Input) { in.Policy.Donor.Primary = config.PrimaryAllowed }, "db3", ""},
 		{"the same zone before less lag", func(in *Input) {
 			change(in.View, "db2", func(n *NodeView) { n.Zone = "a" })
 			change(in.View, "db3", func(n *NodeView) { n.Zone = "a" })
@@ -285,4 +286,12 @@ func TestDonors(t *testing.T) {
 			}
 		})
 	}
+}
+
+// defaultPolicy is that of a file which sets nothing, but that it follows no primary by itself
+// and takes a difference in GTIDs at once.
+func defaultPolicy() Policy {
+	c := config.Default()
+	c.Policy.Follow, c.Policy.ErrantConfirm = config.FollowNever, 0
+	return Policy{Policy: c.Policy, Donor: c.Donor, Fresh: 5 * time.Second}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 	"time"
+
+	"resilver/config"
 )
 
 // judgeDonors says of every other node whether it can be copied from, best
@@ -62,10 +64,10 @@ func demotePrimary(in Input, cs []Candidate, primary string) {
 			continue
 		}
 		switch {
-		case in.Policy.DonorPrimary == PrimaryNever:
+		case in.Policy.Donor.Primary == config.PrimaryNever:
 			cs[i].Fit, cs[i].Wait = false, false
 			cs[i].Reasons = append(cs[i].Reasons, "is the primary (donor.primary: never)")
-		case in.Policy.DonorPrimary == PrimaryLastResort && replica != "" && in.From == "":
+		case in.Policy.Donor.Primary == config.PrimaryLastResort && replica != "" && in.From == "":
 			cs[i].Fit = false
 			cs[i].Reasons = append(cs[i].Reasons, fmt.Sprintf("is the primary, the last resort; %s comes first", replica))
 		}

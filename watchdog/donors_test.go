@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 func TestDonorAtFaultIsLeftAlone(t *testing.T) {
@@ -29,7 +31,7 @@ func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 		{"named by an operator", []Record{faulty(time.Minute)}, "db3", "db3"},
 	}
 	alone := broken()
-	alone.Lease.History, alone.Policy.DonorPrimary = []Record{faulty(time.Minute)}, PrimaryNever
+	alone.Lease.History, alone.Policy.Donor.Primary = []Record{faulty(time.Minute)}, config.PrimaryNever
 	if d := Decide(alone, now); d.WouldAct {
 		t.Error("copied from a donor that is left alone")
 	}

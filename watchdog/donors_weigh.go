@@ -152,8 +152,8 @@ func (w *weighing) replicates(s *PeerState) {
 		w.no("its replication does not run (%s)", s.Diagnosis.Class)
 	case !lag.Known:
 		w.no("its lag is unknown")
-	case lag.Behind > w.in.Policy.DonorMaxLag:
-		w.no("lags %s, more than %s", lag.Behind, w.in.Policy.DonorMaxLag)
+	case lag.Behind > w.in.Policy.Donor.MaxLag:
+		w.no("lags %s, more than %s", lag.Behind, w.in.Policy.Donor.MaxLag)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 // TestDonorThatIsWaitedFor: what passes by itself at a replica does not bring the
@@ -83,7 +85,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		if d := Decide(in, now); !d.WouldAct || c.donor == "" && d.Donor != "db1" {
 			t.Errorf("%s, waited for long enough: donor %q: %+v", c.name, d.Donor, d.Donors)
 		}
-		in.Policy.DonorPrimary = PrimaryNever
+		in.Policy.Donor.Primary = config.PrimaryNever
 		if d := Decide(in, now); d.Donor == "db1" {
 			t.Errorf("%s: the primary gives the copy, though it never may", c.name)
 		}

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"resilver/config"
 )
 
 // healthy is db2 with nothing to mend and a drill that is due by its schedule.
@@ -41,8 +43,8 @@ func TestDrillGuards(t *testing.T) {
 		spoil func(*Input)
 		want  string
 	}{
-		{"observe", func(in *Input) { in.Policy.Observe = true }, "mode"},
-		{"observe, by an operator", func(in *Input) { in.Policy.Observe, in.Manual = true, true }, ""},
+		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
+		{"observe, by an operator", func(in *Input) { in.Policy.Mode, in.Manual = config.ModeObserve, true }, ""},
 		{"excluded", func(in *Input) { in.Policy.Exclude = true }, "node-excluded"},
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, "breaker"},
@@ -67,13 +69,13 @@ func TestDrillGuards(t *testing.T) {
 		{"another waits for a rebuild", func(in *Input) {
 			change(in.View, "db3", func(n *NodeView) { n.Class = ClassPurged })
 			in.Facts.Donors = in.Facts.Donors[:1]
-			in.Policy.DonorPrimary = PrimaryAllowed
+			in.Policy.Donor.Primary = config.PrimaryAllowed
 		}, "drill"},
 		{"one that is gone does not", func(in *Input) {
 			in.View.Nodes["db4"] = NodeView{Report: Report{Node: "db4", Class: ClassDivergent}, Heard: true}
 		}, ""},
 		{"budgets", func(in *Input) {
-			in.Policy.Budget = Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}
+			in.Policy.Budget, in.Policy.Cooldown = config.Budget{NodePerDay: 1, ClusterPerHour: 1}, time.Hour
 			in.Lease.Attempts = attemptsOf(Record{Node: "db2", Started: StampOf(now.Add(-2 * time.Minute)), Ended: StampOf(now.Add(-time.Minute)), Outcome: Failed})
 		}, ""},
 		{"too large", func(in *Input) { in.Policy.MaxBytes, in.Facts.DataBytes = 1, 2 }, "size"},

@@ -56,14 +56,14 @@ func (g *guards) settings() {
 
 func (g *guards) mode() {
 	mode := "heal"
-	if g.in.Policy.Observe {
+	if g.in.Policy.Observes() {
 		mode = "observe"
 	}
 	why := "policy.mode is observe: nothing is healed automatically"
 	if w := g.in.Policy.Waits; w != "" {
 		why = "this node was told to heal, and begins once `resilver doctor` finds nothing that keeps it from that: " + w
 	}
-	if guard := g.add("mode", !g.in.Policy.Observe || g.in.Manual, mode, why); guard.Verdict == Fail && g.in.Policy.Waits != "" {
+	if guard := g.add("mode", !g.in.Policy.Observes() || g.in.Manual, mode, why); guard.Verdict == Fail && g.in.Policy.Waits != "" {
 		guard.Cure = "mend what `resilver doctor` finds; `resilver rebuild` acts at once"
 	}
 }

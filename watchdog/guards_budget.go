@@ -13,8 +13,8 @@ func (g *guards) bounds() {
 		g.budgets()
 	}
 	if f, p := g.in.Facts, g.in.Policy; f != nil && p.MaxBytes > 0 {
-		g.add("size", f.DataBytes <= p.MaxBytes || g.in.Manual, size.Text(f.DataBytes),
-			"larger than policy.max_bytes; run `resilver rebuild`").Want = "at most " + size.Text(p.MaxBytes)
+		g.add("size", f.DataBytes <= int64(p.MaxBytes) || g.in.Manual, size.Text(f.DataBytes),
+			"larger than policy.max_bytes; run `resilver rebuild`").Want = "at most " + size.Text(int64(p.MaxBytes))
 	}
 }
 
@@ -27,7 +27,7 @@ func (g *guards) budgets() {
 	if i := slices.IndexFunc(l.History, func(r Record) bool { return r.ID == g.in.Holding }); i >= 0 {
 		attempts = attempts.Without(l.History[i].Token)
 	}
-	for _, b := range attempts.Bounds(g.in.Policy.Budget, self, now) {
+	for _, b := range attempts.Bounds(g.in.Policy.Limits(), self, now) {
 		value := fmt.Sprint(b.Used)
 		if b.Guard == "cooldown" {
 			value = orText(b.Until.String())

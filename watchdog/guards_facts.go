@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"resilver/config"
 )
 
 func (g *guards) donors(cs []Candidate) {
@@ -45,7 +47,7 @@ func (g *guards) retention(cs []Candidate) {
 		}
 		if f.Purged.Open() == "" {
 			worst = f.Purged
-			if worst.Text == "" && g.in.Policy.DonorPrimary != PrimaryNever {
+			if worst.Text == "" && g.in.Policy.Donor.Primary != config.PrimaryNever {
 				break // one has it, and guard donor says why it cannot give it
 			}
 		}
@@ -128,7 +130,7 @@ func (g *guards) errant() {
 			Cure = fmt.Sprintf("`resilver rejoin` keeps it in an archive, and has this node follow %s without it; or promote this node", g.standing.Primary)
 		return
 	}
-	if !g.in.Policy.Archive || f.Errant.Open() != "" || f.Errant.Text == "" {
+	if !g.in.Policy.Archives() || f.Errant.Open() != "" || f.Errant.Text == "" {
 		g.onlyHere()
 		return
 	}

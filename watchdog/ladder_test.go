@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 func gaveUp(o *Observation) {
@@ -151,7 +153,7 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 	}{
 		{"a replica", "", func(*Input) {}},
 		{"too early", "broken-long-enough ", func(in *Input) { in.Diagnosis.Due = StampOf(now.Add(time.Second)) }},
-		{"observe", "mode ", func(in *Input) { in.Policy.Observe = true }},
+		{"observe", "mode ", func(in *Input) { in.Policy.Mode = config.ModeObserve }},
 		{"paused", "paused ", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann"}} }},
 		{"the primary is silent", "role-known not-primary ", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Minute }) }},
 		{"promoted, with its source left", "role-known not-primary ", func(in *Input) { change(in.View, "db2", func(n *NodeView) { n.Writable = true }) }},

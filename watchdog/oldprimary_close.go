@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"resilver/config"
 )
 
 // closeLooks in a row must find a former primary before it is closed, and closeLimit is how
@@ -28,7 +30,7 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	progress := l.o.Healer.Progress()
 	obs, diag, _ := l.Seen()
 	returned := l.station(obs).Closes() != "" && (progress == nil || progress.Drill())
-	closes := l.o.Close != nil && l.o.Policy().CloseFormer && !l.o.Policy().Observe
+	closes := l.o.Close != nil && l.o.Policy().FormerPrimary == config.FormerClose && !l.o.Policy().Observes()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !returned {
@@ -64,9 +66,9 @@ func (d Diagnosis) former(s Station, flavor string, p Policy) Diagnosis {
 	}
 	d.Reason, d.Plain = ReasonFormerPrimary, s.words()
 	switch d.WayOut = fmt.Sprintf("`%s` closes it", closing(flavor)); {
-	case !p.CloseFormer:
+	case p.FormerPrimary != config.FormerClose:
 		d.WayOut += "; `policy.former_primary: close` does that by itself"
-	case !p.Observe:
+	case !p.Observes():
 		d.Plain += "; it is being closed to writers"
 	}
 	d.Detail = d.Plain

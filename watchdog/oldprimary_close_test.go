@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+
+	"resilver/config"
 )
 
 // formerLoop is the collaborators of a loop beside a former primary.
@@ -53,8 +55,8 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		want int // closed so often in three looks
 	}{
 		"closed":           {func(*formerLoop, *Policy) {}, 1},
-		"leave":            {func(_ *formerLoop, p *Policy) { p.CloseFormer = false }, 0},
-		"observe":          {func(_ *formerLoop, p *Policy) { p.Observe = true }, 0},
+		"leave":            {func(_ *formerLoop, p *Policy) { p.FormerPrimary = config.FormerLeave }, 0},
+		"observe":          {func(_ *formerLoop, p *Policy) { p.Mode = config.ModeObserve }, 0},
 		"not confirmed":    {func(f *formerLoop, _ *Policy) { f.confirm = ErrNoQuorum }, 0},
 		"it cannot be yet": {func(f *formerLoop, _ *Policy) { f.close = func() error { return errors.New("locked") } }, 2},
 		"a rebuild has it": {func(f *formerLoop, _ *Policy) { f.copying = &Progress{} }, 0},
@@ -63,7 +65,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		f := &formerLoop{}
 		f.view, f.lease, f.obs = returned()
 		f.close = func() error { f.obs.ReadOnly, f.obs.SuperReadOnly = true, true; return nil }
-		p := Policy{CloseFormer: true}
+		p := Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}}
 		c.but(f, &p)
 		l := f.loop(p)
 		if f.look(t, l); f.closed > 0 {
@@ -84,7 +86,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = returned()
-	l := f.loop(Policy{CloseFormer: true})
+	l := f.loop(Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
 	l.judge(f.obs, now)
 	f.obs.Opened = true
 	if err := l.closeNow(t.Context()); err != nil || f.closed > 0 {
@@ -97,7 +99,7 @@ func TestPromotedRightAfterItWasClosed(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = returned()
 	f.close = func() error { return nil }
-	l := f.loop(Policy{CloseFormer: true})
+	l := f.loop(Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
 	f.look(t, l)
 	f.look(t, l)
 	f.obs.Opened = true

@@ -1,33 +1,37 @@
 package watchdog
 
-import "time"
+import (
+	"time"
 
-// DonorPrimary says when the primary may be copied from.
-type DonorPrimary string
-
-// The rules for copying from the primary.
-const (
-	PrimaryLastResort DonorPrimary = "last-resort" // only when no replica fits and none merely has to be waited for
-	PrimaryNever      DonorPrimary = "never"
-	PrimaryAllowed    DonorPrimary = "allowed"
+	"resilver/config"
 )
 
-// Policy is what the operator allows. All times are wall time.
+// Policy is what the operator allows: the keys of policy and donor as config/policy.go and
+// config/config.go have them, and what else a decision needs of this node. All times are wall time.
 type Policy struct {
-	Observe        bool          // say what would be done, and do nothing
-	Waits          string        // why it does, where that passes once it is mended; empty: by the operator's word
-	Exclude        bool          // this node is never rebuilt (node.rebuild: false)
-	CloseFormer    bool          // a former primary that comes back writable is closed, not only named
-	Repairs        bool          // single rows may be repaired in place of a copy
-	Follow         bool          // a node whose source is gone follows the primary by itself
-	BrokenFor      time.Duration // how long a fault that only a rebuild cures must last
-	SystemicWindow time.Duration // faults of several replicas within it have one cause
-	Archive        bool          // transactions that only this node has are archived, not refused
-	ErrantConfirm  time.Duration // how long a difference to the primary must last to count
-	KeepServing    int           // healthy nodes, the primary included, that must remain
-	MaxBytes       int64         // larger copies are not made automatically; 0: no limit
-	Budget         Budget
-	DonorPrimary   DonorPrimary
-	DonorMaxLag    time.Duration
-	Fresh          time.Duration // how old a report may be and still count
+	config.Policy
+	Donor   config.Donor
+	Waits   string        // why a node that was told to heal only observes, until that is mended
+	Exclude bool          // this node is never rebuilt (node.rebuild: false)
+	Repairs bool          // single rows may be repaired in place of a copy
+	Fresh   time.Duration // how old a report may be and still count
+}
+
+// Observes says that it is only said what would be done.
+func (p Policy) Observes() bool { return p.Mode == config.ModeObserve || p.Waits != "" }
+
+// Archives says that transactions which only this node has are archived, not refused.
+func (p Policy) Archives() bool { return p.Errant == config.ErrantArchive }
+
+// Archiving is the policy of one who has asked for that, if he has, whatever the key says.
+func (p Policy) Archiving(asked bool) Policy {
+	if asked {
+		p.Errant = config.ErrantArchive
+	}
+	return p
+}
+
+// Limits are the keys that bound rebuilds, as they travel with a request for the lease.
+func (p Policy) Limits() Budget {
+	return Budget{NodePerDay: p.Budget.NodePerDay, ClusterPerHour: p.Budget.ClusterPerHour, Cooldown: p.Cooldown}
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 // provisioning is db2 with an empty server and no source, open to writers as a
@@ -40,7 +42,7 @@ func TestProvisionGuard(t *testing.T) {
 	}{
 		{"as it is", func(*Input) {}, "", ""},
 		{"read-only", func(in *Input) { change(in.View, "db2", func(n *NodeView) { n.Writable = false }) }, "", ""},
-		{"observe", func(in *Input) { in.Policy.Observe = true }, "", ""},
+		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "", ""},
 		{"a policy's", func(in *Input) { in.Manual = false }, "provision", "that an operator asks for"},
 		{"a drill's", func(in *Input) { in.Drill = true }, "provision role-known not-primary", "that an operator asks for"},
 		{"wiping first", func(in *Input) { in.WipeFirst = true }, "provision wipe-first", "that an operator asks for"},
@@ -74,7 +76,7 @@ func TestProvisionGuard(t *testing.T) {
 		{"errant", func(in *Input) { in.Facts.Errant = text("uuid-db2:1") }, "provision", "uuid-db2:1"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, "provision", "no answer"},
 		{"errant, that could be archived", func(in *Input) {
-			in.Policy.Archive, in.Facts.Archive, in.Facts.Errant = true, none, text("uuid-db2:1")
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, none, text("uuid-db2:1")
 		}, "provision", "uuid-db2:1"},
 
 		{"it is the primary", func(in *Input) {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"resilver/config"
 )
 
 // refusal spoils one thing in what broken is; exactly the wanted guards must fail.
@@ -16,7 +18,7 @@ type refusal struct {
 func refusals() []refusal {
 	held := &Holding{ID: "other", Holder: "db3", Donor: "db1", Token: 7}
 	return []refusal{
-		{"observe", func(in *Input) { in.Policy.Observe = true }, "mode"},
+		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
 		{"excluded", func(in *Input) { in.Policy.Exclude = true }, "node-excluded"},
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"another node paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade", Node: "db3"}} }, ""},
@@ -112,17 +114,17 @@ func refusals() []refusal {
 		{"objects not asked", func(in *Input) { in.Facts.Local.Asked = false }, "local-objects"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant.Err = "statement hangs" }, "errant"},
 		{"errant, to be archived", func(in *Input) {
-			in.Policy.Archive, in.Facts.Errant.Text, in.Facts.Archive = true, "uuid-db2:1", AnswerOf("", nil)
+			in.Policy.Errant, in.Facts.Errant.Text, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", AnswerOf("", nil)
 		}, ""},
-		{"errant, archive not asked", func(in *Input) { in.Policy.Archive, in.Facts.Errant.Text = true, "uuid-db2:1" }, "errant"},
+		{"errant, archive not asked", func(in *Input) { in.Policy.Errant, in.Facts.Errant.Text = config.ErrantArchive, "uuid-db2:1" }, "errant"},
 		{"errant, archive unknown", func(in *Input) {
-			in.Policy.Archive, in.Facts.Errant.Text, in.Facts.Archive.Err = true, "uuid-db2:1", "no tool"
+			in.Policy.Errant, in.Facts.Errant.Text, in.Facts.Archive.Err = config.ErrantArchive, "uuid-db2:1", "no tool"
 		}, "errant"},
 		{"errant, archive impossible", func(in *Input) {
-			in.Policy.Archive, in.Facts.Errant.Text, in.Facts.Archive = true, "uuid-db2:1", AnswerOf("purged", nil)
+			in.Policy.Errant, in.Facts.Errant.Text, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", AnswerOf("purged", nil)
 		}, "errant"},
 		{"errant unknown, to be archived", func(in *Input) {
-			in.Policy.Archive, in.Facts.Errant.Err, in.Facts.Archive = true, "statement hangs", AnswerOf("", nil)
+			in.Policy.Errant, in.Facts.Errant.Err, in.Facts.Archive = config.ErrantArchive, "statement hangs", AnswerOf("", nil)
 		}, "errant"},
 		{"archived against the policy", func(in *Input) {
 			in.Facts.Errant.Text, in.Facts.Archive = "uuid-db2:1", AnswerOf("", nil)
@@ -136,7 +138,7 @@ func refusals() []refusal {
 		{"myisam", func(in *Input) { in.Facts.Engines.Text = "t" }, "engines"},
 		{"retention", func(in *Input) {
 			in.Facts.Donors[1].Purged.Text = "u:1-9"
-			in.Policy.DonorPrimary = PrimaryNever
+			in.Policy.Donor.Primary = config.PrimaryNever
 		}, "retention donor"},
 		{"no service", func(in *Input) { in.Facts.Service.Text = "the supervisor does not answer" }, "service"},
 		{"no account", func(in *Input) { in.Facts.Account.Text = "no password" }, "source-account"},

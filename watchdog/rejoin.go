@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"resilver/config"
 )
 
 // detached says that a failover tool has taken a replica off its source: orchestrator writes
@@ -59,7 +61,7 @@ func (d Diagnosis) leftBehind(s Station, since Stamp, v View, own *Doubt, p Poli
 		d.Plain += ", and has transactions of its own"
 		d.WayOut = fmt.Sprintf("`resilver rejoin` there keeps them in an archive, takes them back, and has it follow %s; else replay them at %s first", s.Primary, s.Primary)
 	}
-	if p.Follow && !p.Observe {
+	if p.Follow == config.FollowAuto && !p.Observes() {
 		d.Rung, d.Cures, d.Due = RungFollow, []Rung{RungFollow, RungRebuild}, StampOf(since.Add(p.BrokenFor))
 		if len(followersOf(v, v.Nodes[v.Self])) > 0 { // these go first, or they would be left in a chain
 			d.Due = StampOf(d.Due.Add(p.BrokenFor))

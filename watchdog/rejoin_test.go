@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 // homecoming is db1, which was the primary before db2 and is closed by now; db3 follows db2.
@@ -98,7 +100,7 @@ func TestTheMildestWayBack(t *testing.T) {
 		"nothing of its own":       {func(*Input) {}, RungFollow, false, ""},
 		"too early":                {func(in *Input) { in.Diagnosis.Due = StampOf(now.Add(time.Minute)) }, RungFollow, false, "broken-long-enough"},
 		"paused":                   {func(in *Input) { in.Lease.Pauses = []Pause{{By: "eve"}} }, RungFollow, false, "paused"},
-		"observe":                  {func(in *Input) { in.Policy.Observe = true }, RungFollow, false, "mode"},
+		"observe":                  {func(in *Input) { in.Policy.Mode = config.ModeObserve }, RungFollow, false, "mode"},
 		"it accepts writes":        {func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Writable = true }) }, RungFollow, false, "role-known not-primary"},
 		"no account":               {func(in *Input) { in.Facts.Account = Answer{Asked: true, Text: "none"} }, RungFollow, false, "source-account"},
 		"not known":                {func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, RungFollow, false, "errant"},
@@ -106,44 +108,44 @@ func TestTheMildestWayBack(t *testing.T) {
 		"it may have lost commits": {func(in *Input) { in.Facts.Rejoin.Crash = Answer{Asked: true, Text: "sync_binlog=0"} }, RungRebuild, false, ""},
 		"a crash is not known":     {func(in *Input) { in.Facts.Rejoin.Crash = Answer{Err: "encrypted"} }, RungFollow, false, "errant"},
 		"nor with transactions of its own": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive, in.Facts.Rejoin.Crash = some, true, Answer{Err: "encrypted"}
+			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Crash = some, config.ErrantArchive, Answer{Err: "encrypted"}
 		}, RungRebuild, false, ""},
 		"transactions of its own": {func(in *Input) { in.Facts.Errant = some }, RungRebuild, true, "errant"},
-		"they are archived":       {func(in *Input) { in.Facts.Errant, in.Policy.Archive = some, true }, RungRebuild, true, ""},
+		"they are archived":       {func(in *Input) { in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive }, RungRebuild, true, ""},
 		"they are archived, on a series that no drill has proven": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive = some, true
+			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			in.Facts.Self.Flavor, in.Facts.Self.VersionNumber = "mysql", 80042
 		}, RungRebuild, true, "versions"},
 		"by an operator": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive, in.Manual, in.Archive, in.Diagnosis.Due = some, true, true, true, StampOf(now.Add(time.Minute))
+			in.Facts.Errant, in.Policy.Errant, in.Manual, in.Archive, in.Diagnosis.Due = some, config.ErrantArchive, true, true, StampOf(now.Add(time.Minute))
 		}, RungRebuild, true, ""},
 		"an operator wants a copy": {func(in *Input) { in.Manual = true }, RungRebuild, false, ""},
 		"they cannot be taken back": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive, in.Facts.Rejoin.Undo = some, true, Answer{Asked: true, Text: "a statement"}
+			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Undo = some, config.ErrantArchive, Answer{Asked: true, Text: "a statement"}
 		}, RungRebuild, false, ""},
 		"they were not taken back": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive = some, true
+			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			in.Lease.History = []Record{{ID: "r", Node: "db1", Method: MethodRewind, Outcome: Cancelled, Ended: StampOf(now.Add(-24 * time.Hour))}}
 		}, RungRebuild, false, ""},
 		"that was only given up": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive = some, true
+			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			in.Lease.History = []Record{{ID: "r", Node: "db1", Method: MethodRewind, Outcome: Cancelled, Untouched: true, Ended: StampOf(now.Add(-24 * time.Hour))}}
 		}, RungRebuild, true, ""},
 		"what the source may have lost": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive, in.Diagnosis.Reason = Answer{Asked: true, Text: "uuid-db1:101,uuid-db2:7"}, true, ReasonAhead
+			in.Facts.Errant, in.Policy.Errant, in.Diagnosis.Reason = Answer{Asked: true, Text: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, ReasonAhead
 		}, RungRebuild, true, "errant"},
 		"only its own, ahead of its source": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive, in.Diagnosis.Reason = some, true, ReasonAhead
+			in.Facts.Errant, in.Policy.Errant, in.Diagnosis.Reason = some, config.ErrantArchive, ReasonAhead
 		}, RungRebuild, true, ""},
 		"only without data":        {func(in *Input) { in.Facts.Strays = Strays{GTIDs: "uuid-db1:101", Harmless: true} }, RungRebuild, true, ""},
-		"no room, and none needed": {func(in *Input) { in.Facts.Errant, in.Policy.Archive, in.Facts.Free = some, true, 0 }, RungRebuild, true, ""},
+		"no room, and none needed": {func(in *Input) { in.Facts.Errant, in.Policy.Errant, in.Facts.Free = some, config.ErrantArchive, 0 }, RungRebuild, true, ""},
 		"no room for a copy":       {func(in *Input) { in.Facts.Rejoin.Lacks, in.Facts.Free = some, 0 }, RungRebuild, false, "disk-space"},
 		"restarted as the primary's twin": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive, in.Facts.Self.Flavor = some, true, "mysql"
+			in.Facts.Errant, in.Policy.Errant, in.Facts.Self.Flavor = some, config.ErrantArchive, "mysql"
 			in.Facts.Primary.Observation.ServerID, in.Facts.NextID = 77, NextID{ID: 77, By: ByOptionFiles}
 		}, RungRebuild, true, "server-id"},
 		"replicas follow it": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Archive = some, true
+			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			attachTo(in.View, "db3", "db1")
 		}, RungRebuild, true, "no-replicas-attached"},
 	} {
@@ -154,7 +156,7 @@ func TestTheMildestWayBack(t *testing.T) {
 		in.Facts.Self, in.Facts.Archive, in.Rejoin = obs, none, true
 		in.Facts.Rejoin = Rejoining{Lacks: none, Crash: none, Undo: none}
 		in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
-		in.Policy.Follow = true
+		in.Policy.Follow = config.FollowAuto
 		in.Diagnosis = Diagnosis{Class: ClassUnknown}.leftBehind(Station{Is: Closed, Primary: "db2"}, StampOf(now.Add(-2*time.Minute)), in.View, nil, in.Policy)
 		c.but(&in)
 		d := Decide(in, now)
@@ -172,13 +174,13 @@ func TestTheMildestWayBack(t *testing.T) {
 // TestReplicasBelowGoFirst: else they would be left in a chain behind a former primary.
 func TestReplicasBelowGoFirst(t *testing.T) {
 	v, _, _ := homecoming()
-	p, s := Policy{BrokenFor: time.Minute, Follow: true, Fresh: time.Minute}, Station{Is: Closed, Primary: "db2"}
+	p, s := Policy{Policy: config.Policy{BrokenFor: time.Minute, Follow: config.FollowAuto}, Fresh: time.Minute}, Station{Is: Closed, Primary: "db2"}
 	alone := Diagnosis{}.leftBehind(s, StampOf(now), v, nil, p)
 	attachTo(v, "db3", "db1")
 	if d := (Diagnosis{}).leftBehind(s, StampOf(now), v, nil, p); !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
 		t.Errorf("alone at %s, with a replica at %s", alone.Due, d.Due)
 	}
-	p.Follow = false
+	p.Follow = config.FollowNever
 	if d := (Diagnosis{}).leftBehind(s, StampOf(now), v, nil, p); d.cure() != RungWait {
 		t.Error("it follows by itself though the policy is never")
 	}

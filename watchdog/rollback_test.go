@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 // returning is db2 with an operator who wants its old datadir back.
@@ -25,10 +27,10 @@ func TestRollbackGuards(t *testing.T) {
 		{"as it is", func(*Input) {}, ""},
 		{"healthy", func(in *Input) { in.Diagnosis = Diagnosis{Class: ClassHealthy} }, ""},
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, ""},
-		{"budgets", func(in *Input) { in.Policy.Budget = Budget{} }, ""},
+		{"budgets", func(in *Input) { in.Policy.Budget, in.Policy.Cooldown = config.Budget{}, 0 }, ""},
 		{"no donor, no room", func(in *Input) { in.Facts.Donors, in.Facts.Free = nil, 0 }, ""},
 		{"it has what the primary lacks", func(in *Input) { in.Facts.Aside.Own = "uuid-db2:1" }, ""},
-		{"observe", func(in *Input) { in.Policy.Observe = true }, ""},
+		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, ""},
 		{"excluded", func(in *Input) { in.Policy.Exclude = true }, "node-excluded"},
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"no quorum", func(in *Input) { in.Lease.Quorum = false }, "lease"},
@@ -43,7 +45,7 @@ func TestRollbackGuards(t *testing.T) {
 		{"primary not asked", func(in *Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
 		{"errant", func(in *Input) { in.Facts.Errant = Answer{Asked: true, Text: "uuid-db2:1"} }, "errant"},
 		{"errant, that could be archived", func(in *Input) {
-			in.Policy.Archive, in.Facts.Archive, in.Facts.Errant = true, none, Answer{Asked: true, Text: "uuid-db2:1"}
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, none, Answer{Asked: true, Text: "uuid-db2:1"}
 		}, "errant"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, "errant"},
 		{"objects", func(in *Input) { in.Facts.Local.Objects = []string{"table a.b"} }, "local-objects"},

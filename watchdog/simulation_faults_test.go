@@ -7,10 +7,7 @@ import (
 	"time"
 )
 
-var simPolicy = Policy{
-	BrokenFor: time.Minute, SystemicWindow: 10 * time.Minute, KeepServing: 1, DonorPrimary: PrimaryLastResort, DonorMaxLag: 30 * time.Second, Fresh: 5 * time.Second,
-	Budget: Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: 10 * time.Minute},
-}
+var simPolicy = defaultPolicy()
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: now, changed: now, next: now.Add(time.Hour), reports: map[string]NodeView{}, count: map[string]int{}}

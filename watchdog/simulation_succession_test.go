@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 // succession is a group of servers whose primary changes, in modelled time. Each has the real
@@ -56,8 +58,9 @@ type heirServer struct {
 }
 
 var successionPolicy = Policy{
-	BrokenFor: 3 * time.Second, SystemicWindow: time.Minute, DonorPrimary: PrimaryLastResort, DonorMaxLag: time.Minute, Fresh: 5 * time.Second, CloseFormer: true, Follow: true,
-	Budget: Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: time.Second},
+	Policy: config.Policy{BrokenFor: 3 * time.Second, SystemicWindow: time.Minute, FormerPrimary: config.FormerClose, Follow: config.FollowAuto,
+		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}, Cooldown: time.Second},
+	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: 5 * time.Second,
 }
 
 // newSuccession has db1 as the primary.
@@ -75,8 +78,7 @@ func newSuccession(nodes int, machines, archives bool) *succession {
 }
 
 func (n *heirServer) sidecar() {
-	policy := successionPolicy
-	policy.Archive = n.archives
+	policy := successionPolicy.Archiving(n.archives)
 	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: fixed(policy), Diagnose: fixed(DiagnoseConfig{MaxLag: time.Minute, Stable: 3 * time.Second}),
 		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Curer: n, Remembered: n.lastSeen, Began: n.began, Remember: func(o Observation, _ Role) { n.lastSeen = o },
 		Close: func(_ context.Context, opened bool) error {

@@ -41,7 +41,7 @@ func TestStrays(t *testing.T) {
 		if c.errant == "?" {
 			in.Facts.Errant = Answer{Err: "no answer"}
 		}
-		in.Policy.Archive, in.Facts.Archive = c.archive.Asked, c.archive
+		in.Policy, in.Facts.Archive = in.Policy.Archiving(c.archive.Asked), c.archive
 		guards := Decide(in, now).Guards
 		g := guards[slices.IndexFunc(guards, func(g Guard) bool { return g.ID == "errant" })]
 		if g.Verdict != c.verdict || !strings.Contains(g.Value+g.Reason, c.says) || !strings.Contains(g.Cure, c.endsWith) {

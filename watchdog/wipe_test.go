@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/config"
 )
 
 // wiping is db2 with --wipe-first: its disk has no room for old data and copy.
@@ -29,7 +31,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		want  string // with all overrides
 	}{
 		{"as it is", func(*Input) {}, ""},
-		{"observe", func(in *Input) { in.Policy.Observe = true }, ""},
+		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, ""},
 		{"a policy's", func(in *Input) { in.Manual = false }, "wipe-first"},
 		{"a drill's", func(in *Input) { in.Drill = true }, "wipe-first drill"},
 		{"wiped already", func(in *Input) { in.Wiped = &Wiped{Rebuild: "r1"} }, "wipe-first"},
@@ -44,7 +46,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"errant", func(in *Input) { in.Facts.Errant = text("uuid-db2:1") }, "wipe-first errant"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, "wipe-first errant"},
 		{"errant, that could be archived", func(in *Input) {
-			in.Policy.Archive, in.Facts.Archive, in.Facts.Errant = true, none, text("uuid-db2:1")
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, none, text("uuid-db2:1")
 		}, "wipe-first"},
 		{"objects", func(in *Input) { in.Facts.Local.Objects = []string{"table a.b"} }, "wipe-first"},
 		{"objects unknown", func(in *Input) { in.Facts.Local = Local{Asked: true, Err: "no answer"} }, "wipe-first"},
@@ -134,11 +136,11 @@ func TestWipedIsRebuilt(t *testing.T) {
 		want  string
 	}{
 		{"as it is", func(*Input) {}, ""},
-		{"budgets", func(in *Input) { in.Policy.Budget = Budget{} }, ""},
+		{"budgets", func(in *Input) { in.Policy.Budget, in.Policy.Cooldown = config.Budget{}, 0 }, ""},
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"the other replica is broken, too", func(in *Input) { in.Policy.KeepServing = 3 }, ""},
 		{"its manager cannot tell", func(in *Input) { in.Facts.Down.Untold = true }, ""},
-		{"observe", func(in *Input) { in.Policy.Observe = true }, "mode"},
+		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"no room", func(in *Input) { in.Facts.Free = 0 }, "disk-space"},
 		{"no role", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"resilver/config"
 	"resilver/watchdog"
 )
 
@@ -146,7 +147,8 @@ func TestGuardsAndMachineAgree(t *testing.T) {
 				if r := s.refusal(node, &watchdog.Request{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
 					machine = r.Guard
 				}
-				d := watchdog.Decide(watchdog.Input{View: watchdog.View{Self: node}, Lease: m.view(now), Policy: watchdog.Policy{Budget: budget}}, now)
+				d := watchdog.Decide(watchdog.Input{View: watchdog.View{Self: node}, Lease: m.view(now), Policy: watchdog.Policy{Policy: config.Policy{
+					Budget: config.Budget{NodePerDay: budget.NodePerDay, ClusterPerHour: budget.ClusterPerHour}, Cooldown: budget.Cooldown}}}, now)
 				for _, g := range watchdog.Failing(d.Guards) {
 					if guard == "" && slices.Contains([]string{"budget-node", "budget-cluster", "cooldown"}, g.ID) {
 						guard = g.ID

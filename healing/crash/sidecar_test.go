@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing"
 	"resilver/healing/method"
@@ -104,8 +105,11 @@ func sidecar(state, order string) error {
 	return err
 }
 
-var policy = watchdog.Policy{KeepServing: 1, DonorPrimary: watchdog.PrimaryLastResort, DonorMaxLag: time.Minute, Fresh: time.Minute, ErrantConfirm: time.Second, Archive: true, Follow: true,
-	Budget: watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100}}
+var policy = watchdog.Policy{
+	Policy: config.Policy{KeepServing: 1, ErrantConfirm: time.Second, Errant: config.ErrantArchive, Follow: config.FollowAuto,
+		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}},
+	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: time.Minute,
+}
 
 // orders are what a sidecar is started for.
 var orders = map[string]watchdog.Order{

@@ -23,7 +23,7 @@ func (e *onlyHereError) Error() string {
 func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.Reason == watchdog.ReasonOtherHistory }
 
 // archives says that what only this node has is archived.
-func (r *Rebuild) archives() bool { return r.o.Policy().Archive || r.j.Archives }
+func (r *Rebuild) archives() bool { return r.o.Policy().Archives() || r.j.Archives }
 
 func (r *Rebuild) trailOf(self watchdog.Observation, primary watchdog.PeerState, sets gtids.Sets) archive.Trail {
 	return archive.Trail{Datadir: r.j.Live.Path, Paths: r.paths,

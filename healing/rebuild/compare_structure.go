@@ -71,7 +71,7 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 		return nil
 	}
 	l := census.Look{
-		Sets: r.sets(), Patience: guardPatience + r.o.Policy().DonorMaxLag,
+		Sets: r.sets(), Patience: guardPatience + r.o.Policy().Donor.MaxLag,
 		Primary: func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, primary) },
 		There:   func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, donor) },
 		Observe: func(ctx context.Context) (watchdog.Observation, error) {

@@ -25,7 +25,7 @@ func (r *Rebuild) request() watchdog.Request {
 	rec := r.j.Record
 	return watchdog.Request{
 		ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Trigger: rec.Trigger, By: rec.By, Cause: rec.Cause,
-		Budget: r.o.Policy().Budget, Joins: r.j.Provision, Override: r.j.Override,
+		Budget: r.o.Policy().Limits(), Joins: r.j.Provision, Override: r.j.Override,
 	}
 }
 

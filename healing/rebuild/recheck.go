@@ -68,7 +68,7 @@ func (r *Rebuild) input(view watchdog.View, facts *watchdog.Facts) watchdog.Inpu
 	}
 	c := r.j.Record.Cause
 	in.Diagnosis = watchdog.Diagnosis{Class: c.Class, Reason: c.Reason, Since: c.Since, Rung: watchdog.RungRebuild, Evidence: watchdog.Evidence{GTID: c.GTID}}
-	in.Policy.Archive = r.archives()
+	in.Policy = in.Policy.Archiving(r.j.Archives)
 	if r.j.Rejoin && r.j.Rewind == nil { // a copy has been decided on
 		in.Facts.Rejoin.Undo = watchdog.AnswerOf("a copy is made", nil)
 	}

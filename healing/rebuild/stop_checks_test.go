@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
@@ -61,7 +62,7 @@ func TestWhatMustStillHold(t *testing.T) {
 		r := &Rebuild{j: journal.Journal{Record: watchdog.Record{Trigger: c.trigger}}}
 		wish := watchdog.Wish{Manual: c.trigger == watchdog.TriggerManual, Rollback: r.j.Record.Rollback()}
 		pause := watchdog.LeaseState{Pauses: []watchdog.Pause{{By: "root"}}}
-		d := watchdog.Decide(watchdog.Input{Facts: &facts, Wish: wish, Lease: pause, Policy: watchdog.Policy{Observe: true}}, time.Now())
+		d := watchdog.Decide(watchdog.Input{Facts: &facts, Wish: wish, Lease: pause, Policy: watchdog.Policy{Policy: config.Policy{Mode: config.ModeObserve}}}, time.Now())
 		var open []string
 		for _, g := range watchdog.Failing(d.Guards) {
 			if r.mode().again(g.ID) {

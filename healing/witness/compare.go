@@ -76,7 +76,7 @@ func (w *Witness) ask(ctx context.Context, was, now sight, own watchdog.Observat
 		return nil, false, err
 	}
 	itself := was.Server == own.ServerUUID // it was the primary: what only it has is its own, and rejoining keeps it
-	if !holds || was.Server != now.Server && (w.o.Policy().Archive || itself) {
+	if !holds || was.Server != now.Server && (w.o.Policy().Archives() || itself) {
 		return nil, true, w.remember(now, own, log)
 	}
 	if was.Server != now.Server { // it may still apply what it had received

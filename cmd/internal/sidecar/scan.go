@@ -23,7 +23,7 @@ func (s *Sidecar) buildScan() (err error) {
 func (s *Sidecar) scanning() scan.Settings {
 	now, policy := s.now(), s.policy()
 	return scan.Settings{Every: now.Scan.Every, MaxRate: int64(now.Scan.MaxRate), MaxLag: now.Verify.MaxLag, Stall: now.Verify.Stall,
-		MaxRows: now.Repair.MaxRows, Heals: !policy.Observe && now.Policy.Mode == config.ModeHeal, Exclude: now.Verify.Exclude}
+		MaxRows: now.Repair.MaxRows, Heals: !policy.Observes() && now.Policy.Mode == config.ModeHeal, Exclude: now.Verify.Exclude}
 }
 
 // Scan is how far this node's rows were compared with the primary's.

@@ -102,17 +102,9 @@ func (s *Sidecar) now() *config.Config {
 
 func (s *Sidecar) policy() watchdog.Policy {
 	now := s.now()
-	p := now.Policy
-	out := watchdog.Policy{
-		Observe: p.Mode == config.ModeObserve, CloseFormer: p.FormerPrimary == config.FormerClose, Follow: p.Follow == config.FollowAuto, Exclude: !s.cfg.Node.Rebuild, BrokenFor: p.BrokenFor,
-		SystemicWindow: p.SystemicWindow, Archive: p.Errant == config.ErrantArchive, ErrantConfirm: p.ErrantConfirm, KeepServing: p.KeepServing, MaxBytes: int64(p.MaxBytes),
-		Budget:       watchdog.Budget{NodePerDay: p.Budget.NodePerDay, ClusterPerHour: p.Budget.ClusterPerHour, Cooldown: p.Cooldown},
-		DonorPrimary: watchdog.DonorPrimary(now.Donor.Primary), DonorMaxLag: now.Donor.MaxLag,
-		Fresh: s.fresh(), Repairs: now.Repairs(),
-	}
-	if !out.Observe {
+	out := watchdog.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, Repairs: now.Repairs(), Fresh: s.fresh()}
+	if !out.Observes() {
 		out.Waits = s.fitness.waits()
-		out.Observe = out.Waits != ""
 	}
 	return out
 }

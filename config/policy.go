@@ -1,0 +1,108 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// The modes of policy.
+const (
+	ModeHeal    = "heal"
+	ModeObserve = "observe"
+)
+
+// What becomes of transactions that only the broken node has.
+const (
+	ErrantRefuse  = "refuse"  // the node is left to an operator
+	ErrantArchive = "archive" // they are written down where they can be replayed, and the node is rebuilt
+)
+
+// What becomes of a former primary that comes back and accepts writes.
+const (
+	FormerClose = "close" // it is closed to writers
+	FormerLeave = "leave" // it is only named
+)
+
+// What becomes of a node whose source is gone, or that was the primary and is closed.
+const (
+	FollowAuto  = "auto"  // it follows the present primary by itself
+	FollowNever = "never" // it is only named
+)
+
+// Policy says when a rebuild may begin. A key has its field here, its default in defaultPolicy,
+// what it may be in checkPolicy, and its line for the manual in deploy/resilver.example.yaml.
+// The tag shared is explained at Shared.
+type Policy struct {
+	Mode           string        `yaml:"mode" shared:"yes"`
+	BrokenFor      time.Duration `yaml:"broken_for" shared:"yes"`
+	Cooldown       time.Duration `yaml:"cooldown" shared:"yes"`
+	Budget         Budget        `yaml:"budget"`
+	KeepServing    int           `yaml:"keep_serving" shared:"yes"` // healthy nodes, the primary included
+	MaxBytes       Size          `yaml:"max_bytes" shared:"yes"`    // 0: no limit
+	SystemicWindow time.Duration `yaml:"systemic_window" shared:"yes"`
+	Errant         string        `yaml:"errant" shared:"yes"`
+	ErrantConfirm  time.Duration `yaml:"errant_confirm" shared:"yes"`
+	FormerPrimary  string        `yaml:"former_primary" shared:"yes"`
+	Follow         string        `yaml:"follow" shared:"yes"`
+	Drill          string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
+	// Errors are cures by the number of a replication error.
+	Errors map[string]string `yaml:"errors" shared:"yes"`
+}
+
+// Cures are the values of Policy.Errors, the mildest first.
+var Cures = []string{"wait", "restart-threads", "refetch", "rebuild"}
+
+// Budget bounds the number of rebuilds.
+type Budget struct {
+	NodePerDay     int `yaml:"node_per_day" shared:"yes"`
+	ClusterPerHour int `yaml:"cluster_per_hour" shared:"yes"`
+}
+
+func defaultPolicy() Policy {
+	return Policy{
+		Mode:           ModeHeal,
+		BrokenFor:      time.Minute,
+		Cooldown:       10 * time.Minute,
+		Budget:         Budget{NodePerDay: 2, ClusterPerHour: 3},
+		KeepServing:    1,
+		SystemicWindow: 10 * time.Minute,
+		Errant:         ErrantRefuse,
+		ErrantConfirm:  10 * time.Second,
+		FormerPrimary:  FormerLeave,
+		Follow:         FollowAuto,
+		Errors:         map[string]string{},
+	}
+}
+
+// maxErrantConfirm keeps the questions before a rebuild, and those of a plan, in
+// their own time limits.
+const maxErrantConfirm = time.Minute
+
+func (c *Config) checkPolicy(k *checker) {
+	p := c.Policy
+	k.oneOf("policy.mode", p.Mode, ModeHeal, ModeObserve)
+	k.positive("policy.broken_for", p.BrokenFor)
+	k.longer("policy.broken_for", p.BrokenFor, "probe.interval", c.Probe.Interval)
+	k.notNegative("policy.cooldown", p.Cooldown)
+	k.atLeastOne("policy.budget.node_per_day", p.Budget.NodePerDay, "1 or more; policy.mode: observe rebuilds nothing")
+	k.atLeastOne("policy.budget.cluster_per_hour", p.Budget.ClusterPerHour, "1 or more; policy.mode: observe rebuilds nothing")
+	k.atLeastOne("policy.keep_serving", p.KeepServing, "the primary counts: 1 or more")
+	k.positive("policy.systemic_window", p.SystemicWindow)
+	k.longer("policy.systemic_window", p.SystemicWindow, "policy.broken_for", p.BrokenFor)
+	k.oneOf("policy.errant", p.Errant, ErrantRefuse, ErrantArchive)
+	k.notNegative("policy.errant_confirm", p.ErrantConfirm)
+	k.atMost("policy.errant_confirm", p.ErrantConfirm, maxErrantConfirm)
+	k.oneOf("policy.former_primary", p.FormerPrimary, FormerClose, FormerLeave)
+	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
+	for errno, cure := range p.Errors {
+		path := "policy.errors." + errno
+		if n, err := strconv.Atoi(errno); err != nil || n < 1 {
+			k.bad(path, fmt.Sprintf("%q is not an error number", errno), "write it as `resilver plan` shows it, as 1032")
+		}
+		k.oneOf(path, cure, Cures...)
+	}
+	if _, err := p.DrillSchedule(); err != nil {
+		k.bad("policy.drill", err.Error(), "write minute, hour, day, month and weekday, as CRON_TZ=Europe/Berlin 30 3 * * 0; without a zone it is UTC")
+	}
+}
