@@ -163,7 +163,7 @@ func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) erro
 		case !is.answers && s.Suffrage == raft.Voter:
 			silent = append(silent, name)
 		case is.status != nil:
-			if err := is.status.stands(own); err != nil {
+			if err := is.status.forbidsFounding(own); err != nil {
 				return err
 			}
 		case is.answers:
@@ -181,8 +181,8 @@ func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) erro
 	return nil
 }
 
-// stands says why another survivor keeps this one from forming a new group.
-func (s *status) stands(own *status) error {
+// forbidsFounding says why another survivor keeps this one from forming a new group.
+func (s *status) forbidsFounding(own *status) error {
 	switch {
 	case s.Leader != "":
 		return fmt.Errorf("%s knows a leader: this node joins its group by itself", s.Name)

@@ -61,9 +61,9 @@ func TestRecordOfThePrimary(t *testing.T) {
 	}
 }
 
-// TestWhoStandsBesideANamedPrimary: a server that accepts writes beside the one that an operator
+// TestWriterBesideANamedPrimary: a server that accepts writes beside the one that an operator
 // names counts as a former primary, once all copies know that.
-func TestWhoStandsBesideANamedPrimary(t *testing.T) {
+func TestWriterBesideANamedPrimary(t *testing.T) {
 	w := newWorld(t)
 	w.want(codeOK, w.do(command{Op: opAmend, Edition: knowsBeside - 1}))
 	w.want(codeOK, w.do(found("db1", 0)))

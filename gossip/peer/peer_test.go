@@ -106,7 +106,7 @@ func (c *cluster) port(node string) *Port {
 			c.t.Errorf("close %s: %v", node, err)
 		}
 	})
-	p.Judge(c)
+	p.AdmitBy(c)
 	c.call(node, p.Address())
 	return p
 }

@@ -94,7 +94,7 @@ type Port struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	standing atomic.Pointer[Standing]
+	membership atomic.Pointer[Membership]
 
 	mu   sync.Mutex
 	ends map[string]time.Time // of the certificates that nodes have shown

@@ -107,7 +107,7 @@ func (d *deeds) event(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
 		d.server = e.server
-		d.grouped = e.kind == rowlog.MariaDBGTIDEvent && !standsAlone(e)
+		d.grouped = e.kind == rowlog.MariaDBGTIDEvent && !isStandalone(e)
 	case rowlog.XIDEvent:
 	case rowlog.XAPrepareEvent:
 		if !rowlog.OnePhase(e.body) {

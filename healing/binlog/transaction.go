@@ -68,16 +68,16 @@ func (g *grouping) event(e event) error {
 func (g *grouping) begin(e event) {
 	g.open, g.ended, g.inside = nil, false, false
 	g.maria = e.kind == rowlog.MariaDBGTIDEvent
-	g.alone = g.maria && standsAlone(e)
+	g.alone = g.maria && isStandalone(e)
 	if name, wanted := g.names[e.at]; wanted {
 		g.open = &Transaction{GTID: name, Format: g.format}
 		g.open.add(g.file, e)
 	}
 }
 
-// standsAlone says that a GTID event of MariaDB's begins a statement without a
+// isStandalone says that a GTID event of MariaDB's begins a statement without a
 // transaction around it.
-func standsAlone(e event) bool {
+func isStandalone(e event) bool {
 	const flagsAt, standalone = 12, 1 // FL_STANDALONE; after number and domain
 	return len(e.body) > flagsAt && e.body[flagsAt]&standalone != 0
 }

@@ -86,18 +86,18 @@ func (c *Census) Run(ctx context.Context) error {
 func (c *Census) look(ctx context.Context) error {
 	obs := c.o.Seen()
 	src := obs.Source()
-	standing := watchdog.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.Fresh)
+	role := watchdog.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.Fresh)
 	switch {
-	case standing.Role == watchdog.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
+	case role.Role == watchdog.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
 		c.found("", "", nil) // no node is there to measure it by, or it lacks things on purpose
 		return nil
-	case standing.Role != watchdog.RoleReplica, src == nil,
+	case role.Role != watchdog.RoleReplica, src == nil,
 		src.Receiver.Running != watchdog.ThreadRunning, src.Applier.Running != watchdog.ThreadRunning:
 		return nil // it cannot be told now, and what was found stands
 	}
 	data := c.o.Data()
 	primary := func(ctx context.Context) (watchdog.Structure, error) {
-		is, err := c.o.Peers.Structure(ctx, standing.Primary)
+		is, err := c.o.Peers.Structure(ctx, role.Primary)
 		return is.Without(c.o.Except()), err
 	}
 	first, err := primary(ctx)
@@ -115,7 +115,7 @@ func (c *Census) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.found(data, standing.Primary, missing)
+	c.found(data, role.Primary, missing)
 	return nil
 }
 

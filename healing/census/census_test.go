@@ -14,13 +14,13 @@ func (alone) View() watchdog.View { return watchdog.View{Self: "db1"} }
 
 // What a look found missing stands while nobody can look again: a primary that
 // is silent for a moment makes no donor of a node that lacks a table.
-func TestMissingStandsWhileNothingIsKnown(t *testing.T) {
+func TestMissingLastsWhileNothingIsKnown(t *testing.T) {
 	running := watchdog.ThreadStatus{Running: watchdog.ThreadRunning}
 	stopped := watchdog.ThreadStatus{Running: watchdog.ThreadStopped}
 	for _, c := range []struct {
-		name   string
-		source []watchdog.SourceStatus
-		stands bool
+		name    string
+		source  []watchdog.SourceStatus
+		doubted bool
 	}{
 		{"the primary is not known", []watchdog.SourceStatus{{Receiver: running, Applier: running}}, true},
 		{"replication has stopped", []watchdog.SourceStatus{{Receiver: running, Applier: stopped}}, true},
@@ -33,7 +33,7 @@ func TestMissingStandsWhileNothingIsKnown(t *testing.T) {
 		if err := census.look(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if got := census.Doubt() != nil; got != c.stands {
+		if got := census.Doubt() != nil; got != c.doubted {
 			t.Errorf("%s: still in doubt: %t", c.name, got)
 		}
 	}

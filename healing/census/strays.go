@@ -67,18 +67,18 @@ func (s *Strays) Run(ctx context.Context) error {
 
 func (s *Strays) look(ctx context.Context) error {
 	view, obs := s.o.Cluster.View(), s.o.Seen()
-	standing, src := watchdog.RoleOf(view, s.o.Node, s.o.Fresh), obs.Source()
-	if standing.Role == watchdog.RolePrimary {
+	role, src := watchdog.RoleOf(view, s.o.Node, s.o.Fresh), obs.Source()
+	if role.Role == watchdog.RolePrimary {
 		s.tell(place{}, watchdog.Strays{})
 		s.looked = place{}
 		return nil
 	}
 	at := place{s.o.Data(), "", s.o.Joins()}
 	if at.primary == "" {
-		if standing.Role != watchdog.RoleReplica || src == nil || src.Receiver.Running != watchdog.ThreadRunning || src.Applier.Running != watchdog.ThreadRunning {
+		if role.Role != watchdog.RoleReplica || src == nil || src.Receiver.Running != watchdog.ThreadRunning || src.Applier.Running != watchdog.ThreadRunning {
 			return nil // it cannot be told now, and what was found stands
 		}
-		at.source, at.primary = src.UUID+" "+src.Address(), standing.Primary
+		at.source, at.primary = src.UUID+" "+src.Address(), role.Primary
 	}
 	if at == s.looked && (s.next.IsZero() || time.Now().Before(s.next)) {
 		return nil

@@ -96,7 +96,7 @@ func runCell(t *testing.T, c cell) *world {
 		if w.server == nil { // its manager starts it
 			w.pass(fullFor)
 		}
-		if c.order != "repair" || w.promoted || !w.server.stands() {
+		if c.order != "repair" || w.promoted || !w.server.applierStuck() {
 			break
 		}
 		w.pass(fullFor)

@@ -191,7 +191,7 @@ func (m *daemon) Observe() watchdog.Observation {
 		}
 		if m.data == old && !m.w.sound {
 			switch {
-			case m.stands():
+			case m.applierStuck():
 				src.Applier = watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: 1062, GTID: changes1}
 			case !m.applies:
 				src.Applier = watchdog.ThreadStatus{Running: watchdog.ThreadStopped}

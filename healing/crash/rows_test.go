@@ -46,14 +46,14 @@ func (m *daemon) applied(set string) error {
 // replicate is what a replica does by itself once its threads were started: it goes on to
 // the transaction that changes the row, and past it where that is there.
 func (m *daemon) replicate() error {
-	if m.applies = m.source != nil; !m.applies || m.data != old || m.stands() {
+	if m.applies = m.source != nil; !m.applies || m.data != old || m.applierStuck() {
 		return nil
 	}
 	return m.applied(watchdogtest.Union(m.executed, allSet))
 }
 
-// stands says that the applier cannot go on.
-func (m *daemon) stands() bool {
+// applierStuck says that the applier cannot go on.
+func (m *daemon) applierStuck() bool {
 	return m.data == old && watchdogtest.Subtract(changes1, m.executed) != "" && m.rows() == lacking
 }
 

@@ -26,8 +26,8 @@ import (
 	"resilver/watchdog"
 )
 
-// standing is a donor whose tool is a script.
-type standing struct {
+// scripted is a donor whose tool is a script.
+type scripted struct {
 	*Donor
 	server *server
 	result chan error // of each stream served
@@ -48,9 +48,9 @@ func toolIn(t *testing.T, script string) []string {
 	return []string{dir, filepath.Dir(program(t, "mariadb", "my_print_defaults"))}
 }
 
-func standIn(t *testing.T, script string, change func(*Options)) *standing {
+func scriptedDonor(t *testing.T, script string, change func(*Options)) *scripted {
 	t.Helper()
-	d := &standing{server: &server{live: aLive()}, result: make(chan error, 10)}
+	d := &scripted{server: &server{live: aLive()}, result: make(chan error, 10)}
 	d.Donor = gives(t, d.server, func(o *Options) {
 		o.Tools.Dirs = toolIn(t, script)
 		o.Backups = map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}}
@@ -62,7 +62,7 @@ func standIn(t *testing.T, script string, change func(*Options)) *standing {
 }
 
 // open is what a recipient has: an admitted stream over a line of its own.
-func (d *standing) open(ctx context.Context, t *testing.T) (net.Conn, error) {
+func (d *scripted) open(ctx context.Context, t *testing.T) (net.Conn, error) {
 	t.Helper()
 	serve, err := d.Backup(ctx, Lease{}, tool.Mariabackup, 0)
 	if err != nil {
@@ -131,7 +131,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			stale.Store(false)
-			d := standIn(t, endless, func(o *Options) {
+			d := scriptedDonor(t, endless, func(o *Options) {
 				o.Limit = rate.NewLimiter(1<<20, 64<<10)
 				if name == "recipient is frozen" {
 					o.Stall, o.Limit = 200*time.Millisecond, nil
@@ -176,7 +176,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 
 // One backup at a time; what is refused is refused before anything runs.
 func TestBackupAdmits(t *testing.T) {
-	d := standIn(t, endless, nil)
+	d := scriptedDonor(t, endless, nil)
 	for _, name := range []tool.Name{"sh", "", tool.Xtrabackup} {
 		if _, err := d.Backup(t.Context(), Lease{}, name, 0); err == nil || !strings.Contains(err.Error(), "no tool that this node gives backups with") {
 			t.Errorf("tool %q: %v", name, err)
@@ -202,7 +202,7 @@ func TestBackupAdmits(t *testing.T) {
 			o.Check = func(string, uint64, string) error { return watchdog.ErrTokenStale }
 		},
 	} {
-		d := standIn(t, endless, nil)
+		d := scriptedDonor(t, endless, nil)
 		change(&d.o, d.server)
 		if _, err := d.open(t.Context(), t); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", says, err)
@@ -261,7 +261,7 @@ func TestTrapP1DonorSidecarKilled(t *testing.T) {
 		}
 		return nil
 	})
-	d := standIn(t, endless, func(o *Options) { o.StateDir = state })
+	d := scriptedDonor(t, endless, func(o *Options) { o.StateDir = state })
 	for range 2 {
 		if err := d.Restore(t.Context()); err != nil || d.server.restored != 1 {
 			t.Errorf("restored %d times, %v", d.server.restored, err)
@@ -282,7 +282,7 @@ func TestRestoreAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	no := errors.New("not now")
-	d := standIn(t, endless, nil)
+	d := scriptedDonor(t, endless, nil)
 	record := func(p private.Birth) {
 		text, err := json.Marshal(map[string]any{"tool": "mariabackup", "process": p, "restore": true})
 		if err != nil {

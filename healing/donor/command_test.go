@@ -48,7 +48,7 @@ func TestOptionFilesThatSpoilABackup(t *testing.T) {
 		}
 	}
 	write(t, file, "[mariabackup]\ndatabases=a\n")
-	spoilt := standIn(t, endless, nil)
+	spoilt := scriptedDonor(t, endless, nil)
 	spoilt.server.live = live
 	if _, err := spoilt.open(t.Context(), t); err == nil || !strings.Contains(err.Error(), "--databases ") {
 		t.Errorf("a backup of some databases: %v", err)
@@ -80,7 +80,7 @@ func TestOptionFileStopsTheApplier(t *testing.T) {
 		{"[mysqld]\nserver_id=1\n", nil, 0},
 	} {
 		write(t, file, c.file)
-		d := standIn(t, endless, func(o *Options) { o.Backups[tool.Mariabackup] = Settings{Args: c.args} })
+		d := scriptedDonor(t, endless, func(o *Options) { o.Backups[tool.Mariabackup] = Settings{Args: c.args} })
 		d.server.live.Args = []string{"--defaults-file=" + file}
 		conn, err := d.open(t.Context(), t)
 		if err != nil {

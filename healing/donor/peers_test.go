@@ -57,7 +57,7 @@ func sidecarsDialling(t *testing.T, dial func(context.Context) (net.Conn, error)
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.Judge(peertest.Everybody{})
+		p.AdmitBy(peertest.Everybody{})
 		return p
 	}
 	recipient, d := open("db1"), &donorNode{port: open("db2")}

@@ -46,7 +46,7 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 	if j.WipeFirst || j.Bare {
 		j.Version = versionWiped
 	}
-	if j.At(watchdog.StepRepair) || j.Stood == watchdog.StepRepair {
+	if j.At(watchdog.StepRepair) || j.EndedIn == watchdog.StepRepair {
 		j.Version = versionRepair
 	}
 	if j.Rejoin {

@@ -40,7 +40,7 @@ func TestJournalSurvives(t *testing.T) {
 // TestOlderSidecarsRefuseARepair: they would not know that the live data are in doubt.
 func TestOlderSidecarsRefuseARepair(t *testing.T) {
 	for step, version := range map[watchdog.Step]int{watchdog.StepPreflight: versionFlat, watchdog.StepRepair: versionRepair, watchdog.StepStage: versionFlat} {
-		for _, j := range []Journal{{Step: step}, {Step: watchdog.StepSettle, Stood: step}} {
+		for _, j := range []Journal{{Step: step}, {Step: watchdog.StepSettle, EndedIn: step}} {
 			if err := j.Save(t.TempDir(), time.Now()); err != nil || j.Version != version {
 				t.Errorf("%s, %s: version %d, %v, want %d", j.Step, step, j.Version, err, version)
 			}

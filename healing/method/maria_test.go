@@ -300,7 +300,7 @@ func overPeers(t *testing.T, d *donation) func(context.Context, method.BackupReq
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.Judge(peertest.Everybody{})
+		p.AdmitBy(peertest.Everybody{})
 		return p
 	}
 	recipient, giver := port("db1"), port("db2")

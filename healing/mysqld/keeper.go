@@ -119,7 +119,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 // before stands where that fails: the server may have died just now.
 func (k *Keeper) details(ctx context.Context) {
 	was, _ := k.Last()
-	if time.Since(was.ReadAt.Time) < detailsEvery && was.sourceStands() {
+	if time.Since(was.ReadAt.Time) < detailsEvery && was.sourceIsCurrent() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, detailsLimit)
@@ -142,9 +142,9 @@ func (k *Keeper) details(ctx context.Context) {
 	}
 }
 
-// sourceStands says that the source configuration that was read is that of the
+// sourceIsCurrent says that the source configuration that was read is that of the
 // channel which was seen last.
-func (l *Last) sourceStands() bool {
+func (l *Last) sourceIsCurrent() bool {
 	src, kept := l.Observation.Source(), l.Source
 	if src == nil || kept == nil {
 		return src == nil && kept == nil

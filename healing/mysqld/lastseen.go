@@ -49,7 +49,7 @@ func (l *Last) Unfit() string {
 		return "it was writable when it was last seen: was it the primary?"
 	case l.Role == watchdog.RolePrimary:
 		return "it was the primary when it was last seen"
-	case o.Source() != nil && !l.sourceStands():
+	case o.Source() != nil && !l.sourceIsCurrent():
 		return "its source configuration had changed when it was last seen, and was not read anew"
 	}
 	return ""

@@ -34,10 +34,10 @@ func donorsFault(err error) (why string, passes bool) {
 
 func toolsComplaint(err error) string {
 	var (
-		said    *transfer.DonorError
-		refused *method.RefusedError
-		stalled *method.StallError
-		stood   *transfer.StallError
+		said          *transfer.DonorError
+		refused       *method.RefusedError
+		stalled       *method.StallError
+		streamStalled *transfer.StallError
 	)
 	switch {
 	case errors.As(err, &said):
@@ -57,8 +57,8 @@ func toolsComplaint(err error) string {
 		return refused.Error()
 	case errors.As(err, &stalled):
 		return stalled.Error()
-	case errors.As(err, &stood):
-		return stood.Error()
+	case errors.As(err, &streamStalled):
+		return streamStalled.Error()
 	}
 	return ""
 }

@@ -13,7 +13,7 @@ import (
 
 // keepClosed writes the note where there is something to note.
 func (r *Rebuild) keepClosed(context.Context) error {
-	if r.j.Record.Outcome != watchdog.Failed || !slices.Contains([]watchdog.Step{watchdog.StepRewind, watchdog.StepAttach, watchdog.StepVerify}, r.j.Stood) ||
+	if r.j.Record.Outcome != watchdog.Failed || !slices.Contains([]watchdog.Step{watchdog.StepRewind, watchdog.StepAttach, watchdog.StepVerify}, r.j.EndedIn) ||
 		r.j.Rewind != nil && r.j.Persisted == nil { // it was never closed
 		return nil
 	}

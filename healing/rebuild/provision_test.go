@@ -105,8 +105,8 @@ func TestProvisionIsAPersonsAlone(t *testing.T) {
 	}
 }
 
-// TestProvisionStillStands: the guard is asked again right before stop.
-func TestProvisionStillStands(t *testing.T) {
+// TestProvisionIsAskedAgain: the guard is asked again right before stop.
+func TestProvisionIsAskedAgain(t *testing.T) {
 	r := &Rebuild{j: journal.Journal{Provision: true, Record: watchdog.Record{Trigger: watchdog.TriggerManual}}, manual: true}
 	facts := watchdog.Facts{Self: watchdog.Observation{Reachable: true}}
 	d := watchdog.Decide(watchdog.Input{Facts: &facts, Wish: r.wish()}, time.Now())

@@ -21,7 +21,7 @@ func (r *Rebuild) settle() (done bool) {
 	began := time.Now()
 	if err := r.note(func(j *journal.Journal) {
 		if !j.At(watchdog.StepSettle) {
-			j.Stood = j.Step
+			j.EndedIn = j.Step
 		}
 		j.Step, j.Done = watchdog.StepSettle, false
 	}); err != nil {

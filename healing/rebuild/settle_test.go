@@ -45,8 +45,8 @@ func TestSettleIsAStep(t *testing.T) {
 		t.Fatalf("journals: %v", seen)
 	}
 	for _, j := range seen {
-		if j.Step != watchdog.StepSettle || j.Done || j.Stood != watchdog.StepStage {
-			t.Errorf("the journal says step %q, done %t, stood %q", j.Step, j.Done, j.Stood)
+		if j.Step != watchdog.StepSettle || j.Done || j.EndedIn != watchdog.StepStage {
+			t.Errorf("the journal says step %q, done %t, stood %q", j.Step, j.Done, j.EndedIn)
 		}
 	}
 	if want := []watchdog.Step{watchdog.StepSettle, watchdog.StepSettle}; !slices.Equal(timed, want) {

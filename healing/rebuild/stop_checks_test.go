@@ -15,9 +15,9 @@ import (
 	"resilver/watchdog/replica"
 )
 
-// TestWhatAPersonSetMeanwhileStands: a replica whose source was configured anew
+// TestWhatAPersonSetMeanwhileCounts: a replica whose source was configured anew
 // during the copy is left as it is; no secret is told.
-func TestWhatAPersonSetMeanwhileStands(t *testing.T) {
+func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 	was := replica.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
 	for name, c := range map[string]struct {
 		change  func(*replica.SourceConfig)
@@ -51,9 +51,9 @@ func TestWhatMustStillHold(t *testing.T) {
 	src := watchdog.SourceStatus{Filters: "do-db=a", Delay: time.Hour}
 	facts := watchdog.Facts{Self: watchdog.Observation{Reachable: true, Sources: []watchdog.SourceStatus{src}}}
 	for name, c := range map[string]struct {
-		trigger string
-		stands  []string
-		not     []string
+		trigger  string
+		refusing []string
+		not      []string
 	}{
 		"rebuild":  {watchdog.TriggerAuto, []string{"mode", "same-filters", "not-delayed", "role-known", "errant"}, []string{"paused", "staging-place", "breaker"}},
 		"person's": {watchdog.TriggerManual, []string{"same-filters", "not-delayed", "role-known", "errant"}, []string{"mode", "paused", "staging-place", "breaker"}},
@@ -69,7 +69,7 @@ func TestWhatMustStillHold(t *testing.T) {
 				open = append(open, g.ID)
 			}
 		}
-		for _, id := range c.stands {
+		for _, id := range c.refusing {
 			if !slices.Contains(open, id) {
 				t.Errorf("%s: guard %s does not stand in the way: %s", name, id, open)
 			}

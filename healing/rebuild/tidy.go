@@ -54,7 +54,7 @@ func (r *Rebuild) tidy(context.Context) error {
 		// The old datadir is in quarantine, where it was.
 	case r.j.Staged.Ino != 0:
 		errs = append(errs, r.place.Discard(r.j.Staged), r.dropArchive())
-	case r.j.Stood == watchdog.StepStage:
+	case r.j.EndedIn == watchdog.StepStage:
 		// Made by a method, and not in the journal yet.
 		if staged, err := r.place.Adopt(datadir.NameNew, r.j.Live); err == nil {
 			errs = append(errs, r.place.Discard(staged))
@@ -66,7 +66,7 @@ func (r *Rebuild) tidy(context.Context) error {
 		errs = append(errs, r.dropArchive())
 	}
 	// Before stage nothing of this rebuild can be there; what is may be old data.
-	if err == nil && r.j.Rewind == nil && !slices.Contains([]watchdog.Step{"", watchdog.StepPreflight, watchdog.StepRepair, watchdog.StepQuarantine}, r.j.Stood) {
+	if err == nil && r.j.Rewind == nil && !slices.Contains([]watchdog.Step{"", watchdog.StepPreflight, watchdog.StepRepair, watchdog.StepQuarantine}, r.j.EndedIn) {
 		errs = append(errs, r.clearOutside())
 	}
 	return errors.Join(errs...)

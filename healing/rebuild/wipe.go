@@ -244,7 +244,7 @@ func (r *Rebuild) tidyWipe() error {
 		return nil
 	case r.j.Bare:
 		return r.discardGoing()
-	case r.j.Stood == watchdog.StepWipe:
+	case r.j.EndedIn == watchdog.StepWipe:
 		return r.place.DropPlaceholder()
 	}
 	return nil

@@ -54,12 +54,12 @@ const atOnce = 200
 
 // some replaces ranges, and has the applier go on.
 func (r *Repair) some(ctx context.Context, ranges []watchdog.Walk) error {
-	return errors.Join(r.standing(ctx, ranges), r.o.Serve(context.WithoutCancel(ctx)))
+	return errors.Join(r.replaceAndHalt(ctx, ranges), r.o.Serve(context.WithoutCancel(ctx)))
 }
 
-// standing replaces ranges of a replica that may be ahead of the primary's answer at first. It
+// replaceAndHalt replaces ranges of a replica that may be ahead of the primary's answer at first. It
 // stands afterwards.
-func (r *Repair) standing(ctx context.Context, ranges []watchdog.Walk) (err error) {
+func (r *Repair) replaceAndHalt(ctx context.Context, ranges []watchdog.Walk) (err error) {
 	for left := maxEscapes; left > 0; left-- {
 		done := r.out.Removed + r.out.Added
 		if err = r.replace(ctx, ranges); errors.Is(err, replica.ErrPosition) {

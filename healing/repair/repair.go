@@ -106,7 +106,7 @@ func (r *Repair) Run(ctx context.Context) error {
 // another one, the primary's values as of one position. What does not come of it, the
 // comparison finds.
 func (r *Repair) complete(ctx context.Context, ranges []watchdog.Walk) error {
-	if err := r.standing(ctx, ranges); err != nil {
+	if err := r.replaceAndHalt(ctx, ranges); err != nil {
 		if ctx.Err() != nil {
 			return err
 		}

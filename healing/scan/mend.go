@@ -125,11 +125,11 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 	if err != nil {
 		return done, err
 	}
-	if err = s.stands(true); err == nil {
+	if err = s.noteApplierStopped(true); err == nil {
 		done, err = s.replace(ctx, primary, id, place, lease, d, e)
 		released := repair.Release(context.WithoutCancel(ctx), s.o.Server, s.o.Server.StartApplier, place.Live.Path, s.o.Logger)
 		if released == nil {
-			released = s.stands(false)
+			released = s.noteApplierStopped(false)
 		}
 		err = errors.Join(err, released)
 	}
@@ -199,10 +199,10 @@ func (s *Scanner) spares(ctx context.Context, primary string) error {
 	return err
 }
 
-// stands notes that the applier is stopped, before it is.
-func (s *Scanner) stands(yes bool) error {
+// noteApplierStopped notes that the applier is stopped, before it is.
+func (s *Scanner) noteApplierStopped(yes bool) error {
 	s.mu.Lock()
-	s.is.Stands = yes
+	s.is.ApplierStopped = yes
 	s.mu.Unlock()
 	return s.save()
 }
@@ -222,9 +222,9 @@ func (s *Scanner) conclude(ctx context.Context) error {
 // goOn has the applier go on where an earlier process has left it standing.
 func (s *Scanner) goOn(ctx context.Context) error {
 	s.mu.Lock()
-	stands := s.is.Stands
+	stopped := s.is.ApplierStopped
 	s.mu.Unlock()
-	if !stands || !s.o.Idle() {
+	if !stopped || !s.o.Idle() {
 		return nil
 	}
 	place, err := s.place()
@@ -234,5 +234,5 @@ func (s *Scanner) goOn(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the applier is not started again after a repair of rows: %w", err)
 	}
-	return s.stands(false)
+	return s.noteApplierStopped(false)
 }

@@ -37,7 +37,7 @@ type model struct {
 	r        *rand.Rand
 	nodes    map[string]comparetest.Tables
 	position int
-	stands   bool
+	stopped  bool
 	dark     string // a node that does not answer
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
@@ -89,7 +89,7 @@ func (m *model) write() {
 	m.position++
 	key := 1 + m.r.IntN(2)
 	for name, t := range m.nodes {
-		if name != "db2" || !m.stands {
+		if name != "db2" || !m.stopped {
 			t[hot][key] = m.position
 		}
 	}
@@ -208,8 +208,8 @@ func (m *model) CloseForRoot(context.Context) error { return nil }
 func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if was := m.stands; !was {
-		m.stands = true
+	if was := m.stopped; !was {
+		m.stopped = true
 		m.write()
 		return replica.ErrPosition
 	}
@@ -223,7 +223,7 @@ func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) 
 func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus replica.Surplus, record func(replica.Mended, string) error) (replica.Mended, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.stands || m.holding == nil {
+	if !m.stopped || m.holding == nil {
 		m.t.Error("rows are repaired while the applier runs, or without the lease")
 	}
 	return m.nodes["db2"].Mend(want, surplus, record)
@@ -232,7 +232,7 @@ func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus
 func (m *model) StartApplier(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.stands = false
+	m.stopped = false
 	m.nodes["db2"][hot] = maps.Clone(m.nodes["db1"][hot])
 	return nil
 }

@@ -32,10 +32,10 @@ func (s *Scanner) primary() (string, error) {
 	if s.off() != "" {
 		return "", nil
 	}
-	standing := watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
+	role := watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
 	obs := s.o.Seen()
 	src := obs.Source()
-	if standing.Role != watchdog.RoleReplica || standing.Primary == "" {
+	if role.Role != watchdog.RoleReplica || role.Primary == "" {
 		return "", errors.New("the primary is not known")
 	}
 	if src == nil || src.Receiver.Running != watchdog.ThreadRunning || src.Applier.Running != watchdog.ThreadRunning {
@@ -44,7 +44,7 @@ func (s *Scanner) primary() (string, error) {
 	if s.o.Data() == "" {
 		return "", errors.New("this node's data are not known yet")
 	}
-	return standing.Primary, s.disturbs()
+	return role.Primary, s.disturbs()
 }
 
 // disturbs is what a comparison would be in the way of.

@@ -86,7 +86,7 @@ func TestDifferencesAreRepaired(t *testing.T) {
 			synctest.Wait()
 			m.equal()
 			later()
-			if s.Doubt() != nil || m.stands || len(m.history) != 2 {
+			if s.Doubt() != nil || m.stopped || len(m.history) != 2 {
 				t.Errorf("seed %d: afterwards: %+v, %+v", seed, s.Doubt(), m.history)
 			}
 		})
@@ -177,7 +177,7 @@ func TestScanGoesOn(t *testing.T) {
 		before := s.Status()
 		cancel()
 		synctest.Wait()
-		s.is.Stands, m.stands = true, true
+		s.is.ApplierStopped, m.stopped = true, true
 		if err := s.save(); err != nil {
 			t.Fatal(err)
 		}
@@ -190,7 +190,7 @@ func TestScanGoesOn(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		if m.stands {
+		if m.stopped {
 			t.Error("the applier stands still")
 		}
 		m.change(func(comparetest.Rows) { m.data = "d2" })

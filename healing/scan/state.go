@@ -32,8 +32,8 @@ type state struct {
 	// Moved is since when.
 	Unproven []watchdog.TableName `json:"unproven"`
 	Moved    watchdog.Stamp       `json:"moved"`
-	// Stands says that the applier was stopped to repair rows, and not started again yet.
-	Stands bool `json:"stands"`
+	// ApplierStopped says that the applier was stopped to repair rows, and not started again yet.
+	ApplierStopped bool `json:"stands"`
 }
 
 // table is how far the comparison of one came.

@@ -57,8 +57,8 @@ func (s *Systemd) startDependents(ctx context.Context, c *dbus.Conn, names []str
 	}
 }
 
-// standsAlone says that the sidecar is not stopped with the server.
-func standsAlone(ctx context.Context, c *dbus.Conn, u unit) error {
+// outlivesServer says that the sidecar is not stopped with the server.
+func outlivesServer(ctx context.Context, c *dbus.Conn, u unit) error {
 	own, err := c.GetUnitNameByPID(ctx, uint32(os.Getpid()))
 	if err != nil {
 		return nil //nolint:nilerr // no unit's process

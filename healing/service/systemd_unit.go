@@ -236,7 +236,7 @@ func (s *Systemd) Check(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(u.check(), standsAlone(ctx, c, u))
+		return errors.Join(u.check(), outlivesServer(ctx, c, u))
 	})
 }
 

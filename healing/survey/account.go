@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/replica"
 )
 
-// A login that succeeded stands for loginStands. One that was refused, or
+// A login that succeeded counts for loginValidFor. One that was refused, or
 // taught nothing, is tried again after firstLogin, then ever more rarely up to
 // lastLogin: a source logs each, and may lock the account for those that fail
 // (FAILED_LOGIN_ATTEMPTS), or the host for those that break off
@@ -21,9 +21,9 @@ import (
 // MAX_CONNECTIONS_PER_HOUR is set. The plan is made every few seconds, for days
 // where another guard refuses.
 const (
-	loginStands = time.Minute
-	firstLogin  = 5 * time.Minute
-	lastLogin   = time.Hour
+	loginValidFor = time.Minute
+	firstLogin    = 5 * time.Minute
+	lastLogin     = time.Hour
 )
 
 // longestPassword is of an account at a source (error 3056).
@@ -158,7 +158,7 @@ func (l *logins) ask(ctx context.Context, source replica.SourceConfig, again boo
 	switch {
 	case err == nil:
 		l.why, l.wait = "", 0
-		l.until = time.Now().Add(loginStands)
+		l.until = time.Now().Add(loginValidFor)
 		return "", nil
 	case errors.Is(err, replica.ErrUntried): // else nothing would end a refusal
 		l.why = ""
@@ -188,7 +188,7 @@ type sparing struct{ s *Survey }
 
 const sparedFor = 24 * time.Hour
 
-// spared are answers about sources that stand for sparedFor.
+// spared are answers about sources, cached for sparedFor.
 type spared[T any] struct {
 	mu      sync.Mutex
 	answers []sparedAnswer[T]
@@ -200,16 +200,16 @@ type sparedAnswer[T any] struct {
 	at     time.Time
 }
 
-// of is the answer that stands, or else that of ask, which says whether it is to stand.
-func (s *spared[T]) of(source replica.SourceConfig, ask func() (value T, stands bool)) T {
+// of is the cached answer, or else that of ask, which says whether to cache it.
+func (s *spared[T]) of(source replica.SourceConfig, ask func() (value T, cache bool)) T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answers = slices.DeleteFunc(s.answers, func(a sparedAnswer[T]) bool { return time.Since(a.at) > sparedFor })
 	if i := slices.IndexFunc(s.answers, func(a sparedAnswer[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
 		return s.answers[i].value
 	}
-	value, stands := ask()
-	if stands {
+	value, cache := ask()
+	if cache {
 		s.answers = append(s.answers, sparedAnswer[T]{source, value, time.Now()})
 	}
 	return value

@@ -160,7 +160,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		if why, err := ask(right, refusal); why != "" || err != nil {
 			t.Errorf("a success does not stand: %q, %v", why, err)
 		}
-		time.Sleep(loginStands)
+		time.Sleep(loginValidFor)
 		if why, _ := ask(right, refusal); why == "" {
 			t.Error("a success stands for ever")
 		}

@@ -36,7 +36,7 @@ func (g *gathering) blockers() ([]replica.Blocker, error) {
 // closable: nothing would make step stop fail after hours of copying. A dead
 // server is closed already.
 func (g *gathering) closable() {
-	if !g.known() || g.standing.Role == watchdog.RolePrimary { // which is never closed, nor bothered
+	if !g.known() || g.role.Role == watchdog.RolePrimary { // which is never closed, nor bothered
 		return
 	}
 	if g.last != nil {

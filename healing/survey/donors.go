@@ -28,9 +28,9 @@ func (g *gathering) askAll(from string) {
 	}
 	all.Wait()
 	g.f.Donors = facts
-	switch p := g.standing.Primary; p {
+	switch p := g.role.Primary; p {
 	case "":
-		g.f.PrimaryErr = g.standing.Why
+		g.f.PrimaryErr = g.role.Why
 	case g.view.Self:
 		g.f.PrimaryErr = "this node is itself the primary"
 	default:
@@ -53,7 +53,7 @@ func (g *gathering) ask(node string) watchdog.DonorFacts {
 func (g *gathering) compare() (executed string) {
 	unknown := g.f.PrimaryErr
 	if g.f.Primary != nil && !g.f.Primary.Observation.Reachable {
-		unknown = fmt.Sprintf("%s's mysqld does not answer: %s", g.standing.Primary, g.f.Primary.Observation.Err)
+		unknown = fmt.Sprintf("%s's mysqld does not answer: %s", g.role.Primary, g.f.Primary.Observation.Err)
 	}
 	if !g.known() {
 		unknown = "this node's mysqld does not answer: " + g.f.Self.Err
@@ -91,7 +91,7 @@ func (g *gathering) compare() (executed string) {
 	// difference counts only where it lasts.
 	for _, patience := range []time.Duration{0, g.s.Policy().ErrantConfirm} {
 		gtids.Beyond(g.ctx, g.sets, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (watchdog.PeerState, error) {
-			return AskState(ctx, g.s.Peers, g.standing.Primary)
+			return AskState(ctx, g.s.Peers, g.role.Primary)
 		})
 		if !slices.ContainsFunc(claims, func(c *gtids.Claim) bool { return c.Diff != "" && !g.confirmed(c) }) {
 			break

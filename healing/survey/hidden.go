@@ -195,8 +195,8 @@ func (g *gathering) unseen() error {
 	if at == nil {
 		return nil
 	}
-	if there, err := g.s.has(g.ctx, g.standing.Primary, at[1]); err != nil || there { // it has it since
+	if there, err := g.s.has(g.ctx, g.role.Primary, at[1]); err != nil || there { // it has it since
 		return err
 	}
-	return fmt.Errorf("%s lacks %s, which this node has, and what else is this node's own is not known: `resilver rebuild` here copies, and keeps all of it in the old datadir", g.standing.Primary, at[1])
+	return fmt.Errorf("%s lacks %s, which this node has, and what else is this node's own is not known: `resilver rebuild` here copies, and keeps all of it in the old datadir", g.role.Primary, at[1])
 }

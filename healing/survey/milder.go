@@ -39,7 +39,7 @@ func (g *gathering) toldAgain() string {
 	if g.f.Self.Flavor != "mariadb" || log == "" || log != g.f.Self.Source().Log {
 		return ""
 	}
-	return fmt.Sprintf("%s still writes %s, which says to every replica that it lacks events: FLUSH BINARY LOGS there lets a copy go on", g.standing.Primary, log)
+	return fmt.Sprintf("%s still writes %s, which says to every replica that it lacks events: FLUSH BINARY LOGS there lets a copy go on", g.role.Primary, log)
 }
 
 // unreadable names a file of the datadir that mysqld may not read and write.
@@ -94,9 +94,9 @@ func (g *gathering) temporary() (string, error) {
 	if table == "" || !watchdog.ByStatement(message) {
 		return "", nil
 	}
-	objects, err := g.s.Peers.Objects(g.ctx, g.standing.Primary)
+	objects, err := g.s.Peers.Objects(g.ctx, g.role.Primary)
 	if err != nil || slices.Contains(objects, "table "+table) || slices.Contains(objects, "view "+table) {
 		return "", err
 	}
-	return fmt.Sprintf("%s lacks %s too: it may be a temporary table, which this replica has lost and no copy has; `resilver rebuild` once no session there uses it, and binlog_format=ROW from then on", g.standing.Primary, table), nil
+	return fmt.Sprintf("%s lacks %s too: it may be a temporary table, which this replica has lost and no copy has; `resilver rebuild` once no session there uses it, and binlog_format=ROW from then on", g.role.Primary, table), nil
 }

@@ -45,9 +45,9 @@ func (g *gathering) local() {
 }
 
 func (g *gathering) localObjects() ([]string, error) {
-	names := []string{g.standing.Primary}
+	names := []string{g.role.Primary}
 	for _, d := range g.f.Donors {
-		if d.State != nil && d.State.Observation.Reachable && d.Node != g.standing.Primary {
+		if d.State != nil && d.State.Observation.Reachable && d.Node != g.role.Primary {
 			names = append(names, d.Node)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 func (s *Survey) OnlyHere(ctx context.Context, v watchdog.View, known watchdog.Strays) (now watchdog.Strays, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := gathering{s: s, ctx: ctx, view: v, standing: watchdog.RoleOf(v, v.Self, s.Policy().Fresh), sets: s.Server}
-	if g.standing.Primary == "" { // it is to follow one, and does not yet
-		g.standing, g.rejoin = watchdog.StandingFor(v, watchdog.Wish{Rejoin: true}, s.Policy()), true
+	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.RoleOf(v, v.Self, s.Policy().Fresh), sets: s.Server}
+	if g.role.Primary == "" { // it is to follow one, and does not yet
+		g.role, g.rejoin = watchdog.StandingFor(v, watchdog.Wish{Rejoin: true}, s.Policy()), true
 	}
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		return known, errors.New(g.f.Self.Err)
@@ -27,7 +27,7 @@ func (s *Survey) OnlyHere(ctx context.Context, v watchdog.View, known watchdog.S
 		return known, err
 	}
 	again := func(ctx context.Context) (watchdog.PeerState, error) {
-		return AskState(ctx, s.Peers, g.standing.Primary)
+		return AskState(ctx, s.Peers, g.role.Primary)
 	}
 	primary, err := again(ctx) // last, so that it has what was read before
 	if err != nil {

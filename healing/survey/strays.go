@@ -175,7 +175,7 @@ func (g *gathering) find(paths map[string]string, set, kept string, now *traced)
 	t := archive.Trail{Datadir: g.f.Self.Datadir, Paths: paths,
 		Self: g.f.Self, Primary: g.f.Primary.Observation, Then: g.s.WhenFound(g.f.Primary.Observation), Sets: g.sets,
 		Objects: g.s.Server.Objects, AtPrimary: g.f.Primary.Contents,
-		ObjectsThere: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.standing.Primary) }}
+		ObjectsThere: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.role.Primary) }}
 	found, err := t.Find(ctx, set, kept)
 	if err != nil {
 		return err

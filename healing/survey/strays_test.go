@@ -8,9 +8,9 @@ import (
 	"resilver/healing/archive"
 )
 
-// TestTracedStands: the longer the logs took to read, the longer the answer
+// TestTracedIsCached: the longer the logs took to read, the longer the answer
 // stands; what could not be found out is tried again sooner.
-func TestTracedStands(t *testing.T) {
+func TestTracedIsCached(t *testing.T) {
 	never := &archive.ImpossibleError{Reason: "purged"}
 	for name, c := range map[string]struct {
 		ago, took time.Duration

@@ -66,10 +66,10 @@ type Survey struct {
 func (s *Survey) Gather(ctx context.Context, v watchdog.View, w watchdog.Wish) watchdog.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := gathering{s: s, ctx: ctx, view: v, standing: watchdog.StandingFor(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
+	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.StandingFor(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
 	g.sets = s.Server
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
-		g.sets = gtids.By(s.Peers, g.standing.Primary)
+		g.sets = gtids.By(s.Peers, g.role.Primary)
 		g.down()
 	}
 	// Beside each other: what is confirmed for long must not leave this node's
@@ -148,14 +148,14 @@ func (g *gathering) own() {
 
 // gathering is one round of questions.
 type gathering struct {
-	s        *Survey
-	ctx      context.Context
-	view     watchdog.View
-	standing watchdog.Standing
-	root     string // the datadir, once it is known to be fit for an exchange
-	sets     gtids.Sets
-	last     *mysqld.Last // of a dead server; nil for one that answers
-	rooms    []layout.Room
+	s     *Survey
+	ctx   context.Context
+	view  watchdog.View
+	role  watchdog.Standing
+	root  string // the datadir, once it is known to be fit for an exchange
+	sets  gtids.Sets
+	last  *mysqld.Last // of a dead server; nil for one that answers
+	rooms []layout.Room
 	// Of this node: its place, the variables that name places, and the
 	// tablespaces at paths of their own.
 	at        datadir.Place

@@ -12,8 +12,8 @@ import (
 )
 
 // follower is a closed server that was the primary, and its curer.
-func follower(t *testing.T) (*Curer, *stand, *watchdog.PeerState) {
-	s := &stand{lacks: "nothing", obs: watchdog.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
+func follower(t *testing.T) (*Curer, *fakeServer, *watchdog.PeerState) {
+	s := &fakeServer{lacks: "nothing", obs: watchdog.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
 	state := &watchdog.PeerState{Observation: watchdog.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
 	return &Curer{Server: s, Peers: told{state: state}, StateDir: t.TempDir(), Reopen: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
 		Hidden: func(_ context.Context, own string, _ watchdog.Observation) (string, error) {
@@ -35,20 +35,20 @@ func (p told) State(context.Context, string) (watchdog.PeerState, error) { retur
 // TestFollow: nothing is changed where the server, or the primary, would lose something.
 func TestFollow(t *testing.T) {
 	for name, c := range map[string]struct {
-		but func(*stand, *watchdog.PeerState)
+		but func(*fakeServer, *watchdog.PeerState)
 		did string
 	}{
-		"nothing is in the way":      {func(*stand, *watchdog.PeerState) {}, "follow"},
-		"it accepts writes":          {func(s *stand, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, ""},
-		"it is down":                 {func(s *stand, _ *watchdog.PeerState) { s.obs.Reachable = false }, ""},
-		"transactions of its own":    {func(s *stand, _ *watchdog.PeerState) { s.lacks = "executed" }, ""},
-		"some that the numbers hide": {func(s *stand, _ *watchdog.PeerState) { s.hidden = "0-1-70" }, ""},
-		"only in its relay logs": {func(s *stand, _ *watchdog.PeerState) {
+		"nothing is in the way":      {func(*fakeServer, *watchdog.PeerState) {}, "follow"},
+		"it accepts writes":          {func(s *fakeServer, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, ""},
+		"it is down":                 {func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Reachable = false }, ""},
+		"transactions of its own":    {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "executed" }, ""},
+		"some that the numbers hide": {func(s *fakeServer, _ *watchdog.PeerState) { s.hidden = "0-1-70" }, ""},
+		"only in its relay logs": {func(s *fakeServer, _ *watchdog.PeerState) {
 			s.lacks, s.obs.Sources = "retrieved", []watchdog.SourceStatus{{Retrieved: "retrieved"}}
 		}, ""},
-		"the primary purged logs": {func(s *stand, _ *watchdog.PeerState) { s.lacks = "purged" }, ""},
-		"the primary is closed":   {func(_ *stand, p *watchdog.PeerState) { p.Observation.ReadOnly = true }, ""},
-		"it follows it already": {func(s *stand, _ *watchdog.PeerState) {
+		"the primary purged logs": {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "purged" }, ""},
+		"the primary is closed":   {func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.ReadOnly = true }, ""},
+		"it follows it already": {func(s *fakeServer, _ *watchdog.PeerState) {
 			s.obs.Sources = []watchdog.SourceStatus{{UUID: "p", Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}}}
 		}, ""},
 	} {
@@ -69,13 +69,13 @@ func TestFollow(t *testing.T) {
 func TestFollowGoesOn(t *testing.T) {
 	halted := watchdog.ThreadStatus{Running: watchdog.ThreadStopped}
 	for name, c := range map[string]struct {
-		meanwhile func(*stand)
+		meanwhile func(*fakeServer)
 		did       string
 	}{
-		"it has no source":       {func(*stand) {}, "follow"},
-		"it was not started":     {func(s *stand) { s.obs.Sources = []watchdog.SourceStatus{{Receiver: halted, Applier: halted}} }, "follow"},
-		"somebody has opened it": {func(s *stand) { s.obs.ReadOnly = false }, ""},
-		"it has started itself": {func(s *stand) {
+		"it has no source":       {func(*fakeServer) {}, "follow"},
+		"it was not started":     {func(s *fakeServer) { s.obs.Sources = []watchdog.SourceStatus{{Receiver: halted, Applier: halted}} }, "follow"},
+		"somebody has opened it": {func(s *fakeServer) { s.obs.ReadOnly = false }, ""},
+		"it has started itself": {func(s *fakeServer) {
 			s.obs.Sources = []watchdog.SourceStatus{{Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadConnecting}, Applier: halted}}
 		}, ""},
 	} {

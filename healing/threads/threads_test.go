@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/replica"
 )
 
-// stand is a server that notes what is done with it.
-type stand struct {
+// fakeServer is a server that notes what is done with it.
+type fakeServer struct {
 	obs    watchdog.Observation
 	login  error
 	unread error  // why its source configuration cannot be read
@@ -22,20 +22,20 @@ type stand struct {
 	fails  error // what comes of Follow
 }
 
-func (s *stand) Observe(context.Context) watchdog.Observation { return s.obs }
-func (s *stand) SourceConfig(context.Context) (replica.SourceConfig, error) {
+func (s *fakeServer) Observe(context.Context) watchdog.Observation { return s.obs }
+func (s *fakeServer) SourceConfig(context.Context) (replica.SourceConfig, error) {
 	return replica.SourceConfig{}, s.unread
 }
-func (s *stand) TryLogin(context.Context, replica.SourceConfig) error { return s.login }
-func (s *stand) GTIDSubtract(_ context.Context, a, _ string) (string, error) {
+func (s *fakeServer) TryLogin(context.Context, replica.SourceConfig) error { return s.login }
+func (s *fakeServer) GTIDSubtract(_ context.Context, a, _ string) (string, error) {
 	if strings.Contains(a, s.lacks) {
 		return s.lacks, nil
 	}
 	return "", nil
 }
-func (s *stand) StartReplica(context.Context) error   { s.did += "start"; return nil }
-func (s *stand) RestartReplica(context.Context) error { s.did += "restart"; return nil }
-func (s *stand) Refetch(ctx context.Context, _ string, covered func(context.Context) error) error {
+func (s *fakeServer) StartReplica(context.Context) error   { s.did += "start"; return nil }
+func (s *fakeServer) RestartReplica(context.Context) error { s.did += "restart"; return nil }
+func (s *fakeServer) Refetch(ctx context.Context, _ string, covered func(context.Context) error) error {
 	if err := covered(ctx); err != nil {
 		return err
 	}
@@ -43,11 +43,11 @@ func (s *stand) Refetch(ctx context.Context, _ string, covered func(context.Cont
 	return nil
 }
 
-func (s *stand) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
-func (s *stand) GTIDBeyond(_ context.Context, set string, _ uint32, _ watchdog.Observation) (string, error) {
+func (s *fakeServer) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
+func (s *fakeServer) GTIDBeyond(_ context.Context, set string, _ uint32, _ watchdog.Observation) (string, error) {
 	return s.GTIDSubtract(context.Background(), set, "")
 }
-func (s *stand) Follow(context.Context, replica.SourceConfig) error {
+func (s *fakeServer) Follow(context.Context, replica.SourceConfig) error {
 	s.did += "follow"
 	return s.fails
 }
@@ -71,33 +71,35 @@ func TestCure(t *testing.T) {
 		reason string
 		rung   watchdog.Rung
 		tries  int
-		change func(*stand, *watchdog.PeerState)
+		change func(*fakeServer, *watchdog.PeerState)
 		did    string
 		notYet bool
 	}{
 		{"the source is back", away, watchdog.RungRestart, 0, nil, "start", false},
 		{"a start did not help", away, watchdog.RungRestart, 1, nil, "restart", false},
-		{"still away", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.login = &net.OpError{Op: "dial", Err: errors.New("refused")} }, "", true},
-		{"still refused", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.login = replica.ErrRefused }, "", true},
-		{"not to be told from here", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
-		{"its source is in a file", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.unread = replica.ErrSourceInFile }, "start", false},
-		{"an operator has stopped it meanwhile", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) {
+		{"still away", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) {
+			s.login = &net.OpError{Op: "dial", Err: errors.New("refused")}
+		}, "", true},
+		{"still refused", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.login = replica.ErrRefused }, "", true},
+		{"not to be told from here", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
+		{"its source is in a file", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.unread = replica.ErrSourceInFile }, "start", false},
+		{"an operator has stopped it meanwhile", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("no", 0), thread("no", 0)
 		}, "", true},
-		{"an operator has stopped the applier meanwhile", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
-		{"promoted meanwhile", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, "", true},
-		{"MariaDB keeps its relay logs while a thread runs", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
-		{"MariaDB's start throws away what the source lacks", away, watchdog.RungRestart, 0, func(s *stand, _ *watchdog.PeerState) {
+		{"an operator has stopped the applier meanwhile", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
+		{"promoted meanwhile", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, "", true},
+		{"MariaDB keeps its relay logs while a thread runs", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
+		{"MariaDB's start throws away what the source lacks", away, watchdog.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) {
 			s.obs.Flavor, s.lacks, s.obs.Sources[0].Applier = "mariadb", "retrieved", thread("no", 1317)
 		}, "", false},
 		{"relay logs", damaged, watchdog.RungRefetch, 0, nil, "refetch", false},
-		{"the source has purged them", damaged, watchdog.RungRefetch, 0, func(s *stand, _ *watchdog.PeerState) { s.lacks = "purged" }, "", false},
-		{"the source lacks what they have", damaged, watchdog.RungRefetch, 0, func(s *stand, _ *watchdog.PeerState) { s.lacks = "retrieved" }, "", false},
-		{"positions", damaged, watchdog.RungRefetch, 0, func(s *stand, _ *watchdog.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
-		{"another source", damaged, watchdog.RungRefetch, 0, func(_ *stand, p *watchdog.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
-		{"the primary is down", damaged, watchdog.RungRefetch, 0, func(_ *stand, p *watchdog.PeerState) { p.Observation.Reachable = false }, "", true},
+		{"the source has purged them", damaged, watchdog.RungRefetch, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "purged" }, "", false},
+		{"the source lacks what they have", damaged, watchdog.RungRefetch, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "retrieved" }, "", false},
+		{"positions", damaged, watchdog.RungRefetch, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
+		{"another source", damaged, watchdog.RungRefetch, 0, func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
+		{"the primary is down", damaged, watchdog.RungRefetch, 0, func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.Reachable = false }, "", true},
 	} {
-		s := &stand{lacks: "nothing", obs: watchdog.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "e", Sources: []watchdog.SourceStatus{{
+		s := &fakeServer{lacks: "nothing", obs: watchdog.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "e", Sources: []watchdog.SourceStatus{{
 			UUID: "p", AutoPosition: true, Retrieved: "retrieved", Receiver: thread("no", 2003), Applier: thread("yes", 0)}}}}
 		if c.reason == damaged {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("yes", 0), thread("no", 13121)

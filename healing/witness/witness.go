@@ -116,7 +116,7 @@ func (w *Witness) Data() string {
 // it may be about what is only noticed now.
 func (w *Witness) look(ctx context.Context) error {
 	last, err := w.o.Known.Last()
-	if err != nil || last.Datadir == "" || !w.standsStill(last) {
+	if err != nil || last.Datadir == "" || !w.noteData(last) {
 		return err
 	}
 	view := w.o.Cluster.View()
@@ -214,8 +214,8 @@ func (w *Witness) settled(dir string) error {
 	return err
 }
 
-// standsStill takes up which data this node has; false where that is not known.
-func (w *Witness) standsStill(last mysqld.Last) bool {
+// noteData takes up which data this node has; false where that is not known.
+func (w *Witness) noteData(last mysqld.Last) bool {
 	data := last.Data()
 	if data != "" && data != w.is.Data {
 		return w.change(func(t *testimony) { t.Data, t.Own, t.OwnLog = data, "", "" }) == nil

@@ -73,12 +73,12 @@ type dialect interface {
 	// snapshot begins a snapshot and returns its executed set; errBusy: try again.
 	snapshot(ctx context.Context, ss *session) (string, error)
 	// follow are the statements that have a replica stop at a position of its
-	// source, standsAt says whether it is there; stand stops it wherever it is.
+	// source, atPosition says whether it is there; halt stops it wherever it is.
 	follow(channel, position string) []statement
-	standsAt(ctx context.Context, ss *session, position string) (bool, error)
+	atPosition(ctx context.Context, ss *session, position string) (bool, error)
 	// escaped says that a replica has applied what comes after a position.
 	escaped(ctx context.Context, ss *session, position string) (bool, error)
-	stand(channel string) statement
+	halt(channel string) statement
 	// failed tells the transaction at which the applier has stopped from others, gtid
 	// being what the observation says; including is the position with a list of them,
 	// where all before them is applied.

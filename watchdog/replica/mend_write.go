@@ -26,7 +26,7 @@ func (m *mending) write(ctx context.Context) error {
 		if err := replace(ctx); err != nil {
 			return err
 		}
-		return m.stands(ctx)
+		return m.stillAtPosition(ctx)
 	})
 }
 
@@ -62,13 +62,13 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 	return ss.exec(ctx, copyLimit, "commit", "COMMIT")
 }
 
-// stands is asked once all rows are locked: until then somebody may have started
+// stillAtPosition is asked once all rows are locked: until then somebody may have started
 // replication, or promoted this server, and have written newer ones.
-func (m *mending) stands(ctx context.Context) error {
+func (m *mending) stillAtPosition(ctx context.Context) error {
 	if err := m.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	there, err := m.ss.version.standsAt(ctx, m.ss, m.position)
+	there, err := m.ss.version.atPosition(ctx, m.ss, m.position)
 	if err == nil && !there {
 		err = fmt.Errorf("%w: somebody has started replication", ErrPosition)
 	}

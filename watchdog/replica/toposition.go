@@ -50,7 +50,7 @@ func (f *following) run(ctx context.Context, stall time.Duration) error {
 			f.sent = f.sent && !(f.live && errors.Is(err, ErrDown)) // it starts without a position to stop at
 			seen = err.Error()
 		case f.live && errors.Is(err, ErrPosition): // else it would stop later on, by itself
-			return errors.Join(err, f.stand(ctx))
+			return errors.Join(err, f.halt(ctx))
 		case err != nil || there:
 			return err
 		case seen != last:
@@ -101,7 +101,7 @@ func (f *following) look(ctx context.Context) (there bool, seen string, err erro
 	if err != nil || !stopped {
 		return false, seen, err
 	}
-	if there, err = d.standsAt(ctx, f.ss, f.position); err == nil && !there {
+	if there, err = d.atPosition(ctx, f.ss, f.position); err == nil && !there {
 		err = ErrPosition
 	}
 	return there, seen, err
@@ -112,7 +112,7 @@ func (f *following) look(ctx context.Context) (there bool, seen string, err erro
 func (f *following) send(ctx context.Context) (there bool, err error) {
 	d := f.ss.version
 	if f.live {
-		err = f.stand(ctx)
+		err = f.halt(ctx)
 	} else {
 		err = f.ss.mustBePrivate(ctx)
 	}
@@ -122,7 +122,7 @@ func (f *following) send(ctx context.Context) (there bool, err error) {
 	if err := d.wholeSet(f.position); err != nil || f.position == "" {
 		return false, errors.Join(fmt.Errorf("follow the source: %q is no position", f.position), err)
 	}
-	if there, err = d.standsAt(ctx, f.ss, f.position); err != nil || there {
+	if there, err = d.atPosition(ctx, f.ss, f.position); err != nil || there {
 		return there, err
 	}
 	err = f.ss.run(ctx, slowLimit, d.follow(f.channel, f.position)...)
@@ -133,12 +133,12 @@ func (f *following) send(ctx context.Context) (there bool, err error) {
 	return false, err
 }
 
-// stand stops a live replica, where it is still one.
-func (f *following) stand(ctx context.Context) error {
+// halt stops a live replica, where it is still one.
+func (f *following) halt(ctx context.Context) error {
 	if err := f.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	return f.ss.run(ctx, stopLimit, f.ss.version.stand(f.channel))
+	return f.ss.run(ctx, stopLimit, f.ss.version.halt(f.channel))
 }
 
 // mustBeReplica refuses a server that was promoted.
@@ -208,13 +208,13 @@ func (d mySQL) follow(channel, position string) []statement {
 	}
 }
 
-// stand is for a receiver that runs on.
-func (mySQL) stand(channel string) statement {
+// halt is for a receiver that runs on.
+func (mySQL) halt(channel string) statement {
 	return statement{"stop the applier", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
 }
 
-// standsAt leaves out what the server has committed by itself, which its source does not send.
-func (d mySQL) standsAt(ctx context.Context, ss *session, position string) (bool, error) {
+// atPosition leaves out what the server has committed by itself, which its source does not send.
+func (d mySQL) atPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	executed, err := d.executed(ctx, ss)
 	if err != nil {
 		return false, err
@@ -247,13 +247,13 @@ func (mariaDB) follow(channel, position string) []statement {
 	return []statement{{"start replica", "START SLAVE ? UNTIL master_gtid_pos = ?", []any{channel, position}}}
 }
 
-func (mariaDB) stand(channel string) statement {
+func (mariaDB) halt(channel string) statement {
 	return statement{"stop replica", "STOP SLAVE ?", []any{channel}}
 }
 
-// standsAt: in each domain of the position gtid_slave_pos is there. A domain
+// atPosition: in each domain of the position gtid_slave_pos is there. A domain
 // that the source has no log of is not written to any more.
-func (mariaDB) standsAt(ctx context.Context, ss *session, position string) (bool, error) {
+func (mariaDB) atPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	want, err := parseGTIDs(position)
 	if err != nil {
 		return false, err

@@ -46,7 +46,7 @@ func TestNewAuthority(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.Judge(peertest.Everybody{})
+		p.AdmitBy(peertest.Everybody{})
 		ports[n.Name] = p
 		t.Cleanup(func() { _ = p.Close() })
 	}

@@ -25,7 +25,7 @@ func (guests) Member(string) bool { return false }
 
 // sidecars are two nodes that answer, db1 at 127.0.0.1 and db2 at 127.0.0.2, on the port
 // that the configuration of db1 names.
-func sidecars(t *testing.T, standing peer.Standing, h peer.Handlers) (*config.Config, []bundle.Node) {
+func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*config.Config, []bundle.Node) {
 	t.Helper()
 	ca, dir := t.TempDir(), t.TempDir()
 	if err := peer.InitCA(ca, "orders"); err != nil {
@@ -48,7 +48,7 @@ func sidecars(t *testing.T, standing peer.Standing, h peer.Handlers) (*config.Co
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = port.Close() })
-		port.Judge(standing)
+		port.AdmitBy(membership)
 		port.Handle(h)
 		_, number, _ = net.SplitHostPort(port.Address())
 	}
@@ -77,10 +77,10 @@ func TestAskOthers(t *testing.T) {
 	h := handlers(watchdog.Way{Port: watchdog.PortPeer, Address: "192.0.2.7:7374"}, watchdog.Way{Port: watchdog.PortPeer, Address: "192.0.2.8:7374", Open: true, Err: "another answers"},
 		watchdog.Way{Port: watchdog.PortGossip, Address: "192.0.2.9:7373"})
 	for name, c := range map[string]struct {
-		standing peer.Standing
+		membership peer.Membership
 		others   []string
 	}{"a member": {peertest.Everybody{}, []string{"192.0.2.7:7374"}}, "no member": {guests{}, nil}} {
-		cfg, nodes := sidecars(t, c.standing, h)
+		cfg, nodes := sidecars(t, c.membership, h)
 		got := AskOthers(t.Context(), cfg, nodes)
 		slices.Sort(got.Namesakes)
 		want := append([]string{net.JoinHostPort("127.0.0.1", strconv.Itoa(cfg.Cluster.PeerPort))}, c.others...)

@@ -149,7 +149,7 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 		defer cancel()
 		return s.leases.Stop(ctx)
 	})
-	s.port.Judge(s.leases) // which knows no members before
+	s.port.AdmitBy(s.leases) // which knows no members before
 	s.onStop("healer", func() error { s.healer.Close(ctx.Err() != nil); return nil })
 	if err := s.healer.Resume(); err != nil {
 		// The start guard keeps refusing; nothing is healed until an operator has looked.

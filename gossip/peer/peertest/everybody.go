@@ -3,7 +3,7 @@ package peertest
 
 import "time"
 
-// Everybody is a peer.Standing that lets in whose certificate is good.
+// Everybody is a peer.Membership that lets in whose certificate is good.
 type Everybody struct{}
 
 // Refuse refuses nobody.

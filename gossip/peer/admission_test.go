@@ -56,7 +56,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	c.mu.Lock()
 	c.removed["db4"] = time.Now().Add(time.Minute)
 	c.mu.Unlock()
-	old.Judge(peertest.Everybody{}) // it does not believe it
+	old.AdmitBy(peertest.Everybody{}) // it does not believe it
 	for _, path := range everyPath {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			if answer, err := old.Client().do(ctx, old.Client().byNode, method, "db1", path, nil); !errors.Is(err, watchdog.ErrRemoved) {

@@ -12,9 +12,9 @@ import (
 	"resilver/watchdog"
 )
 
-// Standing judges nodes whose certificates are good: a good one alone says only that
+// Membership judges nodes whose certificates are good: a good one alone says only that
 // its node was once meant to be let in.
-type Standing interface {
+type Membership interface {
 	// Refuse says why a certificate that was issued at that time counts no more; nil
 	// where it does.
 	Refuse(node string, issued time.Time) error
@@ -29,8 +29,8 @@ const (
 	statePath = "/v1/state"
 )
 
-// Judge lets others in, as far as s does; before it nobody is.
-func (p *Port) Judge(s Standing) { p.standing.Store(&s) }
+// AdmitBy lets others in, as far as s does; before it nobody is.
+func (p *Port) AdmitBy(s Membership) { p.membership.Store(&s) }
 
 // bearer is who has shown a certificate.
 type bearer struct {
@@ -41,14 +41,14 @@ type bearer struct {
 
 // admit says why a node may not come in, or may only ask to join.
 func (p *Port) admit(who bearer, joins bool) error {
-	standing := p.standing.Load()
-	if standing == nil {
+	membership := p.membership.Load()
+	if membership == nil {
 		return errNotReady
 	}
-	if err := (*standing).Refuse(who.node, who.issued); err != nil {
+	if err := (*membership).Refuse(who.node, who.issued); err != nil {
 		return err
 	}
-	if !joins && !(*standing).Member(who.node) {
+	if !joins && !(*membership).Member(who.node) {
 		return fmt.Errorf("%s %w: start its sidecar, which joins by itself", who.node, watchdog.ErrNoMember)
 	}
 	return nil
@@ -80,8 +80,8 @@ func (p *Port) met(conn *tls.Conn) (bearer, error) {
 	if err := cmp.Or(untrusted, err); err != nil {
 		return who, err
 	}
-	if standing := p.standing.Load(); standing != nil {
-		if err := (*standing).Refuse(who.node, who.issued); err != nil {
+	if membership := p.membership.Load(); membership != nil {
+		if err := (*membership).Refuse(who.node, who.issued); err != nil {
 			return who, err
 		}
 	}
