@@ -155,7 +155,7 @@ func (b *boot) open() error {
 		return nil
 	}
 	if b.j.Back {
-		if err := b.j.Swap().Restore(); err != nil {
+		if err := b.j.Swap().MoveOldOutsideBack(); err != nil {
 			return err
 		}
 	}

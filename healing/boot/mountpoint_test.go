@@ -105,7 +105,7 @@ func partlyBack(t *testing.T, h journaltest.Half, parts int) {
 	h.Do(t, err)
 	todo := []func() error{
 		func() error { return j.Outside[1].Evict() }, func() error { return j.Outside[0].Evict() },
-		func() error { return j.Outside[0].Restore("r1") },
+		func() error { return j.Outside[0].MoveOldBack("r1") },
 	}
 	if state == datadir.Done {
 		h.Do(t, datadir.Mark(j.Live.Path, "r1"))

@@ -89,7 +89,7 @@ var always = []cell{
 	{order: "rewind", layout: flat, strike: strike{killed, "rewind.undone"}, onResume: string(diskFull)},
 }
 
-var changes = []string{"Acquire", "Rehearse", "EnterCritical", "CloseToClients", "End", "Hold", "Start", "Attach", "OpenForClients", "StartReplica", "Restore", "ApplyTo", "ReleaseLease", "ResetSource", "Undo", "SetBack", "StartClosed", "Follow"}
+var changes = []string{"Acquire", "Rehearse", "EnterCritical", "CloseToClients", "End", "Hold", "Start", "Attach", "OpenForClients", "StartReplica", "RestoreRows", "ApplyTo", "ReleaseLease", "ResetSource", "Undo", "SetBack", "StartClosed", "Follow"}
 
 func cells(courses []course, wanted func(string, place, blow) bool) (out []cell) {
 	for _, c := range courses {

@@ -67,16 +67,16 @@ func (w *world) believed() {
 
 // The questions of mysqld.Repairer.
 
-func (m *daemon) Restore() (replica.Restored, error) {
+func (m *daemon) RestoreRows() (replica.RestoredRows, error) {
 	switch {
 	case watchdogtest.Subtract(changes1, m.executed) == "" || m.rows() == equal:
-		return replica.Restored{}, replica.ErrRuns
+		return replica.RestoredRows{}, replica.ErrRuns
 	case !m.open.ReadOnly:
-		return replica.Restored{}, errWritable
+		return replica.RestoredRows{}, errWritable
 	case m.w.full:
-		return replica.Restored{}, errors.New("the table is full")
+		return replica.RestoredRows{}, errors.New("the table is full")
 	}
-	done := replica.Restored{GTID: changes1, Tables: []watchdog.TableName{table}, Doubtful: []watchdog.Walk{{TableName: table, Single: true}}}
+	done := replica.RestoredRows{GTID: changes1, Tables: []watchdog.TableName{table}, Doubtful: []watchdog.Walk{{TableName: table, Single: true}}}
 	done.Added = 1
 	return done, os.WriteFile(filepath.Join(m.w.live, rowsFile), []byte(equal), 0o640)
 }
@@ -124,11 +124,11 @@ func (s server) MayRepair(context.Context) (string, error) { return "", nil }
 func (s server) Already(context.Context) (bool, error)     { return false, nil }
 func (s server) CloseForRoot(context.Context) error        { return nil }
 func (s server) StartApplier(ctx context.Context) error    { return s.StartReplica(ctx) }
-func (s server) Restore(_ context.Context, _ int, record func(replica.Restored, string) error) (replica.Restored, error) {
-	if err := record(replica.Restored{Tables: []watchdog.TableName{table}, Mended: replica.Mended{Added: 1}}, "-- the row\n"); err != nil {
-		return replica.Restored{}, err
+func (s server) RestoreRows(_ context.Context, _ int, record func(replica.RestoredRows, string) error) (replica.RestoredRows, error) {
+	if err := record(replica.RestoredRows{Tables: []watchdog.TableName{table}, Mended: replica.Mended{Added: 1}}, "-- the row\n"); err != nil {
+		return replica.RestoredRows{}, err
 	}
-	return ask[replica.Restored](s.pipe, "Restore")
+	return ask[replica.RestoredRows](s.pipe, "RestoreRows")
 }
 func (s server) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
 	return comparetest.IDs(nil).Trace(ctx, tables)

@@ -140,7 +140,7 @@ func way(t tb, base string) []func() error {
 		func() error { _, err := Exchange(p.Live.Ref, staged); return err },
 		func() error { return errors.Join(o.MoveIn(), Unmark(live), SyncFiles(live, "*.info")) },
 		func() error { _, err := Exchange(Undo(p.Live.Ref, staged)); return err },
-		func() error { return errors.Join(o.Evict(), o.Restore("r1")) },
+		func() error { return errors.Join(o.Evict(), o.MoveOldBack("r1")) },
 		func() error { _, err := Exchange(p.Live.Ref, staged); return err },
 		func() error {
 			_, err := p.Quarantine(Leaving{ID: "r1", Old: p.Live.Ref, Shelves: shelfOf(o)})

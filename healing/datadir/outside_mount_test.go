@@ -174,7 +174,7 @@ func backwardWhole(o *Outside) error {
 			return err
 		}
 	}
-	return o.Restore("r1")
+	return o.MoveOldBack("r1")
 }
 
 // TestP32MountPointIsOldOrNew: P32. Over random trees with planted links, on a

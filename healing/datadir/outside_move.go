@@ -93,12 +93,12 @@ func (o *Outside) Evict() error {
 	})
 }
 
-// Restore moves back what MoveOut has moved. Where it has moved nothing, or
+// MoveOldBack moves back what MoveOut has moved. Where it has moved nothing, or
 // all is back, nothing happens: the old server may run again and have entries
 // that no list knows. What of the server's has appeared while the old ones were
 // away is set aside to old/found-<id>: a server that was started by hand leaves
 // some, and they must not lie in the way, nor beside the old ones.
-func (o *Outside) Restore(id string) error {
+func (o *Outside) MoveOldBack(id string) error {
 	if !o.Listed {
 		return nil
 	}

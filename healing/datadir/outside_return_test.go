@@ -76,7 +76,7 @@ func returning(t *testing.T, point int, undo bool) {
 				return err
 			}
 		}
-		return o.Restore("r2")
+		return o.MoveOldBack("r2")
 	}
 	until(t, point, swap)
 	if undo {

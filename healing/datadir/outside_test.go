@@ -109,7 +109,7 @@ func backward(o *Outside, live, staged Ref) error {
 			return err
 		}
 	}
-	return o.Restore("r1")
+	return o.MoveOldBack("r1")
 }
 
 // TestInvariant5OutsideIsOldOrNew: over random trees with planted links, a
@@ -358,7 +358,7 @@ func TestOutsidePlantedLinks(t *testing.T) {
 		{fresh, o.MoveIn},
 		{fresh, func() error { return o.Clear("r1") }},
 		{fresh, o.Evict},
-		{filepath.Join(ext, NameOutside), func() error { return o.Restore("r1") }},
+		{filepath.Join(ext, NameOutside), func() error { return o.MoveOldBack("r1") }},
 	} {
 		must(t, os.Rename(plant.at, plant.at+".away"))
 		must(t, os.Symlink(victim, plant.at))

@@ -140,7 +140,7 @@ func (s Swap) Back() error {
 			return err
 		}
 	}
-	return s.Restore()
+	return s.MoveOldOutsideBack()
 }
 
 func (s Swap) evict() error {
@@ -155,11 +155,11 @@ func (s Swap) evict() error {
 	return nil
 }
 
-// Restore brings the old server's entries elsewhere back, where they were moved
+// MoveOldOutsideBack brings the old server's entries elsewhere back, where they were moved
 // away; the old datadir is in its place.
-func (s Swap) Restore() error {
+func (s Swap) MoveOldOutsideBack() error {
 	for i := range s.Outside {
-		if err := s.Outside[i].Restore(s.ID); err != nil {
+		if err := s.Outside[i].MoveOldBack(s.ID); err != nil {
 			return err
 		}
 	}

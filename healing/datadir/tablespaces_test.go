@@ -116,7 +116,7 @@ func (f *farAway) backwardAll(t *testing.T) error {
 		}
 	}
 	for i := range f.all {
-		if err := f.all[i].Restore("r1"); err != nil {
+		if err := f.all[i].MoveOldBack("r1"); err != nil {
 			return err
 		}
 	}

@@ -43,7 +43,7 @@ type backup struct {
 // status 0 and its word of success. It ends at once when the token is no longer
 // in force, when the recipient is gone or takes nothing, or when ctx ends. Then
 // the connection is closed, the tool is gone, and what it had changed at the
-// server is restored; where that failed, the record stays for Restore.
+// server is restored; where that failed, the record stays for RestoreApplier.
 func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int) (func(context.Context, net.Conn) error, error) {
 	settings, may := d.o.Backups[name]
 	if !may {
@@ -117,7 +117,7 @@ func endStream(conn net.Conn, left <-chan struct{}) error {
 // stream runs the tool between its record and the restoring. Whatever goes
 // wrong is said to the recipient too.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
-	rec := record{Tool: b.tool, Restore: b.stops && b.live.Applying}
+	rec := record{Tool: b.tool, StopsApplier: b.stops && b.live.Applying}
 	if err := b.d.begin(ctx, rec); err != nil {
 		return b.refuse(ctx, conn, err)
 	}

@@ -263,7 +263,7 @@ func TestTrapP1DonorSidecarKilled(t *testing.T) {
 	})
 	d := scriptedDonor(t, endless, func(o *Options) { o.StateDir = state })
 	for range 2 {
-		if err := d.Restore(t.Context()); err != nil || d.server.restored != 1 {
+		if err := d.RestoreApplier(t.Context()); err != nil || d.server.restored != 1 {
 			t.Errorf("restored %d times, %v", d.server.restored, err)
 		}
 	}

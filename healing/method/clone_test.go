@@ -246,7 +246,7 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rehearsed.Restored || rehearsed.Events != 1 || rehearsed.Executed == "" {
+	if rehearsed.GTIDsSet || rehearsed.Events != 1 || rehearsed.Executed == "" {
 		t.Errorf("rehearsed: %+v", rehearsed)
 	}
 	unchanged("the rehearsal")

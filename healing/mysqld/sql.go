@@ -66,7 +66,7 @@ type Rewinder interface {
 // Repairer is what a repair of rows asks of the live server; see replica.Server.
 type Repairer interface {
 	Openness(ctx context.Context) (replica.Openness, error)
-	Restore(ctx context.Context, ahead int, record func(done replica.Restored, text string) error) (replica.Restored, error)
+	RestoreRows(ctx context.Context, ahead int, record func(done replica.RestoredRows, text string) error) (replica.RestoredRows, error)
 	Fill(ctx context.Context, want []watchdog.Chunk, record func(rows replica.Mended, text string) error) (replica.Mended, error)
 	ApplyTo(ctx context.Context, channel, position string, stall time.Duration) error
 	Sums(ctx context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error)

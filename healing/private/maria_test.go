@@ -356,7 +356,7 @@ func TestRehearseMariaDB(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Executed != "0-1-40,0-3-9" || !got.Restored || got.Events != 1 {
+	if got.Executed != "0-1-40,0-3-9" || !got.GTIDsSet || got.Events != 1 {
 		t.Errorf("%+v", got)
 	}
 	if now := listing(t, live); !slices.Equal(now, before) {

@@ -50,7 +50,7 @@ type RehearseOptions struct {
 // Rehearsed is a copy that passed.
 type Rehearsed struct {
 	Executed string // its GTID set, as the rebuilt server will have it
-	Restored bool   // that set had to be restored from the reported one
+	GTIDsSet bool   // that set had to be restored from the reported one
 	Events   int    // events of the primary that were enabled
 	// Scattered are the tablespaces that lie in the covers, by the paths that
 	// the server has for them.
@@ -118,7 +118,7 @@ func (o *RehearseOptions) dress(ctx context.Context, s *Server) (Rehearsed, erro
 	if out.Events, err = db.DisableEvents(ctx); err != nil {
 		return Rehearsed{}, err
 	}
-	if executed, out.Restored, err = o.gtids(ctx, db, executed); err != nil {
+	if executed, out.GTIDsSet, err = o.gtids(ctx, db, executed); err != nil {
 		return Rehearsed{}, err
 	}
 	if out.Persisted, err = db.PersistClosed(ctx); err != nil {
@@ -194,7 +194,7 @@ func (o *RehearseOptions) gtids(ctx context.Context, db *replica.Server, execute
 	if err != nil || !restored {
 		return executed, false, err
 	}
-	if err := db.RestoreGTIDs(ctx, set); err != nil {
+	if err := db.SetGTIDExecuted(ctx, set); err != nil {
 		return "", false, err
 	}
 	set, err = db.Executed(ctx)

@@ -135,7 +135,7 @@ func TestInvariant16RehearsalTouchesNothingLive(t *testing.T) {
 			t.Errorf("%s is %s", name, value)
 		}
 	}
-	if err := db.RestoreGTIDs(t.Context(), uuidA+":1-3"); err != nil {
+	if err := db.SetGTIDExecuted(t.Context(), uuidA+":1-3"); err != nil {
 		t.Error(err)
 	}
 	if n := listening(t, s.child.PID); n != 0 {
@@ -216,7 +216,7 @@ func TestRehearse(t *testing.T) {
 		return Rehearse(t.Context(), o)
 	}
 	got, err := rehearse(uuidA+":1-40,"+uuidB+":x:1-2", "")
-	if err != nil || !got.Restored || !strings.Contains(got.Executed, uuidA+":1-40") || !strings.Contains(got.Executed, "x:1-2") {
+	if err != nil || !got.GTIDsSet || !strings.Contains(got.Executed, uuidA+":1-40") || !strings.Contains(got.Executed, "x:1-2") {
 		t.Fatalf("less than reported: %+v, %v", got, err)
 	}
 	if v, ok := got.Persisted["super_read_only"]; v != nil || !ok {
@@ -225,7 +225,7 @@ func TestRehearse(t *testing.T) {
 	// Closed by mysqld-auto.cnf, and yet the next rehearsal can write: it does
 	// not load that file.
 	got, err = rehearse("", got.Executed)
-	if err != nil || got.Restored {
+	if err != nil || got.GTIDsSet {
 		t.Fatalf("as the donor: %+v, %v", got, err)
 	}
 	if v := got.Persisted["super_read_only"]; v == nil || *v != "ON" {

@@ -54,7 +54,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	if err := datadir.Sync(r.j.Staged.Path); err != nil {
 		return err
 	}
-	r.log.Info("copy rehearsed", "gtids_restored", out.Restored, "events_disabled", out.Events)
+	r.log.Info("copy rehearsed", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
 	own := r.keptOwn(out)
 	if err := r.note(func(j *journal.Journal) { j.Executed, j.Persisted, j.Record.Own = out.Executed, out.Persisted, own }); err != nil {
 		return err

@@ -80,7 +80,7 @@ func (r *Rebuild) brokenOff(cause, err error) error {
 // letGoOn has the replica apply what it can: a repair that is broken off may have had it
 // stand at a position.
 func (r *Rebuild) letGoOn(ctx context.Context) {
-	repair.Restore(ctx, r.o.Server, r.place.Live.Path, r.log)
+	repair.RestoreSuperReadOnly(ctx, r.o.Server, r.place.Live.Path, r.log)
 	if r.writable(ctx) {
 		return
 	}

@@ -90,7 +90,7 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.j.Swap().Restore(); err != nil {
+	if err := r.j.Swap().MoveOldOutsideBack(); err != nil {
 		return err
 	}
 	if r.j.Bare {

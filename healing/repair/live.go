@@ -76,7 +76,7 @@ func (r *Repair) replaceAndHalt(ctx context.Context, ranges []watchdog.Walk) (er
 func Release(ctx context.Context, server mysqld.Repairer, serve func(context.Context) error, dir string, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
-	Restore(ctx, server, dir, log)
+	RestoreSuperReadOnly(ctx, server, dir, log)
 	if err := serve(ctx); err != nil {
 		return err
 	}

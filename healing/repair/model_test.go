@@ -95,8 +95,8 @@ func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) 
 	return nil
 }
 
-// Restore: the row before the change is there, and what the row after it has is nowhere else.
-func (m *model) Restore(_ context.Context, _ int, record func(replica.Restored, string) error) (done replica.Restored, err error) {
+// RestoreRows: the row before the change is there, and what the row after it has is nowhere else.
+func (m *model) RestoreRows(_ context.Context, _ int, record func(replica.RestoredRows, string) error) (done replica.RestoredRows, err error) {
 	if m.started && m.r.IntN(4) == 0 {
 		return done, replica.ErrPosition
 	}

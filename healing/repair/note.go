@@ -165,9 +165,9 @@ func namesOf[T fmt.Stringer](tables []T) (out []string) {
 	return out
 }
 
-// Restore undoes what a repair that died may have left set. A server that does not answer
+// RestoreSuperReadOnly undoes what a repair that died may have left set. A server that does not answer
 // has lost it by its end.
-func Restore(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) {
+func RestoreSuperReadOnly(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
 	left, err := noted(dir)

@@ -159,7 +159,7 @@ func (r *Repair) serve(ctx context.Context) (doubtful []watchdog.Walk, err error
 				return nil, err
 			}
 		}
-		done, err := r.restore(ctx)
+		done, err := r.restoreRows(ctx)
 		if err != nil && !errors.Is(err, replica.ErrRuns) {
 			return nil, err
 		}
@@ -184,10 +184,10 @@ func (r *Repair) serve(ctx context.Context) (doubtful []watchdog.Walk, err error
 	}
 }
 
-// restore tries again where somebody holds a lock, or has started replication. A lock may
+// restoreRows tries again where somebody holds a lock, or has started replication. A lock may
 // also be on a row that is only looked into ahead.
-func (r *Repair) restore(ctx context.Context) (replica.Restored, error) {
-	record := func(done replica.Restored, text string) error {
+func (r *Repair) restoreRows(ctx context.Context) (replica.RestoredRows, error) {
+	record := func(done replica.RestoredRows, text string) error {
 		return errors.Join(r.doubt(ctx, done.Tables), r.keep(done.Mended, text))
 	}
 	ahead := min(aheadFirst<<min(4*r.stops, 20), aheadMost)
@@ -195,7 +195,7 @@ func (r *Repair) restore(ctx context.Context) (replica.Restored, error) {
 		ahead = 0
 	}
 	for began := time.Now(); ; ahead = 0 {
-		done, err := r.o.Server.Restore(ctx, ahead, record)
+		done, err := r.o.Server.RestoreRows(ctx, ahead, record)
 		if !replica.Passes(err) || time.Since(began) > r.o.Stall {
 			return done, err
 		}

@@ -112,7 +112,7 @@ func rehearse(t *testing.T, n *node) Persisted {
 		t.Fatal(want, err)
 	}
 	for _, set := range []string{want + "," + strangers(), want} {
-		if err := s.RestoreGTIDs(ctx, set); err != nil {
+		if err := s.SetGTIDExecuted(ctx, set); err != nil {
 			t.Fatal(err)
 		}
 		got, err := s.Executed(ctx)

@@ -44,9 +44,9 @@ type dialect interface {
 	before(ctx context.Context, ss *session, executed, own string, at rowlog.Place) (string, error)
 	// wholeSet refuses a text that is not a whole set of this flavour.
 	wholeSet(set string) error
-	// restore makes set the executed set of a private server, logs and all,
+	// setExecuted makes set the executed set of a private server, logs and all,
 	// and returns what that must be now.
-	restore(ctx context.Context, ss *session, set string) (string, error)
+	setExecuted(ctx context.Context, ss *session, set string) (string, error)
 
 	// openness is all but whether a receiver runs.
 	openness(ctx context.Context, ss *session) (Openness, error)

@@ -24,7 +24,7 @@
 //   - contents.go, paths.go, donor.go, clone.go: what matters to a copy.
 //   - objects.go, foreign.go, structure.go: what was made by SQL.
 //   - checksum.go, checksum_table.go, snapshot.go: comparing tables.
-//   - restore*.go: giving back the rows at which an applier stands. mend*.go, fill.go:
+//   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, fill.go:
 //     writing those that a comparison has found. undo.go: taking back transactions.
 //   - grants.go, rights.go: the accounts of resilver, and what a session may do.
 //

@@ -51,7 +51,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, why, err)
 		}
 		if !c.may {
-			if done, err := replica.Restore(t.Context(), 0, func(Restored, string) error { return nil }); err == nil || Passes(err) {
+			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || Passes(err) {
 				t.Errorf("%s: %+v, %v", name, done, err)
 			}
 			p.replica.must(t, "SET GLOBAL event_scheduler = OFF") // as the reason says

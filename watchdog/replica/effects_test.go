@@ -64,7 +64,7 @@ func lostRowsRunNoTriggers(t *testing.T, p *pair) {
 			t.Errorf("%+v: %q, %q, %v", how, repair, undo, err)
 		}
 		if !how.may {
-			if done, err := replica.Restore(t.Context(), 0, func(Restored, string) error { return nil }); err == nil {
+			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {
 				t.Errorf("%+v: %+v", how, done)
 			}
 			p.strictly(t)
@@ -86,7 +86,7 @@ func removedRowsRunNoTriggers(t *testing.T, p *pair) {
 	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)", "CREATE TRIGGER cmp.own AFTER DELETE ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
 	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
 	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonDuplicateKey)
-	if done, err := replica.Restore(t.Context(), 0, func(Restored, string) error { return nil }); err == nil || !strings.Contains(err.Error(), "trigger own") {
+	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || !strings.Contains(err.Error(), "trigger own") {
 		t.Errorf("%+v, %v", done, err)
 	}
 	p.behind(t, "DROP TRIGGER cmp.own")
@@ -184,7 +184,7 @@ func TestMariaDBHistoryStays(t *testing.T) {
 	if why, err := replica.MayRepair(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
 		t.Errorf("%q, %v", why, err)
 	}
-	if done, err := replica.Restore(t.Context(), 0, func(Restored, string) error { return nil }); err == nil {
+	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {
 		t.Errorf("%+v", done)
 	}
 	p.behind(t, "DELETE FROM cmp.t")

@@ -24,7 +24,7 @@ func partOfRow(t *testing.T, p *pair) {
 		p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
 		kept := ""
 		keep := func(_ Mended, text string) error { kept += text; return nil }
-		done, err := replica.Restore(t.Context(), 0, func(_ Restored, text string) error { return keep(Mended{}, text) })
+		done, err := replica.RestoreRows(t.Context(), 0, func(_ RestoredRows, text string) error { return keep(Mended{}, text) })
 		if err != nil || len(done.Wanted) != 1 || done.Added > 0 || done.Removed > 0 {
 			t.Fatalf("%+v, %v", done, err)
 		}
@@ -59,7 +59,7 @@ func TestMariaDBFillByWord(t *testing.T) {
 	p.behind(t, "DELETE FROM cmp.t WHERE i <> '::1'")
 	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
 	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
-	done, err := replica.Restore(t.Context(), 0, func(Restored, string) error { return nil })
+	done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil })
 	if err != nil || len(done.Wanted) != 1 {
 		t.Fatalf("%+v, %v", done, err)
 	}

@@ -100,7 +100,7 @@ var mysqlChores = []chore{
 		return s.Attach(ctx, c)
 	}},
 	{"gtids", func(ctx context.Context, s *Server) error {
-		return errors.Join(stopReplica(ctx, s), s.RestoreGTIDs(ctx, strangers()))
+		return errors.Join(stopReplica(ctx, s), s.SetGTIDExecuted(ctx, strangers()))
 	}},
 	{"events", func(ctx context.Context, s *Server) error { _, err := s.DisableEvents(ctx); return err }},
 	{"clients", func(ctx context.Context, s *Server) error {

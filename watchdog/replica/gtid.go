@@ -101,21 +101,21 @@ func (s *Server) Executed(ctx context.Context) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) { return ss.version.executed(ctx, ss) })
 }
 
-// RestoreGTIDs makes set the executed set of a private server, and its purged
+// SetGTIDExecuted makes set the executed set of a private server, and its purged
 // set: its binary logs go. An empty set is refused.
-func (s *Server) RestoreGTIDs(ctx context.Context, set string) error {
-	_, err := inPrivate(ctx, s, "restore gtids", func(ss *session) (struct{}, error) { return struct{}{}, ss.restoreGTIDs(ctx, set) })
+func (s *Server) SetGTIDExecuted(ctx context.Context, set string) error {
+	_, err := inPrivate(ctx, s, "restore gtids", func(ss *session) (struct{}, error) { return struct{}{}, ss.setGTIDExecuted(ctx, set) })
 	return err
 }
 
-func (ss *session) restoreGTIDs(ctx context.Context, set string) error {
+func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
 	if set = oneLine(set); set == "" {
 		return errors.New("restore gtids: the set is empty")
 	}
 	if err := ss.version.wholeSet(set); err != nil { // a malformed set must not cost the logs
 		return fmt.Errorf("restore gtids: %w", err)
 	}
-	set, err := ss.version.restore(ctx, ss, set)
+	set, err := ss.version.setExecuted(ctx, ss, set)
 	if err != nil {
 		return err
 	}

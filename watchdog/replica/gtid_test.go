@@ -75,10 +75,10 @@ func TestGTIDSetsOfServers(t *testing.T) {
 		t.Error(got)
 	}
 	// On a server that others can reach, nothing is reset.
-	if err := lab.replica.own.RestoreGTIDs(ctx, executed); err == nil || !strings.Contains(err.Error(), "not private") {
+	if err := lab.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not private") {
 		t.Error(err)
 	}
-	if err := lab.replica.own.RestoreGTIDs(ctx, " \n"); err == nil {
+	if err := lab.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {
 		t.Error("an empty set was restored")
 	}
 }

@@ -145,14 +145,14 @@ func mariaRehearse(t *testing.T, n *node, position, history string) string {
 		t.Errorf("past %s, wanted %s, %v", want, history, err)
 	}
 	for _, set := range []string{"0-1-3,0-7-9,2-2-2", position, want} {
-		if err := s.RestoreGTIDs(ctx, set); err != nil {
+		if err := s.SetGTIDExecuted(ctx, set); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := s.Executed(ctx); err != nil || got != set {
 			t.Errorf("restored %s, got %s, %v", set, got, err)
 		}
 	}
-	if err := s.RestoreGTIDs(ctx, "0-1-"); err == nil {
+	if err := s.SetGTIDExecuted(ctx, "0-1-"); err == nil {
 		t.Error("half a set was restored")
 	}
 	described := n.value(t, mariaDescribe)
@@ -217,7 +217,7 @@ func TestMariaDBRestoreWithoutBinaryLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx := t.Context()
-	if err := n.own.RestoreGTIDs(ctx, "0-9-4,0-1-7,2-2-2"); err != nil {
+	if err := n.own.SetGTIDExecuted(ctx, "0-9-4,0-1-7,2-2-2"); err != nil {
 		t.Fatal(err)
 	}
 	obs := n.own.Observe(ctx)
@@ -238,10 +238,10 @@ func TestMariaDBSetsOfServers(t *testing.T) {
 		t.Error(got)
 	}
 	// On a server that others can reach, nothing is reset.
-	if err := p.replica.own.RestoreGTIDs(ctx, executed); err == nil || !strings.Contains(err.Error(), "not private") {
+	if err := p.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not private") {
 		t.Error(err)
 	}
-	if err := p.replica.own.RestoreGTIDs(ctx, " \n"); err == nil {
+	if err := p.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {
 		t.Error("an empty set was restored")
 	}
 	if _, err := p.replica.own.DisableEvents(ctx); !errors.Is(err, ErrNotPrivate) {

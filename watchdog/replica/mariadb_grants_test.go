@@ -38,7 +38,7 @@ var mariaChores = []chore{
 		return s.Attach(ctx, c)
 	}},
 	{"gtids", func(ctx context.Context, s *Server) error {
-		return errors.Join(stopReplica(ctx, s), s.RestoreGTIDs(ctx, "0-1-5,0-2-9"))
+		return errors.Join(stopReplica(ctx, s), s.SetGTIDExecuted(ctx, "0-1-5,0-2-9"))
 	}},
 	{"events under read_only", func(ctx context.Context, s *Server) error {
 		err := openAgain(ctx, s, Persisted{})

@@ -123,10 +123,10 @@ func (mariaDB) head(ctx context.Context, ss *session) (gtids, error) {
 	return nil, fmt.Errorf("%s: the server answered NULL", what)
 }
 
-// restore sets both halves of the set. With gtid_slave_pos alone a replica
+// setExecuted sets both halves of the set. With gtid_slave_pos alone a replica
 // below this server, exactly at the position, is refused later (tried). A
 // server without a binary log has no other half: there it is the position.
-func (mariaDB) restore(ctx context.Context, ss *session, set string) (string, error) {
+func (mariaDB) setExecuted(ctx context.Context, ss *session, set string) (string, error) {
 	g, err := parseGTIDs(set)
 	if err != nil {
 		return "", err

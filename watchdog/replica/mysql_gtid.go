@@ -80,7 +80,7 @@ func (mySQL) executed(ctx context.Context, ss *session) (string, error) {
 	return ss.scalar(ctx, "read gtid_executed", "SELECT @@GLOBAL.gtid_executed AS answer")
 }
 
-func (d mySQL) restore(ctx context.Context, ss *session, set string) (string, error) {
+func (d mySQL) setExecuted(ctx context.Context, ss *session, set string) (string, error) {
 	if err := ss.exec(ctx, slowLimit, "reset binary logs and gtids", d.say("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
 		return "", err
 	}

@@ -219,6 +219,6 @@ func (s *Server) SetBack(ctx context.Context, executed, set string) error {
 		if err := ss.mustFollowNobody(ctx, executed); err != nil {
 			return err
 		}
-		return ss.restoreGTIDs(ctx, set)
+		return ss.setGTIDExecuted(ctx, set)
 	})
 }

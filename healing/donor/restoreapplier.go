@@ -28,8 +28,8 @@ const (
 type record struct {
 	Tool    tool.Name     `json:"tool"`
 	Process private.Birth `json:"process"`
-	// Restore says that the tool may stop the server's applier, which ran.
-	Restore bool `json:"restore"`
+	// StopsApplier says that the tool may stop the server's applier, which ran.
+	StopsApplier bool `json:"restore"`
 }
 
 // RecordPath is where state_dir says that a backup is given, and what its tool may have changed.
@@ -56,7 +56,7 @@ func (d *Donor) begin(ctx context.Context, r record) error {
 
 // giveBack has the server be as it was before the tool, which is gone, changed it.
 func (d *Donor) giveBack(ctx context.Context, r record) error {
-	if r.Restore {
+	if r.StopsApplier {
 		ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, fmt.Errorf("not done within %s", restoreTimeout))
 		defer cancel()
 		if err := d.o.Server.StartApplier(ctx); err != nil {
@@ -70,9 +70,9 @@ func (d *Donor) giveBack(ctx context.Context, r record) error {
 	return nil
 }
 
-// Restore ends a tool that outlived the process that ran it, and gives the
+// RestoreApplier ends a tool that outlived the process that ran it, and gives the
 // server back what it may have changed. It tries until that succeeds or ctx ends.
-func (d *Donor) Restore(ctx context.Context) error {
+func (d *Donor) RestoreApplier(ctx context.Context) error {
 	for {
 		err := d.restoreOnce(ctx)
 		if err == nil {
@@ -108,12 +108,12 @@ func (d *Donor) restore(ctx context.Context) error {
 	r := record{}
 	if err := json.Unmarshal(text, &r); err != nil {
 		d.o.Logger.Warn("record of an earlier backup cannot be read", "error", err)
-		r = record{Restore: true}
+		r = record{StopsApplier: true}
 	}
 	killed, err := r.Process.Kill()
 	if err != nil {
 		return fmt.Errorf("end an earlier backup: %w", err)
 	}
-	d.o.Logger.Warn("an earlier backup was cut off", "tool", r.Tool, "killed", killed, "restore", r.Restore)
+	d.o.Logger.Warn("an earlier backup was cut off", "tool", r.Tool, "killed", killed, "restore", r.StopsApplier)
 	return d.giveBack(ctx, r)
 }

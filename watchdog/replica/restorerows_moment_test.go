@@ -43,7 +43,7 @@ func restoresPromoted(t *testing.T, p *pair) {
 	p.source.must(t, "UPDATE cmp.t SET v = 2")
 	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
 	p.replica.must(t, "SET GLOBAL read_only = OFF")
-	if _, err := replica.Restore(t.Context(), 0, func(Restored, string) error { return nil }); !errors.Is(err, errPromoted) {
+	if _, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); !errors.Is(err, errPromoted) {
 		t.Errorf("rows are written: %v", err)
 	}
 	if err := replica.StartApplier(t.Context()); !errors.Is(err, errPromoted) {

@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/replica/rowlog"
 )
 
-// Restored is what was done so that an applier can go on by itself.
-type Restored struct {
+// RestoredRows is what was done so that an applier can go on by itself.
+type RestoredRows struct {
 	GTID   string               `json:"gtid"`   // of the transaction at which it had stopped
 	Tables []watchdog.TableName `json:"tables"` // whose rows that one, and those looked into with it, change
 	Mended
@@ -23,16 +23,16 @@ type Restored struct {
 	Wanted []watchdog.Walk `json:"wanted"`
 }
 
-// Restore brings the rows of a live replica into the state that the transaction expects at
+// RestoreRows brings the rows of a live replica into the state that the transaction expects at
 // which its applier has stopped, for a row that is missing or there already: what was there
 // at the primary right before is there afterwards, as the log has it, and what was not is
 // removed, once record has it. So it does for the transactions behind it that change the
 // same tables, as far as so many bytes of rows reach. All of it is one transaction in no
 // binary log, and read_only stays on. The applier is not started.
-func (s *Server) Restore(ctx context.Context, ahead int, record func(done Restored, text string) error) (Restored, error) {
+func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done RestoredRows, text string) error) (RestoredRows, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
-		return Restored{}, err
+		return RestoredRows{}, err
 	}
 	defer ss.drop()                  // with its settings, and what it has not committed
 	for all := false; ; all = true { // keys that take long to look through are left out at first
@@ -41,16 +41,16 @@ func (s *Server) Restore(ctx context.Context, ahead int, record func(done Restor
 			err = r.write(ctx)
 		}
 		if all || errno(err) != duplicate {
-			return r.Restored, named("restore rows", err)
+			return r.RestoredRows, named("restore rows", err)
 		}
 	}
 }
 
-// restoring is one transaction of Restore.
+// restoring is one transaction of RestoreRows.
 type restoring struct {
-	Restored
+	RestoredRows
 	ss      *session
-	record  func(Restored, string) error
+	record  func(RestoredRows, string) error
 	stopped failure
 	states  []*state // of the tables, in the order of their names
 	foreign []string // why rows of others are left alone
@@ -152,7 +152,7 @@ func (r *restoring) change(ctx context.Context) error {
 	}
 	if m.Removed > 0 {
 		r.Removed = m.Removed
-		if err := m.keep(func(_ Mended, text string) error { return r.record(r.Restored, text) }); err != nil {
+		if err := m.keep(func(_ Mended, text string) error { return r.record(r.RestoredRows, text) }); err != nil {
 			return err
 		}
 		if err := m.all(ctx, m.remove); err != nil {
@@ -196,7 +196,7 @@ func (r *restoring) insert(ctx context.Context) error {
 		}
 	}
 	r.Added = len(whole)
-	if err := r.record(r.Restored, ""); err != nil || len(whole) == 0 {
+	if err := r.record(r.RestoredRows, ""); err != nil || len(whole) == 0 {
 		return err
 	}
 	if err := r.ss.exec(ctx, closeLimit, "take the applier's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {

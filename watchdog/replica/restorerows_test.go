@@ -132,7 +132,7 @@ func (p *pair) restored(t *testing.T, replica *Server) (all Mended, kept string)
 		if src == nil || src.Applier.Running != watchdog.ThreadStopped || src.Applier.Errno == 0 {
 			return p.contains(t, want, obs.Executed)
 		}
-		done, err := replica.Restore(t.Context(), 32<<10, func(_ Restored, text string) error { kept += text; return nil })
+		done, err := replica.RestoreRows(t.Context(), 32<<10, func(_ RestoredRows, text string) error { kept += text; return nil })
 		if err == nil {
 			err = replica.StartApplier(t.Context())
 		}
