@@ -61,9 +61,9 @@ func unfinished(j *journal.Journal) (bool, error) {
 		return false, err
 	case next == journal.Settle:
 		return false, nil
-	case moved, next == journal.Exchange, next == journal.GoBack && !j.Back:
+	case moved, next == journal.FinishSwap, next == journal.GoBack && !j.Back:
 		return true, nil
-	case next == journal.GoBack, next == journal.GoOn && j.At(watchdog.StepStart):
+	case next == journal.GoBack, next == journal.GoForward && j.At(watchdog.StepStart):
 		// What is left is to take the marker off.
 		marked, _, err := datadir.Marked(j.Live.Path)
 		return marked, err
@@ -96,11 +96,11 @@ func (b *boot) finish() error {
 		return err
 	}
 	switch {
-	case next == journal.Exchange:
+	case next == journal.FinishSwap:
 		err = b.swap()
 	case next == journal.GoBack:
 		err = b.note(func(j *journal.Journal) { j.Back = true })
-	case next != journal.GoOn || !b.j.At(watchdog.StepStart):
+	case next != journal.GoForward || !b.j.At(watchdog.StepStart):
 		return nil
 	}
 	if err != nil {

@@ -10,16 +10,16 @@ import (
 // Next is what is left to do of a rebuild whose process, or machine, went away.
 type Next string
 
-// The answers. In Exchange, GoBack and Refill no mysqld may start before it is
-// done, or begun.
+// The answers. In FinishSwap, GoBack and AwaitCopy no mysqld may start before it is
+// done, or begun. Their texts are logged when a rebuild is resumed.
 const (
-	Nothing  Next = "nothing"  // no rebuild is under way
-	Settle   Next = "settle"   // its outcome is known: tidy up, and release the lease
-	Drop     Next = "drop"     // the copy goes; the live data were never touched
-	GoBack   Next = "go back"  // the old server serves again
-	Exchange Next = "exchange" // every check has passed: the swap is done, or finished
-	GoOn     Next = "go on"    // the new data are live, and the steps after the swap follow
-	Refill   Next = "refill"   // the data were removed: the next rebuild brings others
+	Nothing    Next = "nothing"  // no rebuild is under way
+	Settle     Next = "settle"   // its outcome is known: tidy up, and release the lease
+	DropCopy   Next = "drop"     // the copy goes; the live data were never touched
+	GoBack     Next = "go back"  // the old server is to serve again
+	FinishSwap Next = "exchange" // every check has passed: what is left of the swap, maybe nothing, is done
+	GoForward  Next = "go on"    // the new data are live, and the steps after the swap follow
+	AwaitCopy  Next = "refill"   // the data were removed: the next rebuild brings others
 )
 
 // beforeStop says that the journal stands in a step in which the live server is
@@ -38,19 +38,19 @@ func (j *Journal) next(wiped datadir.State) Next {
 	case j.Record.Outcome != "":
 		return Settle
 	case j.At(watchdog.StepWipe) && !j.Done && wiped == datadir.Done:
-		return Refill
+		return AwaitCopy
 	case j.Rewind != nil && j.Rewind.Begun:
-		return GoOn
+		return GoForward
 	case j.Waits && !j.Done && !j.Back:
-		return Drop
+		return DropCopy
 	case j.Back, j.At(watchdog.StepWipe, watchdog.StepStop) && !j.Done:
 		return GoBack
 	case j.Record.Drill(), j.beforeStop():
-		return Drop
+		return DropCopy
 	case j.At(watchdog.StepStop, watchdog.StepSwap):
-		return Exchange
+		return FinishSwap
 	}
-	return GoOn
+	return GoForward
 }
 
 // Next looks at the datadir only where the journal alone does not tell: that may
@@ -74,9 +74,9 @@ func (j *Journal) MayStart() (bool, error) {
 
 func (j *Journal) mayStart(next Next) bool {
 	switch next {
-	case Nothing, Settle, GoOn:
+	case Nothing, Settle, GoForward:
 		return true
-	case Drop:
+	case DropCopy:
 		return !j.Bare
 	case GoBack:
 		return j.Back && !j.Bare // until it has begun, the marker may not be there yet

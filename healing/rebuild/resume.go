@@ -33,7 +33,7 @@ func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 	}
 	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes, manual: j.Record.Trigger == watchdog.TriggerManual || j.Record.Rollback()}
 	// Set before it is found: an operator would be told that it is given up.
-	r.past = next != journal.Drop && next != journal.Refill
+	r.past = next != journal.DropCopy && next != journal.AwaitCopy
 	return r, nil
 }
 
@@ -72,14 +72,14 @@ func (r *Rebuild) takeUp() error {
 	switch {
 	case r.j.At(watchdog.StepWipe) && !r.j.Done:
 		return r.unwipe(died)
-	case r.left == journal.Drop:
+	case r.left == journal.DropCopy:
 		if r.j.At(watchdog.StepRepair) {
 			r.letGoOn(r.life)
 		}
 		return died
 	case r.left == journal.GoBack:
 		return r.back(errDied)
-	case r.left == journal.Exchange && !(r.j.At(watchdog.StepSwap) && r.j.Done):
+	case r.left == journal.FinishSwap && !(r.j.At(watchdog.StepSwap) && r.j.Done):
 		if err := r.lock(); err != nil { // a server runs on one of them, past every guard
 			return r.back(fmt.Errorf("%w: %w", errDied, err))
 		}
