@@ -88,7 +88,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	d := Decide(in, time.Now())
 	return d, Order{
 		Decision: d, Wish: in.Wish,
-		Primary: in.standingOf().Primary,
+		Primary: in.ownRole().Primary,
 		Cause:   Cause{Class: in.Diagnosis.Class, Reason: in.Diagnosis.Reason, GTID: in.Diagnosis.Evidence.GTID, Since: in.Diagnosis.Since},
 	}
 }

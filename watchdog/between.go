@@ -104,7 +104,7 @@ func StationOf(v View, l LeaseState, obs Observation, past Past, fresh time.Dura
 
 // astray is the station of a server that somebody may have left so on purpose.
 func (v View) astray(obs *Observation, fresh time.Duration) Station {
-	if !v.stands(fresh) || v.Primary.Node == v.Self {
+	if !v.primaryServes(fresh) || v.Primary.Node == v.Self {
 		return Station{}
 	}
 	s := Station{Primary: v.Primary.Node}
@@ -175,7 +175,7 @@ func cameHome(l LeaseState, node string) bool {
 // shut is the station of a server that accepts no writes. A chain of replicas that works is
 // somebody's plan, and replication that an operator has stopped stays so.
 func (v View) shut(l LeaseState, obs *Observation, lasted time.Duration, fresh time.Duration) Station {
-	if len(obs.Sources) > 1 || !v.stands(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
+	if len(obs.Sources) > 1 || !v.primaryServes(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
 		return Station{}
 	}
 	src := obs.Source()
@@ -236,7 +236,7 @@ func (v View) opened(n NodeView, fresh time.Duration) Between {
 	gone := v.goneFor(was, fresh)
 	beside := n.Open > 0 && n.ago(n.Open) > gone+heirAfter // it may lack all that was written since
 	takes := followed || !beside && (v.alone(n, fresh) || n.Channels == 0 && gone >= heirAfter && !v.feeds(was, fresh))
-	if v.stands(fresh) { // its replicas may have found it again before the others heard of n
+	if v.primaryServes(fresh) { // its replicas may have found it again before the others heard of n
 		came := v.Nodes[v.Self].Time.Add(-was.ago(was.Up)) // before the record, if an operator has named it since
 		takes = followed && len(v.followersNow(was, fresh)) == 0 || n.Channels == 0 && n.inAbsenceOf(was) && !v.Primary.Since.After(came)
 	}

@@ -76,15 +76,15 @@ func Decide(in Input, now time.Time) Decision {
 	if in.Rollback {
 		return decideRollback(in, now)
 	}
-	standing := in.standingOf()
+	ownRole := in.ownRole()
 	d := Decision{Rung: rungFor(in)}
-	d.Donors = judgeDonors(in, standing, now)
+	d.Donors = judgeDonors(in, ownRole, now)
 	if len(d.Donors) > 0 && d.Donors[0].Fit {
 		d.Donor = d.Donors[0].Name
 	}
 	if in.Facts != nil {
-		d.Method, d.Bytes, d.Weighed, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(standing.Primary, now)
-		d.Unlogged = in.unloggedWords(standing.Primary)
+		d.Method, d.Bytes, d.Weighed, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
+		d.Unlogged = in.unloggedWords(ownRole.Primary)
 		d.Already = in.already() && len(systemic(in, now)) > 0
 		if d.Repairs, d.Copies = in.repairs(); d.Copies != "" {
 			d.Warnings = append(d.Warnings, "all data are copied, for single rows that are not repaired: "+d.Copies)
@@ -94,8 +94,8 @@ func Decide(in Input, now time.Time) Decision {
 			d.Warnings = append(d.Warnings, "all data are copied: "+why)
 		}
 	}
-	g := guards{in: in, now: now, standing: standing}
-	if (d.Rung.Mild() || d.Rung == RungFollow) && standing.Role != RolePrimary {
+	g := guards{in: in, now: now, ownRole: ownRole}
+	if (d.Rung.Mild() || d.Rung == RungFollow) && ownRole.Role != RolePrimary {
 		if g.mild(); d.Rung == RungFollow {
 			g.follows()
 		}
@@ -103,7 +103,7 @@ func Decide(in Input, now time.Time) Decision {
 		d.WouldAct = len(Failing(d.Guards)) == 0
 		return d
 	}
-	if standing.Role == RolePrimary {
+	if ownRole.Role == RolePrimary {
 		g.role() // which refuses: nothing else matters
 		d.Guards = g.out
 		return d
@@ -129,7 +129,7 @@ func Decide(in Input, now time.Time) Decision {
 	d.Guards = overridden(g.out, in.granted())
 	switch { // no lease is without a donor
 	case d.Repairs:
-		d.Guards, d.Donor = spared(d.Guards, "to repair rows"), cmp.Or(d.Donor, standing.Primary)
+		d.Guards, d.Donor = spared(d.Guards, "to repair rows"), cmp.Or(d.Donor, ownRole.Primary)
 	case d.Rewinds:
 		but := []string{"service", "source-account"}
 		if in.Facts.Self.Flavor == "mysql" { // which is started anew
@@ -138,7 +138,7 @@ func Decide(in Input, now time.Time) Decision {
 		if in.wantsProof() != "" {
 			but = append(but, "versions")
 		}
-		d.Guards, d.Donor = spared(d.Guards, "without a copy", but...), cmp.Or(d.Donor, standing.Primary)
+		d.Guards, d.Donor = spared(d.Guards, "without a copy", but...), cmp.Or(d.Donor, ownRole.Primary)
 	}
 	d.WouldAct = d.Rung == RungRebuild && len(Failing(d.Guards)) == 0 && in.Facts != nil
 	return d

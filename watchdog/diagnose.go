@@ -40,16 +40,16 @@ const provingMoves = 2
 // Memory is what Diagnose must know of the past. The zero Memory is that of
 // a server never seen before; a rebuilt server starts with it.
 type Memory struct {
-	Class    Class
-	Reason   string
-	Began    Stamp // when the present class began, for classes that are no fault
-	Fault    Stamp // when the present fault began, absent: none
-	Curable  Stamp // when, within the fault, a class that a rebuild cures was first seen
-	Failed   bool  // within the fault, a thread failed or was stopped: the receiver was not only on its way to its source
-	Stands   stand // at what the applier stands in the fault
-	Tries    Tries // what was tried against it
-	Executed string
-	Moves    int // how often Executed grew since the fault, or the health, began
+	Class     Class
+	Reason    string
+	Began     Stamp     // when the present class began, for classes that are no fault
+	Fault     Stamp     // when the present fault began, absent: none
+	Curable   Stamp     // when, within the fault, a class that a rebuild cures was first seen
+	Failed    bool      // within the fault, a thread failed or was stopped: the receiver was not only on its way to its source
+	StoppedAt stopPoint // at what the applier stands in the fault
+	Tries     Tries     // what was tried against it
+	Executed  string
+	Moves     int // how often Executed grew since the fault, or the health, began
 
 	Clean      Stamp // since when both threads run again, within a fault
 	CleanMoves int
@@ -121,15 +121,15 @@ func (m *Memory) follow(obs *Observation, primary PrimaryFacts, now time.Time) (
 
 // enterFault opens a fault, or goes on with the one that is open.
 func (m *Memory) enterFault(v verdict, obs *Observation, now time.Time) {
-	stands := standOf(v, obs)
-	if m.Stands.passed(stands, obs) {
+	stopped := stopPointOf(v, obs)
+	if m.StoppedAt.passed(stopped, obs) {
 		m.endFault()
 	}
 	if m.Fault.IsZero() {
 		m.Fault, m.Moves, m.Failed = StampOf(now), 0, false
 	}
-	if stands.at != "" {
-		m.Stands = stands
+	if stopped.at != "" {
+		m.StoppedAt = stopped
 	}
 	m.Failed = m.Failed || v.reason != ReasonConnecting
 	if v.class.Curable() && m.Curable.IsZero() {
@@ -162,7 +162,7 @@ func (m *Memory) proving(moved bool, now time.Time, stable time.Duration) bool {
 func (m *Memory) endFault() {
 	m.Fault, m.Curable, m.Clean, m.Failed = Stamp{}, Stamp{}, Stamp{}, false
 	m.CleanMoves, m.Moves = 0, 0
-	m.Stands, m.Tries = stand{}, Tries{}
+	m.StoppedAt, m.Tries = stopPoint{}, Tries{}
 }
 
 // since is when what is diagnosed began. A fault that a rebuild cures counts

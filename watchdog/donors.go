@@ -13,16 +13,16 @@ import (
 // first; where the operator chose one, of that alone, by the same rules. One that
 // is left alone for an earlier fault serves where an operator asks for the
 // rebuild and no other fits.
-func judgeDonors(in Input, standing Standing, now time.Time) []Candidate {
-	out := judgeAll(in, standing, now, true)
+func judgeDonors(in Input, ownRole RoleVerdict, now time.Time) []Candidate {
+	out := judgeAll(in, ownRole, now, true)
 	if in.Manual && !slices.ContainsFunc(out, func(c Candidate) bool { return c.Fit }) {
-		out = judgeAll(in, standing, now, false)
+		out = judgeAll(in, ownRole, now, false)
 	}
 	return out
 }
 
 // judgeAll judges them; faults says that earlier ones count.
-func judgeAll(in Input, standing Standing, now time.Time, faults bool) []Candidate {
+func judgeAll(in Input, ownRole RoleVerdict, now time.Time, faults bool) []Candidate {
 	facts := map[string]DonorFacts{}
 	if in.Facts != nil {
 		for _, d := range in.Facts.Donors {
@@ -34,13 +34,13 @@ func judgeAll(in Input, standing Standing, now time.Time, faults bool) []Candida
 		if name == in.View.Self || (in.From != "" && name != in.From) {
 			continue
 		}
-		w := weighing{in: in, now: now, primary: name == standing.Primary}
+		w := weighing{in: in, now: now, primary: name == ownRole.Primary}
 		if faults && in.From != name {
 			w.earlier(name)
 		}
 		out = append(out, w.judge(in.View.Nodes[name], facts[name]))
 	}
-	demotePrimary(in, out, standing.Primary)
+	demotePrimary(in, out, ownRole.Primary)
 	sort.SliceStable(out, func(i, j int) bool {
 		if out[i].Fit != out[j].Fit {
 			return out[i].Fit

@@ -10,10 +10,10 @@ import (
 
 // guards collects the verdicts of one decision.
 type guards struct {
-	in       Input
-	now      time.Time
-	standing Standing
-	out      []Guard
+	in      Input
+	now     time.Time
+	ownRole RoleVerdict
+	out     []Guard
 }
 
 // add returns the guard, so that a decision can say more exactly what it wants,
@@ -84,10 +84,10 @@ func (g *guards) mild() {
 
 // known: this node is a replica.
 func (g *guards) known() {
-	s := g.standing
+	s := g.ownRole
 	if s.Role == RoleUnknown {
 		way, self := CureOf("role-known"), g.in.View.Nodes[g.in.View.Self]
-		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.stands(fresh) && !g.in.View.Primary.Names(self) {
+		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.primaryServes(fresh) && !g.in.View.Primary.Names(self) {
 			way = g.in.View.closingBeside(self, fresh)
 		}
 		g.unknown("role-known", s.Why).Cure = way
@@ -112,7 +112,7 @@ func (g *guards) paused() {
 
 func (g *guards) role() {
 	g.known()
-	if g.in.Drill || g.standing.Role == RolePrimary {
+	if g.in.Drill || g.ownRole.Role == RolePrimary {
 		return // the server stays up
 	}
 	attached := g.attached()
@@ -121,7 +121,7 @@ func (g *guards) role() {
 		return
 	}
 	if n, is := g.in.View.Nodes[attached[0]]; is && n.Alive { // these follow the primary first
-		guard.Cure = fmt.Sprintf("passes by itself once %s follows %s: `resilver rejoin` on %[1]s has it do that", attached[0], g.standing.Primary)
+		guard.Cure = fmt.Sprintf("passes by itself once %s follows %s: `resilver rejoin` on %[1]s has it do that", attached[0], g.ownRole.Primary)
 	}
 }
 

@@ -105,8 +105,8 @@ func (g *guards) primaryAlive() {
 	case f.PrimaryErr != "":
 		g.unknown(id, f.PrimaryErr)
 	case f.Primary != nil && f.Primary.Diagnosis.Reason == ReasonHalfRepaired && !g.in.Drill: // what it lacks may be nowhere but here
-		g.put(id, Fail, ReasonHalfRepaired, fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.standing.Primary, f.Primary.Diagnosis.Detail)).
-			Cure = HalfRepairedPrimary(g.standing.Primary)
+		g.put(id, Fail, ReasonHalfRepaired, fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.ownRole.Primary, f.Primary.Diagnosis.Detail)).
+			Cure = HalfRepairedPrimary(g.ownRole.Primary)
 	case f.Primary != nil:
 		o := f.Primary.Observation
 		g.add(id, o.Writable(), fmt.Sprintf("reachable %t, writable %t", o.Reachable, o.Writable()), "the primary's own sidecar does not find it writable")
@@ -127,7 +127,7 @@ func (g *guards) errant() {
 	}
 	if g.in.Diagnosis.Reason == ReasonAhead && !g.in.Manual && f.Errant.Text != "" && !writtenBy(f.Errant.Text, f.Self.ServerUUID) {
 		g.add(id, false, set, "this node has what its source lacks, and did not write it itself: the source may have lost it: "+set).
-			Cure = fmt.Sprintf("`resilver rejoin` keeps it in an archive, and has this node follow %s without it; or promote this node", g.standing.Primary)
+			Cure = fmt.Sprintf("`resilver rejoin` keeps it in an archive, and has this node follow %s without it; or promote this node", g.ownRole.Primary)
 		return
 	}
 	if !g.in.Policy.Archives() || f.Errant.Open() != "" || f.Errant.Text == "" {

@@ -222,12 +222,12 @@ func (l *Loop) judge(obs Observation, now time.Time) {
 	l.run = l.run.next(&l.lastSeen, &obs, l.o.Began)
 	l.promoted = l.promotion.promoted(view, group.Former, &obs, l.o.Policy().Fresh)
 	before := l.diag
-	standing := RoleOf(view, l.o.Node, l.o.Policy().Fresh)
-	seen, left := obs.leading(standing.Role)
+	ownRole := RoleOf(view, l.o.Node, l.o.Policy().Fresh)
+	seen, left := obs.leading(ownRole.Role)
 	if left != nil {
 		l.memory.Fault = Stamp{}
 	}
-	l.diag, l.memory = Diagnose(l.memory, seen, primaryFacts(view, standing), now, l.o.Diagnose())
+	l.diag, l.memory = Diagnose(l.memory, seen, primaryFacts(view, ownRole), now, l.o.Diagnose())
 	if seen.Source() != nil && l.diag.Lag.Known {
 		obs.Sources[0].Lag = l.diag.Lag
 	}
@@ -250,7 +250,7 @@ func (l *Loop) judge(obs Observation, now time.Time) {
 		if doubt = l.o.Doubt(); doubt != nil {
 			l.doubt = doubt.Reason
 		}
-		l.diag = l.diag.doubted(doubt, standing.Role)
+		l.diag = l.diag.doubted(doubt, ownRole.Role)
 	}
 	if obs.Reachable {
 		station := StationOf(view, group, obs, l.past(group, now), l.o.Policy().Fresh)
@@ -258,7 +258,7 @@ func (l *Loop) judge(obs Observation, now time.Time) {
 		if l.left = l.left.at(station.Follows(), now); !l.diag.dubious() {
 			l.diag = l.diag.leftBehind(station, l.left.since, view, doubt, l.o.Policy())
 		}
-		l.remember(obs, standing)
+		l.remember(obs, ownRole)
 	} else if noData {
 		l.diag.Plain = "it has no data yet"
 		l.diag.Detail, l.diag.WayOut = l.diag.Plain, "`resilver status` there says what it waits for"
@@ -296,7 +296,7 @@ func (l *Loop) wiped(w *Wiped) (detail, wayOut string) {
 }
 
 // remember keeps what will be wanted while the server is down.
-func (l *Loop) remember(obs Observation, s Standing) {
+func (l *Loop) remember(obs Observation, s RoleVerdict) {
 	l.lastSeen = obs
 	if what, _ := l.proven.Lacks(&obs); what != l.warned && obs.Source() != nil { // the primary is never rebuilt
 		l.warned = what

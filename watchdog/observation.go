@@ -166,3 +166,9 @@ const (
 	TroubleVersion Trouble = "version"
 	TroubleOther   Trouble = "other"
 )
+
+// NeverStarted tells threads that did not come up with their server, as with damaged
+// relay logs, from threads that an operator has stopped.
+func (o *Observation) NeverStarted() bool {
+	return o.StartsReplica && o.Source() != nil && o.Source().Halted()
+}

@@ -33,7 +33,7 @@ func (r *promotion) promoted(v View, former []string, obs *Observation, fresh ti
 		return false
 	case is:
 		r.closed = false
-	case len(obs.Sources) > 0 && v.stands(fresh) && !r.gains(obs):
+	case len(obs.Sources) > 0 && v.primaryServes(fresh) && !r.gains(obs):
 		return false // its threads are stopped for a while, and its own replicas stay
 	}
 	return obs.Opened && (r.closed || !was)

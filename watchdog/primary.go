@@ -34,7 +34,7 @@ func NextPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
 	if was.Fresh(fresh) && was.Reachable && was.Writable && !v.Primary.Names(was) && v.feeds(was, fresh) {
 		return recordOf(was) // the same node, whose server has got another id
 	}
-	if v.Primary.By != "" && v.stands(fresh) {
+	if v.Primary.By != "" && v.primaryServes(fresh) {
 		if len(v.followersNow(was, fresh)) > 0 {
 			return recordOf(was) // what an operator said has come true: from now on it may be left again
 		}
@@ -106,8 +106,8 @@ func (v View) Leaders(fresh time.Duration) []string {
 	})
 }
 
-// stands says that the recorded primary is there, and accepts writes.
-func (v View) stands(fresh time.Duration) bool {
+// primaryServes says that the recorded primary is there, and accepts writes.
+func (v View) primaryServes(fresh time.Duration) bool {
 	if v.Primary == nil {
 		return false
 	}

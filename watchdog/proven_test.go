@@ -42,7 +42,7 @@ func TestNewerServers(t *testing.T) {
 		var log bytes.Buffer
 		l := &Loop{o: LoopOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
 		for range 3 {
-			l.remember(in.Facts.Self, Standing{})
+			l.remember(in.Facts.Self, RoleVerdict{})
 		}
 		if got := strings.Count(log.String(), "level=WARN"); (got == 1) != (c.like != "") || got > 1 {
 			t.Errorf("%s: %d warnings: %s", c.version, got, log.String())

@@ -26,7 +26,7 @@ func (g *guards) provisions() {
 		g.unknown(id, why)
 		return
 	}
-	value := "empty; the primary is " + g.standing.Primary
+	value := "empty; the primary is " + g.ownRole.Primary
 	if why != "" {
 		value = "refused"
 	}
@@ -47,8 +47,8 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 		return "it replicates from " + f.Self.Sources[0].Address() + ": a replica is rebuilt without --provision", true
 	case len(f.Self.Attached) > 0:
 		return "other servers replicate from it: " + strings.Join(f.Self.Attached, ", "), true
-	case g.standing.Primary == "":
-		return g.standing.Why, false
+	case g.ownRole.Primary == "":
+		return g.ownRole.Why, false
 	}
 	return obstacle(
 		topic{"the server is not empty", f.Provision.Foreign},

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// joining is the standing of a node that is to follow the primary on record.
-func (v View) joining(s Standing, fresh time.Duration) Standing {
+// joining is the role of a node that is to follow the primary on record.
+func (v View) joining(s RoleVerdict, fresh time.Duration) RoleVerdict {
 	n := v.Nodes[v.Self]
 	switch {
 	case s.Role == RolePrimary:
 		return s
 	case v.Primary == nil:
-		return Standing{RoleUnknown, "", "the group has not agreed on a primary yet: " + s.Why}
+		return RoleVerdict{RoleUnknown, "", "the group has not agreed on a primary yet: " + s.Why}
 	case !n.Fresh(fresh) || !n.Reachable:
-		return Standing{RoleUnknown, "", "no fresh report of this node itself"}
+		return RoleVerdict{RoleUnknown, "", "no fresh report of this node itself"}
 	case v.Primary.Names(n):
-		return Standing{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
+		return RoleVerdict{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
 	case n.Writable:
-		return Standing{RoleUnknown, "", "it accepts writes, but the primary is " + v.Primary.Node}
-	case !v.stands(fresh):
-		return Standing{RoleUnknown, "", fmt.Sprintf("the primary %s does not answer, or accepts no writes", v.Primary.Node)}
+		return RoleVerdict{RoleUnknown, "", "it accepts writes, but the primary is " + v.Primary.Node}
+	case !v.primaryServes(fresh):
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("the primary %s does not answer, or accepts no writes", v.Primary.Node)}
 	}
-	return Standing{RoleReplica, v.Primary.Node, fmt.Sprintf("it is to follow %s, the group's primary since %s", v.Primary.Node, v.Primary.Since)}
+	return RoleVerdict{RoleReplica, v.Primary.Node, fmt.Sprintf("it is to follow %s, the group's primary since %s", v.Primary.Node, v.Primary.Since)}
 }
 
 // Rejoining are the facts of a node that is to follow the primary.
@@ -54,7 +54,7 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 	j := f.Rejoin
 	switch last := slices.IndexFunc(in.Lease.History, func(r Record) bool { return r.Node == in.View.Self && r.ID != in.Holding && r.Rebuilds() }); {
 	case j.Lacks.Text != "":
-		return false, fmt.Sprintf("%s has purged logs that this node lacks: %s", in.standingOf().Primary, j.Lacks.Text)
+		return false, fmt.Sprintf("%s has purged logs that this node lacks: %s", in.ownRole().Primary, j.Lacks.Text)
 	case j.Crash.Text != "":
 		return false, j.Crash.Text
 	case f.Errant.Text == "" && f.Strays.GTIDs == "":
@@ -77,7 +77,7 @@ const withoutCopy = "where encryption forbids a copy, give this server the prima
 // follows are the guards of a node that simply follows the primary from now on.
 func (g *guards) follows() {
 	f := g.in.Facts
-	if f == nil || g.standing.Role == RoleUnknown { // of which nothing else can be said
+	if f == nil || g.ownRole.Role == RoleUnknown { // of which nothing else can be said
 		return
 	}
 	g.primaryAlive()

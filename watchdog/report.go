@@ -129,7 +129,7 @@ func (l *Loop) health(progress *Progress) Health {
 }
 
 // primaryFacts is what the reports say of where the primary stands, and of the way to it.
-func primaryFacts(v View, s Standing) PrimaryFacts {
+func primaryFacts(v View, s RoleVerdict) PrimaryFacts {
 	n, ok := v.Nodes[s.Primary]
 	if !ok || !n.Reachable || n.Node == v.Self {
 		return PrimaryFacts{}

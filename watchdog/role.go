@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Standing is the role of a node with the primary that it was judged by.
-type Standing struct {
+// RoleVerdict is the role of a node with the primary that it was judged by.
+type RoleVerdict struct {
 	Role    Role
 	Primary string // the primary's node name; empty where it is not known
 	Why     string // in one line: what the role rests on, or what is missing
@@ -22,36 +22,36 @@ type Standing struct {
 //
 // Who asks for the primary beside a node that has no role for the moment, as in the middle of
 // its own rebuild, takes View.Leaders.
-func RoleOf(v View, node string, fresh time.Duration) Standing {
+func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
 	n, ok := v.Nodes[node]
 	if !ok || !n.Fresh(fresh) {
-		return Standing{RoleUnknown, "", fmt.Sprintf("no fresh report of %s itself", node)}
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no fresh report of %s itself", node)}
 	}
 	if v.Primary != nil {
-		return v.standing(n, fresh)
+		return v.roleByRecord(n, fresh)
 	}
 	if w := v.which(func(_ string, n NodeView) bool { return n.Fresh(fresh) && n.Writable }); len(w) > 1 {
-		return Standing{RoleUnknown, "", "several nodes are writable: " + strings.Join(w, ", ")}
+		return RoleVerdict{RoleUnknown, "", "several nodes are writable: " + strings.Join(w, ", ")}
 	}
 	followers := followersOf(v, n)
 	switch {
 	case v.heads(n) && len(followers) > 0:
-		return Standing{RolePrimary, node, "replicated from by " + strings.Join(followers, ", ")}
+		return RoleVerdict{RolePrimary, node, "replicated from by " + strings.Join(followers, ", ")}
 	case n.Writable && len(followers) > 0:
-		return Standing{RolePrimary, node, "writable, and replicated from by " + strings.Join(followers, ", ")}
+		return RoleVerdict{RolePrimary, node, "writable, and replicated from by " + strings.Join(followers, ", ")}
 	case n.Writable && v.heads(n):
-		return Standing{RolePrimary, node, "writable, with no source"}
+		return RoleVerdict{RolePrimary, node, "writable, with no source"}
 	case v.heads(n):
-		return Standing{RoleUnknown, "", "neither writable nor a replica of anything"}
+		return RoleVerdict{RoleUnknown, "", "neither writable nor a replica of anything"}
 	}
 	return sourceChain(v, n, fresh)
 }
 
-func (in Input) standingOf() Standing { return StandingFor(in.View, in.Wish, in.Policy) }
+func (in Input) ownRole() RoleVerdict { return OwnRoleOf(in.View, in.Wish, in.Policy) }
 
-// StandingFor is this node's role and primary. An empty node that is to be
+// OwnRoleOf is this node's role and primary. An empty node that is to be
 // provisioned has no role yet, and the primary is the one that it will follow.
-func StandingFor(v View, w Wish, p Policy) Standing {
+func OwnRoleOf(v View, w Wish, p Policy) RoleVerdict {
 	s := RoleOf(v, v.Self, p.Fresh)
 	if w.Rejoin {
 		return v.joining(s, p.Fresh)
@@ -60,43 +60,43 @@ func StandingFor(v View, w Wish, p Policy) Standing {
 		return s
 	}
 	primary, why := primaryBeside(v, p)
-	return Standing{RoleUnknown, primary, why}
+	return RoleVerdict{RoleUnknown, primary, why}
 }
 
-// standing is a node's role where the group knows which server is the primary. A server
+// roleByRecord is a node's role where the group knows which server is the primary. A server
 // that accepts writes and follows nobody is never a replica, whatever the group says.
-func (v View) standing(n NodeView, fresh time.Duration) Standing {
+func (v View) roleByRecord(n NodeView, fresh time.Duration) RoleVerdict {
 	followers := followersOf(v, n)
 	switch {
 	case v.Primary.Names(n) && (n.Channels == 0 || n.Writable):
-		return Standing{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
+		return RoleVerdict{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
 	case n.Channels == 0 && n.Writable:
-		return Standing{RoleUnknown, "", "it accepts writes and follows nobody, but the primary is " + v.Primary.Node}
+		return RoleVerdict{RoleUnknown, "", "it accepts writes and follows nobody, but the primary is " + v.Primary.Node}
 	case n.Channels == 0 && len(followers) > 0:
-		return Standing{RoleUnknown, "", fmt.Sprintf("%s follow it, but the primary is %s", strings.Join(followers, ", "), v.Primary.Node)}
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s follow it, but the primary is %s", strings.Join(followers, ", "), v.Primary.Node)}
 	case n.Channels == 0:
-		return Standing{RoleUnknown, "", "neither writable nor a replica of anything"}
+		return RoleVerdict{RoleUnknown, "", "neither writable nor a replica of anything"}
 	case n.Writable && n.Halted:
-		return Standing{RoleUnknown, "", "it accepts writes and does not replicate, but the primary is " + v.Primary.Node}
+		return RoleVerdict{RoleUnknown, "", "it accepts writes and does not replicate, but the primary is " + v.Primary.Node}
 	}
 	s := sourceChain(v, n, fresh)
 	if s.Role == RoleReplica && !v.Primary.Names(v.Nodes[s.Primary]) {
-		return Standing{RoleUnknown, "", fmt.Sprintf("it replicates from %s, but the primary is %s", s.Primary, v.Primary.Node)}
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("it replicates from %s, but the primary is %s", s.Primary, v.Primary.Node)}
 	}
 	return s
 }
 
 // sourceChain follows n's source to the end, which must be one other node
 // that is alive, fresh and writable.
-func sourceChain(v View, n NodeView, fresh time.Duration) Standing {
+func sourceChain(v View, n NodeView, fresh time.Duration) RoleVerdict {
 	at := n
 	for range v.Nodes {
 		next, ok := sourceOf(v, at)
 		if !ok {
-			return Standing{RoleUnknown, "", fmt.Sprintf("%s's source %s is no node of this cluster", at.Node, at.SourceAddress) + ifPrimary(at)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s's source %s is no node of this cluster", at.Node, at.SourceAddress) + ifPrimary(at)}
 		}
 		if next.Node == n.Node {
-			return Standing{RoleUnknown, "", "its source chain is a circle" + ifPrimary(at)}
+			return RoleVerdict{RoleUnknown, "", "its source chain is a circle" + ifPrimary(at)}
 		}
 		if !v.heads(next) {
 			at = next
@@ -104,15 +104,15 @@ func sourceChain(v View, n NodeView, fresh time.Duration) Standing {
 		}
 		switch {
 		case !next.Fresh(fresh):
-			return Standing{RoleUnknown, "", fmt.Sprintf("no fresh report of %s, the end of its source chain; is its sidecar down?", next.Node)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no fresh report of %s, the end of its source chain; is its sidecar down?", next.Node)}
 		case !next.Reachable:
-			return Standing{RoleUnknown, "", fmt.Sprintf("%s, the end of its source chain, does not answer its sidecar", next.Node)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s, the end of its source chain, does not answer its sidecar", next.Node)}
 		case !next.Writable:
-			return Standing{RoleUnknown, "", fmt.Sprintf("%s, the end of its source chain, is not writable", next.Node)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s, the end of its source chain, is not writable", next.Node)}
 		}
-		return Standing{RoleReplica, next.Node, fmt.Sprintf("replicates from %s, which is alive and writable", next.Node)}
+		return RoleVerdict{RoleReplica, next.Node, fmt.Sprintf("replicates from %s, which is alive and writable", next.Node)}
 	}
-	return Standing{RoleUnknown, "", "its source chain does not end"}
+	return RoleVerdict{RoleUnknown, "", "its source chain does not end"}
 }
 
 // sourceOf finds the node that n replicates from: by server_uuid once it has

@@ -34,7 +34,7 @@ type Aside struct {
 // budgets, cooldown, breaker and the fault do not matter. All that the present
 // server has must reach the old one by replication.
 func decideRollback(in Input, now time.Time) Decision {
-	g := guards{in: in, now: now, standing: RoleOf(in.View, in.View.Self, in.Policy.Fresh)}
+	g := guards{in: in, now: now, ownRole: RoleOf(in.View, in.View.Self, in.Policy.Fresh)}
 	g.settings()
 	g.role()
 	g.lease()

@@ -21,7 +21,7 @@ type Serving struct {
 	Diagnosis   Diagnosis
 	Doubt       string // a reason to doubt its data, also where the source is away and Diagnosis says so
 	Progress    *Progress
-	Standing    Standing
+	OwnRole     RoleVerdict
 	Unconfirmed string // why this node may be the primary no more, whatever is recorded here
 	view        View
 }
@@ -48,14 +48,14 @@ func (l *Loop) Serving() Serving {
 		s.Observation = l.lastSeen
 	}
 	s.Doubt = doubtOf(l.doubt, s.Observation.Source())
-	s.Standing = standingFor(view, l.o.Node, s.Fresh, s.Observation.Writable())
+	s.OwnRole = roleForWriters(view, l.o.Node, s.Fresh, s.Observation.Writable())
 	return s
 }
 
-// standingFor is RoleOf for who wants to write, and this node is as writable as it was
+// roleForWriters is RoleOf for who wants to write, and this node is as writable as it was
 // last seen. Where others are replicas that can be written to by mistake, writes still
 // belong to the primary: without this, one read_only that is off would end them all.
-func standingFor(v View, node string, fresh time.Duration, writable bool) Standing {
+func roleForWriters(v View, node string, fresh time.Duration, writable bool) RoleVerdict {
 	nodes := maps.Clone(v.Nodes)
 	for name, n := range nodes {
 		n.Writable = name == node && writable || name != node && n.Writable && (v.Primary != nil || !v.isLeaf(n))
@@ -79,8 +79,8 @@ func (s *Serving) NotPrimary() string {
 	switch {
 	case closed != "":
 		return closed
-	case s.Standing.Role != RolePrimary:
-		return "not the primary: " + s.Standing.Why
+	case s.OwnRole.Role != RolePrimary:
+		return "not the primary: " + s.OwnRole.Why
 	case !s.Observation.Writable():
 		return "the primary, but read-only"
 	}
@@ -93,7 +93,7 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 	if closed := s.closed(); closed != "" {
 		return closed
 	}
-	if s.Standing.Role == RolePrimary || len(s.Observation.Sources) == 0 {
+	if s.OwnRole.Role == RolePrimary || len(s.Observation.Sources) == 0 {
 		return "not a replica"
 	}
 	if s.Observation.Full() || s.Trouble == TroubleFull { // a primary stays: no other node takes its writes

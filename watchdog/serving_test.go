@@ -11,7 +11,7 @@ func TestServing(t *testing.T) {
 	replica := func(change func(*Serving)) Serving {
 		s := Serving{
 			Node: "db2", Now: clock(60), Fresh: 8 * time.Second, MaxLag: 10 * time.Second, Observation: seen(),
-			Diagnosis: Diagnosis{Class: ClassHealthy}, Standing: Standing{Role: RoleReplica, Primary: "db1", Why: "replicates from db1"},
+			Diagnosis: Diagnosis{Class: ClassHealthy}, OwnRole: RoleVerdict{Role: RoleReplica, Primary: "db1", Why: "replicates from db1"},
 		}
 		s.Observation.At = clock(59)
 		if change != nil {
@@ -21,7 +21,7 @@ func TestServing(t *testing.T) {
 	}
 	primary := func(change func(*Serving)) Serving {
 		return replica(func(s *Serving) {
-			s.Standing = Standing{Role: RolePrimary, Primary: "db2"}
+			s.OwnRole = RoleVerdict{Role: RolePrimary, Primary: "db2"}
 			s.Observation.Sources, s.Observation.ReadOnly, s.Observation.SuperReadOnly = nil, false, false
 			if change != nil {
 				change(s)
@@ -45,7 +45,7 @@ func TestServing(t *testing.T) {
 		"a healthy replica":            {replica(nil), yes, "not the primary: replicates from db1"},
 		"the primary":                  {primary(nil), "not a replica", yes},
 		"a primary that is read-only":  {primary(func(s *Serving) { s.Observation.ReadOnly = true }), "not a replica", "read-only"},
-		"two writable nodes":           {primary(func(s *Serving) { s.Standing = Standing{Role: RoleUnknown, Why: "several nodes are writable"} }), "not a replica", "several nodes"},
+		"two writable nodes":           {primary(func(s *Serving) { s.OwnRole = RoleVerdict{Role: RoleUnknown, Why: "several nodes are writable"} }), "not a replica", "several nodes"},
 		"an old look":                  {replica(func(s *Serving) { s.Observation.At = clock(30) }), "not answered for 30s", "not answered for 30s"},
 		"a dead server":                {replica(func(s *Serving) { s.Observation.Reachable = false }), "does not answer", "does not answer"},
 		"closed to clients":            {replica(func(s *Serving) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
@@ -100,7 +100,7 @@ func TestNoCandidateInTheMiddleOfARebuild(t *testing.T) {
 		"half repaired":     {nil, ReasonHalfRepaired, "half repaired"},
 		"a drill":           {&Progress{Trigger: TriggerDrill, Step: StepStage}, "", ""},
 	} {
-		s := Serving{Now: clock(1), Fresh: time.Minute, Observation: seen(), Standing: Standing{Role: RoleReplica}, Progress: c.progress, Diagnosis: Diagnosis{Reason: c.reason}}
+		s := Serving{Now: clock(1), Fresh: time.Minute, Observation: seen(), OwnRole: RoleVerdict{Role: RoleReplica}, Progress: c.progress, Diagnosis: Diagnosis{Reason: c.reason}}
 		s.Observation.At = clock(0)
 		s.Observation.Sources[0].Lag = Lag{Known: true}
 		if got := s.NotCandidate(time.Minute); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
@@ -150,7 +150,7 @@ func TestWhoIsBetter(t *testing.T) {
 // TestServingSaysNothingOfTheData: who asks may be anybody, and the message of an
 // error may hold a row.
 func TestServingSaysNothingOfTheData(t *testing.T) {
-	s := Serving{Now: clock(1), Fresh: time.Minute, Observation: seen(), Standing: Standing{Role: RoleReplica},
+	s := Serving{Now: clock(1), Fresh: time.Minute, Observation: seen(), OwnRole: RoleVerdict{Role: RoleReplica},
 		Diagnosis: Diagnosis{Class: ClassDivergent, Reason: "duplicate-key", Detail: "Duplicate entry 'alice' for key", Evidence: Evidence{Message: "alice"}}}
 	s.Observation.At = clock(0)
 	s.Observation.Sources[0].Applier = ThreadStatus{Running: ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}

@@ -93,5 +93,5 @@ func (s *simulation) followed() bool {
 // rests says that the primary looks like a replica that is looked after: its source is left
 // configured, and lives on, and no other server has come to follow it.
 func (s *simulation) rests() bool {
-	return s.record != nil && s.record.Node != s.primary.name && s.primary.source != nil && !s.reports[s.primary.name].Promoted && s.view("").stands(simPolicy.Fresh)
+	return s.record != nil && s.record.Node != s.primary.name && s.primary.source != nil && !s.reports[s.primary.name].Promoted && s.view("").primaryServes(simPolicy.Fresh)
 }

@@ -116,8 +116,8 @@ func befalls(t *testing.T, nodes int, steps []step, kind int, pause time.Duratio
 // stillFor is for how many looks nothing changes where nothing will.
 const stillFor = 25
 
-// stand is what changes on the way to an end.
-func (s *succession) stand() (out string) {
+// describe is what changes on the way to an end.
+func (s *succession) describe() (out string) {
 	for _, n := range s.nodes {
 		out += fmt.Sprint(n.down, n.open, n.source, n.runs, n.id, n.ahead, " ")
 	}
@@ -129,7 +129,7 @@ func (s *succession) settle(asked map[string]int) {
 	for cures := 0; s.wrong == ""; cures++ {
 		for still, was := 0, ""; still < stillFor && (still < 4 || !s.whole()); still++ {
 			s.pass(s.t.Context())
-			if now := s.stand(); now != was {
+			if now := s.describe(); now != was {
 				still, was = 0, now
 			}
 		}

@@ -274,7 +274,7 @@ func (n *heirServer) Gather(_ context.Context, v View, w Wish) Facts {
 	f := *broken().Facts
 	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), none, nil
 	f.Rejoin = Rejoining{Lacks: none, Crash: none, Undo: none}
-	primary := n.node(StandingFor(v, w, successionPolicy).Primary)
+	primary := n.node(OwnRoleOf(v, w, successionPolicy).Primary)
 	if primary == nil || primary.down {
 		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", Answer{Err: "the primary does not answer"}
 		return f

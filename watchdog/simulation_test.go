@@ -150,12 +150,12 @@ func (n *simServer) look() {
 	s := n.sim
 	n.looked = s.now
 	view := s.view(n.name)
-	standing := RoleOf(view, n.name, simPolicy.Fresh)
-	seen, left := n.observe().leading(standing.Role)
+	ownRole := RoleOf(view, n.name, simPolicy.Fresh)
+	seen, left := n.observe().leading(ownRole.Role)
 	if left != nil {
 		n.memory.Fault = Stamp{}
 	}
-	n.diag, n.memory = Diagnose(n.memory, seen, primaryFacts(view, standing), s.now, DiagnoseConfig{MaxLag: 30 * time.Second, Stable: 10 * time.Second})
+	n.diag, n.memory = Diagnose(n.memory, seen, primaryFacts(view, ownRole), s.now, DiagnoseConfig{MaxLag: 30 * time.Second, Stable: 10 * time.Second})
 	if r := n.diag.cure(); r == RungNone || r == RungWait {
 		return
 	}
@@ -164,7 +164,7 @@ func (n *simServer) look() {
 	n.refused = guardIDs(Failing(d.Guards))
 	switch {
 	case d.Rung.Mild() && d.WouldAct:
-		n.mend(d.Rung, standing.Primary)
+		n.mend(d.Rung, ownRole.Primary)
 	case d.Rung == RungRebuild && len(Failing(d.Guards)) == 0:
 		in.Facts = n.facts()
 		if d = Decide(in, s.now); d.WouldAct {

@@ -76,7 +76,7 @@ func (g *guards) onlyHere() {
 		guard.Reason += "; " + f.Strays.Waits
 		guard.Cure = cmp.Or(f.Strays.WayOut, guard.Cure)
 	case g.in.Rejoin:
-		guard.Cure = fmt.Sprintf("`resilver rejoin` keeps them in an archive, takes them back here, and has this node follow %s; `policy.errant: archive` does that by itself", g.standing.Primary)
+		guard.Cure = fmt.Sprintf("`resilver rejoin` keeps them in an archive, takes them back here, and has this node follow %s; `policy.errant: archive` does that by itself", g.ownRole.Primary)
 	case g.in.Rollback:
 		guard.Cure = "replay them at the primary under their own GTIDs (MySQL), or `resilver rebuild`; see docs/errant.md"
 	}

@@ -60,8 +60,8 @@ func (g *guards) wipesFirst(cs []Candidate) {
 	switch {
 	case len(healthy) < 2:
 		why = "fewer than two other nodes are healthy and whole by their own sidecars: " + orNone(healthy)
-	case !slices.Contains(healthy, g.standing.Primary):
-		why = fmt.Sprintf("the primary %s is not healthy and whole by its own sidecar", orText(g.standing.Primary))
+	case !slices.Contains(healthy, g.ownRole.Primary):
+		why = fmt.Sprintf("the primary %s is not healthy and whole by its own sidecar", orText(g.ownRole.Primary))
 	case donor < 0 || !slices.Contains(healthy, cs[donor].Name):
 		why = "no donor fits that is healthy and whole by its own sidecar"
 	}
@@ -81,8 +81,8 @@ func (g *guards) unwipeable(f *Facts) string {
 		return g.in.Wiped.Words() + "; run `resilver rebuild` without --wipe-first"
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld does not answer, so what exists only here is not known"
-	case g.standing.Role != RoleReplica:
-		return "this node is not known to be a replica: " + g.standing.Why
+	case g.ownRole.Role != RoleReplica:
+		return "this node is not known to be a replica: " + g.ownRole.Why
 	case f.Self.Writable():
 		return "this server is writable"
 	case len(attached) > 0:

@@ -42,7 +42,7 @@ func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) e
 	case r.password.IsZero():
 		err = errors.New("the source's password is not known: name the account in mysql.replication")
 	default:
-		_, err = r.comparison(r.standing().Primary, compare.Options{Patience: guardPatience}).Tables(ctx)
+		_, err = r.comparison(r.ownRole().Primary, compare.Options{Patience: guardPatience}).Tables(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: verify.checksum: %w", errCancelled, err)

@@ -23,7 +23,7 @@ import (
 // lookFirst takes the first look, and gives a donor up that falls short before
 // anything is copied from it.
 func (r *Rebuild) lookFirst(ctx context.Context) error {
-	primary := r.standing().Primary
+	primary := r.ownRole().Primary
 	first, err := r.structure(ctx, primary)
 	if errors.Is(err, watchdog.ErrOlder) {
 		r.log.Warn("the copy is not held against the primary's tables", "primary", primary, "error", err)
@@ -94,7 +94,7 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 // sets counts GTID sets for this rebuild, also while its own server is dead.
 func (r *Rebuild) sets() gtids.Sets {
 	if r.facts.Down != nil {
-		return gtids.By(r.o.Peers, r.standing().Primary)
+		return gtids.By(r.o.Peers, r.ownRole().Primary)
 	}
 	return r.o.Server
 }

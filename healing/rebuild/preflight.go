@@ -34,7 +34,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 	}
 	err = r.note(func(j *journal.Journal) {
 		j.Live, j.Was, j.Staging = r.place.Live.Ref, r.place.Live, r.o.StagingDir
-		j.UUID, j.Primary = facts.Self.ServerUUID, r.standing().Primary
+		j.UUID, j.Primary = facts.Self.ServerUUID, r.ownRole().Primary
 		j.Alone = j.Rejoin && len(facts.Self.Sources) == 0
 	})
 	if err == nil && r.j.Rewind != nil {

@@ -13,10 +13,10 @@ import (
 	"resilver/watchdog"
 )
 
-// standing is this node's role, and the primary that it is judged by. Between stop and
+// ownRole is this node's role, and the primary that it is judged by. Between stop and
 // verify the node has none: then presentPrimary finds the primary.
-func (r *Rebuild) standing() watchdog.Standing {
-	return watchdog.StandingFor(r.o.Cluster.View(), r.wish(), r.o.Policy())
+func (r *Rebuild) ownRole() watchdog.RoleVerdict {
+	return watchdog.OwnRoleOf(r.o.Cluster.View(), r.wish(), r.o.Policy())
 }
 
 // leaders names the nodes that are the primary now, without the empty one that is to be
@@ -136,7 +136,7 @@ func (r *Rebuild) samePrimary(ctx context.Context) error {
 // belowPrimary: the view must still show this node as a replica that no node follows, or as
 // the empty server that it was, and the same primary.
 func (r *Rebuild) belowPrimary() error {
-	s, empty := r.standing(), r.mode().empty
+	s, empty := r.ownRole(), r.mode().empty
 	switch {
 	case !empty && s.Role == watchdog.RolePrimary:
 		return fmt.Errorf("%w: this node is the primary: %s", errChanged, s.Why)

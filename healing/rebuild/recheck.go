@@ -35,7 +35,7 @@ func (r *Rebuild) guards(ctx context.Context, matters func(watchdog.Guard) bool)
 		}
 		switch {
 		case r.j.Rejoin && d.Rung == watchdog.RungFollow:
-			return facts, fmt.Errorf("%w: it can simply follow %s now", errCancelled, r.standing().Primary)
+			return facts, fmt.Errorf("%w: it can simply follow %s now", errCancelled, r.ownRole().Primary)
 		case r.j.Rewind != nil && !d.Rewinds:
 			return facts, fmt.Errorf("%w: %s", errCopies, watchdog.Few(d.Warnings))
 		}

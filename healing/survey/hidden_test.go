@@ -85,7 +85,7 @@ func holding(t *testing.T) (*Survey, watchdog.Observation, *others) {
 
 // errant is what a look finds that only this node has.
 func errant(t *testing.T, s *Survey, self watchdog.Observation, primary watchdog.PeerState) string {
-	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: watchdog.Standing{Role: watchdog.RoleReplica, Primary: "p"}}
+	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Primary: "p"}}
 	g.f.Self, g.f.Primary = self, &primary
 	g.compare()
 	if g.f.Errant.Open() != "" {
@@ -164,7 +164,7 @@ func TestRefusedForWhatNobodyKnows(t *testing.T) {
 	db3.Sources = []watchdog.SourceStatus{{UUID: "server-id:2", Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: 1236,
 		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	logs(t, db3.Datadir, 1)
-	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: watchdog.Standing{Primary: "db2"}}
+	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: watchdog.RoleVerdict{Primary: "db2"}}
 	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, watchdog.AnswerOf("", nil)
 	g.rejoins()
 	if why := g.f.Rejoin.Lacks.Open(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {

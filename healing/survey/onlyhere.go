@@ -17,7 +17,7 @@ func (s *Survey) OnlyHere(ctx context.Context, v watchdog.View, known watchdog.S
 	defer cancel()
 	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.RoleOf(v, v.Self, s.Policy().Fresh), sets: s.Server}
 	if g.role.Primary == "" { // it is to follow one, and does not yet
-		g.role, g.rejoin = watchdog.StandingFor(v, watchdog.Wish{Rejoin: true}, s.Policy()), true
+		g.role, g.rejoin = watchdog.OwnRoleOf(v, watchdog.Wish{Rejoin: true}, s.Policy()), true
 	}
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		return known, errors.New(g.f.Self.Err)

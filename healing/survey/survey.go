@@ -66,7 +66,7 @@ type Survey struct {
 func (s *Survey) Gather(ctx context.Context, v watchdog.View, w watchdog.Wish) watchdog.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.StandingFor(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
+	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.OwnRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
 	g.sets = s.Server
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		g.sets = gtids.By(s.Peers, g.role.Primary)
@@ -151,7 +151,7 @@ type gathering struct {
 	s     *Survey
 	ctx   context.Context
 	view  watchdog.View
-	role  watchdog.Standing
+	role  watchdog.RoleVerdict
 	root  string // the datadir, once it is known to be fit for an exchange
 	sets  gtids.Sets
 	last  *mysqld.Last // of a dead server; nil for one that answers

@@ -12,7 +12,7 @@ import (
 
 // well are the facts of a replica to which nothing is wrong.
 func well() Facts {
-	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: watchdog.Standing{Role: watchdog.RoleReplica, Primary: "db1"},
+	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Primary: "db1"},
 		Server: watchdog.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"}, Health: watchdog.Diagnosis{Class: watchdog.ClassHealthy},
 		Denied: "account may not", Guards: []watchdog.Guard{{ID: "role-known", Verdict: watchdog.Pass, Value: "replica"}, {ID: "mode", Verdict: watchdog.Pass}},
 		Settings: map[string]string{"server_id": "2", "sql_mode": "A,B"},

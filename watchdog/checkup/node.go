@@ -17,7 +17,7 @@ type Facts struct {
 	Socket  string // of its mysqld
 	Observe bool   // policy.mode is observe
 	Quorum  bool
-	Role    watchdog.Standing
+	Role    watchdog.RoleVerdict
 	Server  watchdog.Observation
 	Health  watchdog.Diagnosis
 	// Grants are the statements that give the sidecar's account what it lacks.

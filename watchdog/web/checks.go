@@ -29,7 +29,7 @@ func (o Options) checks(mux *http.ServeMux) {
 		"/primary": func(_ context.Context, s *watchdog.Serving, _ time.Duration) string { return s.NotPrimary() },
 		"/replica": func(_ context.Context, s *watchdog.Serving, lag time.Duration) string { return s.NotReplica(lag) },
 		"/ready": func(_ context.Context, s *watchdog.Serving, lag time.Duration) string {
-			if s.Standing.Role == watchdog.RolePrimary {
+			if s.OwnRole.Role == watchdog.RolePrimary {
 				return s.NotPrimary()
 			}
 			return s.NotReplica(lag)
@@ -43,7 +43,7 @@ func (o Options) checks(mux *http.ServeMux) {
 	} {
 		answer := func(w http.ResponseWriter, r *http.Request) {
 			s := o.Node.Serving()
-			a := check{Node: s.Node, Role: s.Standing.Role}
+			a := check{Node: s.Node, Role: s.OwnRole.Role}
 			if a.Role != watchdog.RolePrimary {
 				a.LagSeconds = s.Lag().Seconds()
 			}

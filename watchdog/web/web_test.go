@@ -47,7 +47,7 @@ func (n *node) History(context.Context) ([]watchdog.Record, error) {
 
 func (n *node) Serving() watchdog.Serving {
 	running := watchdog.ThreadStatus{Running: watchdog.ThreadRunning, Message: n.said, State: n.said}
-	return watchdog.Serving{Node: "db2", Now: time.Now(), Fresh: time.Minute, MaxLag: 10 * time.Second, Standing: watchdog.Standing{Role: watchdog.RoleReplica, Why: "follows db1"},
+	return watchdog.Serving{Node: "db2", Now: time.Now(), Fresh: time.Minute, MaxLag: 10 * time.Second, OwnRole: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Why: "follows db1"},
 		Diagnosis:   watchdog.Diagnosis{Reason: n.reason, Detail: n.said, Evidence: watchdog.Evidence{Message: n.said}},
 		Observation: watchdog.Observation{At: time.Now(), Reachable: true, Sources: []watchdog.SourceStatus{{Receiver: running, Applier: running, Lag: watchdog.Lag{Behind: n.lag, Known: true}}}}}
 }

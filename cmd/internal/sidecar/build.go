@@ -265,7 +265,7 @@ func (s *Sidecar) observed(obs watchdog.Observation, diag watchdog.Diagnosis, d 
 	s.metrics.inTouch(s.cutOff())
 	s.metrics.expects(s.expected())
 	view, fresh := s.gossip.View(), s.fresh()
-	s.metrics.stands(watchdog.RoleOf(view, s.cfg.Node.Name, fresh).Role)
+	s.metrics.showRole(watchdog.RoleOf(view, s.cfg.Node.Name, fresh).Role)
 	serving := s.loop.Serving()
 	leads := serving.NotPrimary() == "" // which a majority has confirmed since the server's start
 	s.metrics.serves(leads)

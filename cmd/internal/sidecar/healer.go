@@ -156,7 +156,7 @@ const bootTimeout = 5 * time.Minute
 func (s *Sidecar) fresh() time.Duration { return 3*s.cfg.Probe.Interval + 5*time.Second }
 
 // roleOf is the part that a node has in the cluster, as this one sees it.
-func (s *Sidecar) roleOf(node string) watchdog.Standing {
+func (s *Sidecar) roleOf(node string) watchdog.RoleVerdict {
 	return watchdog.RoleOf(s.gossip.View(), node, s.fresh())
 }
 

@@ -72,7 +72,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	build := gauge("resilver_build_info", "The version that runs.", "version", "goversion")
 	build.WithLabelValues(version, runtime.Version()).Set(1)
 	r.MustRegister(m.rebuilds, m.drills, m.steps, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m.stands(watchdog.RoleUnknown)
+	m.showRole(watchdog.RoleUnknown)
 	for _, c := range watchdog.Classes() {
 		m.class.WithLabelValues(string(c)).Set(0)
 	}
@@ -103,8 +103,8 @@ func (m *metrics) lease(held func() bool) {
 // which nothing is left to ask.
 func (m *metrics) expects(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
 
-// stands shows the node's role.
-func (m *metrics) stands(role watchdog.Role) {
+// showRole shows the node's role.
+func (m *metrics) showRole(role watchdog.Role) {
 	for _, r := range []watchdog.Role{watchdog.RolePrimary, watchdog.RoleReplica, watchdog.RoleUnknown} {
 		m.role.WithLabelValues(string(r)).Set(truth(r == role))
 	}
