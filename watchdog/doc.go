@@ -5,22 +5,22 @@
 //
 // Where to look:
 //   - diagnose_verdict.go: what one look means; diagnose.go: what it means after those
-//     before. errors.go, errors_*.go: each error of replication, by its number;
+//     before. errortable.go, errors_*.go: each error of replication, by its number;
 //     reasontable.go: what a reason comes to, and its cures.
 //   - role.go, primary.go: who the primary is, by reports and by the group's record.
 //   - decide.go: what is done, by the guards of guardrows.go, which guards.go and
 //     guards_*.go judge. What only servers and disks can tell is a field of Facts, filled
 //     by healing/survey.
 //   - ladder.go: which cure has its turn; cures.go: which there are, and what became of those
-//     that were tried. mildcures.go tries those without a copy, by healing/threads.
-//   - repairs.go: whether single rows are repaired before any copy, which healing/rebuild
+//     that were tried. loop_cure.go tries those without a copy, by healing/threads.
+//   - repair_decide.go: whether single rows are repaired before any copy, which healing/rebuild
 //     does, like all that needs the lease.
 //   - between.go: what a server is between two roles, and what is done about it.
 //     oldprimary_close.go closes an old primary that came back and accepts writes; rejoin.go is
 //     about a server that is to follow the present one, rejoin_follow.go has it do so, by
 //     healing/threads.
-//   - loop.go: the loop that goes through all of this; attempt.go: how it begins a rebuild.
-//   - whole.go: what a node is good for whose data are in doubt; serving.go: what load
+//   - loop.go: the loop that goes through all of this; loop_rebuild.go: how it begins a rebuild.
+//   - health.go: what a node is good for whose data are in doubt; serving.go: what load
 //     balancers are told.
 //
 // It speaks no SQL, opens no socket and touches no file; the small interfaces

@@ -10,7 +10,7 @@ type reasonRow struct {
 
 // Cures that several reasons have. A restart of the threads costs nothing, so it
 // comes first wherever the cause may have gone. Where single rows are at fault, the rebuild
-// repairs these first, see repairs.go.
+// repairs these first, see repair_decide.go.
 var (
 	byOperator = []Rung(nil)
 	byRestart  = []Rung{RungRestart}
