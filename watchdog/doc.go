@@ -8,7 +8,7 @@
 //     before. errortable.go, errors_*.go: each error of replication, by its number;
 //     reasontable.go: what a reason comes to, and its cures.
 //   - role.go, primary.go: who the primary is, by reports and by the group's record.
-//   - decide.go: what is done, by the guards of guardrows.go, which guards.go and
+//   - decide.go: what is done, by the guards of guardtable.go, which guards.go and
 //     guards_*.go judge. What only servers and disks can tell is a field of Facts, filled
 //     by healing/survey.
 //   - ladder.go: which cure has its turn; cures.go: which there are, and what became of those
