@@ -12,12 +12,12 @@
 //
 // Where to look: node.go starts and stops all of it; leases.go is what the
 // sidecar asks for, held.go a lease in this node's hand. A command goes by
-// submit.go to the leader, whose handle.go answers, in the words of wire.go. The
+// submit.go to the leader, whose handler.go answers, in the words of wire.go. The
 // machine is machine.go, its state state.go, what commands do to that
-// operations.go and, for a grant and the budgets, rules.go; primary_record.go is
+// operations.go and, for a grant and the budgets, grant.go; primary_record.go is
 // the record of the primary, and of those before it, which primary_keep.go moves.
-// formation.go and members.go form the group and keep it, lead.go and yield.go are
-// the leader's work, and instance.go, store.go and stream.go run raft on a disk and
+// formation.go and members.go form the group and keep it, lead.go and lead_transfer.go are
+// the leader's work, and raftinstance.go, store.go and stream.go run raft on a disk and
 // a network that may fail.
 //
 // It knows nothing of MySQL, decides nothing about rebuilding, and listens on

@@ -26,5 +26,5 @@
 //	marker.go, lock*.go    what keeps a server from starting
 //	ref.go, discard.go     directories named by inode, opened and removed
 //	inspect.go, mounts.go  the live datadir as it is found
-//	own.go, preserve.go    what makes a copy look like the live datadir
+//	ownership.go, preserve.go    what makes a copy look like the live datadir
 package datadir

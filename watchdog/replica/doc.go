@@ -22,7 +22,7 @@
 //   - closed.go, closed_lock.go, starts_closed.go, close_writers.go, events.go: keeping
 //     clients, writers and events out; blockers.go: who would be in the way of that.
 //   - contents.go, paths.go, donor.go, clone.go: what matters to a copy.
-//   - objects.go, foreign.go, structure.go: what was made by SQL.
+//   - objects.go, userobjects.go, structure.go: what was made by SQL.
 //   - checksum.go, checksum_table.go, snapshot.go: comparing tables.
 //   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, fill.go:
 //     writing those that a comparison has found. undo.go: taking back transactions.
