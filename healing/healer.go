@@ -20,7 +20,7 @@ type Healer struct {
 	mu      sync.Mutex
 	running *rebuild.Rebuild
 	last    watchdog.Record
-	calm    calm          // for LetGo
+	calm    calm          // for PruneNewest
 	ended   chan struct{} // a rebuild has ended: Housekeep may look
 	wait    sync.WaitGroup
 	life    context.Context // ends with the process's will to go on

@@ -31,10 +31,10 @@ func (c *calm) look(now time.Time, well bool) time.Duration {
 	return now.Sub(c.since)
 }
 
-// LetGo gives up the newest old datadir, where that is wanted (Options.Well), once
+// PruneNewest gives up the newest old datadir, where that is wanted (Options.Well), once
 // this node has been healthy for a whole day since it was set aside. A restart of
 // the sidecar begins the day anew, and so does any rebuild or rollback.
-func (h *Healer) LetGo(ctx context.Context) error {
+func (h *Healer) PruneNewest(ctx context.Context) error {
 	if h.o.Well == nil {
 		return nil
 	}
@@ -52,13 +52,13 @@ func (h *Healer) LetGo(ctx context.Context) error {
 			continue
 		}
 		asked = time.Now()
-		if err := h.letLastGo(ctx); err != nil {
+		if err := h.pruneNewest(ctx); err != nil {
 			h.o.Logger.Warn("the newest old datadir stays", "reason", err)
 		}
 	}
 }
 
-func (h *Healer) letLastGo(ctx context.Context) error {
+func (h *Healer) pruneNewest(ctx context.Context) error {
 	obs := h.o.Server.Observe(ctx)
 	if !obs.Reachable {
 		return errors.New("mysqld does not answer")

@@ -75,7 +75,7 @@ func (a *aftermath) start(state string) {
 	}}
 	ctx, cancel := context.WithCancel(context.Background())
 	a.stop = cancel
-	go func() { _ = a.h.LetGo(ctx) }()
+	go func() { _ = a.h.PruneNewest(ctx) }()
 }
 
 func (a *aftermath) after(d time.Duration, there bool) {
@@ -176,7 +176,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 
 // TestLastOldDatadirStaysByDefault: nobody looks at all.
 func TestLastOldDatadirStaysByDefault(t *testing.T) {
-	if err := (&Healer{}).LetGo(t.Context()); err != nil {
+	if err := (&Healer{}).PruneNewest(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

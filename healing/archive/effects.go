@@ -15,10 +15,10 @@ import (
 // mostNames bounds what is told of very many transactions.
 const mostNames = 50
 
-// Deeds are what these transactions do, all together: harmless only where each
+// Effects are what these transactions do, all together: harmless only where each
 // of them is.
-func (f *Found) Deeds(ctx context.Context) (binlog.Deed, error) {
-	all := binlog.Deed{Harmless: true}
+func (f *Found) Effects(ctx context.Context) (binlog.Effect, error) {
+	all := binlog.Effect{Harmless: true}
 	var idle []string // what the harmless ones do, of interest only where there are no others
 	for _, t := range f.list {
 		d, err := binlog.Describe(t, f.trail.Self.ServerID)
@@ -26,7 +26,7 @@ func (f *Found) Deeds(ctx context.Context) (binlog.Deed, error) {
 			d.Harmless, err = f.trail.forgets(ctx, d.Emptied)
 		}
 		if err != nil {
-			return binlog.Deed{}, err
+			return binlog.Effect{}, err
 		}
 		all.Partial = all.Partial || d.Partial
 		to := &all.What
@@ -91,7 +91,7 @@ var (
 
 // AllLogged is an *ImpossibleError where the logs may not have all that these
 // transactions did: replayed, they would bring less.
-func AllLogged(d binlog.Deed) error {
+func AllLogged(d binlog.Effect) error {
 	if d.Partial {
 		return &ImpossibleError{"binlog_ignore_db or binlog_do_db may have left rows out of this server's logs; its datadir has them"}
 	}

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/replica/rowlog"
 )
 
-// Deed is what a transaction does, as its own events tell.
-type Deed struct {
+// Effect is what a transaction does, as its own events tell.
+type Effect struct {
 	// What names the tables whose rows it changes, as "rows of schema.table", and
 	// its other statements by their kind and what they are about; never values.
 	What []string
@@ -35,17 +35,17 @@ type Table struct{ Schema, Table string }
 // Describe reads the events of a transaction that was found in the logs of the
 // server with this server_id. Each is looked at as bytes: a tool's text could not
 // be told from a statement's.
-func Describe(t Transaction, self uint32) (Deed, error) {
+func Describe(t Transaction, self uint32) (Effect, error) {
 	src := source{}
 	defer src.close()
-	d := deeds{harmless: true}
+	d := effects{harmless: true}
 	format := func(e event) { d.checksum = checksumBytes(e.body) }
 	err := src.events(t.Format, format)
 	for i := 0; i < len(t.Events) && err == nil; i++ {
 		err = src.events(t.Events[i], d.event)
 	}
 	if err != nil {
-		return Deed{}, fmt.Errorf("look into %s: %w", t.GTID, err)
+		return Effect{}, fmt.Errorf("look into %s: %w", t.GTID, err)
 	}
 	if len(d.what) == 0 {
 		d.what = []string{"an empty transaction"}
@@ -55,7 +55,7 @@ func Describe(t Transaction, self uint32) (Deed, error) {
 		d.harmless = false
 		d.add("what binlog_ignore_db or binlog_do_db may have left out")
 	}
-	return Deed{What: d.what, Harmless: d.harmless, Emptied: d.emptied, Removes: !d.makes, Partial: partial}, nil
+	return Effect{What: d.what, Harmless: d.harmless, Emptied: d.emptied, Removes: !d.makes, Partial: partial}, nil
 }
 
 // events shows each event of a stretch, with its body where that is short enough.
@@ -89,8 +89,8 @@ func (s *source) events(p Part, show func(event)) error {
 	return nil
 }
 
-// deeds gathers what the events of one transaction do.
-type deeds struct {
+// effects gathers what the events of one transaction do.
+type effects struct {
 	checksum int
 	what     []string
 	harmless bool
@@ -103,7 +103,7 @@ type deeds struct {
 	grouped bool
 }
 
-func (d *deeds) event(e event) {
+func (d *effects) event(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
 		d.server = e.server
@@ -127,9 +127,9 @@ func (d *deeds) event(e event) {
 	}
 }
 
-func (d *deeds) harmful() { d.harmless, d.makes = false, true }
+func (d *effects) harmful() { d.harmless, d.makes = false, true }
 
-func (d *deeds) statement(e event) {
+func (d *effects) statement(e event) {
 	g := grouping{checksum: d.checksum}
 	text, known := g.statement(e)
 	if known && (text == "BEGIN" || commits(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
@@ -153,7 +153,7 @@ func (d *deeds) statement(e event) {
 	d.add(kindOf(text, schema))
 }
 
-func (d *deeds) add(what string) {
+func (d *effects) add(what string) {
 	if !slices.Contains(d.what, what) {
 		d.what = append(d.what, what)
 	}

@@ -23,9 +23,9 @@ const (
 // do hardly lie apart.
 const maxFine = 500
 
-// Settle returns the small ranges that do differ within those that were found to, and those
+// Pinpoint returns the small ranges that do differ within those that were found to, and those
 // that were written to at each look, of which nothing can be said.
-func (c *Comparison) Settle(ctx context.Context, found []Difference) (differ []Difference, busy []watchdog.Walk, err error) {
+func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []watchdog.Walk, err error) {
 	if found, err = c.calm(ctx, found); err != nil {
 		return nil, nil, err
 	}
@@ -71,13 +71,13 @@ func (c *Comparison) calm(ctx context.Context, found []Difference) ([]Difference
 	return found, nil
 }
 
-// Again is Settle for ranges that were found to differ some time ago.
+// Again is Pinpoint for ranges that were found to differ some time ago.
 func (c *Comparison) Again(ctx context.Context, walks []watchdog.Walk) (differ []Difference, busy []watchdog.Walk, err error) {
 	found, err := c.look(ctx, walks)
 	if err != nil {
 		return nil, nil, err
 	}
-	return c.Settle(ctx, found)
+	return c.Pinpoint(ctx, found)
 }
 
 // settle looks again and again at the same ranges.

@@ -36,10 +36,10 @@ func (s server) StartsReadOnly(context.Context) (string, error) { return "", doe
 func (s server) Objects(context.Context) ([]replica.Object, error) {
 	return nil, does(s.pipe, "Answer")
 }
-func (s server) Own(context.Context) (replica.Own, error)                    { return nil, nil }
-func (s server) Foreign(context.Context, []string) ([]replica.Object, error) { return nil, nil }
-func (s server) Definition(context.Context, replica.Object) (string, error)  { return "", nil }
-func (s server) Blockers(context.Context) ([]replica.Blocker, error)         { return nil, nil }
+func (s server) Extensions(context.Context) (replica.Extensions, error)          { return nil, nil }
+func (s server) UserObjects(context.Context, []string) ([]replica.Object, error) { return nil, nil }
+func (s server) Definition(context.Context, replica.Object) (string, error)      { return "", nil }
+func (s server) Blockers(context.Context) ([]replica.Blocker, error)             { return nil, nil }
 func (s server) Openness(context.Context) (replica.Openness, error) {
 	return ask[replica.Openness](s.pipe, "Openness")
 }

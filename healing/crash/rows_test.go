@@ -120,10 +120,10 @@ func (w *world) Checksums(node string, order watchdog.ChecksumOrder) (watchdog.C
 
 // The sidecar's side of them.
 
-func (s server) MayRepair(context.Context) (string, error) { return "", nil }
-func (s server) Already(context.Context) (bool, error)     { return false, nil }
-func (s server) CloseForRoot(context.Context) error        { return nil }
-func (s server) StartApplier(ctx context.Context) error    { return s.StartReplica(ctx) }
+func (s server) MayRepair(context.Context) (string, error)    { return "", nil }
+func (s server) AlreadyHasRows(context.Context) (bool, error) { return false, nil }
+func (s server) CloseForRoot(context.Context) error           { return nil }
+func (s server) StartApplier(ctx context.Context) error       { return s.StartReplica(ctx) }
 func (s server) RestoreRows(_ context.Context, _ int, record func(replica.RestoredRows, string) error) (replica.RestoredRows, error) {
 	if err := record(replica.RestoredRows{Tables: []watchdog.TableName{table}, Mended: replica.Mended{Added: 1}}, "-- the row\n"); err != nil {
 		return replica.RestoredRows{}, err

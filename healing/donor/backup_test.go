@@ -277,13 +277,13 @@ func TestRestoreAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = sleeper.Process.Kill() }()
-	born, err := private.BirthOf(sleeper.Process.Pid)
+	born, err := private.UniquePIDOf(sleeper.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
 	no := errors.New("not now")
 	d := scriptedDonor(t, endless, nil)
-	record := func(p private.Birth) {
+	record := func(p private.UniquePID) {
 		text, err := json.Marshal(map[string]any{"tool": "mariabackup", "process": p, "restore": true})
 		if err != nil {
 			t.Fatal(err)

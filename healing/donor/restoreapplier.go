@@ -26,8 +26,8 @@ const (
 
 // record is what must be known of a backup under way if this process dies.
 type record struct {
-	Tool    tool.Name     `json:"tool"`
-	Process private.Birth `json:"process"`
+	Tool    tool.Name         `json:"tool"`
+	Process private.UniquePID `json:"process"`
 	// StopsApplier says that the tool may stop the server's applier, which ran.
 	StopsApplier bool `json:"restore"`
 }

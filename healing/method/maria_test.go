@@ -270,7 +270,7 @@ func recordedPID(state string) (int, error) {
 		return 0, err
 	}
 	var r struct {
-		Process private.Birth `json:"process"`
+		Process private.UniquePID `json:"process"`
 	}
 	if err := json.Unmarshal(text, &r); err != nil {
 		return 0, err

@@ -91,10 +91,10 @@ type Last struct {
 	OurNetwork bool `json:"our_network"`
 	// Opens is why the next start would not be read-only, empty for nothing.
 	Opens string `json:"opens"`
-	// Own is what schema mysql says of it alone, without what is secret; absent
+	// Extensions is what schema mysql says of it alone, without what is secret; absent
 	// where the account may not read it, and in files of older versions.
-	Own    replica.Own    `json:"own,omitempty"`
-	ReadAt watchdog.Stamp `json:"read_at"` // when these were read; absent: never
+	Extensions replica.Extensions `json:"own,omitempty"`
+	ReadAt     watchdog.Stamp     `json:"read_at"` // when these were read; absent: never
 	// Flushes is how this run flushes, and Before the run before it; nil: not known.
 	Flushes *Flushes `json:"flushes,omitempty"`
 	Before  *Run     `json:"before,omitempty"`
@@ -199,10 +199,10 @@ func (l *Last) KnownScattered() ([]string, error) {
 	return l.Scattered, nil
 }
 
-// KnownOwn is what schema mysql said of it alone, if that was read.
-func (l *Last) KnownOwn() (replica.Own, error) {
-	if l.Own == nil {
+// KnownExtensions is what schema mysql said of it alone, if that was read.
+func (l *Last) KnownExtensions() (replica.Extensions, error) {
+	if l.Extensions == nil {
 		return nil, errors.New("mysqld is down, and its tables were not read while it ran")
 	}
-	return l.Own, nil
+	return l.Extensions, nil
 }

@@ -134,7 +134,7 @@ func (k *Keeper) details(ctx context.Context) {
 	// A look may have found another start of the server meanwhile.
 	if k.last.Observation.StartedAt.Equal(was.Observation.StartedAt) {
 		k.last.Paths, k.last.Program, k.last.Source, k.last.Opens, k.last.ReadAt = now.Paths, now.Program, now.Source, now.Opens, now.ReadAt
-		k.last.OurNetwork, k.last.Own, k.last.Flushes = now.OurNetwork, now.Own, now.Flushes
+		k.last.OurNetwork, k.last.Extensions, k.last.Flushes = now.OurNetwork, now.Extensions, now.Flushes
 		k.last.Scattered, k.last.ScatteredAt = now.Scattered, now.ScatteredAt
 		if now.Source != nil {
 			k.last.TLS = &now.Source.SourceTLS
@@ -176,11 +176,11 @@ func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
 	if err != nil {
 		return out, err
 	}
-	own, err := k.o.Server.Own(ctx)
+	own, err := k.o.Server.Extensions(ctx)
 	if err != nil && !errors.Is(err, replica.ErrDenied) {
 		return out, err
 	}
-	out.Own = own.Lasting()
+	out.Extensions = own.Lasting()
 	source, err := k.o.Server.SourceConfig(ctx)
 	switch {
 	case errors.Is(err, replica.ErrNotReplica), errors.Is(err, replica.ErrManySources), errors.Is(err, replica.ErrSourceInFile):

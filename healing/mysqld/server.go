@@ -19,8 +19,8 @@ type Server interface {
 	Scattered(ctx context.Context) ([]string, error)
 	StartsReadOnly(ctx context.Context) (string, error)
 	Objects(ctx context.Context) ([]replica.Object, error)
-	Own(ctx context.Context) (replica.Own, error)
-	Foreign(ctx context.Context, accounts []string) ([]replica.Object, error)
+	Extensions(ctx context.Context) (replica.Extensions, error)
+	UserObjects(ctx context.Context, accounts []string) ([]replica.Object, error)
 	Definition(ctx context.Context, o replica.Object) (string, error)
 
 	Openness(ctx context.Context) (replica.Openness, error)
@@ -44,8 +44,8 @@ type Server interface {
 
 	// MayRepair says in words why rows cannot be repaired here; empty: they can.
 	MayRepair(ctx context.Context) (string, error)
-	// Already says that the failed transaction meets only what it would leave behind.
-	Already(ctx context.Context) (bool, error)
+	// AlreadyHasRows says that the failed transaction meets only what it would leave behind.
+	AlreadyHasRows(ctx context.Context) (bool, error)
 	Repairer
 	Rewinder
 }

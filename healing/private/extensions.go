@@ -13,33 +13,33 @@ import (
 const nameOwn = "own.sql"
 
 // owning are the options by which a rehearsal gets what schema mysql says of the
-// live server alone (Options.Own). The server itself writes it, right after it
+// live server alone (Options.Extensions). The server itself writes it, right after it
 // has come up: no account needs a right for that. Plugins are loaded before,
 // as a server without them ends at option files that set their variables.
 func (o *Options) owning(w *work) ([]string, error) {
-	if len(o.Own) == 0 {
+	if len(o.Extensions) == 0 {
 		return nil, nil
 	}
 	f, err := w.root.OpenFile(nameOwn, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("rehearsal server: %w", err)
 	}
-	_, err = f.WriteString(o.Own.Script())
+	_, err = f.WriteString(o.Extensions.Script())
 	if err = errors.Join(err, f.Chown(int(o.Program.UID), int(o.Program.GID)), f.Close()); err != nil {
 		return nil, fmt.Errorf("rehearsal server: %w", err)
 	}
-	return append(o.Own.Loads(), "--init-file="+w.place.Work+"/"+nameOwn), nil
+	return append(o.Extensions.Loads(), "--init-file="+w.place.Work+"/"+nameOwn), nil
 }
 
 // owned says what of it the copy has. Where that cannot be read it has nothing,
 // which is no reason to do without the copy.
 func (o *Options) owned(ctx context.Context, db *replica.Server) (kept, foreign []string) {
-	if len(o.Own) == 0 {
+	if len(o.Extensions) == 0 {
 		return nil, nil
 	}
-	now, err := db.Own(ctx)
+	now, err := db.Extensions(ctx)
 	if err != nil {
 		o.Logger.Warn("the copy's plugins cannot be read", "error", err)
 	}
-	return o.Own.In(now)
+	return o.Extensions.In(now)
 }

@@ -21,9 +21,9 @@ type instance struct {
 }
 
 // statements boots the copy as it is, and runs them in it.
-func statements(t *testing.T, o RehearseOptions, user string, list ...string) replica.Own {
+func statements(t *testing.T, o RehearseOptions, user string, list ...string) replica.Extensions {
 	t.Helper()
-	o.Own = nil
+	o.Extensions = nil
 	s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func statements(t *testing.T, o RehearseOptions, user string, list ...string) re
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := asked.Own(t.Context())
+	own, err := asked.Extensions(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func keepsItsOwn(t *testing.T, o RehearseOptions, live string, x instance) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	o.Own = own
+	o.Extensions = own
 	got, err := Rehearse(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

@@ -23,17 +23,17 @@ const maxRecord = 64 << 10
 
 // birth is the record of a private server.
 type birth struct {
-	Birth
+	UniquePID
 	Datadir string `json:"datadir"`
 }
 
 // record writes down which process was started, for EndOrphans.
 func (w *work) record(pid int) error {
-	born, err := BirthOf(pid)
+	born, err := UniquePIDOf(pid)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(birth{Birth: born, Datadir: w.place.Datadir})
+	b, err := json.Marshal(birth{UniquePID: born, Datadir: w.place.Datadir})
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}

@@ -25,11 +25,11 @@ func Rehearsal(ctx context.Context, o Options, datadir string) (*Server, error) 
 	}
 	s, err := o.recovered(ctx, datadir)
 	var fault *Fault
-	if len(o.Own) == 0 || ctx.Err() != nil || !errors.As(err, &fault) {
+	if len(o.Extensions) == 0 || ctx.Err() != nil || !errors.As(err, &fault) {
 		return s, err
 	}
 	o.Logger.Warn("the copy does not boot with this node's own plugins, and is tried with the donor's", "error", err)
-	o.Own = nil
+	o.Extensions = nil
 	if s, again := o.recovered(ctx, datadir); again == nil {
 		return s, nil
 	}

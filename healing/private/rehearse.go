@@ -57,7 +57,7 @@ type Rehearsed struct {
 	Scattered []string
 	// Persisted is what mysqld-auto.cnf said before the copy was closed.
 	Persisted replica.Persisted
-	// Kept is what of Own the copy has now, and Foreign are the tables of schema
+	// Kept is what of Extensions the copy has now, and Foreign are the tables of schema
 	// mysql that do not say it.
 	Kept, Foreign []string
 }
@@ -165,7 +165,7 @@ func (o *RehearseOptions) compare(ctx context.Context, s *Server, db *replica.Se
 // tablespaces outside it, which can be in covers only: what the donor and the
 // primary held was asked before it was taken.
 func (o *RehearseOptions) tables(ctx context.Context, db *replica.Server) (scattered []string, err error) {
-	held, err := db.MayHold(ctx)
+	held, err := db.Contents(ctx)
 	if err == nil && len(held.Engines) > 0 && !o.AnyEngine {
 		err = fmt.Errorf("the copy has tables that came over empty: %s: make them InnoDB, or say --override engines", strings.Join(held.Engines, ", "))
 	}

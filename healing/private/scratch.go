@@ -27,8 +27,8 @@ type Options struct {
 	// Outward, where it is not 0, lets a rehearsal replicate from elsewhere, as
 	// the server of that id, which no other server has.
 	Outward uint32
-	// Own, where it is set, is what a rehearsal writes into schema mysql of the copy.
-	Own replica.Own
+	// Extensions, where it is set, is what a rehearsal writes into schema mysql of the copy.
+	Extensions replica.Extensions
 	// BootTimeout is how long a server gets until it answers.
 	BootTimeout time.Duration
 	Logger      *slog.Logger

@@ -13,26 +13,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Birth names a process beyond its number, which is used again: the kernel's
+// UniquePID names a process beyond its number, which is used again: the kernel's
 // boot, and the process's start in ticks since then (proc(5), stat field 22).
-type Birth struct {
+type UniquePID struct {
 	PID   int    `json:"pid"`
 	Start string `json:"start"`
 	Boot  string `json:"boot"`
 }
 
-// BirthOf reads when a process was born.
-func BirthOf(pid int) (Birth, error) {
+// UniquePIDOf reads it of a process that lives.
+func UniquePIDOf(pid int) (UniquePID, error) {
 	start, _, err := startTicks(pid)
 	if err != nil {
-		return Birth{}, err
+		return UniquePID{}, err
 	}
 	boot, err := bootID()
-	return Birth{PID: pid, Start: start, Boot: boot}, err
+	return UniquePID{PID: pid, Start: start, Boot: boot}, err
 }
 
 // open returns a descriptor of the process, false where it lives no more.
-func (b Birth) open() (fd int, lives bool, err error) {
+func (b UniquePID) open() (fd int, lives bool, err error) {
 	if b.PID <= 1 {
 		return -1, false, nil
 	}
@@ -61,7 +61,7 @@ func (b Birth) open() (fd int, lives bool, err error) {
 
 // Kill ends the process where it still lives, and says whether it did. It
 // returns when it is gone.
-func (b Birth) Kill() (bool, error) {
+func (b UniquePID) Kill() (bool, error) {
 	fd, lives, err := b.open()
 	if err != nil || !lives {
 		return false, err

@@ -32,9 +32,9 @@ func (r *Rebuild) trailOf(self watchdog.Observation, primary watchdog.PeerState,
 		ObjectsThere: func(ctx context.Context) ([]string, error) { return r.o.Peers.Objects(ctx, primary.Report.Node) }}
 }
 
-// setAside archives what preflight found that only this node has. Where that
+// archiveErrant archives what preflight found that only this node has. Where that
 // does not succeed the rebuild is given up, with nothing touched.
-func (r *Rebuild) setAside(ctx context.Context) error {
+func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	if r.mode().empty {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (r *Rebuild) archive(ctx context.Context, t archive.Trail, set string) erro
 	if err != nil {
 		return err
 	}
-	if d, err := found.Deeds(ctx); err != nil || d.Partial {
+	if d, err := found.Effects(ctx); err != nil || d.Partial {
 		return errors.Join(err, archive.AllLogged(d))
 	}
 	if err := errors.Join(r.room(r.place.Root, found.Bytes()), r.identityAfter(set, t)); err != nil {

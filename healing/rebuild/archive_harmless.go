@@ -42,7 +42,7 @@ func (r *Rebuild) spare(ctx context.Context, t archive.Trail, set string) (bool,
 		r.log.Warn("what only this node has was not looked into", "gtids", set, "error", err)
 		return false, nil
 	}
-	d, err := found.Deeds(ctx)
+	d, err := found.Effects(ctx)
 	if err != nil || !d.Harmless {
 		r.log.Warn("data that exist only here", "gtids", set, "what", watchdog.Few(d.What), "error", err)
 		return false, nil

@@ -142,7 +142,7 @@ func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
 		Sums:     db.Sums,
 		Patience: r.o.VerifyStall,
 		Differ: func(ctx context.Context, found []compare.Difference) error {
-			left, _, err := c.Settle(ctx, found) // nobody writes to the copy
+			left, _, err := c.Pinpoint(ctx, found) // nobody writes to the copy
 			if err == nil && len(left) > 0 {
 				err = r.differs(node, left)
 			}

@@ -9,20 +9,20 @@ import (
 	"resilver/watchdog"
 )
 
-// itsOwn reads what schema mysql says of this node alone: of a dead server what
+// readExtensions reads what schema mysql says of this node alone: of a dead server what
 // was kept. Nothing depends on it: where it is not known the copy has the donor's,
 // and log and history say so. An empty server has nothing of its own: the accounts
 // that it gets may log in by plugins which the donor has.
-func (r *Rebuild) itsOwn(ctx context.Context, dead bool) error {
+func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	if r.mode().empty {
 		return nil
 	}
 	var err error
 	if dead {
 		last, _ := r.o.Last() // it was read a moment ago
-		r.its, err = last.KnownOwn()
+		r.extensions, err = last.KnownExtensions()
 	} else {
-		r.its, err = r.o.Server.Own(ctx)
+		r.extensions, err = r.o.Server.Extensions(ctx)
 	}
 	if err == nil {
 		return nil
@@ -31,8 +31,8 @@ func (r *Rebuild) itsOwn(ctx context.Context, dead bool) error {
 	return r.note(func(j *journal.Journal) { j.Record.Own = &watchdog.Own{Foreign: "plugins: " + err.Error()} })
 }
 
-// keptOwn is what the copy was given of it, for history.
-func (r *Rebuild) keptOwn(out private.Rehearsed) *watchdog.Own {
+// keptExtensions is what the copy was given of it, for history.
+func (r *Rebuild) keptExtensions(out private.Rehearsed) *watchdog.Own {
 	if len(out.Kept) == 0 && len(out.Foreign) == 0 {
 		return r.j.Record.Own
 	}

@@ -11,14 +11,16 @@ import (
 	"resilver/watchdog"
 )
 
-// quarantine makes the staging area, and sets aside what only this node has,
-// where the policy is to; else the errant guard has refused. The old datadir is
-// kept whole in any case.
-func (r *Rebuild) quarantine(ctx context.Context) error {
+// makeRoomAndSave makes the staging area, and saves what only this node has,
+// where the policy is to; else the errant guard has refused.
+//
+// Users know this step as "quarantine", so that name stays. But it runs before the
+// copy: the old datadir goes into quarantine after the swap (tidy.go), whole in any case.
+func (r *Rebuild) makeRoomAndSave(ctx context.Context) error {
 	if err := r.makeRoom(ctx); err != nil {
 		return err
 	}
-	if err := r.setAside(ctx); err != nil {
+	if err := r.archiveErrant(ctx); err != nil {
 		return err
 	}
 	if err := r.keepRows(ctx); err != nil {

@@ -68,7 +68,7 @@ func heal() mode {
 	return mode{
 		copying: []step{
 			{watchdog.StepPreflight, 3 * time.Minute, (*Rebuild).preflight},
-			{watchdog.StepQuarantine, 10 * time.Minute, (*Rebuild).quarantine},
+			{watchdog.StepQuarantine, 10 * time.Minute, (*Rebuild).makeRoomAndSave},
 			{watchdog.StepStage, 0, (*Rebuild).stage},
 			{watchdog.StepPrepare, time.Hour, (*Rebuild).prepare},
 			{watchdog.StepOwn, 30 * time.Minute, (*Rebuild).own},
@@ -98,7 +98,7 @@ func rewind(alone bool) mode {
 	m := heal()
 	m.alone = alone
 	m.copying = m.copying[:indexOf(m.copying, watchdog.StepStage)]
-	m.copying[indexOf(m.copying, watchdog.StepQuarantine)].run = (*Rebuild).keepOwn
+	m.copying[indexOf(m.copying, watchdog.StepQuarantine)].run = (*Rebuild).archiveBeforeRewind
 	m.critical = append([]step{{watchdog.StepRewind, time.Hour, (*Rebuild).rewind}}, from(m.critical, watchdog.StepAttach)...)
 	return m
 }

@@ -30,7 +30,7 @@ func (r *Rebuild) own(ctx context.Context) error {
 
 // belongings are what the copy gets of the live datadir.
 func (r *Rebuild) belongings(ctx context.Context) ([]string, error) {
-	return survey.Belongings(ctx, r.o.Machine, r.program(), r.place.Live.Path, r.paths, r.o.Preserve)
+	return survey.PreservedFiles(ctx, r.o.Machine, r.program(), r.place.Live.Path, r.paths, r.o.Preserve)
 }
 
 // owned says that the new datadir belongs to whom the old one belonged to.

@@ -60,7 +60,7 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.itsOwn(ctx, facts.Down != nil); err != nil {
+	if err := r.readExtensions(ctx, facts.Down != nil); err != nil {
 		return err
 	}
 	if source, err = r.nextSource(ctx, source); err != nil {

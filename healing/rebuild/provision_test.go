@@ -118,7 +118,7 @@ func TestProvisionIsAskedAgain(t *testing.T) {
 // TestEmptyServerHasNothingOfItsOwn: it is not asked for plugins, and gets the donor's.
 func TestEmptyServerHasNothingOfItsOwn(t *testing.T) {
 	r := &Rebuild{o: &Options{}, j: journal.Journal{Provision: true, Record: watchdog.Record{Trigger: watchdog.TriggerManual}}}
-	if err := r.itsOwn(t.Context(), false); err != nil || r.its != nil {
-		t.Errorf("%v, %v", r.its, err)
+	if err := r.readExtensions(t.Context(), false); err != nil || r.extensions != nil {
+		t.Errorf("%v, %v", r.extensions, err)
 	}
 }

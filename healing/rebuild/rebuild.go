@@ -41,28 +41,28 @@ type Rebuild struct {
 	log               *slog.Logger
 
 	// What the steps hand on in memory. What a later process needs is in the journal.
-	place    datadir.Place
-	process  *service.Process
-	closed   mysqld.Closed // the live server, closed by stop
-	password secret.Secret
-	its      replica.Own          // what schema mysql says of this node alone
-	set      replica.SourceConfig // how preflight found it to replicate; attach may use another account
-	locks    datadir.Locks        // on the old and the new data
-	fitness  method.Facts         // of this server, for the methods
-	staged   method.Copy          // with what was reported of it
-	brought  []string             // what the copy was given of the live datadir
-	paths    map[string]string    // the live server's variables that name places on disk
-	donor    watchdog.Observation
-	after    string              // what the donor had executed after the copy; empty: it has not said yet
-	donated  string              // what the donor had executed after the copy, where the copy's position leaves out what it wrote itself
-	facts    watchdog.Facts      // that preflight went by
-	trail    archive.Trail       // of the live server, as it was last looked at
-	clock    clock               // of the step's deadline
-	archived archive.Manifest    // the transactions that only this node has, and the archive too
-	spared   spared              // the transactions that only this node has, and that are without data
-	leaves   datadir.Served      // the live server, as the rules of stop saw it last
-	replica  string              // after a rollback: what its replication does
-	first    *watchdog.Structure // what the primary held before the copy; nil: it was not told
+	place      datadir.Place
+	process    *service.Process
+	closed     mysqld.Closed // the live server, closed by stop
+	password   secret.Secret
+	extensions replica.Extensions   // what schema mysql says of this node alone
+	set        replica.SourceConfig // how preflight found it to replicate; attach may use another account
+	locks      datadir.Locks        // on the old and the new data
+	fitness    method.Facts         // of this server, for the methods
+	staged     method.Copy          // with what was reported of it
+	brought    []string             // what the copy was given of the live datadir
+	paths      map[string]string    // the live server's variables that name places on disk
+	donor      watchdog.Observation
+	after      string              // what the donor had executed after the copy; empty: it has not said yet
+	donated    string              // what the donor had executed after the copy, where the copy's position leaves out what it wrote itself
+	facts      watchdog.Facts      // that preflight went by
+	trail      archive.Trail       // of the live server, as it was last looked at
+	clock      clock               // of the step's deadline
+	archived   archive.Manifest    // the transactions that only this node has, and the archive too
+	spared     spared              // the transactions that only this node has, and that are without data
+	leaves     datadir.Served      // the live server, as the rules of stop saw it last
+	replica    string              // after a rollback: what its replication does
+	first      *watchdog.Structure // what the primary held before the copy; nil: it was not told
 
 	cut atomic.Pointer[time.Time] // when the cluster was last out of reach; nil: never
 

@@ -34,7 +34,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 		return err
 	}
 	out, err := r.rehearsed(ctx, private.RehearseOptions{
-		Options: private.Options{Program: r.program(), Paths: r.paths, Area: r.place.Root, Covers: r.covers(), Own: r.its, BootTimeout: bootTimeout, Logger: r.log},
+		Options: private.Options{Program: r.program(), Paths: r.paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
 		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: donor,
 		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
 		AnyEngine: r.overridden("engines"), Whole: r.hasAll, ClosedByManager: r.managerCloses(ctx),
@@ -55,7 +55,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 		return err
 	}
 	r.log.Info("copy rehearsed", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
-	own := r.keptOwn(out)
+	own := r.keptExtensions(out)
 	if err := r.note(func(j *journal.Journal) { j.Executed, j.Persisted, j.Record.Own = out.Executed, out.Persisted, own }); err != nil {
 		return err
 	}

@@ -137,7 +137,7 @@ func (r *Rebuild) onlyAlready() func(context.Context) error {
 		if src := obs.Source(); src == nil || src.Applier.Errno == 0 {
 			return nil // it does not stand
 		}
-		is, err := r.o.Server.Already(ctx)
+		is, err := r.o.Server.AlreadyHasRows(ctx)
 		if err == nil && !is {
 			err = fmt.Errorf("%w: guard not-systemic: the next transaction would change rows that other replicas have, too", errCancelled)
 		}

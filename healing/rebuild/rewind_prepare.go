@@ -35,9 +35,9 @@ func (r *Rebuild) beforeRewind(ctx context.Context) error {
 	return r.note(func(j *journal.Journal) { j.Program, j.PIDFile, j.Source = program, r.paths["pid_file"], source })
 }
 
-// keepOwn archives what only this node has, before anything of it is taken back, and notes what
+// archiveBeforeRewind archives what only this node has, before anything of it is taken back, and notes what
 // the server had executed before that.
-func (r *Rebuild) keepOwn(ctx context.Context) error {
+func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
 	if _, err := r.place.Prepare(); err != nil {
 		return err
 	}

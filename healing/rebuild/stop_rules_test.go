@@ -104,7 +104,7 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 		t.Fatal(err)
 	}
 	last, _ := ran(dir).Last()
-	if err := statedir.Store(filepath.Join(state, "own.json"), map[string]survey.Own{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
+	if err := statedir.Store(filepath.Join(state, "own.json"), map[string]survey.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
 		t.Fatal(err)
 	}
 	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: state, Known: ran(dir)}}}, j: journal.Journal{Executed: "abx"}}

@@ -96,7 +96,7 @@ func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []comp
 		odd[d.There.TableName] = again || otherTable(&d)
 		return again
 	})
-	sure, busy, err := c.Settle(ctx, found)
+	sure, busy, err := c.Pinpoint(ctx, found)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ type traced struct {
 	log    string // the newest one then: logs that were begun again hold others
 	at     time.Time
 	took   time.Duration
-	deed   binlog.Deed
+	effect binlog.Effect
 	err    error             // why not all of set was found
 	undo   watchdog.Answer   // why the logs do not take it back; asked of a node that is to follow the primary
 	tables []replica.Changed // whose rows that would change
@@ -58,7 +58,7 @@ func (g *gathering) strays() {
 	if g.f.Rejoin.Undo = t.undo; t.undo == watchdog.AnswerOf("", nil) { // what the server says may change any time
 		g.f.Rejoin.Undo = watchdog.AnswerOf(g.s.Server.MayUndo(g.ctx, t.tables))
 	}
-	s := watchdog.Strays{GTIDs: set, What: t.deed.What, Harmless: t.err == nil && t.deed.Harmless}
+	s := watchdog.Strays{GTIDs: set, What: t.effect.What, Harmless: t.err == nil && t.effect.Harmless}
 	again := archive.Reissued(set, g.f.Primary.Observation.Executed, g.f.Self)
 	switch {
 	case t.err != nil:
@@ -80,7 +80,7 @@ func (g *gathering) strays() {
 		err = again
 	}
 	if err == nil {
-		err = archive.AllLogged(t.deed)
+		err = archive.AllLogged(t.effect)
 	}
 	var never *archive.ImpossibleError
 	if errors.As(err, &never) {
@@ -139,7 +139,7 @@ func (g *gathering) trace(set string) traced {
 	if was.server == now.server && was.fresh() && (!g.rejoin || was.undo.Asked || was.err != nil) && (was.log == now.log || logs.GoesOn(was.log)) {
 		gone, err := g.sets.GTIDSubtract(g.ctx, was.set, set)
 		switch {
-		case was.set == set, err == nil && gone == "" && was.err == nil && !was.deed.Harmless:
+		case was.set == set, err == nil && gone == "" && was.err == nil && !was.effect.Harmless:
 			return was
 		case err == nil && gone == "" && was.err == nil && !g.rejoin: // only what came since is looked for
 			kept, now.at = was.set, was.at
@@ -149,8 +149,8 @@ func (g *gathering) trace(set string) traced {
 	now.err = g.find(paths, set, kept, &now)
 	if now.took = time.Since(began); kept == "" {
 		now.at = time.Now()
-	} else if now.took += was.took; now.deed.Harmless {
-		now.deed.What = slices.Concat(was.deed.What, now.deed.What)
+	} else if now.took += was.took; now.effect.Harmless {
+		now.effect.What = slices.Concat(was.effect.What, now.effect.What)
 	}
 	g.s.mu.Lock()
 	g.s.traced = now
@@ -180,7 +180,7 @@ func (g *gathering) find(paths map[string]string, set, kept string, now *traced)
 	if err != nil {
 		return err
 	}
-	if now.deed, err = found.Deeds(ctx); err == nil && g.rejoin {
+	if now.effect, err = found.Effects(ctx); err == nil && g.rejoin {
 		now.undoable(ctx, found)
 	}
 	return err

@@ -13,12 +13,12 @@ import (
 	"resilver/watchdog"
 )
 
-// Own is what only this node has, as it was found first. A set of MariaDB knows of each writer
+// Errant is what only this node has, as it was found first. A set of MariaDB knows of each writer
 // the largest number alone: once the primary has written past it under the same server_id, no
 // comparison finds it any more, and a copy would take its place without a word. So it is kept in
 // state_dir, until the data are others, it was taken back, or the primary turns out to have it.
 // On MySQL a number names the server that gave it, and nothing is hidden.
-type Own struct {
+type Errant struct {
 	GTIDs string `json:"gtids"`
 	Log   string `json:"log"` // this server's newest binary log then; logs that were begun again hold others
 	// Executed, Replicated and ServerID are the primary's then: what this node's logs have
@@ -33,8 +33,8 @@ const mostOwn = 16
 
 func (o *Options) ownPath() string { return filepath.Join(o.StateDir, "own.json") }
 
-// own reads what was found in this node's data, and which these are; the zero Own for nothing.
-func (o *Options) own() (own Own, data string, all map[string]Own, err error) {
+// own reads what was found in this node's data, and which these are; the zero Errant for nothing.
+func (o *Options) own() (own Errant, data string, all map[string]Errant, err error) {
 	last, err := o.Known.Last()
 	if err == nil {
 		_, err = statedir.Load(o.ownPath(), &all)
@@ -46,7 +46,7 @@ func (o *Options) own() (own Own, data string, all map[string]Own, err error) {
 	own, found := all[data]
 	if newest, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Newest(); found && err == nil && binlog.BegunAgain(own.Log, newest) {
 		delete(all, data) // an operator has reset them
-		return Own{}, data, all, statedir.Store(o.ownPath(), all)
+		return Errant{}, data, all, statedir.Store(o.ownPath(), all)
 	}
 	return own, data, all, nil
 }
@@ -69,7 +69,7 @@ func (o *Options) Hidden(ctx context.Context, sets gtids.Sets, now string, prima
 }
 
 // past is what of it a primary's numbers hide.
-func (own Own) past(ctx context.Context, sets gtids.Sets, primary watchdog.Observation) (string, error) {
+func (own Errant) past(ctx context.Context, sets gtids.Sets, primary watchdog.Observation) (string, error) {
 	seen, err := sets.GTIDSubtract(ctx, own.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
@@ -101,7 +101,7 @@ func (o *Options) remember(ctx context.Context, sets gtids.Sets, set string, pri
 		next.Log = newest
 	}
 	if all == nil {
-		all = map[string]Own{}
+		all = map[string]Errant{}
 	}
 	for old := range all {
 		if len(all) >= mostOwn && old != data {

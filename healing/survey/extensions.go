@@ -2,17 +2,17 @@ package survey
 
 import "resilver/watchdog"
 
-// itsOwn asks whether the copy can be given what schema mysql says of this node
+// extensions asks whether the copy can be given what schema mysql says of this node
 // alone.
-func (g *gathering) itsOwn() {
+func (g *gathering) extensions() {
 	var err error
 	switch {
 	case g.f.Self.Reachable:
-		_, err = g.s.Server.Own(g.ctx)
+		_, err = g.s.Server.Extensions(g.ctx)
 	case g.last == nil:
 		return // nothing is known of it, and it is not rebuilt
 	default:
-		_, err = g.last.KnownOwn()
+		_, err = g.last.KnownExtensions()
 	}
 	g.f.Own = watchdog.AnswerOf("", err)
 }

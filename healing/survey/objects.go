@@ -113,7 +113,7 @@ func (g *gathering) foreign() {
 	if !g.f.Self.Reachable {
 		return
 	}
-	objects, err := g.s.Server.Foreign(g.ctx, g.s.Accounts(g.f.Self))
+	objects, err := g.s.Server.UserObjects(g.ctx, g.s.Accounts(g.f.Self))
 	var names []string
 	for _, o := range objects {
 		names = append(names, o.String())

@@ -9,11 +9,11 @@ import (
 	"resilver/healing/private"
 )
 
-// Belongings are what a copy gets of the live datadir, as datadir.Own takes it:
+// PreservedFiles are what a copy gets of the live datadir, as datadir.Own takes it:
 // the files of rebuild.preserve, and what the server's options name there. The next
 // start goes by the option files as they are now, and a rehearsal does not write
 // where they say: so what would keep that start from working is an error.
-func Belongings(ctx context.Context, m mysqld.Machine, p private.Program, live string, paths map[string]string, preserve []string) ([]string, error) {
+func PreservedFiles(ctx context.Context, m mysqld.Machine, p private.Program, live string, paths map[string]string, preserve []string) ([]string, error) {
 	options, err := m.OptionFiles(ctx, p)
 	if err != nil {
 		return nil, err

@@ -63,6 +63,6 @@ func (t *traced) undoable(ctx context.Context, found *archive.Found) {
 		return
 	}
 	if t.tables = undo.Tables(); len(undo.Changes) > 0 {
-		t.deed.What = undo.Rows()
+		t.effect.What = undo.Rows()
 	}
 }

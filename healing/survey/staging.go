@@ -111,7 +111,7 @@ func (g *gathering) canBring(p datadir.Place, paths map[string]string) error {
 	if err != nil {
 		return err
 	}
-	belongings, err := Belongings(g.ctx, g.s.Machine, program, p.Live.Path, paths, g.s.Preserve)
+	belongings, err := PreservedFiles(g.ctx, g.s.Machine, program, p.Live.Path, paths, g.s.Preserve)
 	if err != nil {
 		return err
 	}

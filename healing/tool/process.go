@@ -62,11 +62,11 @@ type Command struct {
 // Process is a running program. It has a process group of its own, and dies
 // with this process.
 type Process struct {
-	Birth private.Birth
-	name  string
-	log   *complaints
-	child *private.Child
-	err   error // how it ended; read after it is gone
+	UniquePID private.UniquePID
+	name      string
+	log       *complaints
+	child     *private.Child
+	err       error // how it ended; read after it is gone
 }
 
 // Start returns once the process exists. The caller waits for it.
@@ -123,13 +123,13 @@ func (p *Process) own(cmd *exec.Cmd, started chan<- error) {
 	}
 	p.child.PID = cmd.Process.Pid
 	// Until it is reaped, the kernel knows also one that has ended already.
-	born, err := private.BirthOf(p.child.PID)
+	born, err := private.UniquePIDOf(p.child.PID)
 	if err != nil {
 		p.Kill()
 		started <- errors.Join(err, cmd.Wait())
 		return
 	}
-	p.Birth = born
+	p.UniquePID = born
 	started <- nil
 	p.err = p.child.Reap(cmd)
 	close(p.child.Done)

@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/replica/rowlog"
 )
 
-// Already says that the transaction at which the applier has stopped meets only what it would
+// AlreadyHasRows says that the transaction at which the applier has stopped meets only what it would
 // leave behind: rows to add that are here already, with the same values, and rows to remove that
 // are gone. JSON is not held against the log, which has it in a form of its own.
-func (s *Server) Already(ctx context.Context) (bool, error) {
+func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return in(ctx, s, func(ss *session) (bool, error) {
 		r := restoring{ss: ss}
 		if err := r.read(ctx, 0); errors.Is(err, ErrNotOfRows) {

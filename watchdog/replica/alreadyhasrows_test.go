@@ -6,9 +6,9 @@ import (
 	"resilver/watchdog"
 )
 
-func TestAlready(t *testing.T) { already(t, &lab.pair) }
+func TestAlreadyHasRows(t *testing.T) { already(t, &lab.pair) }
 
-func TestMariaDBAlready(t *testing.T) { already(t, mariaPair(t)) }
+func TestMariaDBAlreadyHasRows(t *testing.T) { already(t, mariaPair(t)) }
 
 // already: what the primary comes to is told from what makes the replica another one.
 func already(t *testing.T, p *pair) {
@@ -37,7 +37,7 @@ func already(t *testing.T, p *pair) {
 		p.behind(t, c.behind...)
 		p.source.must(t, c.source...)
 		p.diagnosed(t, watchdog.ClassDivergent, c.reason)
-		if is, err := replica.Already(t.Context()); err != nil || is != c.want {
+		if is, err := replica.AlreadyHasRows(t.Context()); err != nil || is != c.want {
 			t.Errorf("%s: %t, %v", c.name, is, err)
 		}
 		p.restored(t, replica)
@@ -50,12 +50,12 @@ func already(t *testing.T, p *pair) {
 		p.behind(t, row)
 		p.source.must(t, row)
 		p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonDuplicateKey)
-		if is, err := replica.Already(t.Context()); err != nil || !is {
+		if is, err := replica.AlreadyHasRows(t.Context()); err != nil || !is {
 			t.Errorf("a row with an address and a uuid: %t, %v", is, err)
 		}
 		p.restored(t, replica)
 	}
-	if is, err := replica.Already(t.Context()); err != nil || is {
+	if is, err := replica.AlreadyHasRows(t.Context()); err != nil || is {
 		t.Errorf("nothing has failed: %t, %v", is, err)
 	}
 }

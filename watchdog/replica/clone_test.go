@@ -233,13 +233,13 @@ func TestCloneEndsWithItsContext(t *testing.T) {
 func TestMayHoldAndMissingForDonor(t *testing.T) {
 	healthy(t)
 	s, ctx := lab.replica.own, t.Context()
-	c, err := s.MayHold(ctx)
+	c, err := s.Contents(ctx)
 	if err != nil || len(c.Encrypted) != 0 || len(c.Engines) != 0 {
 		t.Errorf("%+v, %v", c, err)
 	}
 	lab.source.must(t, "CREATE TABLE t.my (id INT PRIMARY KEY) ENGINE=MyISAM")
 	healthy(t)
-	if c, err = s.MayHold(ctx); err != nil || len(c.Engines) != 1 || c.Engines[0] != "t.my (MyISAM)" {
+	if c, err = s.Contents(ctx); err != nil || len(c.Engines) != 1 || c.Engines[0] != "t.my (MyISAM)" {
 		t.Errorf("%+v, %v", c, err)
 	}
 	lab.source.must(t, "DROP TABLE t.my")
@@ -255,7 +255,7 @@ func TestMayHoldAndMissingForDonor(t *testing.T) {
 	lab.source.must(t, "CREATE USER blind@localhost", "GRANT SYSTEM_VARIABLES_ADMIN, PROCESS ON *.* TO blind@localhost")
 	healthy(t)
 	blind := open(t, Options{Socket: lab.replica.socket, User: "blind"})
-	if _, err := blind.MayHold(ctx); !errors.Is(err, ErrDenied) {
+	if _, err := blind.Contents(ctx); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v", err)
 	}
 	lab.source.must(t, "DROP USER blind@localhost")

@@ -20,9 +20,9 @@ type Contents struct {
 	Engines []string
 }
 
-// MayHold reads the contents. Needs PROCESS and REFERENCES on *.*: without
+// Contents reads the contents. Needs PROCESS and REFERENCES on *.*: without
 // the latter information_schema would hide the tables.
-func (s *Server) MayHold(ctx context.Context) (Contents, error) {
+func (s *Server) Contents(ctx context.Context) (Contents, error) {
 	return in(ctx, s, func(ss *session) (c Contents, err error) {
 		if err := ss.mustHold(ctx, "REFERENCES"); err != nil {
 			return c, fmt.Errorf("list tables: %w", err)
@@ -42,7 +42,7 @@ func (s *Server) MayHold(ctx context.Context) (Contents, error) {
 }
 
 // InMemory lists the user tables of engine MEMORY, which are empty after a restart;
-// never nil. Needs REFERENCES on *.*, as MayHold does.
+// never nil. Needs REFERENCES on *.*, as Contents does.
 func (s *Server) InMemory(ctx context.Context) ([]watchdog.TableName, error) {
 	const what = "list tables of engine MEMORY"
 	return in(ctx, s, func(ss *session) ([]watchdog.TableName, error) {

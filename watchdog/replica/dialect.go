@@ -125,7 +125,7 @@ type words struct {
 	definitions string   // beyond commonDefinitions
 	ownTables   string   // of an initialised server, beyond commonTables
 
-	own []string // tables of schema mysql that an Own has
+	own []string // tables of schema mysql that Extensions have
 
 	paths []string // variables that name a place on disk also where their value is empty or relative to the datadir
 }

@@ -10,17 +10,17 @@ import (
 	"resilver/config/quote"
 )
 
-// Own is what schema mysql says of one server alone, by table: the code that it
+// Extensions are what schema mysql says of one server alone, by table: the code that it
 // loads, and its foreign servers. The statements that make it are not
 // replicated, so a copy has the donor's; but for functions, of which a copy has
 // those of the primary and lacks those that were made here alone. A table that is
 // missing is not known.
-type Own map[string][]OwnRow
+type Extensions map[string][]ExtensionRow
 
-// OwnRow is a row by its columns; one that is NULL is missing.
-type OwnRow map[string]string
+// ExtensionRow is a row by its columns; one that is NULL is missing.
+type ExtensionRow map[string]string
 
-// Own tables.
+// The tables of Extensions.
 const (
 	ownPlugins    = "plugin"
 	ownComponents = "component" // MySQL's
@@ -29,18 +29,18 @@ const (
 	ownFailover   = "replication_asynchronous_connection_failover" // MySQL's
 )
 
-// Own reads that. What of it is a secret is for nothing that lasts; see Lasting.
-func (s *Server) Own(ctx context.Context) (Own, error) {
-	return in(ctx, s, func(ss *session) (Own, error) {
-		own := Own{}
+// Extensions reads that. What of it is a secret is for nothing that lasts; see Lasting.
+func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
+	return in(ctx, s, func(ss *session) (Extensions, error) {
+		own := Extensions{}
 		for _, table := range ss.version.words().own {
 			rows, err := ss.query(ctx, "read mysql."+table, "SELECT * FROM mysql."+table)
 			if err != nil {
 				return nil, err
 			}
-			own[table] = []OwnRow{}
+			own[table] = []ExtensionRow{}
 			for _, r := range rows {
-				one := OwnRow{}
+				one := ExtensionRow{}
 				for column, cell := range r.cells {
 					if cell.Valid {
 						one[column] = cell.String
@@ -54,7 +54,7 @@ func (s *Server) Own(ctx context.Context) (Own, error) {
 }
 
 // Lasting is what of it may be kept in a file: foreign servers have passwords.
-func (o Own) Lasting() Own {
+func (o Extensions) Lasting() Extensions {
 	out := maps.Clone(o)
 	delete(out, ownServers)
 	return out
@@ -62,7 +62,7 @@ func (o Own) Lasting() Own {
 
 // Script are the statements that make a server's tables say it, for its
 // init_file: one a line, and none of them is logged.
-func (o Own) Script() string {
+func (o Extensions) Script() string {
 	var b strings.Builder
 	b.WriteString("SET SESSION sql_log_bin = 0;\n")
 	for _, table := range slices.Sorted(maps.Keys(o)) {
@@ -85,7 +85,7 @@ func (o Own) Script() string {
 
 // Loads are the options by which a server that does not have these rows yet
 // loads the same plugins: its option files may set their variables.
-func (o Own) Loads() []string {
+func (o Extensions) Loads() []string {
 	var out []string
 	for _, r := range o[ownPlugins] {
 		out = append(out, "--plugin-load-add="+r["name"]+"="+r["dl"])
@@ -98,7 +98,7 @@ var kinds = map[string][2]string{ownPlugins: {"plugin", "name"}, ownComponents: 
 
 // In holds it against what a copy says now: kept are the rows of the tables that
 // say the same, in words, and foreign the other tables. Functions may be more.
-func (o Own) In(now Own) (kept, foreign []string) {
+func (o Extensions) In(now Extensions) (kept, foreign []string) {
 	for _, table := range slices.Sorted(maps.Keys(o)) {
 		was, is := said(o[table]), said(now[table])
 		if table == ownFunctions {
@@ -116,7 +116,7 @@ func (o Own) In(now Own) (kept, foreign []string) {
 }
 
 // said are rows in an order of their own.
-func said(rows []OwnRow) []string {
+func said(rows []ExtensionRow) []string {
 	var out []string
 	for _, r := range rows {
 		out = append(out, fmt.Sprint(r)) // its columns are in order

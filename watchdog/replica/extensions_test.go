@@ -6,7 +6,7 @@ import (
 )
 
 // unlogged says of statements that change schema mysql whether they come to a
-// replica: Own holds exactly what does not.
+// replica: Extensions holds exactly what does not.
 func unlogged(t *testing.T, n *node, list map[string]bool) {
 	t.Helper()
 	for statement, alone := range list {
@@ -14,7 +14,7 @@ func unlogged(t *testing.T, n *node, list map[string]bool) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, err := n.own.Own(t.Context())
+		own, err := n.own.Extensions(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func unlogged(t *testing.T, n *node, list map[string]bool) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		now, err := n.own.Own(t.Context())
+		now, err := n.own.Extensions(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -81,7 +81,7 @@ func openAgain(ctx context.Context, s *Server, p Persisted) error {
 var lastChore = chore{"read-only off", func(ctx context.Context, s *Server) error { return s.Reopen(ctx, Openness{}) }}
 
 var mysqlChores = []chore{
-	{"contents", func(ctx context.Context, s *Server) error { _, err := s.MayHold(ctx); return err }},
+	{"contents", func(ctx context.Context, s *Server) error { _, err := s.Contents(ctx); return err }},
 	{"objects", func(ctx context.Context, s *Server) error {
 		list, err := s.Objects(ctx)
 		for _, o := range list {

@@ -10,9 +10,9 @@ import (
 	"resilver/config/quote"
 )
 
-// Equipment is what resilver needs in a server, as far as it can be had without a
+// Installation is what resilver needs in a server, as far as it can be had without a
 // restart.
-type Equipment struct {
+type Installation struct {
 	Plugins  []string // of clone and auth_socket, those that are not active; MySQL alone
 	Accounts []GrantsOptions
 	Globals  map[string]string // variables and their values, such as binlog_format and ROW
@@ -30,11 +30,11 @@ func PluginOptions(plugins []string) []string {
 	return out
 }
 
-// Equip puts it into this server alone: sessions write no binary log. Replicated,
+// Install puts it into this server alone: sessions write no binary log. Replicated,
 // an account that is known by a plugin would stop every replica that lacks that
 // plugin. On a replica of MySQL super_read_only is off for that moment, read_only
 // stays on. It needs an administrator's account.
-func (s *Server) Equip(ctx context.Context, e Equipment) error {
+func (s *Server) Install(ctx context.Context, e Installation) error {
 	return s.with(ctx, func(ss *session) (err error) {
 		var list []statement
 		for _, name := range e.Plugins {
@@ -120,7 +120,7 @@ func (s *Server) MayAdminister(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error { return ss.mustHold(ctx, "CREATE USER") })
 }
 
-// InactivePlugins are those of Equipment that MySQL has not loaded; MariaDB needs none.
+// InactivePlugins are those of Installation that MySQL has not loaded; MariaDB needs none.
 func (s *Server) InactivePlugins(ctx context.Context) ([]string, error) {
 	return in(ctx, s, func(ss *session) ([]string, error) {
 		if ss.version.flavor != flavorMySQL {

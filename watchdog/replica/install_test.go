@@ -9,9 +9,9 @@ import (
 	"resilver/config/secret"
 )
 
-// TestEquip: an administrator makes accounts in one server alone, also where nobody
+// TestInstall: an administrator makes accounts in one server alone, also where nobody
 // may write, and it is as closed afterwards as it was.
-func TestEquip(t *testing.T) {
+func TestInstall(t *testing.T) {
 	n := lab.replica
 	healthy(t) // what other tests have left is applied
 	ctx := t.Context()
@@ -26,7 +26,7 @@ func TestEquip(t *testing.T) {
 		t.Fatal(err)
 	}
 	account := GrantsOptions{Flavor: "mysql", Account: AccountSidecar, Name: "equipped", Password: secret.New("it's a secret")}
-	if err := root.Equip(ctx, Equipment{Accounts: []GrantsOptions{account}, Globals: map[string]string{"super_read_only": "ON"}}); err != nil {
+	if err := root.Install(ctx, Installation{Accounts: []GrantsOptions{account}, Globals: map[string]string{"super_read_only": "ON"}}); err != nil {
 		t.Fatal(err)
 	}
 	as, err := Open(Options{Socket: n.socket, User: "equipped", Password: account.Password, Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})

@@ -13,7 +13,7 @@ import (
 
 var mariaChores = []chore{
 	{"contents", func(ctx context.Context, s *Server) error {
-		c, err := s.MayHold(ctx)
+		c, err := s.Contents(ctx)
 		if err == nil && len(c.Engines) != 1 {
 			return fmt.Errorf("%w: %+v", ErrDenied, c)
 		}
@@ -129,7 +129,7 @@ func TestMariaDBMayHold(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, ctx := n.own, t.Context()
-	c, err := s.MayHold(ctx)
+	c, err := s.Contents(ctx)
 	if err != nil || len(c.Encrypted) != 0 || len(c.Engines) != 0 {
 		t.Errorf("%+v, %v", c, err)
 	}
@@ -140,7 +140,7 @@ func TestMariaDBMayHold(t *testing.T) {
 	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.m (id INT) ENGINE=MEMORY", "CREATE TABLE t.my (id INT) ENGINE=MyISAM", "CREATE TABLE t.ar (v BLOB) ENGINE=Aria",
 		"CREATE TABLE t.v (id INT) WITH SYSTEM VERSIONING", "CREATE SEQUENCE t.s", "CREATE VIEW t.w AS SELECT * FROM t.v",
 		"CREATE TABLE t.secret (id INT) ENCRYPTED=YES", "INSERT INTO t.ar SELECT REPEAT('x', 60000) FROM t.seq_1_to_100", "FLUSH TABLES")
-	c, err = s.MayHold(ctx)
+	c, err = s.Contents(ctx)
 	if err != nil || len(c.Engines) != 1 || c.Engines[0] != "t.m (MEMORY)" || len(c.Encrypted) != 1 || c.Encrypted[0] != "t/secret" {
 		t.Errorf("%+v, %v", c, err)
 	}
@@ -158,7 +158,7 @@ func TestMariaDBMayHold(t *testing.T) {
 	// An account that cannot see the tables must not find that there are none.
 	n.must(t, "CREATE USER blind@localhost", "GRANT BINLOG ADMIN, PROCESS ON *.* TO blind@localhost")
 	blind := open(t, Options{Socket: n.socket, User: "blind"})
-	if _, err := blind.MayHold(ctx); !errors.Is(err, ErrDenied) {
+	if _, err := blind.Contents(ctx); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v", err)
 	}
 }

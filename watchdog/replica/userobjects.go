@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// Foreign lists what users have made on this server: all that was made by SQL
+// UserObjects lists what users have made on this server: all that was made by SQL
 // but what an initialised server has, and accounts of these names at localhost.
 // Tables that the server's own schemas have beyond its own are among it.
-func (s *Server) Foreign(ctx context.Context, accounts []string) ([]Object, error) {
+func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, error) {
 	all, err := s.Objects(ctx)
 	if err != nil {
 		return nil, err

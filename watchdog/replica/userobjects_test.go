@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-// findsForeign: an initialised server with resilver's accounts holds nothing of
+// findsUserObjects: an initialised server with resilver's accounts holds nothing of
 // a user; whatever a user makes is found, wherever it is.
-func findsForeign(t *testing.T, n *node, accounts ...string) {
+func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 	t.Helper()
 	list := func() []string {
-		objects, err := n.own.Foreign(t.Context(), accounts)
+		objects, err := n.own.UserObjects(t.Context(), accounts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,12 +46,14 @@ func findsForeign(t *testing.T, n *node, accounts ...string) {
 	}
 }
 
-func TestForeign(t *testing.T) { findsForeign(t, scratch(t, "foreign", "--event-scheduler=OFF")) }
+func TestUserObjects(t *testing.T) {
+	findsUserObjects(t, scratch(t, "foreign", "--event-scheduler=OFF"))
+}
 
-func TestMariaDBForeign(t *testing.T) {
+func TestMariaDBUserObjects(t *testing.T) {
 	n := mariaNode(t, "foreign", 4, "skip_networking=ON")
 	if err := errors.Join(n.fill(), n.start()); err != nil {
 		t.Fatal(err)
 	}
-	findsForeign(t, n)
+	findsUserObjects(t, n)
 }

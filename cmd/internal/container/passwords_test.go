@@ -103,7 +103,7 @@ func TestNoPasswordForFile(t *testing.T) {
 		if has, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", status.PID)); !strings.Contains(string(has), "MYSQL_USER=app") || strings.Contains(string(has), password) {
 			t.Errorf("its environment is %q, %v", has, err)
 		}
-		born, err := private.BirthOf(status.PID)
+		born, err := private.UniquePIDOf(status.PID)
 		must(t, err)
 		_, err = born.Kill()
 		must(t, err)

@@ -122,7 +122,7 @@ func (s *Server) reads(ctx context.Context, path string, lines []string) error {
 
 // planAccounts: accounts, plugins and what can be set without a restart.
 func (p *planning) planAccounts(ctx context.Context) error {
-	s, e := p.Server, replica.Equipment{Plugins: p.Server.Inactive, Globals: p.lacking.Globals}
+	s, e := p.Server, replica.Installation{Plugins: p.Server.Inactive, Globals: p.lacking.Globals}
 	who := Accounts{Flavor: s.Seen.Flavor, Sidecar: "root", Mysqld: s.User}
 	if file := p.Config.MySQL.PasswordFile; file != "" {
 		var err error
@@ -152,7 +152,7 @@ func (p *planning) planAccounts(ctx context.Context) error {
 		what = append(what, "set "+name+"="+e.Globals[name])
 	}
 	if len(what) > 0 {
-		p.change("in the server, without its binary log: "+strings.Join(what, ", "), func(ctx context.Context) error { return s.sql.Equip(ctx, e) })
+		p.change("in the server, without its binary log: "+strings.Join(what, ", "), func(ctx context.Context) error { return s.sql.Install(ctx, e) })
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func TestAskOthers(t *testing.T) {
 		watchdog.Way{Port: watchdog.PortGossip, Address: "192.0.2.9:7373"})
 	for name, c := range map[string]struct {
 		membership peer.Membership
-		others   []string
+		others     []string
 	}{"a member": {peertest.Everybody{}, []string{"192.0.2.7:7374"}}, "no member": {guests{}, nil}} {
 		cfg, nodes := sidecars(t, c.membership, h)
 		got := AskOthers(t.Context(), cfg, nodes)

@@ -180,7 +180,7 @@ func (c *contents) run(ctx context.Context, server *replica.Server) error {
 }
 
 func askContents(ctx context.Context, server *replica.Server) watchdog.Contents {
-	held, err := server.MayHold(ctx)
+	held, err := server.Contents(ctx)
 	var bytes int64
 	if err == nil {
 		bytes, err = server.DataBytes(ctx)

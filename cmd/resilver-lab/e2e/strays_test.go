@@ -29,16 +29,16 @@ func TestStraysAreToldByWhatTheyDo(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		e := newErrantCase(t, engine)
 		must(t, e.db2.SQL(t.Context(), maintenance(e.db2)...))
-		if what, harmless := e.deeds(); !harmless || !strings.Contains(what, "ANALYZE TABLE lab.faults") || !strings.Contains(what, "FLUSH PRIVILEGES") {
+		if what, harmless := e.effects(); !harmless || !strings.Contains(what, "ANALYZE TABLE lab.faults") || !strings.Contains(what, "FLUSH PRIVILEGES") {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
 		must(t, e.db2.SQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY)", "INSERT INTO lab.mine VALUES (1)", "FLUSH TABLES"))
-		if what, harmless := e.deeds(); harmless || what != "CREATE TABLE lab.mine, rows of lab.mine" {
+		if what, harmless := e.effects(); harmless || what != "CREATE TABLE lab.mine, rows of lab.mine" {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
 		if engine == lab.MariaDB { // which does what it analyses
 			must(t, e.db2.SQL(t.Context(), "SET SESSION binlog_format='STATEMENT'", "ANALYZE DELETE FROM lab.mine"))
-			if what, harmless := e.deeds(); harmless || !strings.Contains(what, "ANALYZE DELETE") {
+			if what, harmless := e.effects(); harmless || !strings.Contains(what, "ANALYZE DELETE") {
 				t.Errorf("harmless %t: %s", harmless, what)
 			}
 		}
@@ -67,7 +67,7 @@ func TestWhatServersWriteByThemselves(t *testing.T) {
 		if rows, err := e.db2.Rows(t.Context(), "SELECT * FROM mine.m"); err != nil || len(rows) > 0 {
 			t.Fatalf("the restart has kept %v, %v", rows, err)
 		}
-		what, harmless := e.deeds()
+		what, harmless := e.effects()
 		if !harmless || !strings.Contains(what, "TRUNCATE TABLE mine.m") || !strings.Contains(what, "DROP EVENT") {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
@@ -81,13 +81,13 @@ func TestWhatServersWriteByThemselves(t *testing.T) {
 
 		e.kept = ""
 		must(t, e.db3.SQL(t.Context(), "ALTER TABLE mine.m ENGINE=InnoDB"))
-		if what, harmless := e.deeds(); harmless || !strings.Contains(what, "TRUNCATE TABLE mine.m") {
+		if what, harmless := e.effects(); harmless || !strings.Contains(what, "TRUNCATE TABLE mine.m") {
 			t.Errorf("of a table that the primary keeps: harmless %t: %s", harmless, what)
 		}
 
 		must(t, e.db3.SQL(t.Context(), "DROP TABLE mine.m"))
 		must(t, e.db2.SQL(t.Context(), onReplica(e.db2, "SET sql_log_bin=0", "DROP TABLE mine.m")...))
-		if what, harmless := e.deeds(); harmless || strings.Contains(what, "TRUNCATE") {
+		if what, harmless := e.effects(); harmless || strings.Contains(what, "TRUNCATE") {
 			t.Errorf("after that table is gone: harmless %t: %s", harmless, what)
 		}
 	})
@@ -111,13 +111,13 @@ func TestFilteredLogsHideData(t *testing.T) {
 			must(t, err)
 			must(t, e.db2.WaitExecuted(t.Context(), gtids, time.Minute))
 		}
-		if what, harmless := e.deeds(); harmless {
+		if what, harmless := e.effects(); harmless {
 			t.Errorf("a row that exists only there is taken for nothing: %s", what)
 		}
 		trail, set := e.live()
 		found, err := trail.Find(t.Context(), set, e.kept)
 		must(t, err)
-		d, err := found.Deeds(t.Context())
+		d, err := found.Effects(t.Context())
 		must(t, err)
 		if engine == lab.MySQL && archive.AllLogged(d) == nil { // MariaDB logs rows all the same
 			t.Error("an archive without that row would count as whole")
@@ -125,12 +125,12 @@ func TestFilteredLogsHideData(t *testing.T) {
 	})
 }
 
-func (e *errantCase) deeds() (what string, harmless bool) {
+func (e *errantCase) effects() (what string, harmless bool) {
 	e.Helper()
 	t, set := e.live()
 	found, err := t.Find(e.Context(), set, e.kept)
 	must(e.T, err)
-	d, err := found.Deeds(e.Context())
+	d, err := found.Effects(e.Context())
 	must(e.T, err)
 	e.Logf("%s: %q", set, d.What)
 	return strings.Join(d.What, ", "), d.Harmless
