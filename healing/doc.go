@@ -4,4 +4,21 @@
 //
 // Why a rebuild is due is watchdog's judgement, whether this node may is the
 // lease's, and what is done is package healing/rebuild.
+//
+// The way of one heal:
+//
+//  1. The watchdog's loop has the facts for its guards gathered
+//     (healing/survey/survey.go), decides, and calls Healer.Begin in healer.go.
+//  2. Begin takes the lease (healing/rebuild/rebuild.go) and starts the run.
+//  3. healing/rebuild/run.go goes through the steps that healing/rebuild/modes.go
+//     lists; that package's comment names the file of each of the twelve.
+//  4. healing/rebuild/outcome.go completes the record, and
+//     healing/rebuild/settle.go releases the lease with it, which puts it into the
+//     cluster's history (gossip/lease/operations.go).
+//  5. The old datadir stays in quarantine until housekeep.go removes it, or, where
+//     it is the newest, prunenewest.go.
+//
+// After a crash Healer.Resume goes on by package healing/journal. The other
+// packages below this one are what the steps work with; docs/architecture.md has a
+// line for each.
 package healing

@@ -10,15 +10,24 @@
 // only a full time to live, and the clocks' drift, after this node itself
 // applied its last renewal. So two holders never overlap, whichever node leads.
 //
-// Where to look: node.go starts and stops all of it; leases.go is what the
-// sidecar asks for, held.go a lease in this node's hand. A command goes by
-// submit.go to the leader, whose handler.go answers, in the words of wire.go. The
-// machine is machine.go, its state state.go, what commands do to that
-// operations.go and, for a grant and the budgets, grant.go; primary_record.go is
-// the record of the primary, and of those before it, which primary_keep.go moves.
-// formation.go and members.go form the group and keep it, lead.go and lead_transfer.go are
-// the leader's work, and raftinstance.go, store.go and stream.go run raft on a disk and
-// a network that may fail.
+// Where to look:
+//
+//	node.go, options.go               starts and stops all of it
+//	leases.go, held.go                what the sidecar asks for; a lease in this node's hand
+//	command.go, submit.go             a command, and its way to the leader
+//	handler.go, wire.go               the answers to other nodes, and their form
+//	machine.go, state.go              the state machine that the log drives
+//	grant.go, operations.go           what commands do: grant and budgets; renewal, release, history
+//	primary_*.go                      the record of the primary, and how it moves
+//	settings.go                       keys that are set for all nodes
+//	edition.go                        versions of the machine's rules
+//	clock.go                          how long a lease lasts, by whose clock
+//	lead*.go                          the leader's work, and handing it over
+//	formation.go, members.go          the group is formed, and kept
+//	askmembers.go, remembered.go      what a node knows besides its copy of the log
+//	remove.go, removed.go             a node is taken out, and kept out
+//	lostmajority.go                   a new group, where the majority is lost for good
+//	raft*.go, store.go, stream.go     raft, on a disk and a network that may fail
 //
 // It knows nothing of MySQL, decides nothing about rebuilding, and listens on
 // no port: connections, remote calls and the list of members are given to it.

@@ -1,5 +1,12 @@
-// Package journal is where a rebuild stands on disk: what it has done, which
-// directories it is about, and what is left to do after a crash (next.go). DoSwap is
-// the swap, for who begins it and for who finishes it. Its file, journal.json, has
-// versions (file.go); a sidecar reads all that were ever released.
+// Package journal keeps on disk how far a rebuild has come, so that whoever runs
+// after a crash can finish or undo it. It runs no step: healing/rebuild and
+// healing/boot do, by what it says.
+//
+// Where to look:
+//
+//	journal.go  what is noted; DoSwap, for who begins the swap and who finishes it
+//	next.go     what is left to do after a crash, and whether mysqld may start
+//	file.go     journal.json and its versions; a sidecar reads all that were released
+//	reserve.go  room to write it on a full disk
+//	devices.go  devices that have other numbers after a reboot
 package journal

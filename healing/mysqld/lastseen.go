@@ -91,7 +91,7 @@ type Last struct {
 	OurNetwork bool `json:"our_network"`
 	// Opens is why the next start would not be read-only, empty for nothing.
 	Opens string `json:"opens"`
-	// Extensions is what schema mysql says of it alone, without what is secret; absent
+	// Extensions are what schema mysql says of it alone, without what is secret; absent
 	// where the account may not read it, and in files of older versions.
 	Extensions replica.Extensions `json:"own,omitempty"`
 	ReadAt     watchdog.Stamp     `json:"read_at"` // when these were read; absent: never

@@ -22,11 +22,12 @@
 //   - closed.go, closed_lock.go, starts_closed.go, close_writers.go, events.go: keeping
 //     clients, writers and events out; blockers.go: who would be in the way of that.
 //   - contents.go, paths.go, donor.go, clone.go: what matters to a copy.
-//   - objects.go, userobjects.go, structure.go: what was made by SQL.
+//   - objects.go, userobjects.go, structure.go, extensions.go: what was made by SQL.
 //   - checksum.go, checksum_table.go, snapshot.go: comparing tables.
 //   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, fill.go:
 //     writing those that a comparison has found. undo.go: taking back transactions.
-//   - grants.go, rights.go: the accounts of resilver, and what a session may do.
+//   - grants*.go, rights.go, install.go, passwords.go: the accounts of resilver, and
+//     what a session may do.
 //
 // It judges nothing (that is package watchdog), starts and stops no process,
 // and touches no file. Nothing it does is written to the server's binary log:
