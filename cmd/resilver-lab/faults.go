@@ -30,7 +30,7 @@ func repairCmd(dir *string) *cobra.Command {
 		Short: "Have a replica replicate again whatever its fault was, past what it cannot apply: its rows may differ afterwards",
 		Args:  cobra.ExactArgs(1),
 		RunE: onNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, _ []string) error {
-			return c.Repair(ctx, n)
+			return c.Resume(ctx, n)
 		}),
 	}
 }

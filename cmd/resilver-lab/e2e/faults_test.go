@@ -63,7 +63,7 @@ func TestFaults(t *testing.T) {
 				continue
 			}
 			if !t.Run(f.Name, func(t *testing.T) { fault(t, c, n, f.Name, want) }) {
-				must(t, c.Repair(t.Context(), n))
+				must(t, c.Resume(t.Context(), n))
 				wellAgain(t, n)
 			}
 			done++
@@ -96,7 +96,7 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 			return string(plan.Diagnosis.Reason) == want.Reason && watchdog.Rung(plan.Rung) == cmp.Or(want.Planned, want.Cure) && refused,
 				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, watchdog.Failing(plan.Guards))
 		}))
-		must(t, c.Repair(t.Context(), n)) // the next fault is another one at once
+		must(t, c.Resume(t.Context(), n)) // the next fault is another one at once
 		t.Logf("%s in %.1f s", want.Reason, time.Since(began).Seconds())
 		return
 	}

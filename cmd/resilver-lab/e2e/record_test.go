@@ -88,7 +88,7 @@ func TestRecordFaults(t *testing.T) {
 					line.Fault, line.Locale = f.Name+as, run.locale
 					must(t, appendLine(path, line))
 				}
-				must(t, c.Repair(t.Context(), c.Node(2)))
+				must(t, c.Resume(t.Context(), c.Node(2)))
 			}
 		})
 	}

@@ -153,8 +153,8 @@ func (c *Cluster) Mysqld() (program string, uid, gid int) {
 	return c.setup.Mysqld, c.id.uid, c.id.gid
 }
 
-// secret reads one of the lab's passwords.
-func (c *Cluster) secret(name string) (string, error) {
+// password reads one of the lab's passwords.
+func (c *Cluster) password(name string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(c.Dir, name))
 	return strings.TrimSpace(string(text)), err
 }
@@ -228,7 +228,7 @@ type Node struct {
 func newNode(c *Cluster, dir string, subnet, index int) (*Node, error) {
 	name := fmt.Sprintf("db%d", index)
 	home := filepath.Join(dir, name)
-	pidFile, errorLog, err := c.engine.traces(home)
+	pidFile, errorLog, err := c.engine.pidAndLog(home)
 	if err != nil {
 		return nil, err
 	}

@@ -14,8 +14,8 @@ import (
 	"syscall"
 )
 
-// place is where a lab keeps what it fetched and what it makes.
-type place struct {
+// dirs are where a lab keeps what it fetched and what it makes.
+type dirs struct {
 	servers string // unpacked servers and templates, kept between labs
 	labs    string // a directory for each lab
 }
@@ -23,49 +23,49 @@ type place struct {
 // serversFolder is the ignored folder of the repository for servers.
 const serversFolder = ".servers"
 
-// longestLab is the longest name that NewDir makes below place.labs.
+// longestLab is the longest name that NewDir makes below dirs.labs.
 const longestLab = "demo-4294967295"
 
 // plainPath are the paths that MariaDB's scripts can work in.
 var plainPath = regexp.MustCompile(`^[\w/.,+@-]+$`)
 
-// ownPlace is the place of the user that runs this program.
-func ownPlace() (place, error) {
+// ownDirs are those of the user that runs this program.
+func ownDirs() (dirs, error) {
 	id, err := whoami()
 	if err != nil {
-		return place{}, err
+		return dirs{}, err
 	}
-	return choosePlace(id)
+	return chooseDirs(id)
 }
 
-// choosePlace takes the repository's own ignored folders. Where there is no
+// chooseDirs takes the repository's own ignored folders. Where there is no
 // repository around, its path is too long for unix sockets or not plain, or
 // mysqld's user could not walk into it, the machine's cache serves.
-func choosePlace(id identity) (place, error) {
+func chooseDirs(id identity) (dirs, error) {
 	repo := repository()
 	if plainPath.MatchString(repo) && len(filepath.Join(repo, ".lab", longestLab)) <= maxPath {
 		ok, err := id.mayReach(repo)
 		if err != nil {
-			return place{}, err
+			return dirs{}, err
 		}
 		if ok {
-			return place{servers: filepath.Join(repo, serversFolder), labs: filepath.Join(repo, ".lab")}, nil
+			return dirs{servers: filepath.Join(repo, serversFolder), labs: filepath.Join(repo, ".lab")}, nil
 		}
 	}
 	labs := filepath.Join("/var/tmp", fmt.Sprintf("resilver-lab-%d", os.Getuid()))
 	if id.root {
-		return place{servers: "/var/cache/resilver-lab", labs: labs}, nil
+		return dirs{servers: "/var/cache/resilver-lab", labs: labs}, nil
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return place{}, fmt.Errorf("find the user's cache: %w", err)
+		return dirs{}, fmt.Errorf("find the user's cache: %w", err)
 	}
-	return place{servers: filepath.Join(cache, "resilver-lab"), labs: labs}, nil
+	return dirs{servers: filepath.Join(cache, "resilver-lab"), labs: labs}, nil
 }
 
 // link lets those who look for a server in the repository find one that is
 // kept elsewhere.
-func (p place) link() error {
+func (p dirs) link() error {
 	repo := repository()
 	if repo == "" || p.servers == filepath.Join(repo, serversFolder) {
 		return nil
@@ -79,7 +79,7 @@ func (p place) link() error {
 // DefaultDir is the directory of the lab that resilver-lab means where none
 // is named.
 func DefaultDir() (string, error) {
-	p, err := ownPlace()
+	p, err := ownDirs()
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +88,7 @@ func DefaultDir() (string, error) {
 
 // NewDir makes a new directory for a lab, where mysqld's user can reach it.
 func NewDir(prefix string) (string, error) {
-	p, err := ownPlace()
+	p, err := ownDirs()
 	if err != nil {
 		return "", err
 	}

@@ -55,7 +55,7 @@ func TestPlaceIsOneThatServersCanWorkIn(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Chdir(repo)
-		p, err := choosePlace(id)
+		p, err := chooseDirs(id)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -88,8 +88,8 @@ func (n *Node) layoutOptions() []string {
 	}, append(n.cluster.engine.splitOptions(n), n.cluster.engine.directories(n.TablesDir())...)...)
 }
 
-// scatter moves out of the flat datadir what the layout has elsewhere.
-func (n *Node) scatter() error {
+// applyLayout moves out of the flat datadir what the layout has elsewhere.
+func (n *Node) applyLayout() error {
 	switch n.cluster.setup.Layout {
 	case LayoutMount:
 		return n.bind()

@@ -43,8 +43,8 @@ type engine struct {
 	// commandOptions what a lab's command line has beside those of all engines.
 	shipped        func(n *Node) []string
 	commandOptions func(root string) []string
-	// traces are where a server with these options leaves its pid and its errors.
-	traces func(home string) (pidFile, errorLog string, err error)
+	// pidAndLog are where a server with these options leaves its pid and its errors.
+	pidAndLog func(home string) (pidFile, errorLog string, err error)
 	// Lines of option files: by which a server finds its own files and keeps
 	// out of those of an installed one; for a node; for a template while it is
 	// made; for a replica.
@@ -66,8 +66,8 @@ type engine struct {
 	admit func(id identity) []string
 	// fill is a statement that inserts rows into lab.bulk that do not compress.
 	fill func(first, last int) string
-	// forget names files that nodes must not share.
-	forget []string
+	// identityFiles names files that nodes must not share.
+	identityFiles []string
 
 	// user is the account as which the lab enters.
 	user func(id identity) string
@@ -98,14 +98,14 @@ type engine struct {
 	receiverThread, applierThread string
 	// replica begins the names of a replica's variables.
 	replica string
-	// usual are statements that give a replica back what only this engine's faults have set.
-	usual []string
-	// forsake are statements by which a stopped replica forgets its source.
-	forsake []string
-	// rewrite is the statement that has a stopped replica, once its logs are reset, go
+	// resetSettings are statements that give a replica back what only this engine's faults have set.
+	resetSettings []string
+	// forgetSource are statements by which a stopped replica forgets its source.
+	forgetSource []string
+	// setPosition is the statement that has a stopped replica, once its logs are reset, go
 	// on behind what it has of the primary's transactions, past the next one or past
 	// all where it cannot apply them.
-	rewrite func(ctx context.Context, primary, n *Node, past past) (string, error)
+	setPosition func(ctx context.Context, primary, n *Node, skip skipping) (string, error)
 }
 
 // either is what of two values is of the engine.
@@ -137,7 +137,7 @@ func mysqlEngine() *engine {
 				"log_error=" + n.ErrorLog, "max_binlog_size=100M"}
 		},
 		commandOptions: mysqlPaths,
-		traces: func(home string) (pidFile, errorLog string, err error) {
+		pidAndLog: func(home string) (pidFile, errorLog string, err error) {
 			host, err := os.Hostname()
 			pid := strings.TrimSuffix(host, filepath.Ext(host)) + ".pid"
 			return filepath.Join(home, "data", pid), filepath.Join(home, "log", "mysqld.err"), err
@@ -165,8 +165,8 @@ func mysqlEngine() *engine {
 		admit: func(id identity) []string {
 			return []string{fmt.Sprintf("ALTER USER root@localhost IDENTIFIED WITH auth_socket AS '%s'", id.Self)}
 		},
-		fill:   mysqlFill,
-		forget: []string{"auto.cnf"}, // each node gets a server_uuid of its own
+		fill:          mysqlFill,
+		identityFiles: []string{"auto.cnf"}, // each node gets a server_uuid of its own
 
 		user:          func(identity) string { return "root" },
 		login:         func(*Cluster) tree { return tree{} }, // known by its system user; the server knows the rest
@@ -190,8 +190,8 @@ func mysqlEngine() *engine {
 		receiverThread: "SELECT MAX(PROCESSLIST_ID) FROM performance_schema.threads WHERE NAME='thread/sql/replica_io'",
 		applierThread:  "SELECT MAX(PROCESSLIST_ID) FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'",
 		replica:        "replica_",
-		forsake:        []string{"RESET REPLICA ALL"},
-		rewrite:        mysqlRewrite,
+		forgetSource:   []string{"RESET REPLICA ALL"},
+		setPosition:    mysqlSetPosition,
 	}
 }
 
@@ -223,7 +223,7 @@ func mariadbEngine() *engine {
 			return append(mariadbPaths(n.cluster.setup.Root), "pid_file="+n.MysqldPIDFile, "expire_logs_days=10",
 				"character_set_server=utf8mb4", "collation_server=utf8mb4_general_ci")
 		},
-		traces: func(home string) (pidFile, errorLog string, err error) { // errors go to whoever started it
+		pidAndLog: func(home string) (pidFile, errorLog string, err error) { // errors go to whoever started it
 			return filepath.Join(home, "run", "mysqld.pid"), filepath.Join(home, "sidecar", "supervise.log"), nil
 		},
 		// Strictness is no default, but without it the faults that write on a
@@ -270,11 +270,11 @@ func mariadbEngine() *engine {
 		receiverThread: "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_IO'",
 		applierThread:  "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_SQL'",
 		replica:        "slave_",
-		usual: []string{"SET GLOBAL slave_ddl_exec_mode=DEFAULT",
+		resetSettings: []string{"SET GLOBAL slave_ddl_exec_mode=DEFAULT",
 			"ALTER TABLE IF EXISTS " + hiddenPositions + " RENAME TO mysql.gtid_slave_pos"},
 		// The CA would outlive RESET.
-		forsake: []string{"RESET REPLICA", "CHANGE MASTER TO MASTER_SSL_CA=''", "RESET REPLICA ALL"},
-		rewrite: mariadbRewrite,
+		forgetSource: []string{"RESET REPLICA", "CHANGE MASTER TO MASTER_SSL_CA=''", "RESET REPLICA ALL"},
+		setPosition:  mariadbSetPosition,
 	}
 }
 

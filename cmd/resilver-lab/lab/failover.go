@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// lead makes a replica the primary.
-var lead = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"} // super_read_only goes with it
+// becomePrimary makes a replica the primary.
+var becomePrimary = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"} // super_read_only goes with it
 
 // Promote makes the node the primary, as an operator would by force:
 // without waiting for what it lacks. The old primary, where it runs, and all others
@@ -22,7 +22,7 @@ func (c *Cluster) Promote(ctx context.Context, n *Node) error {
 	if err := old.SQL(ctx, "SET GLOBAL "+c.engine.closed); err != nil {
 		return err
 	}
-	if err := n.SQL(ctx, lead...); err != nil {
+	if err := n.SQL(ctx, becomePrimary...); err != nil {
 		return err
 	}
 	for _, other := range c.others(n) {
@@ -41,7 +41,7 @@ func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
 			return err
 		}
 	}
-	return n.SQL(ctx, lead...)
+	return n.SQL(ctx, becomePrimary...)
 }
 
 // FailoverState is a state between two primaries, which people and tools leave behind.
@@ -53,7 +53,7 @@ type FailoverState struct {
 
 // turn is something done to nodes, one after the other.
 type turn struct {
-	deed
+	action
 	to role
 }
 
@@ -65,8 +65,8 @@ const (
 	rest               // all others
 )
 
-// deed is what is done to a node, and its name in the past.
-type deed struct {
+// action is what is done to a node, and its name in the past.
+type action struct {
 	did string
 	do  func(context.Context, *handover, *Node) error
 }
@@ -142,32 +142,32 @@ func (c *Cluster) handover(ctx context.Context) (*handover, error) {
 }
 
 var (
-	opened   = statements("opened", lead...)
+	opened   = statements("opened", becomePrimary...)
 	wrote    = statements("wrote on", "INSERT INTO lab.faults (note) VALUES ('between two primaries')")
 	stopped  = statements("stopped the replication of", "STOP REPLICA")
 	deafened = statements("stopped the receiver of", "STOP REPLICA IO_THREAD")
 
-	killed = deed{"killed the server of", func(ctx context.Context, _ *handover, n *Node) error {
+	killed = action{"killed the server of", func(ctx context.Context, _ *handover, n *Node) error {
 		if err := n.end(ctx, Supervisor, 0); err != nil {
 			return err
 		}
 		return n.end(ctx, Mysqld, 0)
 	}}
-	started = deed{"started", func(ctx context.Context, _ *handover, n *Node) error { return n.StartServer(ctx) }}
-	closed  = deed{"closed", func(ctx context.Context, h *handover, n *Node) error {
+	started = action{"started", func(ctx context.Context, _ *handover, n *Node) error { return n.StartServer(ctx) }}
+	closed  = action{"closed", func(ctx context.Context, h *handover, n *Node) error {
 		return n.SQL(ctx, "SET GLOBAL "+h.cluster.engine.closed)
 	}}
-	moved  = deed{"moved", func(ctx context.Context, h *handover, n *Node) error { return n.Attach(ctx, h.nodes[chosen][0]) }}
-	hasAll = deed{"waited for", func(ctx context.Context, h *handover, n *Node) error {
+	moved  = action{"moved", func(ctx context.Context, h *handover, n *Node) error { return n.Attach(ctx, h.nodes[chosen][0]) }}
+	hasAll = action{"waited for", func(ctx context.Context, h *handover, n *Node) error {
 		return caughtUp(ctx, h.cluster.injection(h.nodes[former][0], n))
 	}}
-	recorded = deed{"waited for the sidecars to know", func(ctx context.Context, h *handover, n *Node) error {
+	recorded = action{"waited for the sidecars to know", func(ctx context.Context, h *handover, n *Node) error {
 		return h.cluster.WaitRecorded(ctx, n, showDeadline)
 	}}
-	named = deed{"named", func(ctx context.Context, _ *handover, n *Node) error {
+	named = action{"named", func(ctx context.Context, _ *handover, n *Node) error {
 		return n.succeeds(ctx, "accept", "--role-only", n.Name)
 	}}
-	rejoined = deed{"had its own rows archived, and rejoined", func(ctx context.Context, h *handover, n *Node) error {
+	rejoined = action{"had its own rows archived, and rejoined", func(ctx context.Context, h *handover, n *Node) error {
 		// Its sidecar has to have seen first that it is to follow the other.
 		err := Poll(ctx, showDeadline, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
 			err := n.succeeds(ctx, "rejoin", "--follow")
@@ -178,7 +178,7 @@ var (
 		}
 		return n.WaitReplicating(ctx, showDeadline)
 	}}
-	regained = deed{"made the primary again, with all replicas,", func(ctx context.Context, h *handover, n *Node) error {
+	regained = action{"made the primary again, with all replicas,", func(ctx context.Context, h *handover, n *Node) error {
 		if err := n.TakeOver(ctx, h.nodes[rest]...); err != nil {
 			return err
 		}
@@ -186,6 +186,6 @@ var (
 	}}
 )
 
-func statements(did string, list ...string) deed {
-	return deed{did, func(ctx context.Context, _ *handover, n *Node) error { return n.SQL(ctx, list...) }}
+func statements(did string, list ...string) action {
+	return action{did, func(ctx context.Context, _ *handover, n *Node) error { return n.SQL(ctx, list...) }}
 }

@@ -80,13 +80,13 @@ func blocked(s step) step {
 }
 
 var sourceFaults = []Fault{
-	{"wrong-password", "the replica is given a wrong password for its source", "", follow("PASSWORD='wrong'", "1045", "1045")},
-	{"source-unreachable", "the replica is given a port of its source where no server listens", "", follow("PORT=3305", "2003", "2003")}, // every server of a lab has 3306
-	{"source-unknown", "the replica is given a name of its source that does not exist", "", follow("HOST='nowhere.invalid'", "2005", "2005")},
+	{"wrong-password", "the replica is given a wrong password for its source", "", changeSource("PASSWORD='wrong'", "1045", "1045")},
+	{"source-unreachable", "the replica is given a port of its source where no server listens", "", changeSource("PORT=3305", "2003", "2003")}, // every server of a lab has 3306
+	{"source-unknown", "the replica is given a name of its source that does not exist", "", changeSource("HOST='nowhere.invalid'", "2005", "2005")},
 	{"source-untrusted", "the replica wants a certificate of its source whose CA it does not find", "",
-		follow("SSL=1, SSL_VERIFY_SERVER_CERT=1, SSL_CA='/nowhere.pem'", "2026", "2026")},
+		changeSource("SSL=1, SSL_VERIFY_SERVER_CERT=1, SSL_CA='/nowhere.pem'", "2026", "2026")},
 	{"source-full", "the source has as many connections as it may", MySQL, // MariaDB has ten at least
-		steps(full, onReplica("STOP REPLICA IO_THREAD; START REPLICA IO_THREAD"), receiverFails("1040", ""))},
+		steps(limitConnections, onReplica("STOP REPLICA IO_THREAD; START REPLICA IO_THREAD"), receiverFails("1040", ""))},
 	{"receiver-gave-up", "the receiver has given up, and its source is back", MySQL,
 		steps(onReplica("STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_RETRY_COUNT=2; START REPLICA"),
 			func(ctx context.Context, i *injection) error { return i.node.WaitReplicating(ctx, showDeadline) },
@@ -94,7 +94,7 @@ var sourceFaults = []Fault{
 			shows("Replica_IO_Running", "No"),
 			func(ctx context.Context, i *injection) error { return i.primary.StartServer(ctx) })},
 	{"password-gave-up", "the receiver has given up after a wrong password", MySQL,
-		steps(follow("PASSWORD='wrong', RETRY_COUNT=2", "1045", ""), shows("Replica_IO_Running", "No"))},
+		steps(changeSource("PASSWORD='wrong', RETRY_COUNT=2", "1045", ""), shows("Replica_IO_Running", "No"))},
 	{"account-dropped", "the account by which the replica enters its source is dropped", "",
 		refused("DROP USER follower_%d", "1045", "1045 1698")}, // who is not there is asked for any plugin's proof
 	{"account-locked", "the account by which the replica enters its source is locked", "",
@@ -107,14 +107,14 @@ var sourceFaults = []Fault{
 		refused("REVOKE REPLICATION SLAVE ON *.* FROM follower_%d", "13120", "1597")},
 }
 
-// full has the primary take its replicas' connections, and one more of the lab's.
-func full(ctx context.Context, i *injection) error {
+// limitConnections has the primary take its replicas' connections, and one more of the lab's.
+func limitConnections(ctx context.Context, i *injection) error {
 	return i.primary.SQL(ctx, fmt.Sprintf("SET GLOBAL max_connections=%d", len(i.cluster.Nodes)-1))
 }
 
-// follow changes settings of the replica's source, parted by ", " and named less
+// changeSource changes settings of the replica's source, parted by ", " and named less
 // their prefix, and waits for the receiver's error.
-func follow(settings, mysql, mariadb string) step {
+func changeSource(settings, mysql, mariadb string) step {
 	return func(ctx context.Context, i *injection) error {
 		change := i.engine.change + i.engine.prefix + strings.ReplaceAll(settings, ", ", ", "+i.engine.prefix)
 		return steps(onReplica("STOP REPLICA; "+change+"; START REPLICA"), receiverFails(mysql, mariadb))(ctx, i)
@@ -124,7 +124,7 @@ func follow(settings, mysql, mariadb string) step {
 // refused has the source refuse an account that was made for this replica.
 func refused(refuse, mysql, mariadb string) step {
 	return steps(newRow, onPrimary("CREATE USER follower_%d IDENTIFIED BY 'follows'; GRANT REPLICATION SLAVE ON *.* TO follower_%d; "+refuse),
-		follow("USER='follower_%d', PASSWORD='follows', SSL=0", mysql, mariadb))
+		changeSource("USER='follower_%d', PASSWORD='follows', SSL=0", mysql, mariadb))
 }
 
 var logFaults = []Fault{
@@ -161,8 +161,8 @@ func overwriteAt(path string, position int64) (err error) {
 	return err
 }
 
-// away ends the names of logs that a fault keeps for Repair.
-const away = ".away"
+// keptSuffix ends the names of logs that a fault keeps for Resume.
+const keptSuffix = ".away"
 
 // spoilSource keeps the primary's log that holds the next transaction, and
 // spoils a copy in its place.
@@ -177,7 +177,7 @@ func spoilSource(spoil func(path string) error) step {
 			return err
 		}
 		path := filepath.Join(filepath.Dir(base), log)
-		if _, err := output(ctx, "cp", "-a", path, path+away); err != nil {
+		if _, err := output(ctx, "cp", "-a", path, path+keptSuffix); err != nil {
 			return fmt.Errorf("keep a binary log: %w", err)
 		}
 		if err := errors.Join(spoil(path), i.node.SQL(ctx, "START REPLICA")); err != nil {

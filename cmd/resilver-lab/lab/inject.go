@@ -11,7 +11,7 @@ import (
 )
 
 // Fault is one way to break the replication of a node, for real. Its tables and
-// accounts are its own, so that what Repair passes over harms no other fault.
+// accounts are its own, so that what Resume passes over harms no other fault.
 type Fault struct {
 	Name    string
 	Summary string // one line

@@ -192,7 +192,7 @@ func breaksForReal(t *testing.T, c *Cluster) {
 	if r, err := c.Check(ctx, 2*time.Second); err != nil || r.OK() {
 		t.Errorf("check of a broken lab: %v, %v", r, err)
 	}
-	if err := c.Repair(ctx, c.Node(3)); err != nil {
+	if err := c.Resume(ctx, c.Node(3)); err != nil {
 		t.Error(err)
 	}
 }

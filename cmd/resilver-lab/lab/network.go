@@ -43,7 +43,7 @@ func claim(ctx context.Context, dir string, nodes int) (subnet int, err error) {
 				continue // in use, or left behind by another user
 			}
 		}
-		if !vacant(ctx, x, nodes) || inhabited(ctx, x) {
+		if !portsFree(ctx, x, nodes) || hostsInUse(ctx, x) {
 			continue
 		}
 		if err := os.Symlink(dir, link); err != nil {
@@ -72,9 +72,9 @@ func claimsFolder() (*os.File, error) {
 
 func claimOf(subnet int) string { return filepath.Join(claims, strconv.Itoa(subnet)) }
 
-// usurper is the lab that has claimed the network of the one in dir, whose own
+// otherClaimant is the lab that has claimed the network of the one in dir, whose own
 // claim was lost, as in a reboot; empty: none.
-func usurper(subnet int, dir string) string {
+func otherClaimant(subnet int, dir string) string {
 	holder, err := os.Readlink(claimOf(subnet))
 	if err != nil || holder == dir || !exists(holder) {
 		return ""
@@ -91,8 +91,8 @@ func unclaim(subnet int, dir string) error {
 	return os.Remove(claimOf(subnet))
 }
 
-// vacant says that the ports a lab needs are free.
-func vacant(ctx context.Context, subnet, nodes int) bool {
+// portsFree says that the ports a lab needs are free.
+func portsFree(ctx context.Context, subnet, nodes int) bool {
 	for node := 1; node <= nodes; node++ {
 		for _, port := range []int{mysqlPort, gossipPort, peerPort, httpPort} {
 			var lc net.ListenConfig
@@ -134,9 +134,9 @@ func namespaceOf(subnet int, host string) string {
 	return filepath.Join(namespaces, fmt.Sprintf("resilver-lab-%d-%s", subnet, host))
 }
 
-// inhabited says that programs run on the hosts of a lab, whoever has claimed its
+// hostsInUse says that programs run on the hosts of a lab, whoever has claimed its
 // number by now.
-func inhabited(ctx context.Context, subnet int) bool {
+func hostsInUse(ctx context.Context, subnet int) bool {
 	hosts, _ := filepath.Glob(namespaceOf(subnet, "*")) // the pattern is a good one
 	for _, host := range hosts {
 		if pids, err := output(ctx, "ip", "netns", "pids", filepath.Base(host)); err == nil && len(pids) > 0 {
@@ -178,12 +178,12 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 	return c.makeCuts(ctx)
 }
 
-// restoreHosts makes the hosts' network again where it is gone, as after a reboot.
-func (c *Cluster) restoreHosts(ctx context.Context) error {
+// ensureHosts makes the hosts' network again where it is gone, as after a reboot.
+func (c *Cluster) ensureHosts(ctx context.Context) error {
 	if !c.setup.Hosts {
 		return nil
 	}
-	if other := usurper(c.setup.Subnet, c.Dir); other != "" {
+	if other := otherClaimant(c.setup.Subnet, c.Dir); other != "" {
 		return fmt.Errorf("the lab in %s has the network of this one now: end that one first", other)
 	}
 	if exists(namespaceOf(c.setup.Subnet, switchName)) {
@@ -195,7 +195,7 @@ func (c *Cluster) restoreHosts(ctx context.Context) error {
 // removeHosts ends the network of the lab's hosts, and whatever else has their
 // names. Their programs must have ended.
 func (c *Cluster) removeHosts(ctx context.Context) error {
-	if !c.setup.Hosts || usurper(c.setup.Subnet, c.Dir) != "" {
+	if !c.setup.Hosts || otherClaimant(c.setup.Subnet, c.Dir) != "" {
 		return nil
 	}
 	left, err := filepath.Glob(namespaceOf(c.setup.Subnet, "*"))
@@ -263,15 +263,15 @@ func (c *Cluster) nft(ctx context.Context, commands string) ([]byte, error) {
 	return output(ctx, "nsenter", "--net="+namespaceOf(c.setup.Subnet, switchName), "nft", commands)
 }
 
-// lose is the rule by which what a sends to b is lost without a word, so that
+// dropRule is the rule by which what a sends to b is lost without a word, so that
 // connections hang. Who has which address is still known: on a real network a
 // router between them would know.
-func lose(a, b *Node) string {
+func dropRule(a, b *Node) string {
 	return fmt.Sprintf("add rule bridge cuts forward iifname %s oifname %s ether type != arp drop", a.Name, b.Name)
 }
 
-// lostWay finds such a rule in what nft lists.
-var lostWay = regexp.MustCompile(`iifname "(\w+)" oifname "(\w+)"`)
+// droppedWay finds such a rule in what nft lists.
+var droppedWay = regexp.MustCompile(`iifname "(\w+)" oifname "(\w+)"`)
 
 // cuts are the ways on which packets are lost, as "db1 to db2".
 func (c *Cluster) cuts(ctx context.Context) ([]string, error) {
@@ -280,7 +280,7 @@ func (c *Cluster) cuts(ctx context.Context) ([]string, error) {
 	}
 	rules, err := c.nft(ctx, "list chain bridge cuts forward")
 	var ways []string
-	for _, m := range lostWay.FindAllSubmatch(rules, -1) {
+	for _, m := range droppedWay.FindAllSubmatch(rules, -1) {
 		ways = append(ways, fmt.Sprintf("%s to %s", m[1], m[2]))
 	}
 	slices.Sort(ways)
@@ -290,17 +290,19 @@ func (c *Cluster) cuts(ctx context.Context) ([]string, error) {
 // Cut cuts the network between two nodes of a lab with hosts, until Mend; cuts
 // add up.
 func (c *Cluster) Cut(ctx context.Context, a, b *Node) error {
-	return c.filter(ctx, lose(a, b), lose(b, a))
+	return c.filter(ctx, dropRule(a, b), dropRule(b, a))
 }
 
 // CutOneWay loses what a sends to b; what b sends still arrives.
-func (c *Cluster) CutOneWay(ctx context.Context, a, b *Node) error { return c.filter(ctx, lose(a, b)) }
+func (c *Cluster) CutOneWay(ctx context.Context, a, b *Node) error {
+	return c.filter(ctx, dropRule(a, b))
+}
 
 // CutOff cuts a node from all others.
 func (c *Cluster) CutOff(ctx context.Context, a *Node) error {
 	var rules []string
 	for _, b := range c.others(a) {
-		rules = append(rules, lose(a, b), lose(b, a))
+		rules = append(rules, dropRule(a, b), dropRule(b, a))
 	}
 	return c.filter(ctx, rules...)
 }

@@ -48,14 +48,14 @@ func (n *Node) PID(p Program) int {
 	if err != nil || pid <= 1 || !alive(pid) {
 		return 0
 	}
-	if !slices.ContainsFunc(arguments(pid), n.names) {
+	if !slices.ContainsFunc(arguments(pid), n.namedIn) {
 		return 0
 	}
 	return pid
 }
 
-// names says whether an argument of a program names a file of this node.
-func (n *Node) names(arg string) bool { return strings.Contains(arg, n.dir+"/") }
+// namedIn says whether an argument of a program names a file of this node.
+func (n *Node) namedIn(arg string) bool { return strings.Contains(arg, n.dir+"/") }
 
 // arguments is the command line of a process, empty where it is gone.
 func arguments(pid int) []string {
@@ -186,19 +186,19 @@ func (c *Cluster) strays(nodes ...*Node) ([]int, error) {
 		if err != nil || pid == os.Getpid() || !alive(pid) {
 			continue
 		}
-		if args := arguments(pid); c.runs(args, nodes) {
+		if args := arguments(pid); c.isProgramOf(args, nodes) {
 			pids = append(pids, pid)
 		}
 	}
 	return pids, nil
 }
 
-// runs says whether a command line is that of a server, tool or sidecar of one
+// isProgramOf says whether a command line is that of a server, tool or sidecar of one
 // of these nodes: never an editor or a pager that shows one of its files.
-func (c *Cluster) runs(args []string, nodes []*Node) bool {
+func (c *Cluster) isProgramOf(args []string, nodes []*Node) bool {
 	programs := []string{"mysqld", "mariadbd", "mariadb-backup", "mbstream"}
 	ours := func(arg string) bool { return slices.Contains(programs, filepath.Base(arg)) }
-	named := func(n *Node) bool { return slices.ContainsFunc(args, n.names) }
+	named := func(n *Node) bool { return slices.ContainsFunc(args, n.namedIn) }
 	return len(args) > 0 && (args[0] == c.setup.Resilver || slices.ContainsFunc(args, ours)) && slices.ContainsFunc(nodes, named)
 }
 

@@ -10,7 +10,7 @@ import (
 // Attach makes the node replicate from source, whatever it did before.
 func (n *Node) Attach(ctx context.Context, source *Node) error {
 	e := n.cluster.engine
-	password, err := n.cluster.secret(replPassword)
+	password, err := n.cluster.password(replPassword)
 	if err != nil {
 		return err
 	}

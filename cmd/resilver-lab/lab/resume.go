@@ -13,24 +13,24 @@ import (
 	"resilver/watchdog/series/seriestest"
 )
 
-// past is how many of the primary's transactions a repaired replica goes past.
-type past int
+// skipping is how many of the primary's transactions a resumed replica goes past.
+type skipping int
 
 const (
-	none past = iota
-	next
-	everything
+	skipNone skipping = iota
+	skipOne
+	skipAll
 )
 
-// repairDeadline bounds a repair.
-const repairDeadline = 2 * time.Minute
+// resumeDeadline bounds a repair.
+const resumeDeadline = 2 * time.Minute
 
-// Repair makes a replica replicate again whatever its fault was, without a new
+// Resume makes a replica replicate again whatever its fault was, without a new
 // copy: with the lab's settings, relay logs fetched anew, and past what it cannot
 // apply. Its rows may differ from the primary's afterwards, and its own binary
-// logs begin anew.
-func (c *Cluster) Repair(ctx context.Context, n *Node) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, repairDeadline, fmt.Errorf("not within %s", repairDeadline))
+// logs begin anew. It is the command `resilver-lab repair`.
+func (c *Cluster) Resume(ctx context.Context, n *Node) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, resumeDeadline, fmt.Errorf("not within %s", resumeDeadline))
 	defer cancel()
 	if err := n.StartServer(ctx); err != nil {
 		return err
@@ -43,47 +43,47 @@ func (c *Cluster) Repair(ctx context.Context, n *Node) error {
 		return fmt.Errorf("repair %s: it is the primary", n.Name)
 	}
 	i := c.injection(primary, n)
-	if err := errors.Join(i.bringBack(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
+	if err := errors.Join(i.returnLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
 		return fmt.Errorf("repair %s: %w", n.Name, err)
 	}
-	for skip := none; ; {
-		if err := i.goOn(ctx, skip); err != nil {
+	for skip := skipNone; ; {
+		if err := i.reattach(ctx, skip); err != nil {
 			return fmt.Errorf("repair %s: %w", n.Name, err)
 		}
-		if skip, err = i.stuck(ctx); err != nil || skip == none {
+		if skip, err = i.nextSkip(ctx); err != nil || skip == skipNone {
 			return err
 		}
 	}
 }
 
-// bringBack returns the logs that a fault has spoiled.
-func (i *injection) bringBack(ctx context.Context) error {
+// returnLogs returns the logs that a fault has spoiled.
+func (i *injection) returnLogs(ctx context.Context) error {
 	base, err := i.primary.Value(ctx, "SELECT @@global.log_bin_basename")
 	if err != nil {
 		return err
 	}
-	kept, err := filepath.Glob(base + ".*" + away)
+	kept, err := filepath.Glob(base + ".*" + keptSuffix)
 	if err != nil {
 		return err
 	}
 	for _, path := range kept {
-		if err := os.Rename(path, strings.TrimSuffix(path, away)); err != nil {
+		if err := os.Rename(path, strings.TrimSuffix(path, keptSuffix)); err != nil {
 			return fmt.Errorf("bring back a binary log: %w", err)
 		}
 	}
 	return nil
 }
 
-// goOn has the replica follow the primary from where it is, past what it cannot
+// reattach has the replica follow the primary from where it is, past what it cannot
 // apply.
-func (i *injection) goOn(ctx context.Context, skip past) error {
+func (i *injection) reattach(ctx context.Context, skip skipping) error {
 	// The tables of positions must be there before a thread is told anything.
-	err := i.node.Alone(ctx, append(i.engine.usual, fmt.Sprintf("SET GLOBAL server_id=%d", i.node.index), "SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
+	err := i.node.Alone(ctx, append(i.engine.resetSettings, fmt.Sprintf("SET GLOBAL server_id=%d", i.node.index), "SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
 		"SET GLOBAL "+i.engine.replica+"transaction_retries=DEFAULT", "SET GLOBAL "+i.engine.replica+"max_allowed_packet=DEFAULT")...)
 	if err != nil {
 		return err
 	}
-	if skip == everything { // MariaDB sends a log's word of lost events to whoever reads on in that log
+	if skip == skipAll { // MariaDB sends a log's word of lost events to whoever reads on in that log
 		if err := i.primary.SQL(ctx, "FLUSH BINARY LOGS"); err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (i *injection) goOn(ctx context.Context, skip past) error {
 	if err := i.node.SQL(ctx, "STOP REPLICA"); err != nil {
 		return err
 	}
-	rewrite, err := i.engine.rewrite(ctx, i.primary, i.node, skip)
+	setPosition, err := i.engine.setPosition(ctx, i.primary, i.node, skip)
 	if err != nil {
 		return err
 	}
@@ -106,37 +106,37 @@ func (i *injection) goOn(ctx context.Context, skip past) error {
 	if err != nil {
 		return err
 	}
-	if err := i.node.SQL(ctx, append(slices.Clone(i.engine.forsake), seriestest.ResetLogs(i.engine.name, version), rewrite)...); err != nil {
+	if err := i.node.SQL(ctx, append(slices.Clone(i.engine.forgetSource), seriestest.ResetLogs(i.engine.name, version), setPosition)...); err != nil {
 		return err
 	}
 	return i.node.Attach(ctx, i.primary)
 }
 
-// stuck waits until the replica has what the primary writes now, or says what it
+// nextSkip waits until the replica has what the primary writes now, or says what it
 // must go past.
-func (i *injection) stuck(ctx context.Context) (skip past, err error) {
+func (i *injection) nextSkip(ctx context.Context) (skip skipping, err error) {
 	if err := i.primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('repaired')"); err != nil {
-		return none, err
+		return skipNone, err
 	}
 	want, err := i.primary.Executed(ctx)
 	if err != nil {
-		return none, err
+		return skipNone, err
 	}
-	err = WaitFor(ctx, repairDeadline, i.node.Name+" to catch up", func(ctx context.Context) (bool, string) {
+	err = WaitFor(ctx, resumeDeadline, i.node.Name+" to catch up", func(ctx context.Context) (bool, string) {
 		status, err := i.node.Replica(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
-		skip = none
+		skip = skipNone
 		switch {
 		case status["Replica_SQL_Running"] == "No" && status["Last_SQL_Errno"] == "1590":
-			skip = everything
+			skip = skipAll
 		case status["Replica_SQL_Running"] == "No" && status["Last_SQL_Error"] != "": // MariaDB has errors without a number
-			skip = next
+			skip = skipOne
 		case status["Replica_IO_Running"] == "No" && status["Last_IO_Errno"] == i.engine.purged:
-			skip = everything
+			skip = skipAll
 		}
-		if skip != none {
+		if skip != skipNone {
 			return true, ""
 		}
 		runs, threads := i.node.Replicating(ctx)
@@ -153,9 +153,9 @@ func (i *injection) stuck(ctx context.Context) (skip past, err error) {
 	return skip, err
 }
 
-// mysqlRewrite takes for the replica's history what the primary has of it too,
+// mysqlSetPosition takes for the replica's history what the primary has of it too,
 // and what the primary has purged.
-func mysqlRewrite(ctx context.Context, primary, n *Node, skip past) (string, error) {
+func mysqlSetPosition(ctx context.Context, primary, n *Node, skip skipping) (string, error) {
 	all, err := primary.Executed(ctx)
 	if err != nil {
 		return "", err
@@ -169,9 +169,9 @@ func mysqlRewrite(ctx context.Context, primary, n *Node, skip past) (string, err
 		return "", err
 	}
 	switch skip {
-	case everything:
+	case skipAll:
 		lacks = ""
-	case next:
+	case skipOne:
 		if lacks, err = n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", lacks, firstOf(lacks)); err != nil {
 			return "", err
 		}
@@ -187,9 +187,9 @@ func firstOf(set string) string {
 	return uuid + ":" + strings.FieldsFunc(numbers+",", func(r rune) bool { return strings.ContainsRune("-:,", r) })[0]
 }
 
-// mariadbRewrite takes for the replica's position the one that it has, or the
+// mariadbSetPosition takes for the replica's position the one that it has, or the
 // primary's where that is behind it.
-func mariadbRewrite(ctx context.Context, primary, n *Node, skip past) (string, error) {
+func mariadbSetPosition(ctx context.Context, primary, n *Node, skip skipping) (string, error) {
 	keep, err := n.Value(ctx, "SELECT @@global.gtid_slave_pos")
 	if err != nil {
 		return "", err
@@ -203,9 +203,9 @@ func mariadbRewrite(ctx context.Context, primary, n *Node, skip past) (string, e
 		return "", err
 	}
 	switch {
-	case skip == everything, beyond != "":
+	case skip == skipAll, beyond != "":
 		keep = all
-	case skip == next:
+	case skip == skipOne:
 		applied, err := positions(keep)
 		if err != nil {
 			return "", err

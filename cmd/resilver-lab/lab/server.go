@@ -46,7 +46,7 @@ func Servers(ctx context.Context, name, of string, out io.Writer) (*Server, erro
 	if err != nil {
 		return nil, err
 	}
-	p, err := ownPlace()
+	p, err := ownDirs()
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func Servers(ctx context.Context, name, of string, out io.Writer) (*Server, erro
 	if err := p.link(); err != nil {
 		return nil, err
 	}
-	if s := unpackedIn(engine, p.servers, engine.name); of != "" && s.answers(ctx) == nil && s.in(of) {
+	if s := unpackedIn(engine, p.servers, engine.name); of != "" && s.askVersion(ctx) == nil && s.in(of) {
 		return s, nil
 	}
 	dir := engine.name
@@ -103,9 +103,9 @@ func unpackedIn(e *engine, cache, folder string) *Server {
 	return s
 }
 
-// answers learns the server's version from itself. A tree that was moved no
+// askVersion learns the server's version from itself. A tree that was moved no
 // longer answers: its wrappers hold absolute paths.
-func (s *Server) answers(ctx context.Context) (err error) {
+func (s *Server) askVersion(ctx context.Context) (err error) {
 	s.Version, err = readVersion(ctx, s.engine, s.Mysqld)
 	return err
 }
@@ -114,13 +114,13 @@ func (s *Server) answers(ctx context.Context) (err error) {
 func unpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server, error) {
 	dir, suite := filepath.Dir(s.Root), s.engine.suites[of]
 	err := withLock(ctx, dir+".lock", func() error {
-		if s.answers(ctx) == nil {
+		if s.askVersion(ctx) == nil {
 			return nil
 		}
 		if err := fetch(ctx, s.engine, dir, suite, out); err != nil {
 			return err
 		}
-		if err := s.answers(ctx); err != nil {
+		if err := s.askVersion(ctx); err != nil {
 			return err
 		}
 		if !s.in(of) {

@@ -66,17 +66,17 @@ func (n *Node) Ask(ctx context.Context, into any, args ...string) error {
 
 // Status is what the node's sidecar says of the cluster, over its admin socket.
 func (n *Node) Status(ctx context.Context) (admin.Status, error) {
-	return query(ctx, n, (*admin.Client).Status)
+	return askAdmin(ctx, n, (*admin.Client).Status)
 }
 
 // Plan is what the node's sidecar would do now, and why.
 func (n *Node) Plan(ctx context.Context) (admin.Plan, error) {
-	return query(ctx, n, (*admin.Client).Plan)
+	return askAdmin(ctx, n, (*admin.Client).Plan)
 }
 
 // History is what the node's sidecar knows of past rebuilds, newest first.
 func (n *Node) History(ctx context.Context) ([]watchdog.Record, error) {
-	all, err := query(ctx, n, (*admin.Client).History)
+	all, err := askAdmin(ctx, n, (*admin.Client).History)
 	return slices.DeleteFunc(all, isCure), err
 }
 
@@ -93,18 +93,18 @@ func StepSeconds(r *watchdog.Record, steps ...watchdog.Step) float64 {
 
 // Cures are the cures without a copy that it knows of.
 func (n *Node) Cures(ctx context.Context) ([]watchdog.Record, error) {
-	all, err := query(ctx, n, (*admin.Client).History)
+	all, err := askAdmin(ctx, n, (*admin.Client).History)
 	return slices.DeleteFunc(all, func(r watchdog.Record) bool { return !isCure(r) }), err
 }
 
 // Scan is how far its rows were compared with the primary's.
 func (n *Node) Scan(ctx context.Context) (watchdog.Scan, error) {
-	return query(ctx, n, (*admin.Client).Scan)
+	return askAdmin(ctx, n, (*admin.Client).Scan)
 }
 
 func isCure(r watchdog.Record) bool { return watchdog.Rung(r.Method).Mild() }
 
-func query[T any](ctx context.Context, n *Node, get func(*admin.Client, context.Context) (T, error)) (T, error) {
+func askAdmin[T any](ctx context.Context, n *Node, get func(*admin.Client, context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
 	defer cancel()
 	var none T

@@ -32,7 +32,7 @@ func (n *Node) StartServer(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	if err := waitAnswer(ctx, n.db, bootDeadline); err != nil {
-		return fmt.Errorf("%s: %w; its log ends:\n%s", n.Name, err, n.lastWords())
+		return fmt.Errorf("%s: %w; its log ends:\n%s", n.Name, err, n.logTails())
 	}
 	return nil
 }
@@ -50,8 +50,8 @@ func waitAnswer(ctx context.Context, db *sql.DB, within time.Duration) error {
 	})
 }
 
-// lastWords are what the server and whoever started it logged last.
-func (n *Node) lastWords() string {
+// logTails are what the server and whoever started it logged last.
+func (n *Node) logTails() string {
 	said := tail(n.SuperviseLog(), 8)
 	if n.ErrorLog != n.SuperviseLog() {
 		said = tail(n.ErrorLog, 8) + "\n" + said
@@ -83,7 +83,7 @@ func (n *Node) launchServer(ctx context.Context, ended func()) error {
 		return err
 	}
 	argv := append([]string{c.setup.Resilver, "supervise", "--config", n.Config, "--"}, mysqld...)
-	return launch(n.inside(argv), c.path(), n.SuperviseLog(), n.pidFile(Supervisor), ended)
+	return launch(n.inside(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), ended)
 }
 
 // wakeServer has the supervisor start a mysqld that was shut down. One that is
@@ -100,8 +100,8 @@ func (n *Node) wakeServer(ctx context.Context) error {
 	})
 }
 
-// path lets a program of resilver find the tools that belong to the server.
-func (c *Cluster) path() []string {
+// pathEnv lets a program of resilver find the tools that belong to the server.
+func (c *Cluster) pathEnv() []string {
 	return []string{"PATH=" + filepath.Dir(c.setup.Mysqld) + ":" + os.Getenv("PATH")}
 }
 
@@ -126,7 +126,7 @@ func (n *Node) StartSidecar() error {
 		return nil
 	}
 	argv := []string{c.setup.Resilver, "run", "--config", n.Config}
-	if err := launch(n.inside(argv), append(c.path(), n.env...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
+	if err := launch(n.inside(argv), append(c.pathEnv(), n.env...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	return nil
@@ -137,7 +137,7 @@ func (n *Node) StopSidecar(ctx context.Context) error { return n.end(ctx, Sideca
 
 // Start starts again whatever of the lab does not run.
 func (c *Cluster) Start(ctx context.Context) error {
-	if err := c.restoreHosts(ctx); err != nil {
+	if err := c.ensureHosts(ctx); err != nil {
 		return err
 	}
 	if err := c.startServers(ctx); err != nil {
@@ -225,7 +225,7 @@ func Janitor() {
 	}
 	_, err := io.Copy(io.Discard, os.Stdin) // until the other end is gone
 	if err == nil {
-		err = clearAway(dir)
+		err = removeLab(dir)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "lab:", err)
@@ -234,9 +234,9 @@ func Janitor() {
 	os.Exit(0)
 }
 
-// clearAway removes the lab in dir, if there is one, or the directory that was
+// removeLab removes the lab in dir, if there is one, or the directory that was
 // to become one.
-func clearAway(dir string) error {
+func removeLab(dir string) error {
 	if !exists(filepath.Join(dir, setupFile)) {
 		_ = os.Remove(dir) // gone already, or not empty and so not the lab's
 		return nil

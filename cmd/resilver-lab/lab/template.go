@@ -56,8 +56,8 @@ func (s *Server) template(ctx context.Context, id identity, dataMB int) (string,
 	return dir, err
 }
 
-// workshop makes the directory that a datadir is made in, and its option file.
-func (s *Server) workshop(id identity, dir string) error {
+// makeWorkDir makes the directory that a datadir is made in, and its option file.
+func (s *Server) makeWorkDir(id identity, dir string) error {
 	if err := id.mkdirOwned(dir, 0o755); err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func seedOptions(dir string, s *Server, id identity) string {
 	return strings.Join(append(lines, s.engine.paths(s.Root)...), "\n") + "\n"
 }
 
-// initialise makes an empty datadir in a workshop.
+// initialise makes an empty datadir in what makeWorkDir made.
 func (s *Server) initialise(ctx context.Context, id identity, dir string) error {
 	if err := s.engine.initialise(ctx, s, id, filepath.Join(dir, "my.cnf")); err != nil {
 		return fmt.Errorf("initialise: %w; its log ends: %s", err, tail(filepath.Join(dir, "seed.err"), 5))
@@ -96,7 +96,7 @@ func (s *Server) initialise(ctx context.Context, id identity, dir string) error 
 }
 
 func (s *Server) makeTemplate(ctx context.Context, id identity, dir string, dataMB int) error {
-	if err := s.workshop(id, dir); err != nil {
+	if err := s.makeWorkDir(id, dir); err != nil {
 		return err
 	}
 	data := filepath.Join(dir, "data")
@@ -114,7 +114,7 @@ func (s *Server) makeTemplate(ctx context.Context, id identity, dir string, data
 	if err := s.seed(ctx, id, dir, dataMB); err != nil {
 		return fmt.Errorf("%w; its log ends: %s", err, tail(filepath.Join(dir, "seed.err"), 5))
 	}
-	for _, name := range s.engine.forget {
+	for _, name := range s.engine.identityFiles {
 		if err := os.Remove(filepath.Join(data, name)); err != nil {
 			return fmt.Errorf("take the server's identity off the template: %w", err)
 		}
@@ -196,7 +196,7 @@ func (n *Node) initialise(ctx context.Context) error {
 		return err
 	}
 	work := filepath.Join(n.dir, "empty")
-	if err := errors.Join(os.RemoveAll(n.Datadir), server.workshop(c.id, work)); err != nil {
+	if err := errors.Join(os.RemoveAll(n.Datadir), server.makeWorkDir(c.id, work)); err != nil {
 		return err
 	}
 	if err := server.initialise(ctx, c.id, work); err != nil {

@@ -180,7 +180,7 @@ func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err 
 	if c.setup.Resilver == "" {
 		return nil
 	}
-	return errors.Join(c.makeCerts(ctx), c.checkConfigs(ctx))
+	return errors.Join(c.makeCerts(ctx), c.checkConfig(ctx))
 }
 
 // makeCerts makes the lab's CA, a certificate for each node and the gossip
@@ -201,8 +201,8 @@ func (c *Cluster) makeCerts(ctx context.Context) error {
 	return nil
 }
 
-// checkConfigs finds a wrong key of Options.Set, which all nodes have, before anything runs.
-func (c *Cluster) checkConfigs(ctx context.Context) error {
+// checkConfig finds a wrong key of Options.Set, which all nodes have, before anything runs.
+func (c *Cluster) checkConfig(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
 	defer cancel()
 	if _, err := output(ctx, c.setup.Resilver, "check-config", c.Node(1).Config); err != nil {
@@ -227,7 +227,7 @@ func (n *Node) layOut(ctx context.Context, template string) error {
 	if err := id.copyTree(ctx, template, n.Datadir); err != nil {
 		return err
 	}
-	return n.scatter()
+	return n.applyLayout()
 }
 
 // boot starts the mysqlds and makes them replicate.
@@ -261,7 +261,7 @@ const sidecarAccount = "resilver"
 
 // createAccounts makes the accounts on db1, from where they replicate.
 func (c *Cluster) createAccounts(ctx context.Context) error {
-	password, err := c.secret(replPassword)
+	password, err := c.password(replPassword)
 	if err != nil {
 		return err
 	}
