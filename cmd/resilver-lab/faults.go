@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -52,13 +51,8 @@ func faultsCmd() *cobra.Command {
 
 // list prints lines whose columns are parted by tabs.
 func list(cmd *cobra.Command, lines []string) error {
-	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 3, ' ', 0)
-	for _, line := range lines {
-		if _, err := fmt.Fprintln(w, line); err != nil {
-			return fmt.Errorf("print a list: %w", err)
-		}
-	}
-	return w.Flush()
+	_, err := fmt.Fprint(cmd.OutOrStdout(), lab.Table(lines))
+	return err
 }
 
 func failoverCmd(dir *string) *cobra.Command {

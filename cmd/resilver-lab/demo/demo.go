@@ -12,8 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"text/tabwriter"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
@@ -184,9 +182,7 @@ func (d *demo) conclude(ctx context.Context) error {
 }
 
 func (d *demo) table() string {
-	var text strings.Builder
-	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, "NODE\tFAULT\tDETECTED\tCOPIED\tFROM\tOUTAGE\tTOTAL")
+	lines := []string{"NODE\tFAULT\tDETECTED\tCOPIED\tFROM\tOUTAGE\tTOTAL"}
 	for _, a := range d.acts {
 		outage := "-"
 		if a.record.OutageSeconds != nil {
@@ -196,13 +192,10 @@ func (d *demo) table() string {
 		if isRepair(&a.record) {
 			what, step, from = watchdog.Rows(a.record.Repaired.Added), watchdog.StepRepair, a.record.Repaired.From
 		}
-		fmt.Fprintf(w, "%s\t%s\tafter %.1f s\t%s in %.1f s\t%s\t%s\t%.1f s\n", a.node, a.fault, a.noticedAfter.Seconds(),
-			what, lab.StepSeconds(&a.record, step), from, outage, a.healedAfter.Seconds())
+		lines = append(lines, fmt.Sprintf("%s\t%s\tafter %.1f s\t%s in %.1f s\t%s\t%s\t%.1f s", a.node, a.fault, a.noticedAfter.Seconds(),
+			what, lab.StepSeconds(&a.record, step), from, outage, a.healedAfter.Seconds()))
 	}
-	if err := w.Flush(); err != nil {
-		return err.Error()
-	}
-	return text.String()
+	return lab.Table(lines)
 }
 
 func (d *demo) cleanUp(ctx context.Context) error {

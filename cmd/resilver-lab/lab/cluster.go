@@ -92,7 +92,7 @@ func Open(dir string, out io.Writer) (*Cluster, error) {
 
 func (c *Cluster) addNodes() error {
 	for i := 1; i <= c.setup.Nodes; i++ {
-		n, err := newNode(c, c.Dir, c.setup.Subnet, i)
+		n, err := c.newNode(i)
 		if err != nil {
 			return err
 		}
@@ -224,10 +224,10 @@ type Node struct {
 	env []string
 }
 
-// newNode describes node number index of a lab in dir.
-func newNode(c *Cluster, dir string, subnet, index int) (*Node, error) {
-	name := fmt.Sprintf("db%d", index)
-	home := filepath.Join(dir, name)
+// newNode describes the lab's node number index.
+func (c *Cluster) newNode(index int) (*Node, error) {
+	name, subnet := fmt.Sprintf("db%d", index), c.setup.Subnet
+	home := filepath.Join(c.Dir, name)
 	pidFile, errorLog, err := c.engine.pidAndLog(home)
 	if err != nil {
 		return nil, err
@@ -251,12 +251,8 @@ func newNode(c *Cluster, dir string, subnet, index int) (*Node, error) {
 		n.Address = fmt.Sprintf("10.77.%d.%d", subnet, index)
 		n.Namespace = namespaceOf(subnet, name)
 	}
-	db, err := OpenSocket(n.Socket, c.engine.user(c.id))
-	if err != nil {
-		return nil, err
-	}
-	n.db = db
-	return n, nil
+	n.db, err = OpenSocket(n.Socket, c.engine.user(c.id))
+	return n, err
 }
 
 // Engine is what the node's server is: MySQL or MariaDB.
@@ -292,21 +288,26 @@ func (n *Node) gossip() string { return fmt.Sprintf("%s:%d", n.Address, gossipPo
 // Overview is the lab in a table: what runs, what the servers say of
 // themselves, what the sidecars say of them, and where the network is cut.
 func (c *Cluster) Overview(ctx context.Context) string {
+	lines := []string{"NODE\tADDRESS\tMYSQLD\tSIDECAR\tWRITES\tREPLICATION\tSIDECAR SAYS"}
+	for _, n := range c.Nodes {
+		lines = append(lines, fmt.Sprintf("%s\t%s:%d\t%s\t%s\t%s", n.Name, n.Address, n.Port,
+			running(n.PID(Mysqld)), running(n.PID(Sidecar)), strings.Join(n.summary(ctx), "\t")))
+	}
+	text := Table(lines)
+	if cuts, err := c.cuts(ctx); err != nil {
+		text += fmt.Sprintln("cut: unknown:", err)
+	} else if len(cuts) > 0 {
+		text += fmt.Sprintln("cut:", strings.Join(cuts, ", "))
+	}
+	return text
+}
+
+// Table aligns lines whose columns are parted by tabs.
+func Table(lines []string) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, "NODE\tADDRESS\tMYSQLD\tSIDECAR\tWRITES\tREPLICATION\tSIDECAR SAYS")
-	for _, n := range c.Nodes {
-		fmt.Fprintf(w, "%s\t%s:%d\t%s\t%s\t%s\n", n.Name, n.Address, n.Port,
-			running(n.PID(Mysqld)), running(n.PID(Sidecar)), strings.Join(n.summary(ctx), "\t"))
-	}
-	if err := w.Flush(); err != nil {
-		return err.Error()
-	}
-	if cuts, err := c.cuts(ctx); err != nil {
-		fmt.Fprintln(&text, "cut: unknown:", err)
-	} else if len(cuts) > 0 {
-		fmt.Fprintln(&text, "cut:", strings.Join(cuts, ", "))
-	}
+	fmt.Fprintln(w, strings.Join(lines, "\n"))
+	w.Flush() // a Builder takes everything
 	return text.String()
 }
 

@@ -14,8 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layouts are the names of the layouts.
-func Layouts() []string { return []string{LayoutFlat, LayoutSplit, LayoutMount, LayoutScattered} }
+var layouts = []string{LayoutFlat, LayoutSplit, LayoutMount, LayoutScattered}
 
 // LayoutFlat is the layout in which everything lies in the datadir.
 const LayoutFlat = "flat"
@@ -38,8 +37,8 @@ const LayoutScattered = "scattered"
 
 func checkLayout(name string, id identity) error {
 	switch {
-	case !slices.Contains(Layouts(), name):
-		return fmt.Errorf("layout %q: want %s", name, strings.Join(Layouts(), ", "))
+	case !slices.Contains(layouts, name):
+		return fmt.Errorf("layout %q: want %s", name, strings.Join(layouts, ", "))
 	case (name == LayoutMount || name == LayoutScattered) && !id.root:
 		return fmt.Errorf("layout %s: only root can mount", name)
 	}
@@ -59,10 +58,10 @@ func (n *Node) inside(argv []string) []string {
 	return n.onHost(append([]string{"unshare", "--mount", "--propagation", "private", "sh", "-c", bind, n.TablesDir(), n.cluster.ExtDir()}, argv...))
 }
 
-// LogDir and InnoDBDir are where a server of LayoutSplit has what lies
-// outside its datadir.
+// LogDir is where a server of LayoutSplit has its binary and relay logs.
 func (n *Node) LogDir() string { return filepath.Join(n.dir, "log") }
 
+// InnoDBDir is where it has its system tablespace, redo and undo.
 func (n *Node) InnoDBDir() string { return filepath.Join(n.dir, "ib") }
 
 // TablesDir is where tables of a server can have a DATA DIRECTORY, in

@@ -25,7 +25,7 @@ func TestPositionsMissing(t *testing.T) {
 }
 
 func TestLayouts(t *testing.T) {
-	for _, name := range Layouts() {
+	for _, name := range layouts {
 		if err := checkLayout(name, identity{root: true}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -243,10 +243,7 @@ func output(ctx context.Context, program string, args ...string) ([]byte, error)
 // lastLines cuts a text to its end, for an error.
 func lastLines(text string, n int) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	if len(lines) > n {
-		lines = lines[len(lines)-n:]
-	}
-	return strings.Join(lines, "\n")
+	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
 // tail returns the last lines of a log, or why there are none.

@@ -94,18 +94,21 @@ func (n *Node) Executed(ctx context.Context) (string, error) {
 
 // WaitExecuted waits until the node has executed a set of transactions.
 func (n *Node) WaitExecuted(ctx context.Context, gtids string, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to execute "+gtids, func(ctx context.Context) (bool, string) {
-		have, err := n.Executed(ctx)
-		if err != nil {
-			return false, err.Error()
-		}
-		missing, err := n.cluster.engine.missing(ctx, n, gtids, have)
-		if err != nil {
-			return false, err.Error()
-		}
-		_, threads := n.Replicating(ctx)
-		return missing == "", "it lacks " + missing + ", " + threads
-	})
+	return WaitFor(ctx, within, n.Name+" to execute "+gtids, func(ctx context.Context) (bool, string) { return n.hasExecuted(ctx, gtids) })
+}
+
+// hasExecuted says whether it has, and in words what was seen.
+func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
+	have, err := n.Executed(ctx)
+	if err != nil {
+		return false, err.Error()
+	}
+	missing, err := n.cluster.engine.missing(ctx, n, gtids, have)
+	if err != nil {
+		return false, err.Error()
+	}
+	_, threads := n.Replicating(ctx)
+	return missing == "", "it lacks " + missing + ", " + threads
 }
 
 // WaitReceived waits until a node has received a set of transactions, applied

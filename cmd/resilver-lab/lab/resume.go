@@ -139,16 +139,9 @@ func (i *injection) nextSkip(ctx context.Context) (skip skipping, err error) {
 		if skip != skipNone {
 			return true, ""
 		}
-		runs, threads := i.node.Replicating(ctx)
-		have, err := i.node.Executed(ctx)
-		if err != nil {
-			return false, err.Error()
-		}
-		missing, err := i.engine.missing(ctx, i.node, want, have)
-		if err != nil {
-			return false, err.Error()
-		}
-		return runs && missing == "", "it lacks " + missing + ", " + threads
+		runs, _ := i.node.Replicating(ctx)
+		has, seen := i.node.hasExecuted(ctx, want)
+		return runs && has, seen
 	})
 	return skip, err
 }

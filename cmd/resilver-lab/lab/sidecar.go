@@ -80,17 +80,6 @@ func (n *Node) History(ctx context.Context) ([]watchdog.Record, error) {
 	return slices.DeleteFunc(all, isCure), err
 }
 
-// StepSeconds is how long these steps of a rebuild took.
-func StepSeconds(r *watchdog.Record, steps ...watchdog.Step) float64 {
-	sum := 0.0
-	for _, took := range r.Steps {
-		if slices.Contains(steps, took.Name) {
-			sum += took.Seconds
-		}
-	}
-	return sum
-}
-
 // Cures are the cures without a copy that it knows of.
 func (n *Node) Cures(ctx context.Context) ([]watchdog.Record, error) {
 	all, err := askAdmin(ctx, n, (*admin.Client).History)
@@ -103,6 +92,17 @@ func (n *Node) Scan(ctx context.Context) (watchdog.Scan, error) {
 }
 
 func isCure(r watchdog.Record) bool { return watchdog.Rung(r.Method).Mild() }
+
+// StepSeconds is how long these steps of a rebuild took.
+func StepSeconds(r *watchdog.Record, steps ...watchdog.Step) float64 {
+	sum := 0.0
+	for _, took := range r.Steps {
+		if slices.Contains(steps, took.Name) {
+			sum += took.Seconds
+		}
+	}
+	return sum
+}
 
 func askAdmin[T any](ctx context.Context, n *Node, get func(*admin.Client, context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandDeadline)

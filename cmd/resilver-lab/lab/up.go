@@ -20,7 +20,7 @@ type Options struct {
 	Nodes  int    // 0: 3
 	Engine string // mysql | mariadb; empty: mysql
 	Server string // the series of the server, as 11.8; empty: any
-	Layout string // one of Layouts; empty: flat
+	Layout string // as LayoutSplit; empty: flat
 	Hosts  bool   // a network of its own for each node, that can be cut; as root
 	Dir    string // must not exist, or be empty
 	// Set are keys of the sidecars' configuration by dotted path, such as
