@@ -164,6 +164,14 @@ func run(ctx context.Context, argv ...string) (string, error) {
 	return string(out), err
 }
 
+// docker runs a command of docker; what says in an error what it was for.
+func docker(ctx context.Context, what string, args ...string) error {
+	if out, err := run(ctx, append([]string{"docker"}, args...)...); err != nil {
+		return fmt.Errorf("%s: %w: %s", what, err, tail(out))
+	}
+	return nil
+}
+
 func command(ctx context.Context, argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive")

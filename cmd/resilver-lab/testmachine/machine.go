@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"resilver/healing/retry"
 )
 
 // label marks the containers of the tests with the process that made them.
@@ -43,14 +45,14 @@ func start(ctx context.Context, image, hostname string, args ...string) (*Machin
 		return nil, fmt.Errorf("start a machine: %w\n%s", err, tail(out))
 	}
 	b := &Machine{id: strings.TrimSpace(out)}
-	if err := b.wait(ctx); err != nil {
+	if err := b.waitUp(ctx); err != nil {
 		return nil, errors.Join(err, b.Remove())
 	}
 	return b, nil
 }
 
-// wait waits until systemd has started what it starts, well or not.
-func (b *Machine) wait(ctx context.Context) error {
+// waitUp waits until systemd has started what it starts, well or not.
+func (b *Machine) waitUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
 	for {
@@ -59,10 +61,8 @@ func (b *Machine) wait(ctx context.Context) error {
 		case "running", "degraded":
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("the machine is not up: %s: %w", strings.TrimSpace(out), errors.Join(err, ctx.Err()))
-		case <-time.After(100 * time.Millisecond):
+		if ended := retry.Wait(ctx, 100*time.Millisecond); ended != nil {
+			return fmt.Errorf("the machine is not up: %s: %w", strings.TrimSpace(out), errors.Join(err, ended))
 		}
 	}
 }
@@ -89,44 +89,32 @@ func (b *Machine) Write(ctx context.Context, path, mode, text string) error {
 
 // Copy copies a file of this machine into the machine.
 func (b *Machine) Copy(ctx context.Context, from, to string) error {
-	if out, err := run(ctx, "docker", "cp", from, b.id+":"+to); err != nil {
-		return fmt.Errorf("copy %s: %w: %s", from, err, tail(out))
-	}
-	return nil
+	return docker(ctx, "copy "+from, "cp", from, b.id+":"+to)
 }
 
 // Cut cuts the power.
 func (b *Machine) Cut(ctx context.Context) error {
-	if out, err := run(ctx, "docker", "kill", b.id); err != nil {
-		return fmt.Errorf("cut the power: %w: %s", err, tail(out))
-	}
-	return nil
+	return docker(ctx, "cut the power", "kill", b.id)
 }
 
 // Wait waits until the machine has shut itself down.
 func (b *Machine) Wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, downTimeout)
 	defer cancel()
-	if out, err := run(ctx, "docker", "wait", b.id); err != nil {
-		return fmt.Errorf("the machine is not down: %w: %s", err, tail(out))
-	}
-	return nil
+	return docker(ctx, "the machine is not down", "wait", b.id)
 }
 
 // Boot starts the machine after a cut or a shutdown and waits until it is up.
 func (b *Machine) Boot(ctx context.Context) error {
-	if out, err := run(ctx, "docker", "start", b.id); err != nil {
-		return fmt.Errorf("boot: %w: %s", err, tail(out))
+	if err := docker(ctx, "boot", "start", b.id); err != nil {
+		return err
 	}
-	return b.wait(ctx)
+	return b.waitUp(ctx)
 }
 
 // Remove removes the machine and its volumes.
 func (b *Machine) Remove() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if out, err := run(ctx, "docker", "rm", "--force", "--volumes", b.id); err != nil {
-		return fmt.Errorf("remove the machine: %w: %s", err, tail(out))
-	}
-	return nil
+	return docker(ctx, "remove the machine", "rm", "--force", "--volumes", b.id)
 }

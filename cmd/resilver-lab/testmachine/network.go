@@ -65,10 +65,7 @@ func (n *Network) Remove() error { return removeNetwork(n.name) }
 func removeNetwork(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if out, err := run(ctx, "docker", "network", "rm", name); err != nil {
-		return fmt.Errorf("remove the network: %w: %s", err, tail(out))
-	}
-	return nil
+	return docker(ctx, "remove the network", "network", "rm", name)
 }
 
 // sweep removes machines and networks whose test is gone.
