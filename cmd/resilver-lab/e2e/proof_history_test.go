@@ -66,22 +66,14 @@ func lostHistory(t *testing.T, engine string) {
 	write(t, primary, 300)
 	undecided(t, c, "logs were reset")
 	must(t, c.Promote(t.Context(), c.Node(2)))
-	startsReadOnly(t, primary) // as its operator sees to after a failover
+	// A server lists replicas that have left as attached for a while, which would cancel its rebuild.
+	must(t, primary.StopServer(t.Context()))
+	must(t, primary.StartServer(t.Context()))
 	says(t, c.Node(3), primary, watchdog.ReasonHistoryLost, "`resilver accept db2`")
 	cli(t, c.Node(3), 0, "accept", "db2")
 	healed(t, primary, 1)
 	healed(t, c.Node(3), 3)
 	equal(t, c)
-}
-
-// startsReadOnly has the option file say it, as on any replica.
-func startsReadOnly(t *testing.T, n *lab.Node) {
-	t.Helper()
-	options, err := os.ReadFile(n.OptionFile())
-	must(t, err)
-	must(t, os.WriteFile(n.OptionFile(), append(options, "read_only=ON\n"...), 0o644))
-	must(t, n.StopServer(t.Context()))
-	must(t, n.StartServer(t.Context()))
 }
 
 // setsSeen is how often a witness counts sets.
