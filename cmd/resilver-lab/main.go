@@ -1,6 +1,15 @@
 // Command resilver-lab runs real clusters on this machine, breaks them, and
-// looks whether they healed. Here are its commands and flags; what they do is in
-// cmd/resilver-lab/lab.
+// looks whether they healed; docs/lab.md is its manual. Here are only its commands
+// and flags: cluster.go has those that run a lab, faults.go those that break it,
+// bench.go and reliability.go those that write the manual's figures.
+//
+// Below it lies all that tests and measures, of which the product imports nothing:
+//   - lab: clusters of real servers, their load and their faults
+//   - demo: the story that `make demo` tells
+//   - bench: what healing costs, measured on a lab
+//   - chaos: the matrix of crashes, and its results
+//   - testmachine: containers with systemd, for what a lab cannot show
+//   - e2e: the tests of whole clusters
 package main
 
 import (

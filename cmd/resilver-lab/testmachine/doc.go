@@ -2,6 +2,8 @@
 // as process 1 and the distribution's own MariaDB server, made by debootstrap
 // and run by docker. It can be cut off from power and started again.
 //
-// The image of each release is made from the archive that this machine's apt
-// knows of, once, and kept by docker. Where docker or debootstrap are missing, it fails.
+// image.go makes the image of each release from the archive that this machine's apt
+// knows of, once; docker keeps it. machine.go runs machines, alone or in a network.
+// Where docker or debootstrap are missing, it fails. Clusters that need no systemd
+// are ../lab's.
 package testmachine
