@@ -4,7 +4,7 @@
 // old primaries; and the comparison of all rows, side by side with pt-table-checksum. All
 // figures are medians of interleaved rounds on real servers. It judges them by the project's
 // goals (verdict.go) and writes the document that tells them. A new figure goes into
-// figures.go, repair.go, rejoin.go or scan.go, by its part.
+// the file of its part, part_*.go.
 package bench
 
 import (
