@@ -1,6 +1,6 @@
-// Package chaos is the crash matrix as data: what is killed at which point of a
-// rebuild, in which order, what came of it, and the page that tells it. It starts
-// and kills nothing: cmd/resilver-lab/e2e does.
+// Package chaos is the crash matrix as data: what is killed at which point of a rebuild, and in
+// which order (cell.go), what came of it, there and in the model (result.go), and the page that
+// tells it, docs/reliability.md (page.go). It starts and kills nothing: cmd/resilver-lab/e2e does.
 package chaos
 
 import (

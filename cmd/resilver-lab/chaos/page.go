@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"text/template"
+
+	"resilver/cmd/resilver-lab/table"
 )
 
 //go:embed reliability.md.tmpl
@@ -23,28 +25,12 @@ type page struct {
 	Cells, Ran  int
 	Healed, Old int
 	Failed      []Result
-	Versions    []string // of the servers
-	First, Last string   // days of the first and the last kill
-	Revision    string   // of the last one
-	Minutes     float64  // that a cell may take
-	Columns     []Victim
-	Rows        []row
-	Spans       []span
-}
-
-// row is the cells of a step, on all engines, one column each.
-type row struct {
-	Step  string
-	Cells []string
-}
-
-// span is how long the cells of a column took that have passed, in seconds
-// from the kill.
-type span struct {
-	Victim                Victim
-	Cells                 int
-	Served, LongestServed float64 // median and longest
-	Healed, LongestHealed float64
+	Versions    []string    // of the servers
+	First, Last string      // days of the first and the last kill
+	Revision    string      // of the last one
+	Minutes     float64     // that a cell may take
+	Steps       table.Table // the cells that passed, by step and victim
+	Spans       table.Table // how long these took, by victim
 }
 
 // Document writes the page of reliability from the newest result of each cell,
@@ -57,7 +43,7 @@ func Document(results []Result, model *Model, command string) ([]byte, error) {
 	for _, r := range results {
 		latest[r.Cell] = r
 	}
-	p := page{Command: command, Model: model, Cells: len(All()), Minutes: Deadline.Minutes(), Columns: Columns()}
+	p := page{Command: command, Model: model, Cells: len(All()), Minutes: Deadline.Minutes()}
 	p.count(latest)
 	p.tabulate(latest)
 	var out bytes.Buffer
@@ -97,7 +83,7 @@ func (p *page) count(latest map[Cell]Result) {
 	p.First, p.Last, p.Revision = first.Time.UTC().Format("2006-01-02"), last.Time.UTC().Format("2006-01-02"), last.Revision
 }
 
-// tabulate fills the tables: a row for each step, a span for each column.
+// tabulate fills the tables: a row for each step, and one for each victim.
 func (p *page) tabulate(latest map[Cell]Result) {
 	ran, passed := map[string]int{}, map[string]int{} // by step and column
 	columns := map[Victim][]Result{}
@@ -117,17 +103,32 @@ func (p *page) tabulate(latest map[Cell]Result) {
 	for _, point := range points {
 		steps = append(steps, Cell{Point: point}.Step())
 	}
-	for _, step := range slices.Compact(steps) {
-		r := row{Step: step}
-		for _, column := range p.Columns {
-			r.Cells = append(r.Cells, cellText(passed[step+string(column)], ran[step+string(column)]))
-		}
-		p.Rows = append(p.Rows, r)
-	}
-	for _, column := range p.Columns {
+	p.Steps = table.Table{{"step"}}
+	p.Spans = table.Table{{"what died", "cells", "replica out of service, median", "longest", "healed, median", "longest"}}
+	for _, column := range Columns() {
+		p.Steps[0] = append(p.Steps[0], string(column))
 		if of := columns[column]; len(of) > 0 {
-			p.Spans = append(p.Spans, spanOf(column, of))
+			p.Spans.Add(span(column, of)...)
 		}
+	}
+	for _, step := range slices.Compact(steps) {
+		row := []string{step}
+		for _, column := range Columns() {
+			row = append(row, cellText(passed[step+string(column)], ran[step+string(column)]))
+		}
+		p.Steps.Add(row...)
+	}
+}
+
+// Kinds is the table of what the model's cells are made of.
+func (p page) Kinds() table.Table {
+	m := p.Model
+	return table.Table{
+		{"", ""},
+		{"order", strings.Join(m.Orders, ", ")},
+		{"datadir", strings.Join(m.Layouts, ", ")},
+		{"point", fmt.Sprint(m.Points, ", from the first check to the release of the lease")},
+		{"what happens there", strings.Join(m.Blows, ", ")},
 	}
 }
 
@@ -135,20 +136,24 @@ func (p *page) tabulate(latest map[Cell]Result) {
 func cellText(passed, ran int) string {
 	switch {
 	case ran == 0:
-		return "–"
+		return table.Missing
 	case passed < ran:
 		return fmt.Sprintf("**%d of %d**", passed, ran)
 	}
 	return fmt.Sprint(passed)
 }
 
-func spanOf(victim Victim, results []Result) span {
+// span is the row of a victim: how long its cells took that have passed, in seconds from the
+// kill. Of two in the middle the shorter is the median.
+func span(victim Victim, results []Result) []string {
 	var served, healed []float64
 	for _, r := range results {
 		served, healed = append(served, r.Served), append(healed, r.Healed)
 	}
-	slices.Sort(served)
-	slices.Sort(healed)
-	last := len(results) - 1
-	return span{Victim: victim, Cells: len(results), Served: served[last/2], LongestServed: served[last], Healed: healed[last/2], LongestHealed: healed[last]}
+	row, last := []string{string(victim), fmt.Sprint(len(results))}, len(results)-1
+	for _, seconds := range [][]float64{served, healed} {
+		slices.Sort(seconds)
+		row = append(row, fmt.Sprintf("%.1f", seconds[last/2]), fmt.Sprintf("%.1f", seconds[last]))
+	}
+	return row
 }
