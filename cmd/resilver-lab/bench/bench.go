@@ -1,10 +1,21 @@
-// Package bench measures resilver on a lab, side by side with what it is held
-// against: the raw copy, a graceful restart, the way a replica was rebuilt
-// before; the repair of lost rows, side by side with a restart and a copy; the return of
-// old primaries; and the comparison of all rows, side by side with pt-table-checksum. All
-// figures are medians of interleaved rounds on real servers. It judges them by the project's
-// goals (verdict.go) and writes the document that tells them. A new figure goes into
-// the file of its part, part_*.go.
+// Package bench measures resilver on labs of real servers, side by side with what it is held
+// against, judges the figures by the project's goals, and writes docs/performance.md. It is no
+// test: a goal that is missed is told, and fails nothing.
+//
+// bench.go has the table of parts. Each part has its figures, its goals and the order of its
+// measurements in one file, where a new figure goes:
+//
+//   - part_copy.go: copy, outage and idle sidecars, beside a raw copy, a restart and the old way
+//   - part_repair.go: lost rows, beside a restart and a copy
+//   - part_rejoin.go: old primaries that come back
+//   - part_scan.go: all rows compared, beside pt-table-checksum
+//
+// All parts bring up their labs by site.go, and run and time their rounds by rounds.go. They
+// measure heals by resilver (heal.go), what a user does without it (byhand.go), what clients
+// notice (clients.go), servers in use (dirtypages.go) and idle sidecars (idle.go).
+//
+// A run ends in a Result (result.go) of figures (figure.go), verdicts (verdict.go) and the
+// machine (machine.go); page.go writes it for the manual and the terminal.
 package bench
 
 import (
@@ -12,12 +23,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
-
-	"resilver/cmd/resilver-lab/lab"
 )
 
 // Options say what is measured.
@@ -55,6 +63,9 @@ func (o *Options) check() error {
 	return errors.Join(errs...)
 }
 
+// sizes are those of the small lab and of the large one, in MB.
+func (o *Options) sizes() []int { return []int{o.SmallMB, o.DataMB} }
+
 // The parts of the bench. Each has a Result of its own.
 const (
 	OfCopies = "copy"
@@ -63,39 +74,48 @@ const (
 	OfScan   = "scan"
 )
 
-// Parts are all of them.
-func Parts() []string { return []string{OfCopies, OfRepair, OfRejoin, OfScan} }
-
-// Result is one run of one part on one engine.
-type Result struct {
-	Part     string    `json:"part,omitempty"` // empty: of copies, as runs were before there was another
-	Engine   string    `json:"engine"`
-	Server   string    `json:"server"` // with its version
-	Resilver string    `json:"resilver"`
-	Machine  Machine   `json:"machine"`
-	Command  string    `json:"command"`
-	Time     time.Time `json:"time"`
-	Took     float64   `json:"took_seconds"`
-	DataMB   int       `json:"data_mb"`
-	SmallMB  int       `json:"small_mb"`
-	PoolMB   int       `json:"pool_mb"`
-	Rounds   int       `json:"rounds"`
-	Rate     int       `json:"rate"`
-	Soak     float64   `json:"soak_seconds"`
-	Idle     float64   `json:"idle_seconds"`
-	Figures  []Figure  `json:"figures"`
-	Verdicts []Verdict `json:"verdicts"`
+// part is all that one part of the bench has of its own.
+type part struct {
+	name    string
+	set     map[string]string // for its sidecars, beside settings
+	figures func(*Options) figures
+	goals   func(*Options) []goal
+	run     func(*bench, context.Context) error
 }
 
-// Met says whether every goal was met.
-func (r *Result) Met() bool {
-	return len(r.Verdicts) > 0 && !slices.ContainsFunc(r.Verdicts, func(v Verdict) bool { return !v.Met })
+// parts are in the order in which they run.
+var parts = []part{
+	{OfCopies, copySettings, copyFigures, copyGoals, (*bench).copies},
+	{OfRepair, nil, repairFigures, repairGoals, (*bench).repairs},
+	{OfRejoin, rejoinSettings, rejoinFigures, rejoinGoals, (*bench).rejoins},
+	{OfScan, nil, scanFigures, scanGoals, (*bench).scans},
+}
+
+// Parts are the names of all of them.
+func Parts() (names []string) {
+	for _, p := range parts {
+		names = append(names, p.name)
+	}
+	return names
+}
+
+func partNamed(name string) (part, error) {
+	i := slices.Index(Parts(), name)
+	if i < 0 {
+		return part{}, fmt.Errorf("no part %q: want one of %s", name, strings.Join(Parts(), ", "))
+	}
+	return parts[i], nil
+}
+
+// conclude gives a result its figures, and the verdicts on them.
+func (p part) conclude(r *Result, fs figures) {
+	r.Figures, r.Verdicts = fs.measured(), judge(p.goals(r.options()), r.Engine, fs)
 }
 
 // bench is a run under way.
 type bench struct {
 	Options
-	set     map[string]string // for the sidecars, beside settings
+	part    part
 	began   time.Time
 	figures figures
 	result  *Result
@@ -103,119 +123,21 @@ type bench struct {
 
 // Run measures a part. It leaves nothing behind; without a complete run there
 // is no result.
-func Run(ctx context.Context, part string, o Options) (*Result, error) {
+func Run(ctx context.Context, name string, o Options) (*Result, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	b := &bench{Options: o, began: time.Now()}
-	b.result = &Result{Part: part, Engine: o.Engine, Command: o.Command, Time: b.began.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB,
-		PoolMB: o.PoolMB, Rounds: o.Rounds, Rate: o.Rate, Soak: o.Soak.Seconds(), Idle: o.Idle.Seconds()}
-	switch part {
-	case OfCopies:
-		return b.copies(ctx)
-	case OfRepair:
-		return b.repairs(ctx)
-	case OfRejoin:
-		return b.rejoins(ctx)
-	case OfScan:
-		return b.scans(ctx)
-	}
-	return nil, fmt.Errorf("no part %q: want one of %s", part, strings.Join(Parts(), ", "))
-}
-
-// copies measures rebuilds that copy, whatever the fault is, and idle sidecars.
-func (b *bench) copies(ctx context.Context) (*Result, error) {
-	o := b.Options
-	b.figures, b.set = declared(o.Engine), map[string]string{"repair.max_rows": "0"}
-	if err := b.withLab(ctx, o.DataMB, b.large); err != nil {
+	p, err := partNamed(name)
+	if err != nil {
 		return nil, err
 	}
-	if err := b.withLab(ctx, o.SmallMB, b.small); err != nil {
+	b := &bench{Options: o, part: p, began: time.Now(), figures: p.figures(&o)}
+	b.result = &Result{Part: name, Engine: o.Engine, Command: o.Command, Time: b.began.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB,
+		Rounds: o.Rounds, Rate: o.Rate, Soak: o.Soak.Seconds(), Idle: o.Idle.Seconds()}
+	if err := p.run(b, ctx); err != nil {
 		return nil, err
 	}
-	return b.judged(goals), nil
-}
-
-// judged is the result of a run that is complete.
-func (b *bench) judged(by []goal) *Result {
-	b.result.Took = time.Since(b.began).Seconds()
-	b.result.Figures = b.figures.measured()
-	b.result.Verdicts = judge(by, b.Engine, b.figures)
-	return b.result
-}
-
-// large is everything that is measured at the given size.
-func (b *bench) large(ctx context.Context, s *site) error {
-	if err := s.idle(ctx); err != nil {
-		return err
-	}
-	// First what is not held against a raw copy: the first rebuild of a node
-	// makes the template of its scratch server, and later ones find it.
-	if err := s.rounds(ctx, "primary gives the copy", []measure{s.commitsAlone(), s.commitsDuring()}); err != nil {
-		return err
-	}
-	if err := s.rounds(ctx, "idle", append(s.rawCopies(), s.heals(), s.used(dirtyOurs, s.rebuilds(outageOurs, clientOurs)),
-		s.used(dirtyRestart, s.restarts(outageRestart, clientRestart)), s.restarts(outageClean, noFigure), s.oldWays())); err != nil {
-		return err
-	}
-	return s.underLoad(ctx, func() error {
-		return s.rounds(ctx, "under load", []measure{s.used(dirtyOursLoad, s.soaked(s.rebuilds(outageOursLoad, noFigure))),
-			s.used(dirtyRestartLoad, s.soaked(s.restarts(outageRestartLoad, noFigure)))})
-	})
-}
-
-// small is the outage once more, with little data.
-func (b *bench) small(ctx context.Context, s *site) error {
-	return s.rounds(ctx, "small", []measure{s.used(dirtyOursSmall, s.rebuilds(outageOursSmall, noFigure)), s.used(dirtyRestartSmall, s.restarts(outageRestartSmall, noFigure))})
-}
-
-// withLab runs f on a new lab of that size, and looks afterwards whether all
-// nodes are equal: figures of a cluster that lost something mean nothing.
-func (b *bench) withLab(ctx context.Context, dataMB int, f func(context.Context, *site) error) (err error) {
-	dir, err := lab.NewDir("bench")
-	if err != nil {
-		return err
-	}
-	release, err := lab.Tether(dir)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, release()) }() // removes the lab
-	b.say("three %s servers with %d MB each, their sidecars without a rate limit", b.Engine, dataMB)
-	set := maps.Clone(settings)
-	maps.Copy(set, b.set)
-	c, err := lab.Up(ctx, lab.Options{Dir: dir, Engine: b.Engine, Server: b.Server, Binary: b.Binary, DataMB: dataMB, PoolMB: b.PoolMB, Out: io.Discard, Set: set})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	s, err := b.newSite(ctx, c, dataMB)
-	if err != nil {
-		return err
-	}
-	if err := f(ctx, s); err != nil {
-		return err
-	}
-	return s.equal(ctx)
-}
-
-// settings are what a bench's sidecars have otherwise than a lab's.
-var settings = map[string]string{
-	"log.level":         "info", // the default
-	"lease.ttl":         "2m",   // the default, by which raft's heartbeats go
-	"donor.max_rate":    `""`,   // the default: no limit
-	"policy.broken_for": "2s",
-	"policy.cooldown":   "1s",
-	"quarantine.keep":   "1s",
-}
-
-// say reports progress, with the time since the start.
-func (b *bench) say(format string, args ...any) {
-	fmt.Fprintf(b.Out, "%7.1f s  %s\n", time.Since(b.began).Seconds(), fmt.Sprintf(format, args...))
-}
-
-// note keeps a figure's value and tells it.
-func (b *bench) note(f Figure, value float64) {
-	b.figures.add(f.Name, value)
-	b.say("    %-58s %s", f.Text, quantity(value, f.Unit))
+	b.result.Took, b.result.PoolMB = time.Since(b.began).Seconds(), b.PoolMB // which a part may have enlarged
+	p.conclude(b.result, b.figures)
+	return b.result, nil
 }

@@ -6,8 +6,12 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
+	"strconv"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
@@ -23,7 +27,7 @@ const (
 
 // commitsAlone times commits at the primary where nothing is copied.
 func (s *site) commitsAlone() measure {
-	return measure{"commits at the primary, no copy", func(ctx context.Context) error {
+	return measure{s, "commits at the primary, no copy", func(ctx context.Context) error {
 		commits, err := s.timeCommits(ctx, addRow, func(ctx context.Context) error { return lab.Pause(ctx, commitsLength) })
 		if err != nil {
 			return err
@@ -34,7 +38,7 @@ func (s *site) commitsAlone() measure {
 
 // commitsDuring times them while the primary itself gives the copy.
 func (s *site) commitsDuring() measure {
-	return measure{"commits at the primary, which gives the copy", func(ctx context.Context) error {
+	return measure{s, "commits at the primary, which gives the copy", func(ctx context.Context) error {
 		var r *watchdog.Record
 		commits, err := s.timeCommits(ctx, addRow, func(ctx context.Context) (err error) {
 			r, err = s.rebuildFrom(ctx, s.primary)
@@ -53,23 +57,23 @@ func (s *site) commitsDuring() measure {
 	}}
 }
 
-// timed is a commit that was acknowledged.
-type timed struct {
+// timedCommit is a commit that was acknowledged.
+type timedCommit struct {
 	began time.Time
 	took  time.Duration
 }
 
-func (s *site) noteLongest(figure Figure, commits []timed) error {
+func (s *site) noteLongest(figure Figure, commits []timedCommit) error {
 	if len(commits) == 0 {
 		return errors.New("no commit fell into the time that counts")
 	}
-	longest := slices.MaxFunc(commits, func(a, b timed) int { return cmp.Compare(a.took, b.took) })
-	s.note(figure, float64(longest.took)/float64(time.Millisecond))
+	longest := slices.MaxFunc(commits, func(a, b timedCommit) int { return cmp.Compare(a.took, b.took) })
+	s.noteTime(figure, longest.took)
 	return nil
 }
 
 // timeCommits commits one statement after the other while f runs.
-func (s *site) timeCommits(ctx context.Context, statement func(turn int) string, f func(context.Context) error) (commits []timed, err error) {
+func (s *site) timeCommits(ctx context.Context, statement func(turn int) string, f action) (commits []timedCommit, err error) {
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 1)
@@ -84,8 +88,8 @@ func (s *site) timeCommits(ctx context.Context, statement func(turn int) string,
 }
 
 // within are the commits that were under way at some time between the two.
-func within(commits []timed, from, to time.Time) []timed {
-	return slices.DeleteFunc(commits, func(c timed) bool { return c.began.After(to) || c.began.Add(c.took).Before(from) })
+func within(commits []timedCommit, from, to time.Time) []timedCommit {
+	return slices.DeleteFunc(commits, func(c timedCommit) bool { return c.began.After(to) || c.began.Add(c.took).Before(from) })
 }
 
 func addRow(int) string {
@@ -93,7 +97,7 @@ func addRow(int) string {
 }
 
 // commit writes until ctx ends; each statement is a transaction of its own.
-func (s *site) commit(ctx context.Context, statement func(turn int) string) (commits []timed, err error) {
+func (s *site) commit(ctx context.Context, statement func(turn int) string) (commits []timedCommit, err error) {
 	session, end := context.WithTimeout(context.WithoutCancel(ctx), healDeadline) // the last commit is waited for
 	defer end()
 	err = s.primary.Session(session, func(session context.Context, conn *sql.Conn) error {
@@ -102,7 +106,7 @@ func (s *site) commit(ctx context.Context, statement func(turn int) string) (com
 			if _, err := conn.ExecContext(session, text); err != nil {
 				return fmt.Errorf("commit a row: %w", err)
 			}
-			commits = append(commits, timed{began, time.Since(began)})
+			commits = append(commits, timedCommit{began, time.Since(began)})
 			_ = lab.Pause(ctx, commitPause)
 		}
 		return nil
@@ -110,72 +114,84 @@ func (s *site) commit(ctx context.Context, statement func(turn int) string) (com
 	return commits, err
 }
 
-// besideLength is how long a client writes beside comparisons, and leastCommits how many
-// commits have a slowest hundredth that is more than one of them.
-const (
-	besideLength = 12 * time.Second
-	leastCommits = 200
-)
+// clientWait is how long a client waits for an answer before it tries anew.
+const clientWait = 2 * time.Second
 
-// commitsBeside times a client's commits beside comparisons, one after the other. The last of
-// them ends without the client.
-func (s *site) commitsBeside(way comparison) measure {
-	return measure{"a client beside " + way.name, func(ctx context.Context) error {
-		compared := make(chan error, 1)
-		commits, err := s.timeCommits(ctx, s.addOrChange, func(ctx context.Context) error {
-			began := time.Now()
-			go func() {
-				var err error
-				for way.run != nil && err == nil && time.Since(began) < besideLength {
-					err = way.run(ctx)
-				}
-				compared <- err
-			}()
-			return lab.Pause(ctx, besideLength)
-		})
-		if err := errors.Join(err, <-compared); err != nil {
-			return err
-		}
-		if len(commits) < leastCommits {
-			return fmt.Errorf("%d commits in %s: too few to tell the slowest hundredth", len(commits), besideLength)
-		}
-		s.note(way.commit, float64(slowest(commits))/float64(time.Millisecond))
-		return nil
-	}}
-}
-
-// comparesBusy notes how long a comparison takes beside the same client.
-func (s *site) comparesBusy(way comparison) measure {
-	return measure{way.name + ", while a client writes", func(ctx context.Context) error {
-		var took time.Duration
-		_, err := s.timeCommits(ctx, s.addOrChange, func(ctx context.Context) error {
-			began := time.Now()
-			err := way.run(ctx)
-			took = time.Since(began)
-			return err
-		})
-		if err == nil {
-			s.note(way.busy, took.Seconds())
-		}
+// asClient runs f while an ordinary reader of the replica asks for one row again
+// and again, over TCP, until it is answered once more afterwards; and notes the
+// longest time without an answer. Where no figure is wanted, nobody reads.
+func (s *site) asClient(ctx context.Context, figure Figure, f action) error {
+	if figure.Name == "" {
+		return f(ctx)
+	}
+	db, err := s.openTCP(s.replica)
+	if err != nil {
 		return err
-	}}
+	}
+	defer db.Close()
+	if err := ask(ctx, db); err != nil {
+		return fmt.Errorf("read as a client: %w", err)
+	}
+	reading, stop := context.WithCancel(ctx)
+	defer stop()
+	over, longest := make(chan struct{}), make(chan time.Duration, 1)
+	go func() { longest <- longestSilence(reading, db, over) }()
+	err = f(ctx)
+	close(over)
+	if err != nil {
+		stop()
+	}
+	defer time.AfterFunc(bootDeadline, stop).Stop()
+	silence := <-longest
+	if err == nil && reading.Err() != nil {
+		err = fmt.Errorf("a client has no answer within %s", bootDeadline)
+	}
+	if err == nil {
+		s.noteTime(figure, silence)
+	}
+	return err
 }
 
-// addOrChange is by turns a new row in a small table, and a change of any row of the large one.
-func (s *site) addOrChange(turn int) string {
-	if turn%2 == 0 {
-		return addRow(turn)
+// longestSilence reads until a question that was asked after the end is answered.
+func longestSilence(ctx context.Context, db *sql.DB, over <-chan struct{}) (longest time.Duration) {
+	last := time.Now()
+	for lab.Pause(ctx, quickPace) == nil {
+		ended := false
+		select {
+		case <-over:
+			ended = true
+		default:
+		}
+		if ask(ctx, db) != nil {
+			continue
+		}
+		longest, last = max(longest, time.Since(last)), time.Now()
+		if ended {
+			break
+		}
 	}
-	// A large prime's multiples visit the rows far apart from each other.
-	return fmt.Sprintf("%s WHERE id = %d", touch, 1+turn*7919%(s.DataMB*lab.RowsPerMB))
+	return longest
 }
 
-// slowest is the 99th percentile of how long commits took.
-func slowest(commits []timed) time.Duration {
-	var took []time.Duration
-	for _, c := range commits {
-		took = append(took, c.took)
+func ask(ctx context.Context, db *sql.DB) error {
+	ctx, cancel := context.WithTimeout(ctx, clientWait)
+	defer cancel()
+	var n int
+	return db.QueryRowContext(ctx, "SELECT COUNT(*) FROM lab.bulk WHERE id = 1").Scan(&n)
+}
+
+// openTCP prepares connections of the ordinary account.
+func (s *site) openTCP(n *lab.Node) (*sql.DB, error) {
+	conf := mysql.NewConfig()
+	conf.User, conf.Passwd, conf.Net = reader, s.password, "tcp"
+	conf.Addr = net.JoinHostPort(n.Address, strconv.Itoa(n.Port))
+	conf.Timeout, conf.AllowNativePasswords = time.Second, true
+	conf.Logger = &mysql.NopLogger{} // what it would log comes as an error too
+	connector, err := mysql.NewConnector(conf)
+	if err != nil {
+		return nil, fmt.Errorf("prepare a client: %w", err)
 	}
-	slices.Sort(took)
-	return took[(len(took)*99+99)/100-1]
+	db := sql.OpenDB(connector)
+	db.SetMaxOpenConns(1)
+	return db, nil
 }

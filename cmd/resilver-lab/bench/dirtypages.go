@@ -27,7 +27,7 @@ const (
 // applied them, and how many pages it had not written is noted. Afterwards the
 // other two write theirs, so that no later copy competes with it.
 func (s *site) used(dirty Figure, m measure) measure {
-	return measure{m.name, func(ctx context.Context) error {
+	return measure{s, m.name, func(ctx context.Context) error {
 		if err := inTurn(ctx, s.change, s.settled); err != nil {
 			return err
 		}
@@ -75,33 +75,18 @@ func scattered(apart, upto, atOnce int) (out []string) {
 	return out
 }
 
+// spread are conditions for n rows at equal distances from each other and from the table's
+// ends, so many in each.
+func (s *site) spread(n, atOnce int) []string {
+	apart := s.mb * lab.RowsPerMB / (n + 1)
+	return scattered(apart, apart*n, atOnce)
+}
+
 // dirtyPages is how many pages of a server's buffer pool differ from its
 // files: a graceful end writes them, a rebuild leaves them to the datadir that
 // is set aside.
 func (s *site) dirtyPages(ctx context.Context, n *lab.Node) (float64, error) {
 	return s.status(ctx, n, "Innodb_buffer_pool_pages_dirty")
-}
-
-// status is what a server says of itself, the sum of all that is named so.
-func (s *site) status(ctx context.Context, n *lab.Node, like string) (float64, error) {
-	schema := "performance_schema.global_status"
-	if s.Engine == lab.MariaDB {
-		schema = "information_schema.GLOBAL_STATUS"
-	}
-	return number(ctx, n, "SELECT SUM(VARIABLE_VALUE) FROM "+schema+" WHERE VARIABLE_NAME LIKE ?", like)
-}
-
-// number asks a server for one.
-func number(ctx context.Context, n *lab.Node, query string, args ...any) (float64, error) {
-	text, err := n.Value(ctx, query, args...)
-	if err != nil {
-		return 0, err
-	}
-	value, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		return 0, fmt.Errorf("read a number of %s: %w", n.Name, err)
-	}
-	return value, nil
 }
 
 // eager are settings by which a server writes its changed pages at once, in

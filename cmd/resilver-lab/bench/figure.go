@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"fmt"
 	"slices"
 )
 
@@ -26,6 +27,9 @@ type Figure struct {
 	Values  []float64 `json:"values"` // in the order of the rounds
 	Median  float64   `json:"median"`
 }
+
+// noFigure is asked for where nothing is to be noted.
+var noFigure = Figure{}
 
 // median is the middle of the values, or the mean of the two in the middle; 0
 // where there is none.
@@ -87,12 +91,24 @@ func (fs figures) medianOf(name string) (float64, bool) {
 	return f.Median, true
 }
 
-// rotated is the order of a round: each round begins one further on, so that
-// what comes first or last, or after which other, favours none.
-func rotated[T any](list []T, round int) []T {
-	if len(list) == 0 {
-		return nil
+// quantity writes a value with its unit, in as many digits as mean something.
+func quantity(value float64, unit string) string {
+	digits := 2
+	switch {
+	case unit == milliseconds || unit == pages || unit == rows || unit == kilobytes || unit == megabytes && value >= 100:
+		digits = 0
+	case unit == megabytes && value >= 1 || unit == count || unit == seconds && value >= 20:
+		digits = 1
 	}
-	at := round % len(list)
-	return append(slices.Clone(list[at:]), list[:at]...)
+	text := fmt.Sprintf("%.*f", digits, value)
+	if unit == count {
+		return text
+	}
+	return text + " " + unit
+}
+
+// of is the figure at one size.
+func (f Figure) of(mb int) Figure {
+	f.Name = fmt.Sprintf("%s.%d", f.Name, mb)
+	return f
 }

@@ -70,5 +70,5 @@ func TestUnknownFigurePanics(t *testing.T) {
 			t.Error("a value without a figure was taken")
 		}
 	}()
-	declared("mysql").add("copy.plian", 1)
+	copyFigures(&Options{Engine: "mysql"}).add("copy.plian", 1)
 }

@@ -14,14 +14,10 @@ import (
 // fault is what a heal cures.
 const fault = "row-missing"
 
-// slowPace is how often a sidecar is asked during a rebuild: often enough to see
-// each step end, seldom enough to cost it nothing.
-const slowPace = 100 * time.Millisecond
-
 // heals breaks the replica and lets it heal by itself: the copy, the steps and
 // the times between fault and end are all of the same rebuild.
 func (s *site) heals() measure {
-	return measure{"resilver heals", func(ctx context.Context) error {
+	return measure{s, "resilver heals", func(ctx context.Context) error {
 		began := time.Now()
 		broken, err := s.breakIt(ctx)
 		if err != nil {
@@ -58,10 +54,10 @@ func (s *site) heals() measure {
 		gigabytes := float64(r.Bytes) / 1e9
 		s.note(copyDonorCPU, (staged[s.donor].cpu-before[s.donor].cpu)/gigabytes)
 		s.note(copyReceivCPU, (staged[s.replica].cpu-before[s.replica].cpu)/gigabytes)
-		s.note(healNoticed, noticed.Sub(broken).Seconds())
-		s.note(healLease, r.Started.Sub(broken).Seconds())
+		s.noteTime(healNoticed, noticed.Sub(broken))
+		s.noteTime(healLease, r.Started.Sub(broken))
 		s.note(healReplicating, r.Started.Sub(broken).Seconds()+lab.StepSeconds(r, watchdog.Steps()...))
-		s.note(healCaughtUp, caughtUp.Sub(broken).Seconds())
+		s.noteTime(healCaughtUp, caughtUp.Sub(broken))
 		for _, took := range r.Steps {
 			s.figures.add(stepPrefix+string(took.Name), took.Seconds)
 		}
@@ -99,7 +95,7 @@ func (s *site) noticed(ctx context.Context) (time.Time, error) {
 // rebuilds asks for a rebuild of the healthy replica: the same steps, without
 // the time until a fault is believed.
 func (s *site) rebuilds(outage, client Figure) measure {
-	return measure{"rebuild by resilver", func(ctx context.Context) error {
+	return measure{s, "rebuild by resilver", func(ctx context.Context) error {
 		return s.asClient(ctx, client, func(ctx context.Context) error {
 			r, err := s.rebuildFrom(ctx, s.donor)
 			if err == nil {
@@ -161,4 +157,10 @@ func (s *site) healed(ctx context.Context, since time.Time, at ...func(watchdog.
 		err = fmt.Errorf("the rebuild ended %s: %s", found.Outcome, found.Error)
 	}
 	return found, err
+}
+
+func (s *site) saySteps(r *watchdog.Record) {
+	for _, took := range r.Steps {
+		s.say("      %-56s %s", took.Name, quantity(took.Seconds, seconds))
+	}
 }

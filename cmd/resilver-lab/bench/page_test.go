@@ -19,7 +19,7 @@ func resultOf(engine string) *Result {
 	return &Result{Engine: engine, Server: engine + " 1.2.3", Resilver: "resilver 0.4", Command: "resilver-lab bench --data 2GiB",
 		Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Took: 600, DataMB: 2147, SmallMB: 209, PoolMB: 1073, Rounds: 3, Rate: 500, Soak: 10, Idle: 60,
 		Machine: Machine{Kernel: "Linux 6", System: "Debian", Processor: "EPYC", Cores: 2, Memory: 25e9, Disk: "/dev/vda, ext4", Writes: 9e8},
-		Figures: fs.measured(), Verdicts: judge(goals, engine, fs)}
+		Figures: fs.measured(), Verdicts: judge(copyGoals(nil), engine, fs)}
 }
 
 // TestDocument: the page names the machine and the command, has every figure

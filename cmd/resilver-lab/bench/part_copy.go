@@ -1,14 +1,16 @@
 package bench
 
 import (
+	"context"
+	"errors"
+	"fmt"
+
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 )
 
-// What is measured. Where noFigure is asked for, nothing is noted.
+// What is measured of copies, outages and idle sidecars.
 var (
-	noFigure = Figure{}
-
 	copyPlain      = Figure{Name: "copy.plain", Text: "scratch server, CLONE over plain TCP", Unit: seconds}
 	copyTLS        = Figure{Name: "copy.tls", Text: "scratch server, CLONE with its own TLS", Unit: seconds}
 	copyPlainAlone = Figure{Name: "copy.plain_alone", Text: "of which the statement alone", Unit: seconds}
@@ -55,11 +57,10 @@ var (
 // stepPrefix begins the name of the figure of a rebuild's step.
 const stepPrefix = "step."
 
-// declared are an engine's figures in the order of the document.
-func declared(engine string) figures {
-	var fs figures
+// copyFigures are an engine's figures in the order of the page.
+func copyFigures(o *Options) (fs figures) {
 	raw, stage := []Figure{copyPlain, copyPlainAlone, copyTLS, copyTLSAlone}, copyStage
-	if engine == lab.MariaDB {
+	if o.Engine == lab.MariaDB {
 		raw, stage.Text = []Figure{copyPipe}, "resilver's stage: mariadb-backup, mTLS, mbstream"
 	}
 	fs.declare("Copy", append(raw, stage, copyDonorCPU, copyReceivCPU)...)
@@ -75,4 +76,93 @@ func declared(engine string) figures {
 	}
 	fs.declare("An idle sidecar", idleRSS, idleAnon, idleCPU, idleStatements)
 	return fs
+}
+
+// noise is how much larger one median of a few rounds may be than another
+// that is "no larger".
+const noise = 1.10
+
+// copyGoals are the project's for copies and idle sidecars, for medians but where a
+// single round counts.
+func copyGoals(*Options) []goal {
+	return []goal{
+		{"stage, with mTLS, against a plain CLONE into the same scratch server", []string{lab.MySQL}, ratio(copyStage, copyPlain), 1.15, false, times},
+		{"stage, with mTLS, against CLONE with its own TLS into the same", []string{lab.MySQL}, ratio(copyStage, copyTLS), 0.9, false, times},
+		{"stage, with mTLS, against mariadb-backup piped into mbstream", []string{lab.MariaDB}, ratio(copyStage, copyPipe), 1.0, false, times},
+		{"outage against a graceful restart, idle", []string{lab.MySQL}, ratio(outageOurs, outageRestart), 0.5, false, times},
+		{"outage against a graceful restart, idle", []string{lab.MariaDB}, ratio(outageOurs, outageRestart), 0.3, false, times},
+		{"outage against a graceful restart, under load", []string{lab.MySQL}, ratio(outageOursLoad, outageRestartLoad), 0.5, false, times},
+		{"outage against a graceful restart, under load", []string{lab.MariaDB}, ratio(outageOursLoad, outageRestartLoad), 0.3, false, times},
+		{"outage against a graceful restart, small", []string{lab.MySQL}, ratio(outageOursSmall, outageRestartSmall), 0.5, false, times},
+		{"outage against a graceful restart, small", []string{lab.MariaDB}, ratio(outageOursSmall, outageRestartSmall), 0.3, false, times},
+		{"outage no larger than at the small size", nil, ratio(outageOurs, outageOursSmall), noise, false, times},
+		{"outage no larger under load than idle", nil, ratio(outageOursLoad, outageOurs), noise, false, times},
+		{"outage of the old way against ours", nil, ratio(outageOld, outageOurs), 5, true, times},
+		{"longest commit at a primary donor during any copy", nil, largest(commitDuring), 150, false, milliseconds},
+		{"resident memory of an idle sidecar", nil, plain(idleRSS), 25, false, megabytes},
+		{"of which anonymous", nil, plain(idleAnon), 15, false, megabytes},
+		{"processor of an idle sidecar, of one core", nil, plain(idleCPU), 0.5, false, percent},
+		{"statements for one probe", nil, plain(idleStatements), 6, false, count},
+	}
+}
+
+// copySettings have every fault healed by a copy.
+var copySettings = map[string]string{"repair.max_rows": "0"}
+
+// copies measures rebuilds that copy, whatever the fault is, and idle sidecars.
+func (b *bench) copies(ctx context.Context) error {
+	if err := b.withLab(ctx, b.DataMB, (*site).large); err != nil {
+		return err
+	}
+	return b.withLab(ctx, b.SmallMB, (*site).small)
+}
+
+// large is everything that is measured at the given size.
+func (s *site) large(ctx context.Context) error {
+	if err := s.idle(ctx); err != nil {
+		return err
+	}
+	// First what is not held against a raw copy: the first rebuild of a node
+	// makes the template of its scratch server, and later ones find it.
+	if err := s.rounds(ctx, "primary gives the copy", s.commitsAlone(), s.commitsDuring()); err != nil {
+		return err
+	}
+	if err := s.rounds(ctx, "idle", append(s.rawCopies(), s.heals(), s.used(dirtyOurs, s.rebuilds(outageOurs, clientOurs)),
+		s.used(dirtyRestart, s.restarts(outageRestart, clientRestart)), s.restarts(outageClean, noFigure), s.oldWays())...); err != nil {
+		return err
+	}
+	return s.underLoad(ctx, func() error {
+		return s.rounds(ctx, "under load", s.used(dirtyOursLoad, s.soaked(s.rebuilds(outageOursLoad, noFigure))),
+			s.used(dirtyRestartLoad, s.soaked(s.restarts(outageRestartLoad, noFigure))))
+	})
+}
+
+// small is the outage once more, with little data.
+func (s *site) small(ctx context.Context) error {
+	return s.rounds(ctx, "small", s.used(dirtyOursSmall, s.rebuilds(outageOursSmall, noFigure)),
+		s.used(dirtyRestartSmall, s.restarts(outageRestartSmall, noFigure)))
+}
+
+// underLoad runs f while a client writes.
+func (s *site) underLoad(ctx context.Context, f func() error) (err error) {
+	load, err := s.c.StartLoad(ctx, s.Rate)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		result, stopErr := load.Stop()
+		s.say("load: %d rows acknowledged, %d refused", result.Acknowledged, result.Refused)
+		if err == nil && result.Acknowledged == 0 {
+			err = fmt.Errorf("the load wrote nothing: %s", result.LastError)
+		}
+		err = errors.Join(err, stopErr)
+	}()
+	return f()
+}
+
+// soaked lets the load run for a while before: caches fill, and everything
+// has got used to it.
+func (s *site) soaked(m measure) measure {
+	soak := func(ctx context.Context) error { return lab.Pause(ctx, s.Soak) }
+	return measure{s, m.name, func(ctx context.Context) error { return inTurn(ctx, soak, m.run) }}
 }

@@ -9,7 +9,7 @@ import (
 
 // perfect are figures that meet every goal of an engine, each at its limit.
 func perfect(engine string) figures {
-	fs := declared(engine)
+	fs := copyFigures(&Options{Engine: engine})
 	values := map[string]float64{
 		copyPlain.Name: 100, copyTLS.Name: 130, copyPipe.Name: 115, copyStage.Name: 115,
 		outageRestart.Name: 10, outageOurs.Name: 3, outageOld.Name: 15, outageRestartLoad.Name: 10, outageOursLoad.Name: 3, outageRestartSmall.Name: 10, outageOursSmall.Name: 3,
@@ -25,7 +25,7 @@ func perfect(engine string) figures {
 
 func TestGoalsMetAtTheirLimit(t *testing.T) {
 	for _, engine := range lab.Engines() {
-		r := Result{Verdicts: judge(goals, engine, perfect(engine))}
+		r := Result{Verdicts: judge(copyGoals(nil), engine, perfect(engine))}
 		for _, v := range r.Verdicts {
 			if !v.Met || !v.Measured || v.Word() != "met" {
 				t.Errorf("%s: %s: %v, want it met: %s", engine, v.Goal, v.Value, v.Want())
@@ -48,13 +48,13 @@ func TestEachGoalCanFail(t *testing.T) {
 			fs := perfect(engine)
 			f := fs.find(name)
 			f.Values = nil
-			for _, v := range judge(goals, engine, fs) {
+			for _, v := range judge(copyGoals(nil), engine, fs) {
 				if !v.Measured && (v.Met || v.Word() != "not measured") {
 					t.Errorf("%s: %s: met, though %s was not measured", engine, v.Goal, name)
 				}
 			}
 			fs.add(name, value)
-			r := Result{Verdicts: judge(goals, engine, fs)}
+			r := Result{Verdicts: judge(copyGoals(nil), engine, fs)}
 			if r.Met() {
 				t.Errorf("%s: a run with %s %v is met", engine, name, value)
 			}
@@ -79,7 +79,7 @@ func TestNoVerdictsAreNotMet(t *testing.T) {
 func TestEnginesHaveTheirOwnGoals(t *testing.T) {
 	for engine, words := range map[string][2]string{lab.MySQL: {"CLONE", "mbstream"}, lab.MariaDB: {"mbstream", "CLONE"}} {
 		var all strings.Builder
-		for _, v := range judge(goals, engine, declared(engine)) {
+		for _, v := range judge(copyGoals(nil), engine, copyFigures(&Options{Engine: engine})) {
 			all.WriteString(v.Goal + "\n")
 		}
 		if !strings.Contains(all.String(), words[0]) || strings.Contains(all.String(), words[1]) {

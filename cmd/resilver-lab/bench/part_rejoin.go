@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 )
 
@@ -23,37 +22,37 @@ var (
 	homeCopied = Figure{Name: "home.copied", Text: "one that lacks purged logs, by a copy", Unit: seconds}
 )
 
-// declaredRejoin are the figures of old primaries in the order of the document.
-func declaredRejoin(sizes []int) (fs figures) {
-	for _, mb := range sizes {
+// rejoinFigures are in the order of the page.
+func rejoinFigures(o *Options) (fs figures) {
+	for _, mb := range slices.Compact(o.sizes()) {
 		fs.declare(fmt.Sprintf("From its return to its replicating, with %d MB", mb), homeClean.of(mb), homeOwn.of(mb), homeCopied.of(mb))
 	}
 	return fs
 }
 
 // rejoinGoals are the project's for old primaries that come back.
-func rejoinGoals(largest int) []goal {
-	clean, own, copied := homeClean.of(largest), homeOwn.of(largest), homeCopied.of(largest)
+func rejoinGoals(o *Options) []goal {
+	clean, own, copied := homeClean.of(o.DataMB), homeOwn.of(o.DataMB), homeCopied.of(o.DataMB)
 	return []goal{
 		{"a return without anything of its own against a copy", nil, ratio(clean, copied), 1, false, times},
 		{"a return with transactions of its own against a copy", nil, ratio(own, copied), 1, false, times},
 	}
 }
 
+// rejoinSettings let an old primary give up what it has of its own, and soon.
+var rejoinSettings = map[string]string{"policy.errant": "archive", "policy.broken_for": "1100ms", "policy.errant_confirm": "500ms"}
+
 // rejoins measures how an old primary becomes a replica of the one that has taken its place.
-func (b *bench) rejoins(ctx context.Context) (*Result, error) {
-	sizes := slices.Compact(b.sizes())
-	b.figures = declaredRejoin(sizes)
-	b.set = map[string]string{"policy.errant": "archive", "policy.broken_for": "1100ms", "policy.errant_confirm": "500ms"}
-	for _, mb := range sizes {
-		if err := b.withLab(ctx, mb, b.rejoinsIn); err != nil {
-			return nil, err
+func (b *bench) rejoins(ctx context.Context) error {
+	for _, mb := range slices.Compact(b.sizes()) {
+		if err := b.withLab(ctx, mb, (*site).primariesDie); err != nil {
+			return err
 		}
 	}
-	return b.judged(rejoinGoals(b.DataMB)), nil
+	return nil
 }
 
-func (b *bench) rejoinsIn(ctx context.Context, s *site) error {
+func (s *site) primariesDie(ctx context.Context) error {
 	none := func(context.Context) error { return nil }
 	if err := closes(s.primary.OptionFile()); err != nil {
 		return err
@@ -61,19 +60,19 @@ func (b *bench) rejoinsIn(ctx context.Context, s *site) error {
 	if err := s.recorded(ctx); err != nil {
 		return err
 	}
-	if err := s.rounds(ctx, "primaries die", []measure{
+	if err := s.rounds(ctx, "primaries die",
 		s.comesHome(homeClean.of(s.mb), string(watchdog.RungFollow), none, none),
 		s.comesHome(homeOwn.of(s.mb), watchdog.MethodRewind, s.writesAlone, s.goesOn),
-	}); err != nil {
+	); err != nil {
 		return err
 	}
-	return s.take(ctx, s.comesHome(homeCopied.of(s.mb), "", none, s.purges)) // no goal goes by the time that it takes
+	return s.once(ctx, s.comesHome(homeCopied.of(s.mb), "", none, s.purges)) // no goal goes by the time that it takes
 }
 
 // comesHome has the primary's machine die after last, and the replica take its place, who does
 // next; then the old one comes back. Without a method, it is one that copies.
-func (s *site) comesHome(f Figure, method string, last, next func(context.Context) error) measure {
-	return measure{f.Text, func(ctx context.Context) error {
+func (s *site) comesHome(f Figure, method string, last, next action) measure {
+	return measure{s, f.Text, func(ctx context.Context) error {
 		old := s.primary
 		dies := func(ctx context.Context) error { return errors.Join(old.Die(), s.replica.TakeOver(ctx, s.donor)) }
 		if err := inTurn(ctx, last, dies); err != nil {
@@ -84,13 +83,10 @@ func (s *site) comesHome(f Figure, method string, last, next func(context.Contex
 			return err
 		}
 		began := time.Now()
-		if err := old.StartSidecar(); err != nil {
+		starts := func(context.Context) error { return old.StartSidecar() }
+		if err := s.timing(f, starts, s.replicates(healDeadline))(ctx); err != nil {
 			return err
 		}
-		if err := lab.Poll(ctx, healDeadline, quickPace, old.Name+" to replicate", old.Replicating); err != nil {
-			return err
-		}
-		s.note(f, time.Since(began).Seconds())
 		return s.cameBy(ctx, method, began)
 	}}
 }
@@ -128,19 +124,18 @@ func (s *site) writesAlone(ctx context.Context) error {
 	if err := errors.Join(s.replica.SQL(ctx, "STOP REPLICA"), s.donor.SQL(ctx, "STOP REPLICA")); err != nil {
 		return err
 	}
-	return s.primary.SQL(ctx, changes(s.mb, ownTransactions)...)
+	return s.primary.SQL(ctx, s.changes(ownTransactions)...)
 }
 
 // goesOn has the new primary number further than the old one has: on MariaDB that one waits
 // for it.
 func (s *site) goesOn(ctx context.Context) error {
-	return s.primary.SQL(ctx, changes(s.mb, 2*ownTransactions)...)
+	return s.primary.SQL(ctx, s.changes(2*ownTransactions)...)
 }
 
 // changes are of rows at equal distances, each a transaction.
-func changes(mb, n int) (out []string) {
-	apart := mb * lab.RowsPerMB / (n + 1)
-	for _, where := range scattered(apart, apart*n, 1) {
+func (s *site) changes(n int) (out []string) {
+	for _, where := range s.spread(n, 1) {
 		out = append(out, touch+where)
 	}
 	return out

@@ -12,11 +12,11 @@ import (
 // TestRejoinGoals: an old primary that needs no copy must be back before one that does.
 func TestRejoinGoals(t *testing.T) {
 	for own, met := range map[float64]bool{5: true, 15: false} {
-		fs := declaredRejoin([]int{20, 200})
+		fs := rejoinFigures(&Options{SmallMB: 20, DataMB: 200})
 		fs.add(homeClean.of(200).Name, 4)
 		fs.add(homeOwn.of(200).Name, own)
 		fs.add(homeCopied.of(200).Name, 10)
-		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", Figures: fs, Verdicts: judge(rejoinGoals(200), lab.MariaDB, fs)}
+		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", Figures: fs, Verdicts: judge(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
 		if r.Met() != met {
 			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
 		}
@@ -29,7 +29,7 @@ func TestRejoinGoals(t *testing.T) {
 
 // TestChanges: each is of a row that every table of that size has.
 func TestChanges(t *testing.T) {
-	if got := changes(1, ownTransactions); len(got) != ownTransactions || got[0] == got[1] {
+	if got := (&site{mb: 1}).changes(ownTransactions); len(got) != ownTransactions || got[0] == got[1] {
 		t.Errorf("%d changes: %.200v", len(got), got)
 	}
 }

@@ -28,18 +28,9 @@ var (
 	manyRepaired = Figure{Name: "many.repaired", Text: "10,000 scattered rows, from the lease to serving", Unit: seconds}
 )
 
-// of is the figure at one size.
-func (f Figure) of(mb int) Figure {
-	f.Name = fmt.Sprintf("%s.%d", f.Name, mb)
-	return f
-}
-
-// sizes are those of the table, in MB.
-func (o *Options) sizes() []int { return []int{o.SmallMB, o.DataMB} }
-
-// declaredRepair are the figures of repair in the order of the document.
-func declaredRepair(sizes []int) (fs figures) {
-	for i, mb := range sizes {
+// repairFigures are in the order of the page.
+func repairFigures(o *Options) (fs figures) {
+	for i, mb := range o.sizes() {
 		list := []Figure{rowRepaired.of(mb), rowRestart.of(mb), rowDirty.of(mb), rowCopied.of(mb), rowCompared.of(mb)}
 		if i == 0 {
 			list = slices.Insert(list, 1, manyRepaired.of(mb))
@@ -50,8 +41,8 @@ func declaredRepair(sizes []int) (fs figures) {
 }
 
 // repairGoals are the project's for the repair of single rows.
-func repairGoals(sizes []int) []goal {
-	smallest, largest := rowRepaired.of(sizes[0]), rowRepaired.of(sizes[1])
+func repairGoals(o *Options) []goal {
+	smallest, largest := rowRepaired.of(o.SmallMB), rowRepaired.of(o.DataMB)
 	return []goal{
 		{"one lost row of the largest table, from the lease to serving", nil, plain(largest), 1, false, seconds},
 		{"the same against one of the smallest table", nil, ratio(largest, smallest), 1.25, false, times},
@@ -61,53 +52,33 @@ func repairGoals(sizes []int) []goal {
 // repairs measures how lost rows are repaired, in a small table and in a large one.
 // Their labs stand side by side, so that they take turns: what else the machine does
 // slows both.
-func (b *bench) repairs(ctx context.Context) (*Result, error) {
-	sizes := b.sizes()
-	if sizes[1] <= sizes[0] || sizes[0]*lab.RowsPerMB < manyRows {
-		return nil, fmt.Errorf("tables of %d and %d MB: want the second larger, and %d rows in the first", sizes[0], sizes[1], manyRows)
+func (b *bench) repairs(ctx context.Context) error {
+	if b.DataMB <= b.SmallMB || b.SmallMB*lab.RowsPerMB < manyRows {
+		return fmt.Errorf("tables of %d and %d MB: want the second larger, and %d rows in the first", b.SmallMB, b.DataMB, manyRows)
 	}
-	b.figures = declaredRepair(sizes)
-	err := b.withLab(ctx, sizes[0], func(ctx context.Context, small *site) error {
-		return b.withLab(ctx, sizes[1], func(ctx context.Context, large *site) error {
-			return b.repairsIn(ctx, []*site{small, large})
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	return b.judged(repairGoals(sizes)), nil
-}
-
-func (b *bench) repairsIn(ctx context.Context, sites []*site) error {
-	for round := range b.Rounds {
-		b.say("one row, round %d of %d", round+1, b.Rounds)
-		for _, i := range rotated([]int{0, 1}, round) {
-			if err := sites[i].take(ctx, sites[i].repairOf(1, rowRepaired)); err != nil {
+	return b.withLab(ctx, b.SmallMB, func(small *site, ctx context.Context) error {
+		return b.withLab(ctx, b.DataMB, func(large *site, ctx context.Context) error {
+			if err := b.rounds(ctx, "one row", small.repairOf(1, rowRepaired), large.repairOf(1, rowRepaired)); err != nil {
 				return err
 			}
-		}
-	}
-	// Once is enough for the rest: no goal goes by the time that it takes.
-	if err := sites[0].take(ctx, sites[0].repairOf(manyRows, manyRepaired)); err != nil {
-		return err
-	}
-	for _, s := range sites {
-		if err := s.take(ctx, s.used(rowDirty.of(s.mb), s.restarts(rowRestart.of(s.mb), noFigure)), measure{"copy", s.copiesAll}); err != nil {
-			return err
-		}
-	}
-	return nil
+			// Once is enough for the rest: no goal goes by the time that it takes.
+			rest := []measure{small.repairOf(manyRows, manyRepaired)}
+			for _, s := range []*site{small, large} {
+				rest = append(rest, s.used(rowDirty.of(s.mb), s.restarts(rowRestart.of(s.mb), noFigure)), measure{s, "copy", s.copiesAll})
+			}
+			return b.once(ctx, rest...)
+		})
+	})
 }
 
 // repairOf has the replica lose rows that lie far from each other, and all of them
 // changed at the primary, until it has healed by itself. It ends once the table was
 // compared, which would disturb what is measured next.
 func (s *site) repairOf(rows int, f Figure) measure {
-	return measure{fmt.Sprintf("%s, %d MB", f.Text, s.mb), func(ctx context.Context) error {
+	return measure{s, fmt.Sprintf("%s, %d MB", f.Text, s.mb), func(ctx context.Context) error {
 		begin := time.Now()
 		var lost, changed []string
-		apart := s.mb * lab.RowsPerMB / (rows + 1)
-		for _, where := range scattered(apart, apart*rows, 100) {
+		for _, where := range s.spread(rows, 100) {
 			lost, changed = append(lost, "DELETE FROM lab.bulk"+where), append(changed, touch+where)
 		}
 		if err := s.replica.Alone(ctx, lost...); err != nil {
@@ -129,7 +100,7 @@ func (s *site) repairOf(rows int, f Figure) measure {
 			return errors.Is(err, fs.ErrNotExist), fmt.Sprint(err)
 		})
 		if err == nil && rows == 1 {
-			s.note(rowCompared.of(s.mb), time.Since(r.Ended.Time).Seconds())
+			s.noteTime(rowCompared.of(s.mb), time.Since(r.Ended.Time))
 		}
 		return err
 	}}
@@ -145,12 +116,6 @@ func (s *site) copiesAll(ctx context.Context) error {
 }
 
 func (s *site) noteHeal(f Figure, r *watchdog.Record) {
-	s.note(f, r.Ended.Sub(r.Started.Time).Seconds())
+	s.noteTime(f, r.Ended.Sub(r.Started.Time))
 	s.saySteps(r)
-}
-
-func (s *site) saySteps(r *watchdog.Record) {
-	for _, took := range r.Steps {
-		s.say("      %-56s %s", took.Name, quantity(took.Seconds, seconds))
-	}
 }

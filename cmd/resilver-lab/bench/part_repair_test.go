@@ -14,14 +14,14 @@ import (
 // repaired is a result of repair that meets each goal at its limit.
 func repaired(engine string) *Result {
 	o := Options{DataMB: 3000, SmallMB: 100}
-	fs := declaredRepair(o.sizes())
+	fs := repairFigures(&o)
 	for _, f := range fs {
 		fs.add(f.Name, 0.8)
 	}
 	fs.find(rowRepaired.of(3000).Name).Values = nil
 	fs.add(rowRepaired.of(3000).Name, 1)
 	return &Result{Part: OfRepair, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only repair", Rounds: 1,
-		Figures: fs.measured(), Verdicts: judge(repairGoals(o.sizes()), engine, fs)}
+		Figures: fs.measured(), Verdicts: judge(repairGoals(&o), engine, fs)}
 }
 
 // TestRepairGoals: each is met at its limit, and missed beyond it.
@@ -36,7 +36,7 @@ func TestRepairGoals(t *testing.T) {
 			fs.find(rowRepaired.of(mb).Name).Values = nil
 			fs.add(rowRepaired.of(mb).Name, values[i])
 		}
-		for i, v := range judge(repairGoals([]int{100, 3000}), lab.MySQL, fs) {
+		for i, v := range judge(repairGoals(&Options{SmallMB: 100, DataMB: 3000}), lab.MySQL, fs) {
 			if v.Met == (i == goal) {
 				t.Errorf("with %v s, %q is %s", values, v.Goal, v.Word())
 			}

@@ -4,17 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"slices"
 	"strings"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// scanFigures are those of one way to compare all rows.
-type scanFigures struct{ time, busy, read, sent, longest, commit Figure }
+// wayFigures are those of one way to compare all rows.
+type wayFigures struct{ time, busy, read, sent, longest, commit Figure }
 
-func scanFiguresOf(name, text string) scanFigures {
-	return scanFigures{
+func wayFiguresOf(name, text string) wayFigures {
+	return wayFigures{
 		time:    Figure{Name: name + ".time", Text: text, Unit: seconds},
 		busy:    Figure{Name: name + ".busy", Text: text + ", while a client writes", Unit: seconds},
 		read:    Figure{Name: name + ".read", Text: text + ": rows that the primary reads", Unit: rows},
@@ -25,30 +29,32 @@ func scanFiguresOf(name, text string) scanFigures {
 }
 
 var (
-	byScan = scanFiguresOf("scan", "resilver scan")
-	byTool = scanFiguresOf("checksum", checksumProgram)
-	noScan = scanFiguresOf("none", "no comparison")
+	byScan = wayFiguresOf("scan", "resilver scan")
+	byTool = wayFiguresOf("checksum", checksumProgram)
+	noScan = wayFiguresOf("none", "no comparison")
 )
 
-// declaredScan are the figures of comparisons in the order of the document.
-func declaredScan(engine string) (fs figures) {
-	ways := []scanFigures{byScan, byTool}
-	if engine != lab.MariaDB {
+// scanFigures are in the order of the page.
+func scanFigures(o *Options) (fs figures) {
+	ways := []wayFigures{byScan, byTool}
+	if o.Engine != lab.MariaDB {
 		ways = ways[:1]
 	}
 	for _, w := range ways {
 		fs.declare("All rows of both replicas compared", w.time, w.busy, w.read, w.sent, w.longest)
 	}
-	for _, w := range append([]scanFigures{noScan}, ways...) {
+	for _, w := range append([]wayFigures{noScan}, ways...) {
 		fs.declare("Commits of a client beside it, 99th percentile", w.commit)
 	}
 	return fs
 }
 
 // scanGoals are the project's for comparisons of all rows.
-var scanGoals = []goal{
-	{"all rows of both replicas compared, against " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.time, byTool.time), 1, false, times},
-	{"what a client's commits take longer beside it, against the same", []string{lab.MariaDB}, longerCommits, 0.5, false, times},
+func scanGoals(*Options) []goal {
+	return []goal{
+		{"all rows of both replicas compared, against " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.time, byTool.time), 1, false, times},
+		{"what a client's commits take longer beside it, against the same", []string{lab.MariaDB}, longerCommits, 0.5, false, times},
+	}
 }
 
 // leastLonger is what commits take longer beside pt-table-checksum, at least, in milliseconds:
@@ -69,29 +75,24 @@ const compareDeadline = 10 * time.Minute
 
 // comparison is a way to compare all rows of both replicas with the primary's.
 type comparison struct {
-	scanFigures
+	wayFigures
 	name    string
 	account string // as which it enters the primary
-	run     func(context.Context) error
+	run     action
 }
 
 // scans measures how all rows of two replicas are compared with the primary's.
-func (b *bench) scans(ctx context.Context) (*Result, error) {
+func (b *bench) scans(ctx context.Context) error {
 	if err := mayChecksum(b.Engine); err != nil {
-		return nil, err
+		return err
 	}
-	b.figures = declaredScan(b.Engine)
 	b.PoolMB = max(b.PoolMB, b.DataMB/4*5) // all rows are in memory
-	b.result.PoolMB = b.PoolMB
-	if err := b.withLab(ctx, b.DataMB, b.scansIn); err != nil {
-		return nil, err
-	}
-	return b.judged(scanGoals), nil
+	return b.withLab(ctx, b.DataMB, (*site).comparisons)
 }
 
-func (b *bench) scansIn(ctx context.Context, s *site) error {
+func (s *site) comparisons(ctx context.Context) error {
 	ways := []comparison{{byScan, "resilver scan", sidecarAccount, s.scan}}
-	if b.Engine == lab.MariaDB {
+	if s.Engine == lab.MariaDB {
 		tool, err := s.checksumTool(ctx)
 		if err != nil {
 			return err
@@ -99,20 +100,20 @@ func (b *bench) scansIn(ctx context.Context, s *site) error {
 		ways = append(ways, tool)
 	}
 	var idle, busy []measure
-	clients := []measure{s.commitsBeside(comparison{scanFigures: noScan, name: "no comparison"})}
+	clients := []measure{s.commitsBeside(comparison{wayFigures: noScan, name: "no comparison"})}
 	for _, way := range ways {
-		if err := s.take(ctx, s.longestStatement(way)); err != nil {
+		if err := s.once(ctx, s.longestStatement(way)); err != nil {
 			return err
 		}
 		idle, clients, busy = append(idle, s.compares(way)), append(clients, s.commitsBeside(way)), append(busy, s.comparesBusy(way))
 	}
-	if err := s.rounds(ctx, "idle", idle); err != nil {
+	if err := s.rounds(ctx, "idle", idle...); err != nil {
 		return err
 	}
-	if err := s.rounds(ctx, "beside a client", clients); err != nil {
+	if err := s.rounds(ctx, "beside a client", clients...); err != nil {
 		return err
 	}
-	return s.take(ctx, busy...) // no goal goes by it
+	return s.once(ctx, busy...) // no goal goes by it
 }
 
 // scan has both sidecars compare their servers' rows at the same time, as an operator would.
@@ -134,16 +135,15 @@ func (s *site) scan(ctx context.Context) error {
 
 // compares notes how long a comparison takes, and what the primary does for it.
 func (s *site) compares(way comparison) measure {
-	return measure{way.name, func(ctx context.Context) error {
+	return measure{s, way.name, func(ctx context.Context) error {
 		before, err := s.workOfPrimary(ctx)
 		if err != nil {
 			return err
 		}
-		began := time.Now()
-		if err := way.run(ctx); err != nil {
+		took, err := timed(ctx, way.run)
+		if err != nil {
 			return err
 		}
-		took := time.Since(began)
 		after, err := s.workOfPrimary(ctx)
 		if err != nil {
 			return err
@@ -152,7 +152,7 @@ func (s *site) compares(way comparison) measure {
 		if read < float64(all) {
 			return fmt.Errorf("the primary has read %.0f rows of %d: they were not compared", read, all)
 		}
-		s.note(way.time, took.Seconds())
+		s.noteTime(way.time, took)
 		s.note(way.read, read)
 		s.note(way.sent, (after.sent-before.sent)/1e3)
 		return nil
@@ -172,7 +172,7 @@ func (s *site) workOfPrimary(ctx context.Context) (w work, err error) {
 // longestStatement has the primary log all statements of one comparison, the second: the first
 // finds no page in memory.
 func (s *site) longestStatement(way comparison) measure {
-	return measure{"statements of " + way.name, func(ctx context.Context) error {
+	return measure{s, "statements of " + way.name, func(ctx context.Context) error {
 		err := inTurn(ctx, way.run,
 			s.tells("TRUNCATE mysql.slow_log", "SET GLOBAL log_output='TABLE'", "SET GLOBAL long_query_time=0", "SET GLOBAL slow_query_log=ON"),
 			s.endSessions, way.run, s.tells("SET GLOBAL slow_query_log=OFF", "SET GLOBAL long_query_time=10"))
@@ -187,7 +187,7 @@ func (s *site) longestStatement(way comparison) measure {
 		if err != nil {
 			return fmt.Errorf("read the longest statement: %w", err)
 		}
-		s.note(way.longest, float64(longest.Sub(longest.Truncate(24*time.Hour)))/float64(time.Millisecond))
+		s.noteTime(way.longest, longest.Sub(longest.Truncate(24*time.Hour)))
 		return nil
 	}}
 }
@@ -208,4 +208,98 @@ func (s *site) endSessions(ctx context.Context) error {
 		}
 	}
 	return s.c.WaitAgreed(ctx, bootDeadline)
+}
+
+// checksumProgram is what all rows are compared by where there is no resilver. Debian's release
+// of it is for MariaDB alone: MySQL 9 lacks statements that it needs.
+const checksumProgram = "pt-table-checksum"
+
+// mayChecksum says what to install where the program is missing.
+func mayChecksum(engine string) error {
+	if _, err := exec.LookPath(checksumProgram); err != nil && engine == lab.MariaDB {
+		return errors.New("resilver scan is measured beside " + checksumProgram + ", which is not installed; run as root: apt-get install percona-toolkit")
+	}
+	return nil
+}
+
+// checksumTool prepares the program, which finds the replicas in a table. It enters all servers
+// by their sockets, as the lab itself does.
+func (s *site) checksumTool(ctx context.Context) (comparison, error) {
+	me, err := user.Current()
+	if err != nil {
+		return comparison{}, fmt.Errorf("look up the current user: %w", err)
+	}
+	dsn := func(n *lab.Node) string { return fmt.Sprintf("S=%s,u=%s", n.Socket, me.Username) }
+	err = s.primary.SQL(ctx, "CREATE DATABASE percona",
+		"CREATE TABLE percona.dsns (id INT NOT NULL PRIMARY KEY AUTO_INCREMENT, parent_id INT, dsn VARCHAR(255) NOT NULL)",
+		fmt.Sprintf("INSERT INTO percona.dsns (dsn) VALUES ('%s'), ('%s')", dsn(s.replica), dsn(s.donor)))
+	return comparison{byTool, checksumProgram, me.Username, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, compareDeadline)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, checksumProgram, "--databases=lab", "--no-version-check", "--no-check-binlog-format",
+			"--recursion-method=dsn="+dsn(s.primary)+",D=percona,t=dsns", dsn(s.primary))
+		cmd.Env = append(os.Environ(), "HOME="+s.area) // without the user's option files
+		return runs(cmd, checksumProgram)
+	}}, err
+}
+
+// besideLength is how long a client writes beside comparisons, and leastCommits how many
+// commits have a slowest hundredth that is more than one of them.
+const (
+	besideLength = 12 * time.Second
+	leastCommits = 200
+)
+
+// commitsBeside times a client's commits beside comparisons, one after the other. The last of
+// them ends without the client.
+func (s *site) commitsBeside(way comparison) measure {
+	return measure{s, "a client beside " + way.name, func(ctx context.Context) error {
+		compared := make(chan error, 1)
+		commits, err := s.timeCommits(ctx, s.addOrChange, func(ctx context.Context) error {
+			began := time.Now()
+			go func() {
+				var err error
+				for way.run != nil && err == nil && time.Since(began) < besideLength {
+					err = way.run(ctx)
+				}
+				compared <- err
+			}()
+			return lab.Pause(ctx, besideLength)
+		})
+		if err := errors.Join(err, <-compared); err != nil {
+			return err
+		}
+		if len(commits) < leastCommits {
+			return fmt.Errorf("%d commits in %s: too few to tell the slowest hundredth", len(commits), besideLength)
+		}
+		s.noteTime(way.commit, slowest(commits))
+		return nil
+	}}
+}
+
+// comparesBusy notes how long a comparison takes beside the same client.
+func (s *site) comparesBusy(way comparison) measure {
+	return measure{s, way.name + ", while a client writes", func(ctx context.Context) error {
+		_, err := s.timeCommits(ctx, s.addOrChange, s.timing(way.busy, way.run))
+		return err
+	}}
+}
+
+// addOrChange is by turns a new row in a small table, and a change of any row of the large one.
+func (s *site) addOrChange(turn int) string {
+	if turn%2 == 0 {
+		return addRow(turn)
+	}
+	// A large prime's multiples visit the rows far apart from each other.
+	return fmt.Sprintf("%s WHERE id = %d", touch, 1+turn*7919%(s.DataMB*lab.RowsPerMB))
+}
+
+// slowest is the 99th percentile of how long commits took.
+func slowest(commits []timedCommit) time.Duration {
+	var took []time.Duration
+	for _, c := range commits {
+		took = append(took, c.took)
+	}
+	slices.Sort(took)
+	return took[(len(took)*99+99)/100-1]
 }

@@ -10,7 +10,7 @@ import (
 
 // scanned is a result of comparisons that meets each goal at its limit, but for what is given.
 func scanned(engine string, given map[string]float64) *Result {
-	fs := declaredScan(engine)
+	fs := scanFigures(&Options{Engine: engine})
 	for i := range fs {
 		value := 10.0
 		switch fs[i].Name {
@@ -25,12 +25,12 @@ func scanned(engine string, given map[string]float64) *Result {
 		fs.add(fs[i].Name, value)
 	}
 	return &Result{Part: OfScan, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only scan", Rounds: 1,
-		Figures: fs, Verdicts: judge(scanGoals, engine, fs)}
+		Figures: fs, Verdicts: judge(scanGoals(nil), engine, fs)}
 }
 
 // TestScanGoals: each is met at its limit, and missed beyond it.
 func TestScanGoals(t *testing.T) {
-	if r := scanned(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals) {
+	if r := scanned(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals(nil)) {
 		t.Errorf("%+v", r.Verdicts)
 	}
 	for goal, name := range []string{byScan.time.Name, byScan.commit.Name} {
@@ -48,7 +48,7 @@ func TestLongerCommits(t *testing.T) {
 	for _, c := range []struct{ without, ours, theirs, want float64 }{
 		{10, 30, 50, 0.5}, {10, 9, 50, 0}, {10, 11, 10.1, 0.5}, {10, 14, 8, 2},
 	} {
-		fs := declaredScan(lab.MariaDB)
+		fs := scanFigures(&Options{Engine: lab.MariaDB})
 		fs.add(noScan.commit.Name, c.without)
 		fs.add(byScan.commit.Name, c.ours)
 		if _, measured := longerCommits(fs); measured {
@@ -92,9 +92,9 @@ func TestMayChecksum(t *testing.T) {
 
 func TestSlowest(t *testing.T) {
 	for n, want := range map[int]time.Duration{1: 1, 99: 99, 100: 99, 101: 100, 1000: 990} {
-		var commits []timed
+		var commits []timedCommit
 		for i := n; i > 0; i-- {
-			commits = append(commits, timed{took: time.Duration(i)})
+			commits = append(commits, timedCommit{took: time.Duration(i)})
 		}
 		if got := slowest(commits); got != want {
 			t.Errorf("the slowest hundredth of %d begins at %d, want %d", n, got, want)

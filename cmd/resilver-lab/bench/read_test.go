@@ -31,7 +31,7 @@ func TestDiskOf(t *testing.T) {
 
 func TestWithin(t *testing.T) {
 	at := func(s float64) time.Time { return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second))) }
-	commits := []timed{{at(0), 5 * time.Second}, {at(6), time.Second}, {at(9.9), 3 * time.Second}, {at(20), 9 * time.Second}}
+	commits := []timedCommit{{at(0), 5 * time.Second}, {at(6), time.Second}, {at(9.9), 3 * time.Second}, {at(20), 9 * time.Second}}
 	if got := within(slices.Clone(commits), at(5.5), at(10)); len(got) != 2 || got[0] != commits[1] || got[1] != commits[2] {
 		t.Errorf("%v, want the two in the middle: the first ended before, the last began after", got)
 	}

@@ -5,6 +5,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +21,14 @@ const (
 	copyDeadline = 15 * time.Minute
 	healDeadline = 20 * time.Minute
 	bootDeadline = 2 * time.Minute
+)
+
+const (
+	// quickPace is how often is looked at what is over in a moment.
+	quickPace = 5 * time.Millisecond
+	// slowPace is how often a sidecar is asked during a rebuild: often enough to see
+	// each step end, seldom enough to cost it nothing.
+	slowPace = 100 * time.Millisecond
 )
 
 // reader is an ordinary account that may read the lab's tables. On MySQL it may also be
@@ -37,6 +48,47 @@ type site struct {
 	password string
 }
 
+// withLab runs f on a new lab of that size, and looks afterwards whether all
+// nodes are equal: figures of a cluster that lost something mean nothing.
+func (b *bench) withLab(ctx context.Context, dataMB int, f func(*site, context.Context) error) (err error) {
+	dir, err := lab.NewDir("bench")
+	if err != nil {
+		return err
+	}
+	release, err := lab.Tether(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, release()) }() // removes the lab
+	b.say("three %s servers with %d MB each, their sidecars without a rate limit", b.Engine, dataMB)
+	set := maps.Clone(settings)
+	maps.Copy(set, b.part.set)
+	c, err := lab.Up(ctx, lab.Options{Dir: dir, Engine: b.Engine, Server: b.Server, Binary: b.Binary, DataMB: dataMB, PoolMB: b.PoolMB, Out: io.Discard, Set: set})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	s, err := b.newSite(ctx, c, dataMB)
+	if err != nil {
+		return err
+	}
+	if err := f(s, ctx); err != nil {
+		return err
+	}
+	return s.equal(ctx)
+}
+
+// settings are what a bench's sidecars have otherwise than a lab's.
+var settings = map[string]string{
+	"log.level":         "info", // the default
+	"lease.ttl":         "2m",   // the default, by which raft's heartbeats go
+	"donor.max_rate":    `""`,   // the default: no limit
+	"policy.broken_for": "2s",
+	"policy.cooldown":   "1s",
+	"quarantine.keep":   "1s",
+}
+
+// newSite makes the account and the table that clients need, and notes what the run is of.
 func (b *bench) newSite(ctx context.Context, c *lab.Cluster, mb int) (*site, error) {
 	s := &site{bench: b, c: c, mb: mb, primary: c.Node(1), replica: c.Node(2), donor: c.Node(3), password: rand.Text()}
 	var err error
@@ -71,47 +123,8 @@ func (b *bench) newSite(ctx context.Context, c *lab.Cluster, mb int) (*site, err
 	return s, s.warmScratch(ctx)
 }
 
-// measure is one thing that a round measures.
-type measure struct {
-	name string
-	run  func(context.Context) error
-}
-
-// rounds measures everything as often as was asked for, each round beginning
-// with another.
-func (s *site) rounds(ctx context.Context, what string, list []measure) error {
-	for round := range s.Rounds {
-		s.say("%s, round %d of %d", what, round+1, s.Rounds)
-		if err := s.take(ctx, rotated(list, round)...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// take measures one thing after the other.
-func (s *site) take(ctx context.Context, list ...measure) error {
-	for _, m := range list {
-		s.say("  %s", m.name)
-		if err := inTurn(ctx, s.settled, m.run); err != nil {
-			return fmt.Errorf("%s: %w", m.name, err)
-		}
-	}
-	return nil
-}
-
-// inTurn does one thing after the other, until one fails.
-func inTurn(ctx context.Context, list ...func(context.Context) error) error {
-	for _, f := range list {
-		if err := f(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // tells is the running of statements at the primary.
-func (s *site) tells(statements ...string) func(context.Context) error {
+func (s *site) tells(statements ...string) action {
 	return func(ctx context.Context) error { return s.primary.SQL(ctx, statements...) }
 }
 
@@ -128,6 +141,13 @@ func (s *site) settled(ctx context.Context) error {
 	return nil
 }
 
+// replicates waits until both threads of the replica run.
+func (s *site) replicates(deadline time.Duration) action {
+	return func(ctx context.Context) error {
+		return lab.Poll(ctx, deadline, quickPace, s.replica.Name+" to replicate", s.replica.Replicating)
+	}
+}
+
 // caughtUp waits until these nodes have what the primary has now.
 func (s *site) caughtUp(ctx context.Context, nodes ...*lab.Node) error {
 	gtids, err := s.primary.Executed(ctx)
@@ -142,30 +162,6 @@ func (s *site) caughtUp(ctx context.Context, nodes ...*lab.Node) error {
 	return nil
 }
 
-// underLoad runs f while a client writes.
-func (s *site) underLoad(ctx context.Context, f func() error) (err error) {
-	load, err := s.c.StartLoad(ctx, s.Rate)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		result, stopErr := load.Stop()
-		s.say("load: %d rows acknowledged, %d refused", result.Acknowledged, result.Refused)
-		if err == nil && result.Acknowledged == 0 {
-			err = fmt.Errorf("the load wrote nothing: %s", result.LastError)
-		}
-		err = errors.Join(err, stopErr)
-	}()
-	return f()
-}
-
-// soaked lets the load run for a while before: caches fill, and everything
-// has got used to it.
-func (s *site) soaked(m measure) measure {
-	soak := func(ctx context.Context) error { return lab.Pause(ctx, s.Soak) }
-	return measure{m.name, func(ctx context.Context) error { return inTurn(ctx, soak, m.run) }}
-}
-
 // equal wants every node to have the same rows.
 func (s *site) equal(ctx context.Context) error {
 	result, err := s.c.Check(ctx, 5*time.Minute)
@@ -177,4 +173,26 @@ func (s *site) equal(ctx context.Context) error {
 		return errors.New("the nodes are not equal")
 	}
 	return nil
+}
+
+// status is what a server says of itself, the sum of all that is named so.
+func (s *site) status(ctx context.Context, n *lab.Node, like string) (float64, error) {
+	schema := "performance_schema.global_status"
+	if s.Engine == lab.MariaDB {
+		schema = "information_schema.GLOBAL_STATUS"
+	}
+	return number(ctx, n, "SELECT SUM(VARIABLE_VALUE) FROM "+schema+" WHERE VARIABLE_NAME LIKE ?", like)
+}
+
+// number asks a server for one.
+func number(ctx context.Context, n *lab.Node, query string, args ...any) (float64, error) {
+	text, err := n.Value(ctx, query, args...)
+	if err != nil {
+		return 0, err
+	}
+	value, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return 0, fmt.Errorf("read a number of %s: %w", n.Name, err)
+	}
+	return value, nil
 }
