@@ -131,7 +131,7 @@ percona:
 # The page has the last results of each part, of whatever day.
 .PHONY: bench
 bench: build $(if $(filter scan,$(PARTS)),percona) ## measure on a quiet machine, both engines, about an hour; writes docs/performance.md; PARTS=repair for that part alone
-	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && mv bin/$(part).json $(results)/ &&) true
+	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(results)/$(part).json &&) true
 	bin/resilver-lab bench $(foreach part,copy repair rejoin scan,--from $(results)/$(part).json) --markdown docs/performance.md
 
 .PHONY: cc

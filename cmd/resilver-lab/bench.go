@@ -97,8 +97,8 @@ func (f *benchFlags) results(cmd *cobra.Command, o bench.Options) ([]*bench.Resu
 		if err != nil {
 			return nil, fmt.Errorf("read a result: %w", err)
 		}
-		var some []*bench.Result
-		if err := json.Unmarshal(text, &some); err != nil {
+		some, err := bench.Read(text)
+		if err != nil {
 			return nil, fmt.Errorf("read a result: %s: %w", file, err)
 		}
 		all = append(all, some...)

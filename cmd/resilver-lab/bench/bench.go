@@ -15,7 +15,8 @@
 // notice (clients.go), servers in use (dirtypages.go) and idle sidecars (idle.go).
 //
 // A run ends in a Result (result.go) of figures (figure.go), verdicts (verdict.go) and the
-// machine (machine.go); page.go writes it for the manual and the terminal.
+// machine (machine.go); page.go writes it for the manual and the terminal. The runs that the
+// manual tells of lie in results/.
 package bench
 
 import (

@@ -2,6 +2,8 @@ package bench
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -31,19 +33,25 @@ func TestDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range results {
-		for _, want := range []string{"## " + r.Server, "`" + r.Command + "`", "2026-01-02T03:04:05Z, 10.0 minutes", "resilver 0.4", "Linux 6", "EPYC with 2 cores",
+		for _, want := range []string{"**" + r.Server + "**", "| " + r.Server + " | rounds |", "`" + r.Command + "`", "2026-01-02T03:04:05Z, 10.0 minutes", "resilver 0.4", "Linux 6", "EPYC with 2 cores",
 			"25 GB of memory", "/dev/vda, ext4", "900 MB/s", "2147 MB of rows", "500 transactions a second at the primary for 10 s", "209 MB"} {
 			if !strings.Contains(string(page), want) {
 				t.Errorf("the page does not say %q", want)
 			}
 		}
+		alone, err := Document([]*Result{r})
+		if err != nil {
+			t.Fatal(err)
+		}
 		for _, f := range r.Figures {
-			if row := "| " + f.Text + " | " + quantity(f.Median, f.Unit) + " |"; !strings.Contains(string(page), row) {
+			label := "| " + strings.ReplaceAll(f.Text, "|", `\|`) + " | "
+			if row := label + quantity(f.Median, f.Unit) + " |"; !strings.Contains(string(alone), row) || !strings.Contains(string(page), label) {
 				t.Errorf("the page has no row %q", row)
 			}
 		}
 		for _, v := range r.Verdicts {
-			if row := "| " + v.Goal + " | " + quantity(v.Value, v.Unit) + " | " + v.Want() + " | met |"; !strings.Contains(string(page), row) {
+			label := "| " + v.Goal + " | "
+			if row := label + quantity(v.Value, v.Unit) + " | " + v.Want() + " | met |"; !strings.Contains(string(alone), row) || !strings.Contains(string(page), label) {
 				t.Errorf("the page has no row %q", row)
 			}
 			if !strings.Contains(r.Text(), v.Goal) {
@@ -55,8 +63,8 @@ func TestDocument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var read []*Result
-	if err := json.Unmarshal(text, &read); err != nil {
+	read, err := Read(text)
+	if err != nil {
 		t.Fatal(err)
 	}
 	again, err := Document(read)
@@ -77,5 +85,66 @@ func TestDocumentTellsWhatWasNotMet(t *testing.T) {
 		if !strings.Contains(string(page), word) {
 			t.Errorf("the page does not say %q", word)
 		}
+	}
+}
+
+// TestSideBySide: engines share the rows that both have, each with its own limit, and a row of
+// one alone stands where that one has it.
+func TestSideBySide(t *testing.T) {
+	page, err := Document([]*Result{resultOf(lab.MySQL), resultOf(lab.MariaDB)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"| Copy | mysql 1.2.3 | rounds | mariadb 1.2.3 | rounds |\n",
+		"| 115.0 s | 115.0 | – | |\n| mariadb-backup \\| mbstream, on one machine | – | | 115.0 s | 115.0 |\n",
+		"| outage against a graceful restart, idle | 0.30 × | ≤ 0.5 × | met | 0.30 × | ≤ 0.3 × | met |\n",
+	} {
+		if strings.Count(string(page), want) != 1 {
+			t.Errorf("the page does not say once: %q", want)
+		}
+	}
+}
+
+// TestParts: results of both parts, and of several days, make one page, in
+// whatever order they come.
+func TestParts(t *testing.T) {
+	page, err := Document([]*Result{repaired(lab.MySQL), resultOf(lab.MySQL), repaired(lab.MariaDB)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"## Rebuilds by a copy\n", "| Copy | mysql 1.2.3 | rounds |\n", "## Repair of single rows\n",
+		"| A table of 100 MB | mysql 1.2.3 | rounds | mariadb 1.2.3 | rounds |\n", "with 209 MB"} {
+		if strings.Count(string(page), want) != 1 {
+			t.Errorf("the page does not say once: %q", want)
+		}
+	}
+	page, err = Document([]*Result{repaired(lab.MySQL)})
+	if err != nil || strings.Contains(string(page), "**The old way**") || !strings.Contains(string(page), "| 1.25 × | ≤ 1.25 × | met |") {
+		t.Errorf("a page of repair alone: %v\n%s", err, page)
+	}
+}
+
+// TestPageIsOfResults: the page in docs is the one that the kept results make.
+func TestPageIsOfResults(t *testing.T) {
+	var all []*Result
+	for _, part := range Parts() {
+		text, err := os.ReadFile(filepath.Join("results", part+".json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		some, err := Read(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, some...)
+	}
+	want, err := Document(all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile("../../../docs/performance.md")
+	if err != nil || string(got) != string(want) {
+		t.Errorf("docs/performance.md is another one: make bench PARTS= writes it; %v", err)
 	}
 }

@@ -21,7 +21,7 @@ func TestRejoinGoals(t *testing.T) {
 			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
 		}
 		page, err := Document([]*Result{&r})
-		if err != nil || !strings.Contains(string(page), "| one that lacks purged logs, by a copy | 10.00 s | 10.00 |\n\n## How") {
+		if err != nil || !strings.Contains(string(page), "| one that lacks purged logs, by a copy | 10.00 s | 10.00 |\n\n| Goals |") {
 			t.Errorf("%v\n%s", err, page)
 		}
 	}

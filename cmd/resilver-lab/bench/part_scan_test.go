@@ -61,21 +61,19 @@ func TestLongerCommits(t *testing.T) {
 	}
 }
 
-// TestScanPage: each engine has its own table, and one without goals has none of them.
+// TestScanPage: the other tool and the goals are MariaDB's alone, and a page without it has none.
 func TestScanPage(t *testing.T) {
 	page, err := Document([]*Result{scanned(lab.MySQL, nil), scanned(lab.MariaDB, nil)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "## All rows compared\n")
-	mysql, mariadb, found := strings.Cut(section, "### mariadb 1.2.3, all rows\n")
-	if !found || !strings.Contains(mysql, "### mysql 1.2.3, all rows\n") || strings.Contains(mysql, "| goal |") {
-		t.Errorf("the page has\n%s", section)
-	}
-	for _, want := range []string{"| 0.50 × | ≤ 0.5 × | met |", "| " + byTool.time.Text + " | 10.00 s | 10.00 |"} {
-		if !strings.Contains(mariadb, want) || strings.Contains(mysql, want) {
-			t.Errorf("the page does not say %q of MariaDB alone:\n%s", want, section)
+	for _, want := range []string{"## All rows compared\n", "the same | – | | | 0.50 × | ≤ 0.5 × | met |", "| " + byTool.time.Text + " | – | | 10.00 s | 10.00 |"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page does not say %q:\n%s", want, page)
 		}
+	}
+	if page, err = Document([]*Result{scanned(lab.MySQL, nil)}); err != nil || strings.Contains(string(page), "| Goals |") {
+		t.Errorf("a page of MySQL alone: %v\n%s", err, page)
 	}
 }
 

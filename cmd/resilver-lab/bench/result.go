@@ -1,7 +1,12 @@
 package bench
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -34,4 +39,100 @@ func (r *Result) Met() bool {
 // options are those of the run that its figures and goals go by.
 func (r *Result) options() *Options {
 	return &Options{Engine: r.Engine, DataMB: r.DataMB, SmallMB: r.SmallMB}
+}
+
+// part is the name of the part that the run is of.
+func (r *Result) part() string { return cmp.Or(r.Part, OfCopies) }
+
+// record is a run as results/ keeps it for the manual: without texts, units, sections, medians
+// and verdicts, which the code has.
+type record struct {
+	Result
+	// Judged are the values of goals that do not follow from the values kept: the run judged by
+	// more digits than these have.
+	Judged map[string]float64   `json:"judged"`
+	Values map[string][]float64 `json:"values"` // of each figure's rounds
+}
+
+// Read reads results as -o json prints them, which are taken as they are, or as Record writes
+// them, which are judged by today's goals.
+func Read(text []byte) ([]*Result, error) {
+	var records []record
+	if err := json.Unmarshal(text, &records); err != nil {
+		return nil, err
+	}
+	var all []*Result
+	for _, rec := range records {
+		if rec.Values != nil {
+			if err := rec.derive(); err != nil {
+				return nil, err
+			}
+		}
+		all = append(all, &rec.Result)
+	}
+	return all, nil
+}
+
+// derive fills in what a record leaves out.
+func (rec *record) derive() error {
+	p, err := partNamed(rec.part())
+	if err != nil {
+		return err
+	}
+	fs := p.figures(rec.options())
+	for name, values := range rec.Values {
+		if fs.find(name) == nil {
+			return fmt.Errorf("%s of %s has no figure %q", p.name, rec.Engine, name)
+		}
+		for _, v := range values {
+			fs.add(name, v)
+		}
+	}
+	p.conclude(&rec.Result, fs)
+	for i, v := range rec.Verdicts {
+		if value, there := rec.Judged[v.Goal]; there {
+			rec.Verdicts[i].hold(value, true)
+		}
+	}
+	return nil
+}
+
+// Record writes results as results/ keeps them: a line for each run, and one for each figure.
+func Record(results []*Result) ([]byte, error) {
+	var errs []error
+	compact := func(v any) string {
+		text, err := json.Marshal(v)
+		errs = append(errs, err)
+		return string(text)
+	}
+	var runs []string
+	for _, r := range results {
+		rec := record{Result: *r, Values: map[string][]float64{}}
+		var lines []string
+		for _, f := range r.Figures {
+			rec.Values[f.Name] = f.Values
+			lines = append(lines, "  "+compact(f.Name)+": "+compact(f.Values))
+		}
+		errs = append(errs, rec.derive())
+		judged := map[string]float64{}
+		for _, v := range r.Verdicts {
+			follows := func(d Verdict) bool {
+				return d.Goal == v.Goal && d.Met == v.Met && quantity(d.Value, d.Unit) == quantity(v.Value, v.Unit)
+			}
+			if v.Measured && !slices.ContainsFunc(rec.Verdicts, follows) {
+				judged[v.Goal] = v.Value
+			}
+		}
+		head := compact(struct {
+			*Result
+			Figures  any                `json:"figures,omitempty"` // these two hide the result's
+			Verdicts any                `json:"verdicts,omitempty"`
+			Judged   map[string]float64 `json:"judged,omitempty"`
+		}{Result: r, Judged: judged})
+		runs = append(runs, strings.TrimSuffix(head, "}")+`,"values":{`+"\n"+strings.Join(lines, ",\n")+"}}")
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, fmt.Errorf("record the results: %w", err)
+	}
+	return []byte("[" + strings.Join(runs, ",\n") + "]\n"), nil
 }

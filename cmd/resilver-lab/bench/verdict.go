@@ -65,11 +65,16 @@ func judge(goals []goal, engine string, fs figures) []Verdict {
 			continue
 		}
 		v := Verdict{Goal: g.text, Limit: g.limit, AtLeast: g.atLeast, Unit: g.unit}
-		v.Value, v.Measured = g.value(fs)
-		v.Met = v.Measured && (g.atLeast && v.Value >= g.limit || !g.atLeast && v.Value <= g.limit)
+		v.hold(g.value(fs))
 		out = append(out, v)
 	}
 	return out
+}
+
+// hold holds a value against the limit.
+func (v *Verdict) hold(value float64, measured bool) {
+	v.Value, v.Measured = value, measured
+	v.Met = measured && (v.AtLeast && value >= v.Limit || !v.AtLeast && value <= v.Limit)
 }
 
 // Word is the verdict in a word or two.

@@ -1,0 +1,68 @@
+package bench
+
+import (
+	"encoding/json"
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// printed is a file that an earlier release wrote with -o json.
+func printed(t *testing.T) ([]byte, []*Result) {
+	t.Helper()
+	text, err := os.ReadFile("testdata/printed.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	results, err := Read(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text, results
+}
+
+// TestReadsWhatEarlierReleasesPrinted, and prints it again with the same fields.
+func TestReadsWhatEarlierReleasesPrinted(t *testing.T) {
+	text, results := printed(t)
+	again, err := json.MarshalIndent(results, "", "  ")
+	if err != nil || string(again)+"\n" != string(text) {
+		t.Errorf("%v\n%s", err, again)
+	}
+}
+
+// TestRecordLosesNothing: all that a record leaves out comes back, also a verdict that went by
+// more digits than are kept.
+func TestRecordLosesNothing(t *testing.T) {
+	_, results := printed(t)
+	finer := resultOf(lab.MySQL)
+	finer.Verdicts[0].hold(1.151, true)
+	results = append(results, finer, resultOf(lab.MariaDB))
+	text, err := Record(results)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if read, err := Read(text); err != nil || !reflect.DeepEqual(read, results) {
+		t.Errorf("other results come back, %v, from\n%s", err, text)
+	}
+	if strings.Count(string(text), `"judged"`) != 1 || strings.Contains(string(text), "median") || strings.Contains(string(text), "verdicts") {
+		t.Errorf("the record has what can be derived:\n%s", text)
+	}
+}
+
+// TestRecordOfUnknownFigures is refused: nothing could be said of them.
+func TestRecordOfUnknownFigures(t *testing.T) {
+	for text, want := range map[string]string{
+		`[{"engine":"mysql","values":{"copy.plian":[1]}}]`: `no figure "copy.plian"`,
+		`[{"part":"all","values":{}}]`:                     `no part "all"`,
+	} {
+		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s is read: %v", text, err)
+		}
+	}
+	if _, err := Record([]*Result{{Figures: []Figure{{Name: "a", Values: []float64{1}}}}}); err == nil {
+		t.Error("a record was written that cannot be read")
+	}
+}
