@@ -2,7 +2,7 @@
 // that speaks HTTP and JSON under /v1/, and its client for the command line. The
 // plain port for load balancers and metrics is package web.
 //
-// What the commands show is a struct in wire.go, filled in convert.go and printed by
+// What the commands show is a struct in wire.go, filled in history.go and printed by
 // cmd/internal/cli; what they ask for is in daemon.go.
 //
 // The caller's uid, which the kernel vouches for, decides what may be read and
