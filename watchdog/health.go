@@ -7,6 +7,50 @@ import (
 	"time"
 )
 
+// Whether a node is healthy is judged in three steps. Diagnose makes a class and a reason of what
+// its server shows (diagnose_verdict.go). The table flaws says what a node with that reason is
+// still fit for: a replica can be of class healthy, and lack a table. Of both comes Health, the
+// word that `status` shows and that the other nodes count by. Load balancers get their own
+// answer, which also minds lag (serving.go).
+
+// Health is one word for the status table.
+type Health string
+
+// The words of the status table.
+const (
+	HealthHealthy     Health = "healthy"
+	HealthLagging     Health = "lagging"
+	HealthBroken      Health = "broken"
+	HealthRebuilding  Health = "rebuilding"
+	HealthCatchingUp  Health = "catching-up"
+	HealthUnreachable Health = "unreachable"
+	HealthUnknown     Health = "unknown"
+)
+
+// health is the one word of the status table.
+func (l *Loop) health(progress *Progress) Health {
+	switch {
+	case progress != nil && !progress.Drill():
+		return HealthRebuilding
+	case l.catchingUp && (l.diag.Class == ClassLagging || l.diag.Class == ClassUnknown):
+		return HealthCatchingUp
+	}
+	switch l.diag.Class {
+	case ClassHealthy:
+		if !FlawOf(l.diag.Reason).Counts() {
+			return HealthBroken // it serves no client, not all data, or other data than the primary
+		}
+		return HealthHealthy
+	case ClassLagging:
+		return HealthLagging
+	case ClassUnreachable:
+		return HealthUnreachable
+	case ClassUnknown, "":
+		return HealthUnknown
+	}
+	return HealthBroken
+}
+
 // Flaw is what the reason of a diagnosis says of a node's data, held against the primary's,
 // and what the node is not fit for while that is so. Whether its server answers, replicates
 // and is in time is for the methods below, and for who asks them.

@@ -197,26 +197,3 @@ type Leases interface {
 	// when it was asked.
 	Confirm(ctx context.Context) error
 }
-
-// Cluster is the gossip around this node.
-type Cluster interface {
-	View() View
-	Publish(Report)
-}
-
-// Peers asks other sidecars directly, over the mutual TLS port.
-type Peers interface {
-	// State asks the named node to probe its mysqld now.
-	State(ctx context.Context, node string) (PeerState, error)
-	// Objects asks the named node for the names of all that was made by SQL on its
-	// server.
-	Objects(ctx context.Context, node string) ([]string, error)
-	// Structure asks the named node how all of that is defined; ErrOlder where its
-	// sidecar cannot say.
-	Structure(ctx context.Context, node string) (Structure, error)
-	// GTIDSubtract asks the named node's server for a minus b.
-	GTIDSubtract(ctx context.Context, node, a, b string) (string, error)
-	// GTIDBeyond asks the named node's server what of set, held by the server
-	// with that id, is not in what primary has.
-	GTIDBeyond(ctx context.Context, node, set string, id uint32, primary Observation) (string, error)
-}

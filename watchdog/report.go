@@ -104,30 +104,6 @@ func (l *Loop) Report() Report {
 	return r
 }
 
-// health is the one word of the status table.
-func (l *Loop) health(progress *Progress) Health {
-	switch {
-	case progress != nil && !progress.Drill():
-		return HealthRebuilding
-	case l.catchingUp && (l.diag.Class == ClassLagging || l.diag.Class == ClassUnknown):
-		return HealthCatchingUp
-	}
-	switch l.diag.Class {
-	case ClassHealthy:
-		if !FlawOf(l.diag.Reason).Counts() {
-			return HealthBroken // it serves no client, not all data, or other data than the primary
-		}
-		return HealthHealthy
-	case ClassLagging:
-		return HealthLagging
-	case ClassUnreachable:
-		return HealthUnreachable
-	case ClassUnknown, "":
-		return HealthUnknown
-	}
-	return HealthBroken
-}
-
 // primaryFacts is what the reports say of where the primary stands, and of the way to it.
 func primaryFacts(v View, s RoleVerdict) PrimaryFacts {
 	n, ok := v.Nodes[s.Primary]

@@ -5,18 +5,18 @@ type Step string
 
 // The twelve steps, in order.
 const (
-	StepPreflight  Step = "preflight"
-	StepQuarantine Step = "quarantine"
-	StepStage      Step = "stage"
-	StepPrepare    Step = "prepare"
-	StepOwn        Step = "own"
-	StepRehearse   Step = "rehearse"
-	StepStop       Step = "stop"
-	StepSwap       Step = "swap"
-	StepStart      Step = "start"
-	StepAttach     Step = "attach"
-	StepVerify     Step = "verify"
-	StepSettle     Step = "settle"
+	StepPreflight  Step = "preflight"  // the guards once more, under the lease
+	StepQuarantine Step = "quarantine" // room is made, and what only this node has is saved; the old data stay live
+	StepStage      Step = "stage"      // the copy, beside the live data
+	StepPrepare    Step = "prepare"    // the log of a physical backup is applied
+	StepOwn        Step = "own"        // it gets its owner, and this node's files
+	StepRehearse   Step = "rehearse"   // a private server boots it
+	StepStop       Step = "stop"       // the live server is closed and ended
+	StepSwap       Step = "swap"       // copy and live data change places
+	StepStart      Step = "start"      // the new server boots, closed
+	StepAttach     Step = "attach"     // it is pointed at its source
+	StepVerify     Step = "verify"     // it replicates, and is opened
+	StepSettle     Step = "settle"     // the old data go into quarantine, and the lease is released
 )
 
 // StepKeep is what a backup has after rehearse: the copy is left where backups

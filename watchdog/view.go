@@ -1,6 +1,9 @@
 package watchdog
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Role is what a node is in the cluster.
 type Role string
@@ -11,20 +14,6 @@ const (
 	RolePrimary Role = "primary"
 	RoleReplica Role = "replica"
 	RoleUnknown Role = "unknown"
-)
-
-// Health is one word for the status table.
-type Health string
-
-// The words of the status table.
-const (
-	HealthHealthy     Health = "healthy"
-	HealthLagging     Health = "lagging"
-	HealthBroken      Health = "broken"
-	HealthRebuilding  Health = "rebuilding"
-	HealthCatchingUp  Health = "catching-up"
-	HealthUnreachable Health = "unreachable"
-	HealthUnknown     Health = "unknown"
 )
 
 // Progress is a rebuild under way.
@@ -99,4 +88,27 @@ type Contents struct {
 	Err       string   `json:"err"`       // why it is not known
 	// Memory are the user tables of engine MEMORY; nil: its sidecar is of an older release.
 	Memory []TableName `json:"memory"`
+}
+
+// Cluster is the gossip around this node.
+type Cluster interface {
+	View() View
+	Publish(Report)
+}
+
+// Peers asks other sidecars directly, over the mutual TLS port.
+type Peers interface {
+	// State asks the named node to probe its mysqld now.
+	State(ctx context.Context, node string) (PeerState, error)
+	// Objects asks the named node for the names of all that was made by SQL on its
+	// server.
+	Objects(ctx context.Context, node string) ([]string, error)
+	// Structure asks the named node how all of that is defined; ErrOlder where its
+	// sidecar cannot say.
+	Structure(ctx context.Context, node string) (Structure, error)
+	// GTIDSubtract asks the named node's server for a minus b.
+	GTIDSubtract(ctx context.Context, node, a, b string) (string, error)
+	// GTIDBeyond asks the named node's server what of set, held by the server
+	// with that id, is not in what primary has.
+	GTIDBeyond(ctx context.Context, node, set string, id uint32, primary Observation) (string, error)
 }

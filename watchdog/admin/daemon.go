@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"resilver/watchdog"
@@ -118,4 +119,17 @@ type AcceptRequest struct {
 // ResumeRequest ends a pause.
 type ResumeRequest struct {
 	Node string `json:"node"` // empty: that of the whole cluster
+}
+
+// AckOf says what an ack ended, by what raft held before and after it. A critical
+// lease that its holder ended in that moment has another outcome.
+func AckOf(before, after watchdog.LeaseState) AckAnswer {
+	a := AckAnswer{Breaker: new(breakerOf(before.Breaker))}
+	l := before.Lease
+	if l != nil && l.Phase == watchdog.PhaseCritical && slices.ContainsFunc(after.History, func(r watchdog.Record) bool {
+		return r.Token == l.Token && r.Outcome == watchdog.Failed
+	}) {
+		a.Lease = leaseOf(l)
+	}
+	return a
 }

@@ -18,6 +18,7 @@ import (
 	"resilver/healing/boot"
 	"resilver/healing/mysqld"
 	"resilver/healing/private"
+	"resilver/healing/retention"
 	"resilver/healing/service"
 	"resilver/healing/statedir"
 	"resilver/healing/witness"
@@ -286,4 +287,14 @@ func secretOf(path string) (secret.Secret, error) {
 		return secret.Secret{}, nil
 	}
 	return secret.FromFile(path)
+}
+
+// buildRetention builds what watches, at the primary, whether its binary logs still
+// reach back to what each replica lacks.
+func (s *Sidecar) buildRetention() (err error) {
+	s.retention, err = retention.New(retention.Options{
+		Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, Fresh: s.fresh(),
+		Server: s.server, Cluster: s.gossip, Seen: s.seen, Logger: s.o.Logger,
+	})
+	return err
 }

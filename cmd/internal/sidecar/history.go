@@ -3,21 +3,28 @@ package sidecar
 import (
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 
 	"resilver/watchdog"
 )
 
-// rungs are the cures of policy.errors.
-func rungs(set map[string]string) map[int]watchdog.Rung {
-	out := map[int]watchdog.Rung{}
-	for number, rung := range set {
-		if errno, err := strconv.Atoi(number); err == nil { // config has seen to that
-			out[errno] = watchdog.Rung(rung)
+// History is what raft keeps, and the cures that needed no copy, newest first. Of a
+// rebuild under way raft knows only the grant: how far it is says its own node, here
+// or by gossip.
+func (d *daemon) History(ctx context.Context) ([]watchdog.Record, error) {
+	history := slices.Clone(d.leases.State().History)
+	own, view := d.healer.Running(), d.gossip.View()
+	for i, r := range history {
+		if r.Outcome != "" {
+			continue
+		}
+		if own != nil && own.ID == r.ID {
+			history[i] = *own
+		} else if p := view.Nodes[r.Node].Progress; p != nil && p.ID == r.ID {
+			history[i].Bytes = p.Bytes
 		}
 	}
-	return out
+	return newestFirst(append(history, d.cures(ctx)...)), nil
 }
 
 // cures are those of all nodes that answer.

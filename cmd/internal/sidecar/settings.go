@@ -3,6 +3,7 @@ package sidecar
 import (
 	"crypto/sha256"
 	"fmt"
+	"strconv"
 	"sync"
 	"time"
 
@@ -136,4 +137,15 @@ func secretsOf(c *config.Config) (sum [sha256.Size]byte) {
 		all = fmt.Appendf(all, "%q", text.Reveal())
 	}
 	return sha256.Sum256(all)
+}
+
+// rungs are the cures of policy.errors.
+func rungs(set map[string]string) map[int]watchdog.Rung {
+	out := map[int]watchdog.Rung{}
+	for number, rung := range set {
+		if errno, err := strconv.Atoi(number); err == nil { // config has seen to that
+			out[errno] = watchdog.Rung(rung)
+		}
+	}
+	return out
 }

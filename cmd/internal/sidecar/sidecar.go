@@ -1,7 +1,14 @@
 // Package sidecar is the composition root of `resilver run`: it builds every
 // part from the configuration, starts them in order and stops them in reverse.
-// It decides nothing and knows no mechanics. What it has of its own are the
-// metrics of what these parts do (metrics.go); gossip and raft have theirs.
+// It decides nothing and knows no mechanics.
+//
+// Where to look:
+//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go: those of healing.
+//   - settings.go: the configuration in force, and the watchdog.Policy made of it;
+//     settings_cluster.go: what `resilver config` shows and sets for all nodes.
+//   - admin.go answers the admin socket, with status.go, history.go, nodes.go and doctor.go for
+//     the commands of these names; peerapi.go answers the other sidecars.
+//   - metrics.go: the metrics of what the parts do; gossip and raft have theirs.
 package sidecar
 
 import (
