@@ -111,6 +111,29 @@ func TestTestsExist(t *testing.T) {
 	}
 }
 
+var sourcePath = regexp.MustCompile(`(?:^|[ (])(?:\./)?((?:cmd|config|deploy|gossip|healing|watchdog)/[\w/*.-]*[\w*])`)
+
+// TestSourcesExist: a file or package that the reader is sent to is there.
+func TestSourcesExist(t *testing.T) {
+	named := 0
+	for _, p := range pages(t) {
+		for _, code := range p.code {
+			for _, m := range sourcePath.FindAllStringSubmatch(code, -1) {
+				if testName.MatchString(code) || strings.HasPrefix(m[1], "deploy/secrets") { // which make image writes
+					continue
+				}
+				named++
+				if found, err := filepath.Glob(filepath.Join(root, m[1])); err != nil || len(found) == 0 {
+					t.Errorf("%s: there is no %s (%v)", p.name, m[1], err)
+				}
+			}
+		}
+	}
+	if named < 100 {
+		t.Errorf("%d are named", named)
+	}
+}
+
 func TestMakeTargetsExist(t *testing.T) {
 	makefile := sourceOf(t, ".", "Makefile")
 	for _, p := range pages(t) {
