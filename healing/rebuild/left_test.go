@@ -21,11 +21,16 @@ type movedReplica struct {
 	watchdog.Peers
 	answer watchdog.Observation
 	err    error
+	leads  bool // the group has it on record as the primary
 }
 
 func (m movedReplica) View() watchdog.View {
 	n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
-	return watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{"db3": n}}
+	view := watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{"db3": n}}
+	if m.leads {
+		view.Primary = &watchdog.PrimaryRecord{Node: "db3", Server: "u3"}
+	}
+	return view
 }
 
 func (m movedReplica) State(context.Context, string) (watchdog.PeerState, error) {
@@ -38,6 +43,7 @@ func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
 	at := func(uuid, source string) watchdog.Observation {
 		return watchdog.Observation{Reachable: true, ServerUUID: uuid, Executed: "u1:1", Sources: []watchdog.SourceStatus{{UUID: source, Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}}}}
 	}
+	alone := watchdog.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1"}
 	for name, c := range map[string]struct {
 		there    movedReplica
 		attached string
@@ -45,6 +51,9 @@ func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
 	}{
 		"it has left":             {movedReplica{answer: at("u3", "u1")}, "u3", true},
 		"it is back":              {movedReplica{answer: at("u3", "u2")}, "u3", false},
+		"it is the primary now":   {movedReplica{answer: alone, leads: true}, "u3", true},
+		"it only has no source":   {movedReplica{answer: alone}, "u3", false},
+		"the primary follows it":  {movedReplica{answer: at("u3", "u2"), leads: true}, "u3", false},
 		"it does not answer":      {movedReplica{err: errors.New("time-out")}, "u3", false},
 		"another server answers":  {movedReplica{answer: at("u4", "u1")}, "u3", false},
 		"a server of no node":     {movedReplica{answer: at("u3", "u1")}, "u9", false},

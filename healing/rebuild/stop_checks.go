@@ -149,14 +149,16 @@ func (r *Rebuild) unchanged(ctx context.Context) error {
 }
 
 // withoutLeft is obs without the replicas that say themselves, asked now, that they are
-// connected to another source. Who does not answer stays.
+// connected to another source, or, being the primary, to none. Who does not answer stays.
 func (r *Rebuild) withoutLeft(ctx context.Context, obs watchdog.Observation) watchdog.Observation {
 	view := r.o.Cluster.View()
 	obs.Attached = slices.DeleteFunc(slices.Clone(obs.Attached), func(uuid string) bool {
 		for name, n := range view.Nodes {
 			if name != r.o.Node && n.Alive && n.ServerUUID == uuid {
 				state, err := survey.AskState(ctx, r.o.Peers, name)
-				return err == nil && state.Observation.ServerUUID == uuid && state.Observation.LeftFor(obs.ServerUUID)
+				there := &state.Observation
+				promoted := len(there.Sources) == 0 && view.Primary.Names(n)
+				return err == nil && there.ServerUUID == uuid && (promoted || there.LeftFor(obs.ServerUUID))
 			}
 		}
 		return false

@@ -66,9 +66,6 @@ func lostHistory(t *testing.T, engine string) {
 	write(t, primary, 300)
 	undecided(t, c, "logs were reset")
 	must(t, c.Promote(t.Context(), c.Node(2)))
-	// A server lists replicas that have left as attached for a while, which would cancel its rebuild.
-	must(t, primary.StopServer(t.Context()))
-	must(t, primary.StartServer(t.Context()))
 	says(t, c.Node(3), primary, watchdog.ReasonHistoryLost, "`resilver accept db2`")
 	cli(t, c.Node(3), 0, "accept", "db2")
 	healed(t, primary, 1)
