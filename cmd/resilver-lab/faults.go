@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/table"
 )
 
 func breakCmd(dir *string) *cobra.Command {
@@ -40,19 +41,14 @@ func faultsCmd() *cobra.Command {
 		Short: "Name the faults that break knows",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var lines []string
+			var list table.Table
 			for _, f := range lab.Faults() {
-				lines = append(lines, fmt.Sprintf("%s\t%s\t%s", f.Name, cmp.Or(f.Only, "both"), f.Summary))
+				list.Add(f.Name, cmp.Or(f.Only, "both"), f.Summary)
 			}
-			return list(cmd, lines)
+			_, err := fmt.Fprint(cmd.OutOrStdout(), list.Text())
+			return err
 		},
 	}
-}
-
-// list prints lines whose columns are parted by tabs.
-func list(cmd *cobra.Command, lines []string) error {
-	_, err := fmt.Fprint(cmd.OutOrStdout(), lab.Table(lines))
-	return err
 }
 
 func failoverCmd(dir *string) *cobra.Command {
@@ -72,11 +68,12 @@ func failoverCmd(dir *string) *cobra.Command {
 			if len(args) > 0 {
 				return bring(cmd, args)
 			}
-			var lines []string
+			var list table.Table
 			for _, state := range lab.FailoverStates() {
-				lines = append(lines, state.Name+"\t"+state.Summary)
+				list.Add(state.Name, state.Summary)
 			}
-			return list(cmd, lines)
+			_, err := fmt.Fprint(cmd.OutOrStdout(), list.Text())
+			return err
 		},
 	}
 }

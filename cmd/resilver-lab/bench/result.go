@@ -48,8 +48,7 @@ func (r *Result) part() string { return cmp.Or(r.Part, OfCopies) }
 // and verdicts, which the code has.
 type record struct {
 	Result
-	// Judged are the values of goals that do not follow from the values kept: the run judged by
-	// more digits than these have.
+	// Judged are the values of goals in a run of which only rounded values are left.
 	Judged map[string]float64   `json:"judged"`
 	Values map[string][]float64 `json:"values"` // of each figure's rounds
 }
@@ -114,21 +113,11 @@ func Record(results []*Result) ([]byte, error) {
 			lines = append(lines, "  "+compact(f.Name)+": "+compact(f.Values))
 		}
 		errs = append(errs, rec.derive())
-		judged := map[string]float64{}
-		for _, v := range r.Verdicts {
-			follows := func(d Verdict) bool {
-				return d.Goal == v.Goal && d.Met == v.Met && quantity(d.Value, d.Unit) == quantity(v.Value, v.Unit)
-			}
-			if v.Measured && !slices.ContainsFunc(rec.Verdicts, follows) {
-				judged[v.Goal] = v.Value
-			}
-		}
 		head := compact(struct {
 			*Result
-			Figures  any                `json:"figures,omitempty"` // these two hide the result's
-			Verdicts any                `json:"verdicts,omitempty"`
-			Judged   map[string]float64 `json:"judged,omitempty"`
-		}{Result: r, Judged: judged})
+			Figures  any `json:"figures,omitempty"` // these two hide the result's
+			Verdicts any `json:"verdicts,omitempty"`
+		}{Result: r})
 		runs = append(runs, strings.TrimSuffix(head, "}")+`,"values":{`+"\n"+strings.Join(lines, ",\n")+"}}")
 	}
 	if err := errors.Join(errs...); err != nil {

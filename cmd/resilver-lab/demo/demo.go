@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/table"
 	"resilver/watchdog"
 )
 
@@ -182,7 +183,7 @@ func (d *demo) conclude(ctx context.Context) error {
 }
 
 func (d *demo) table() string {
-	lines := []string{"NODE\tFAULT\tDETECTED\tCOPIED\tFROM\tOUTAGE\tTOTAL"}
+	heals := table.Table{{"NODE", "FAULT", "DETECTED", "COPIED", "FROM", "OUTAGE", "TOTAL"}}
 	for _, a := range d.acts {
 		outage := "-"
 		if a.record.OutageSeconds != nil {
@@ -192,10 +193,10 @@ func (d *demo) table() string {
 		if isRepair(&a.record) {
 			what, step, from = watchdog.Rows(a.record.Repaired.Added), watchdog.StepRepair, a.record.Repaired.From
 		}
-		lines = append(lines, fmt.Sprintf("%s\t%s\tafter %.1f s\t%s in %.1f s\t%s\t%s\t%.1f s", a.node, a.fault, a.noticedAfter.Seconds(),
-			what, lab.StepSeconds(&a.record, step), from, outage, a.healedAfter.Seconds()))
+		heals.Add(a.node, a.fault, fmt.Sprintf("after %.1f s", a.noticedAfter.Seconds()), fmt.Sprintf("%s in %.1f s", what, lab.StepSeconds(&a.record, step)),
+			from, outage, fmt.Sprintf("%.1f s", a.healedAfter.Seconds()))
 	}
-	return lab.Table(lines)
+	return heals.Text()
 }
 
 func (d *demo) cleanUp(ctx context.Context) error {

@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/google/renameio/v2"
 
+	"resilver/cmd/resilver-lab/table"
 	"resilver/healing/statedir"
 )
 
@@ -288,27 +288,17 @@ func (n *Node) gossip() string { return fmt.Sprintf("%s:%d", n.Address, gossipPo
 // Overview is the lab in a table: what runs, what the servers say of
 // themselves, what the sidecars say of them, and where the network is cut.
 func (c *Cluster) Overview(ctx context.Context) string {
-	lines := []string{"NODE\tADDRESS\tMYSQLD\tSIDECAR\tWRITES\tREPLICATION\tSIDECAR SAYS"}
+	nodes := table.Table{{"NODE", "ADDRESS", "MYSQLD", "SIDECAR", "WRITES", "REPLICATION", "SIDECAR SAYS"}}
 	for _, n := range c.Nodes {
-		lines = append(lines, fmt.Sprintf("%s\t%s:%d\t%s\t%s\t%s", n.Name, n.Address, n.Port,
-			running(n.PID(Mysqld)), running(n.PID(Sidecar)), strings.Join(n.summary(ctx), "\t")))
+		nodes.Add(append([]string{n.Name, fmt.Sprintf("%s:%d", n.Address, n.Port), running(n.PID(Mysqld)), running(n.PID(Sidecar))}, n.summary(ctx)...)...)
 	}
-	text := Table(lines)
+	text := nodes.Text()
 	if cuts, err := c.cuts(ctx); err != nil {
 		text += fmt.Sprintln("cut: unknown:", err)
 	} else if len(cuts) > 0 {
 		text += fmt.Sprintln("cut:", strings.Join(cuts, ", "))
 	}
 	return text
-}
-
-// Table aligns lines whose columns are parted by tabs.
-func Table(lines []string) string {
-	var text strings.Builder
-	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, strings.Join(lines, "\n"))
-	w.Flush() // a Builder takes everything
-	return text.String()
 }
 
 func running(pid int) string {

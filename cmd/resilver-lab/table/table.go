@@ -31,14 +31,12 @@ func (t Table) Markdown() string {
 	return text.String()
 }
 
-// Text is the table for a terminal: its columns are aligned, and its rows indented below the head.
+// Text is the table for a terminal, with its columns aligned.
 func (t Table) Text() string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
-	indent := ""
 	for _, row := range t {
-		_, _ = w.Write([]byte(indent + strings.TrimRight(strings.Join(row, "\t"), "\t") + "\n")) // to memory
-		indent = "  "
+		_, _ = w.Write([]byte(strings.TrimRight(strings.Join(row, "\t"), "\t") + "\n")) // to memory
 	}
 	_ = w.Flush()
 	return text.String()

@@ -19,7 +19,7 @@ func TestMarkdown(t *testing.T) {
 
 // TestText: columns are aligned by letters, not by bytes, and no line ends in spaces.
 func TestText(t *testing.T) {
-	want := "Copy      median\n  a | b   1.20 ×   met\n  c       –        not measured\n"
+	want := "Copy    median\na | b   1.20 ×   met\nc       –        not measured\n"
 	if got := sample().Text(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
