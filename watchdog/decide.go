@@ -177,7 +177,7 @@ func (in Input) asksFirst() bool {
 // upstream is wrong. That holds for the repair of these rows, and for no copy.
 func (in Input) already() bool {
 	repairs, _ := in.repairs()
-	return repairs && in.Facts.Already
+	return repairs && in.Facts.AlreadyHasRows
 }
 
 // systemic names the other replicas that diverged within the window around

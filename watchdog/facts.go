@@ -12,42 +12,42 @@ import (
 type Facts struct {
 	// Self is this node's server as it answered, or, where Down is set, as it
 	// was last seen.
-	Self       Observation
-	Down       *Down
-	Primary    *PeerState // the primary's own answer
-	PrimaryErr string
-	Errant     Answer    // GTIDs of this node that the primary does not have
-	Strays     Strays    // what these do, and those without data
-	Unlogged   Answer    // what the primary can give to no replica, and this node lacks: see Input.unlogged
-	Archive    Answer    // why these cannot be archived; asked only where the policy is to
-	Local      Local     // what was made by SQL here alone
-	Aside      Aside     // what a rollback would go back to; asked for one alone
-	Wipe       Wipe      // asked for a rebuild that wipes first alone
-	Provision  Provision // asked for a rebuild that provisions alone
-	Rejoin     Rejoining // asked of a node that is to follow the primary alone
-	Free       int64     // bytes free where the copy goes
-	Need       int64     // bytes that must be free: the donor's data and the reserve
-	SpaceAt    string    // " in " that place, where it is not beside the datadir
-	SpaceErr   string
-	Kept       []OldData // that take room there, newest first; asked for only where there is too little
-	Memory     Answer    // why a private server would not fit beside the live one
-	Staging    Answer    // why the copy cannot be exchanged with the datadir
-	Closed     Answer    // why the rebuilt server would not come up closed to writers
-	NextID     NextID
-	Service    Answer // why mysqld could not be stopped and started
-	Closable   Closable
-	Repair     Answer // why single rows could not be repaired; asked where they may be
-	Already    bool   // the failed transaction only adds rows that are here already, and removes what is gone
-	Milder     Answer // what ends the fault, or keeps a copy from ending it; asked for some faults alone
-	Own        Answer // why it is not known what schema mysql says of this node alone
-	Account    Answer // why the rebuilt server could not log in at its source
-	Encrypted  Answer // what is encrypted, and so cannot be carried
-	Engines    Answer // tables that the method would bring over empty
-	Donors     []DonorFacts
-	DataBytes  int64 // estimate of the copy, 0: unknown
-	Proven     Proven
-	MethodWhy  map[string]string
-	Methods    []string // those that fit, in the configured order
+	Self           Observation
+	Down           *Down
+	Primary        *PeerState // the primary's own answer
+	PrimaryErr     string
+	Errant         Answer    // GTIDs of this node that the primary does not have
+	Strays         Strays    // what these do, and those without data
+	Unlogged       Answer    // what the primary can give to no replica, and this node lacks: see Input.unlogged
+	Archive        Answer    // why these cannot be archived; asked only where the policy is to
+	Local          Local     // what was made by SQL here alone
+	Aside          Aside     // what a rollback would go back to; asked for one alone
+	Wipe           Wipe      // asked for a rebuild that wipes first alone
+	Provision      Provision // asked for a rebuild that provisions alone
+	Rejoin         Rejoining // asked of a node that is to follow the primary alone
+	Free           int64     // bytes free where the copy goes
+	Need           int64     // bytes that must be free: the donor's data and the reserve
+	SpaceAt        string    // " in " that place, where it is not beside the datadir
+	SpaceErr       string
+	Kept           []OldData // that take room there, newest first; asked for only where there is too little
+	Memory         Answer    // why a private server would not fit beside the live one
+	Staging        Answer    // why the copy cannot be exchanged with the datadir
+	Closed         Answer    // why the rebuilt server would not come up closed to writers
+	NextID         NextID
+	Service        Answer // why mysqld could not be stopped and started
+	Closable       Closable
+	Repair         Answer // why single rows could not be repaired; asked where they may be
+	AlreadyHasRows bool   // the failed transaction only adds rows that are here already, and removes what is gone
+	Milder         Answer // what ends the fault, or keeps a copy from ending it; asked for some faults alone
+	Extensions     Answer // why it is not known what schema mysql says of this node alone
+	Account        Answer // why the rebuilt server could not log in at its source
+	Encrypted      Answer // what is encrypted, and so cannot be carried
+	Engines        Answer // tables that the method would bring over empty
+	Donors         []DonorFacts
+	DataBytes      int64 // estimate of the copy, 0: unknown
+	Proven         Proven
+	MethodWhy      map[string]string
+	Methods        []string // those that fit, in the configured order
 }
 
 // Local are objects that only this node has: made here, as with sql_log_bin=0, or
@@ -128,8 +128,8 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 	if text := cmp.Or(in.unloggedWords(primary), purgeWords(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.Diagnosis, source, now)); text != "" {
 		out = append(out, text)
 	}
-	if f.Own.Err != "" {
-		out = append(out, "the copy keeps the donor's plugins: those that were installed here are not known: "+f.Own.Err)
+	if f.Extensions.Err != "" {
+		out = append(out, "the copy keeps the donor's plugins: those that were installed here are not known: "+f.Extensions.Err)
 	}
 	if f.Primary == nil {
 		return out

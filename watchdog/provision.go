@@ -8,9 +8,9 @@ import (
 
 // Provision are the facts for a rebuild that makes a replica of an empty node.
 type Provision struct {
-	// Foreign is all on this server that neither its initialisation nor
+	// UserObjects is all on this server that neither its initialisation nor
 	// `resilver grants` made.
-	Foreign Answer
+	UserObjects Answer
 }
 
 // provisions guards the one kind of rebuild whose server is no replica. It
@@ -51,7 +51,7 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 		return g.ownRole.Why, false
 	}
 	return obstacle(
-		topic{"the server is not empty", f.Provision.Foreign},
+		topic{"the server is not empty", f.Provision.UserObjects},
 		topic{"transactions that the primary lacks (if they are not needed, run RESET BINARY LOGS AND GTIDS here, on MySQL 8.0 and MariaDB RESET MASTER)", f.Errant})
 }
 

@@ -15,7 +15,7 @@ func provisioning() Input {
 	in := broken()
 	in.Diagnosis = Diagnosis{Class: ClassHealthy}
 	in.Manual, in.Provision = true, true
-	in.Facts.Provision = Provision{Foreign: none}
+	in.Facts.Provision = Provision{UserObjects: none}
 	self := &in.Facts.Self
 	self.Executed, self.Sources, self.ServerUUID = "", nil, "uuid-db2"
 	self.ReadOnly, self.SuperReadOnly = false, false
@@ -70,8 +70,8 @@ func TestProvisionGuard(t *testing.T) {
 		}, "provision donor", "db3 is configured to replicate from this node"},
 		{"same server_uuid as another", func(in *Input) { change(in.View, "db3", func(n *NodeView) { n.ServerUUID = "uuid-db2" }) }, "provision", "db3 has the same server_uuid, uuid-db2"},
 
-		{"not empty", func(in *Input) { in.Facts.Provision.Foreign = text("table shop.orders (InnoDB)") }, "provision", "shop.orders"},
-		{"perhaps not empty", func(in *Input) { in.Facts.Provision.Foreign = Answer{Err: "no answer"} }, "provision", "no answer"},
+		{"not empty", func(in *Input) { in.Facts.Provision.UserObjects = text("table shop.orders (InnoDB)") }, "provision", "shop.orders"},
+		{"perhaps not empty", func(in *Input) { in.Facts.Provision.UserObjects = Answer{Err: "no answer"} }, "provision", "no answer"},
 		{"never asked", func(in *Input) { in.Facts.Provision = Provision{} }, "provision", "not asked"},
 		{"errant", func(in *Input) { in.Facts.Errant = text("uuid-db2:1") }, "provision", "uuid-db2:1"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, "provision", "no answer"},

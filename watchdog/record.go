@@ -63,9 +63,9 @@ type Archive struct {
 	Objects      int    `json:"objects"` // made by SQL there alone, with their definitions
 }
 
-// Own is what schema mysql of a node says of that node alone: plugins, MySQL's
+// Extensions is what schema mysql of a node says of that node alone: plugins, MySQL's
 // components, foreign servers. A copy brings the donor's.
-type Own struct {
+type Extensions struct {
 	Kept []string `json:"kept"` // as it was before the copy
 	// Foreign is what the donor's stands in place of, and why; empty for nothing.
 	Foreign string `json:"foreign"`
@@ -130,9 +130,9 @@ type Record struct {
 	// Lost names what statements had set on the old server, and the new one does
 	// not have: no file keeps it. Where that could not be read it is "not known".
 	Lost []string `json:"lost,omitempty"`
-	// Own is what the node has kept of its schema mysql, nil where it had nothing
+	// Extensions is what the node has kept of its schema mysql, nil where it had nothing
 	// of its own there.
-	Own *Own `json:"own,omitempty"`
+	Extensions *Extensions `json:"own,omitempty"`
 	// DonorFault is why the copy came to nothing by its donor, which is left
 	// alone for a while.
 	DonorFault string `json:"donor_fault,omitempty"`

@@ -67,11 +67,11 @@ func refusals() []refusal {
 		{"systemic, by rows that are as the primary's already", func(in *Input) { // as after a lost one was brought back there
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
 			in.Facts.Self.Sources[0].AutoPosition = true
-			in.Diagnosis.Reason, in.Facts.Already, in.Facts.Repair = ReasonDuplicateKey, true, AnswerOf("", nil)
+			in.Diagnosis.Reason, in.Facts.AlreadyHasRows, in.Facts.Repair = ReasonDuplicateKey, true, AnswerOf("", nil)
 		}, ""},
 		{"systemic, by such rows, which cannot be repaired", func(in *Input) {
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
-			in.Diagnosis.Reason, in.Facts.Already, in.Facts.Repair = ReasonDuplicateKey, true, AnswerOf("a trigger", nil)
+			in.Diagnosis.Reason, in.Facts.AlreadyHasRows, in.Facts.Repair = ReasonDuplicateKey, true, AnswerOf("a trigger", nil)
 		}, "not-systemic"},
 		{"systemic, by other rows", func(in *Input) {
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })

@@ -28,15 +28,17 @@ func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 		return nil
 	}
 	r.log.Warn("what is this node's own in schema mysql is not known, and the copy keeps the donor's", "error", err)
-	return r.note(func(j *journal.Journal) { j.Record.Own = &watchdog.Own{Foreign: "plugins: " + err.Error()} })
+	return r.note(func(j *journal.Journal) {
+		j.Record.Extensions = &watchdog.Extensions{Foreign: "plugins: " + err.Error()}
+	})
 }
 
 // keptExtensions is what the copy was given of it, for history.
-func (r *Rebuild) keptExtensions(out private.Rehearsed) *watchdog.Own {
+func (r *Rebuild) keptExtensions(out private.Rehearsed) *watchdog.Extensions {
 	if len(out.Kept) == 0 && len(out.Foreign) == 0 {
-		return r.j.Record.Own
+		return r.j.Record.Extensions
 	}
-	own := &watchdog.Own{Kept: out.Kept}
+	own := &watchdog.Extensions{Kept: out.Kept}
 	if len(out.Foreign) > 0 {
 		own.Foreign = strings.Join(out.Foreign, ", ") + ": the copy did not take this node's"
 		r.log.Warn("the copy keeps what the donor had in schema mysql", "tables", out.Foreign)

@@ -56,7 +56,9 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	}
 	r.log.Info("copy rehearsed", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
 	own := r.keptExtensions(out)
-	if err := r.note(func(j *journal.Journal) { j.Executed, j.Persisted, j.Record.Own = out.Executed, out.Persisted, own }); err != nil {
+	if err := r.note(func(j *journal.Journal) {
+		j.Executed, j.Persisted, j.Record.Extensions = out.Executed, out.Persisted, own
+	}); err != nil {
 		return err
 	}
 	if err := r.reissues(r.archived.GTIDs); err != nil {

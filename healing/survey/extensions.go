@@ -14,5 +14,5 @@ func (g *gathering) extensions() {
 	default:
 		_, err = g.last.KnownExtensions()
 	}
-	g.f.Own = watchdog.AnswerOf("", err)
+	g.f.Extensions = watchdog.AnswerOf("", err)
 }

@@ -118,5 +118,5 @@ func (g *gathering) foreign() {
 	for _, o := range objects {
 		names = append(names, o.String())
 	}
-	g.f.Provision.Foreign = watchdog.AnswerOf(watchdog.Few(names), err)
+	g.f.Provision.UserObjects = watchdog.AnswerOf(watchdog.Few(names), err)
 }

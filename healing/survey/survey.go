@@ -119,7 +119,7 @@ func (s *Survey) Gather(ctx context.Context, v watchdog.View, w watchdog.Wish) w
 func (g *gathering) own() {
 	if g.s.Policy().Repairs && !g.manual && !g.rejoin && g.f.Self.Reachable {
 		g.f.Repair = watchdog.AnswerOf(g.s.Server.MayRepair(g.ctx))
-		g.f.Already, _ = g.s.Server.AlreadyHasRows(g.ctx) // what is not known is no
+		g.f.AlreadyHasRows, _ = g.s.Server.AlreadyHasRows(g.ctx) // what is not known is no
 	}
 	g.f.Proven = g.s.Proven()
 	if g.rows && g.rejoin { // it may have to start the server anew

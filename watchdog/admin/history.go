@@ -41,7 +41,7 @@ type record struct {
 	Held          *watchdog.Held          `json:"held"`
 	Repaired      *watchdog.Repaired      `json:"repaired"`
 	Lost          List[string]            `json:"lost"`
-	Own           *watchdog.Own           `json:"own"`
+	Extensions    *watchdog.Extensions    `json:"own"`
 	DonorFault    Text                    `json:"donor_fault"`
 	Untouched     bool                    `json:"untouched"`
 }
@@ -56,7 +56,7 @@ func recordsOf(rs []watchdog.Record) List[record] {
 			ID: r.ID, Node: r.Node, Trigger: r.Trigger, By: Text(r.By), Cause: causeOf(r.Cause), Donor: Text(r.Donor),
 			Method: Text(r.Method), Token: r.Token, Started: r.Started, Ended: r.Ended, Outcome: Text(r.Result()),
 			Error: Text(r.Error), Bytes: r.Bytes, OutageSeconds: r.OutageSeconds, Backup: Text(r.Backup), Steps: r.Steps,
-			Guards: r.Guards, Archive: r.Archive, OnlyHere: r.OnlyHere, Compared: r.Compared, Held: r.Held, Repaired: r.Repaired, Lost: r.Lost, Own: r.Own, DonorFault: Text(r.DonorFault), Untouched: r.Untouched,
+			Guards: r.Guards, Archive: r.Archive, OnlyHere: r.OnlyHere, Compared: r.Compared, Held: r.Held, Repaired: r.Repaired, Lost: r.Lost, Extensions: r.Extensions, DonorFault: Text(r.DonorFault), Untouched: r.Untouched,
 		})
 	}
 	return out

@@ -89,7 +89,7 @@ func recordText(w io.Writer, r watchdog.Record) {
 	if len(r.Lost) > 0 {
 		rows = append(rows, []string{"lost", strings.Join(r.Lost, ", ") + ": set at run time, and in no option file"})
 	}
-	if o := r.Own; o != nil {
+	if o := r.Extensions; o != nil {
 		rows = append(rows, []string{"own", cmp.Or(strings.Join(o.Kept, ", "), "nothing") + ": as this node had it, and not the donor"})
 		if o.Foreign != "" {
 			rows = append(rows, []string{"donor's", o.Foreign})
