@@ -13,8 +13,8 @@
 //  3. healing/rebuild/run.go goes through the steps that healing/rebuild/modes.go
 //     lists; that package's comment names the file of each of the twelve.
 //  4. healing/rebuild/outcome.go completes the record, and
-//     healing/rebuild/settle.go releases the lease with it, which puts it into the
-//     cluster's history (gossip/lease/operations.go).
+//     healing/rebuild/settle.go releases the lease with it. That completes the entry
+//     in the cluster's history, which the grant has begun (gossip/lease/grant.go).
 //  5. The old datadir stays in quarantine until housekeep.go removes it, or, where
 //     it is the newest, prunenewest.go.
 //

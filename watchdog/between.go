@@ -27,7 +27,7 @@ const (
 	Unattached  Between = "unattached"   // it accepts no writes, has no source, and never was the primary
 )
 
-// what is done about a server between two roles.
+// remedy is what is done about a server between two roles.
 type remedy int
 
 const (

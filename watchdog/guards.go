@@ -277,7 +277,7 @@ func (g *guards) keepServing() {
 
 // serving names the other nodes that are healthy and in service.
 func (g *guards) serving() []string {
-	return g.in.View.which(func(name string, n NodeView) bool { return name != g.in.View.Self && n.serves(g.in.Policy.Fresh) })
+	return g.in.View.which(func(name string, n NodeView) bool { return name != g.in.View.Self && n.counts(g.in.Policy.Fresh) })
 }
 
 func orNone(list []string) string { return orText(strings.Join(list, ", ")) }

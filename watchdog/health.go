@@ -7,11 +7,17 @@ import (
 	"time"
 )
 
-// Whether a node is healthy is judged in three steps. Diagnose makes a class and a reason of what
-// its server shows (diagnose_verdict.go). The table flaws says what a node with that reason is
-// still fit for: a replica can be of class healthy, and lack a table. Of both comes Health, the
-// word that `status` shows and that the other nodes count by. Load balancers get their own
-// answer, which also minds lag (serving.go).
+// Whether a node is healthy is judged in this order, by Loop.judge:
+//
+//  1. What its server shows gets a class and a reason (diagnose_verdict.go); one that replicates
+//     too far behind is lagging (lag.go).
+//  2. What was found in its data, such as a table that is missing, replaces the reason (doubt.go).
+//     So does having been left behind by a change of the primary (rejoin.go).
+//  3. The table flaws, here, says what a node with that reason is still fit for.
+//  4. Of class and flaw comes Health, here: the word that `status` shows while the node's report is
+//     fresh, and by which the other nodes count it (NodeView.counts).
+//
+// Load balancers are not told that word, but have their own questions: serving.go.
 
 // Health is one word for the status table.
 type Health string
@@ -38,7 +44,7 @@ func (l *Loop) health(progress *Progress) Health {
 	switch l.diag.Class {
 	case ClassHealthy:
 		if !FlawOf(l.diag.Reason).Counts() {
-			return HealthBroken // it serves no client, not all data, or other data than the primary
+			return HealthBroken // it replicates, but is closed, lacks tables, or does not follow the primary
 		}
 		return HealthHealthy
 	case ClassLagging:
@@ -160,8 +166,8 @@ func (f Flaw) MayLead() bool { return f.unfit&(toLead|toBeChosen) == 0 }
 // MayStepIn says that they may where no other replica has better ones.
 func (f Flaw) MayStepIn() bool { return f.unfit&toLead == 0 }
 
-// serves says that a node counts among those that serve.
-func (n *NodeView) serves(fresh time.Duration) bool {
+// counts says that another node may take this one for one of those that policy.keep_serving asks for.
+func (n *NodeView) counts(fresh time.Duration) bool {
 	return n.Fresh(fresh) && n.Reachable && !n.Offline && n.Health == HealthHealthy && FlawOf(n.Reason).Counts() && (n.Progress == nil || n.Progress.Drill())
 }
 

@@ -17,7 +17,7 @@
 //	command.go, submit.go             a command, and its way to the leader
 //	handler.go, wire.go               the answers to other nodes, and their form
 //	machine.go, state.go              the state machine that the log drives
-//	grant.go, operations.go           what commands do: grant and budgets; renewal, release, history
+//	grant.go, operations.go           what commands do: grant, budgets and history; renewal and release
 //	primary_*.go                      the record of the primary, and how it moves
 //	settings.go                       keys that are set for all nodes
 //	edition.go                        versions of the machine's rules

@@ -149,7 +149,7 @@ func (s server) Mend(context.Context, string, []watchdog.Chunk, replica.Surplus,
 	return replica.Mended{}, errors.New("nothing differs")
 }
 
-// repairedOr says what is wrong with a repair that has ended.
+// judgeRepair says what is wrong with a repair that has ended.
 func (w *world) judgeRepair(data string) {
 	if len(w.history) == 0 || data != old || w.former || w.history[0].Outcome != watchdog.Healed {
 		return

@@ -1,6 +1,6 @@
 // Package journal keeps on disk how far a rebuild has come, so that whoever runs
-// after a crash can finish or undo it. It runs no step: healing/rebuild and
-// healing/boot do, by what it says.
+// after a crash can finish or undo it. healing/rebuild and healing/boot act by
+// what it says; the swap, which either of them may have to do, is called from here.
 //
 // Where to look:
 //

@@ -1,10 +1,10 @@
 // Package rebuild carries out what was decided, step by step: a heal, a drill, a
-// backup, a rollback. It does not decide that one is due. Until swap the live
-// datadir is not touched; from stop to start the start guard keeps mysqld down.
+// backup, a rollback. It does not decide that one is due. A heal by a copy does
+// not touch the live datadir until swap; from stop to start the start guard keeps mysqld down.
 //
-// A heal begins in rebuild.go, which takes the lease. modes.go lists its steps with
-// their deadlines, and run.go runs them, with the journal written before and after
-// each:
+// rebuild.go takes the lease. modes.go lists the steps with their deadlines, and run.go
+// runs them, with the journal written before and after each; the last one ends every
+// mode, and is in no list:
 //
 //	 1 preflight   preflight.go          the guards once more, under the lease
 //	 2 quarantine  makeroom_and_save.go  the staging area; what only this node has is saved
@@ -13,14 +13,14 @@
 //	 5 own         own.go                owner, mode and this server's own files
 //	 6 rehearse    rehearse.go           a private boot, held against the primary (compare*.go)
 //	 7 stop        stop*.go              the live server is closed, checked and ended
-//	 8 swap        swap.go               copy and datadir are exchanged
+//	 8 swap        swap.go               copy and datadir are exchanged, by healing/datadir/swap.go
 //	 9 start       start.go              mysqld starts on the copy
 //	10 attach      attach.go             it is given its source
 //	11 verify      verify.go             it replicates, and is opened to clients
 //	12 settle      settle.go             the old datadir goes into quarantine (tidy.go)
 //
 // However the steps end, outcome.go completes the record, and settle releases the
-// lease with it: that is the entry in history. What fails from stop to start leads
+// lease with it: that completes the entry in history. What fails from stop to start leads
 // back to the old server by revert.go. After a crash resume.go takes up what
 // journal.Next says is left; what could not wait for a sidecar has been done by
 // package boot.

@@ -113,7 +113,7 @@ func (r *Rebuild) dropStaged() error {
 	return r.place.Discard(left)
 }
 
-// from are the methods from the named one on.
+// methodsFrom are the methods from the named one on.
 func methodsFrom(all []method.Method, name string) []method.Method {
 	i := slices.IndexFunc(all, func(m method.Method) bool { return m.Name() == name })
 	return all[max(i, 0):]

@@ -30,7 +30,7 @@ func (ss *session) snapshot(ctx context.Context) (string, error) {
 	}
 }
 
-// begin starts a transaction that sees what is committed now, whatever the
+// beginSnapshot starts a transaction that sees what is committed now, whatever the
 // server's isolation level is.
 func (ss *session) beginSnapshot(ctx context.Context) error {
 	return ss.run(ctx, closeLimit, statement{what: "set the isolation level", text: "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"},

@@ -1,10 +1,10 @@
 // Package sidecar is the composition root of `resilver run`: it builds every
 // part from the configuration, starts them in order and stops them in reverse.
-// It decides nothing and knows no mechanics.
+// It decides about no cure, and knows no mechanics.
 //
 // Where to look:
 //   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go: those of healing.
-//   - settings.go: the configuration in force, and the watchdog.Policy made of it;
+//   - settings.go: the configuration in force, whose policy the watchdog gets whole;
 //     settings_cluster.go: what `resilver config` shows and sets for all nodes.
 //   - admin.go answers the admin socket, with status.go, history.go, nodes.go and doctor.go for
 //     the commands of these names; peerapi.go answers the other sidecars.
