@@ -11,7 +11,7 @@
 //     and to the example; those who decide find it in watchdog.Policy.
 //   - config.go: all other keys and their defaults; validate.go: their checks.
 //   - load.go, decode.go, environment.go: how a file, or the variables of a container, are read.
-//   - shared.go: what `resilver config set` sets for all nodes.
+//   - shared.go: how keys with the tag shared are set for all nodes.
 package config
 
 import (

@@ -133,7 +133,7 @@ func TestOtherKeysAreEachNodesOwn(t *testing.T) {
 	all := len(own)
 	own = slices.DeleteFunc(own, func(k Key) bool { return Shared(k.Path) })
 	if shared, live := all-len(own), len(Default().LiveKeys()); shared != live-1 { // donor.os_user
-		t.Errorf("%d keys may be set for all, and %d can change while a sidecar runs", shared, live)
+		t.Errorf("%d keys may be set for all, and %d can change while a sidecar runs: one that names a user, program, path, right or address gets no tag shared, but an exception here", shared, live)
 	}
 	if len(own) < 40 {
 		t.Fatalf("%d keys", len(own))

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Whether a node is healthy is judged in this order, by Loop.judge:
+// Whether a node is healthy is judged in this order, the first two by Loop.judge:
 //
-//  1. What its server shows gets a class and a reason (diagnose_verdict.go); one that replicates
-//     too far behind is lagging (lag.go).
+//  1. What its server shows gets a class and a reason (diagnose_verdict.go). A fault lasts until
+//     it is proven over (diagnose.go); who replicates too far behind is lagging (lag.go).
 //  2. What was found in its data, such as a table that is missing, replaces the reason (doubt.go).
 //     So does having been left behind by a change of the primary (rejoin.go).
 //  3. The table flaws, here, says what a node with that reason is still fit for.

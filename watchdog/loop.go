@@ -182,7 +182,7 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	l.o.Cluster.Publish(l.Report())
 	l.confirm(ctx, attempts)
 	l.closeFormer(ctx, attempts)
-	d := l.look(now)
+	d := l.decideCheaply(now)
 	if l.o.Observed != nil {
 		l.o.Observed(l.Seen())
 	}
@@ -309,8 +309,8 @@ func (l *Loop) remember(obs Observation, s RoleVerdict) {
 	}
 }
 
-// look decides by gossip and raft alone: enough to know whether asking servers pays.
-func (l *Loop) look(now time.Time) Decision {
+// decideCheaply decides by gossip and raft alone: enough to know whether asking servers pays.
+func (l *Loop) decideCheaply(now time.Time) Decision {
 	in := l.input()
 	d := Decide(in, now)
 	l.mu.Lock()

@@ -8,8 +8,8 @@ import (
 
 // A field of `resilver status` is declared here, filled by StatusOf or NodeOf below, or by
 // cmd/internal/sidecar/status.go, and printed by cmd/internal/cli/status.go. What it says of other
-// nodes has to come in their watchdog.Report. The status page shows it without a password only
-// once redact.go names it.
+// nodes comes in their watchdog.Report, or from the lease. The status page shows it without a
+// password only once redact.go names it.
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
