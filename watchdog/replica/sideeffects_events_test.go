@@ -25,6 +25,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 		}
 	})
 	p.healthy(t)
+	wroteNothing := p.wroteNothing(t)
 	for _, c := range []struct {
 		definer, schedule string
 		more              string // made before
@@ -61,15 +62,22 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 		p.replica.must(t, "SET GLOBAL event_scheduler = OFF")
 		p.behind(t, "DROP EVENT cmp.own")
 		p.replica.must(t, "SET GLOBAL event_scheduler = ON")
-		p.wroteNothing(t, name)
+		wroteNothing(name)
 	}
 }
 
-// wroteNothing: a replica has no transactions of its own.
-func (p *pair) wroteNothing(t *testing.T, when string) {
-	t.Helper()
-	if own := p.replica.value(t, "SELECT LOCATE(@@GLOBAL.server_uuid, @@GLOBAL.gtid_executed)"); own != "0" {
-		t.Fatalf("%s: the replica has transactions of its own", when)
+// wroteNothing returns the check that the replica has no transactions of its own from now on;
+// other tests of this pair have left it some.
+func (p *pair) wroteNothing(t *testing.T) func(when string) {
+	own := func() string {
+		return p.replica.value(t, "SELECT COALESCE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, CONCAT(@@GLOBAL.server_uuid, '[^,]*')), '')")
+	}
+	before := own()
+	return func(when string) {
+		t.Helper()
+		if now := own(); now != before {
+			t.Fatalf("%s: the replica has transactions of its own: %q, before %q", when, now, before)
+		}
 	}
 }
 
@@ -79,6 +87,7 @@ func TestRepairWaitsForEvents(t *testing.T) {
 	_, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
 	p.healthy(t)
+	wroteNothing := p.wroteNothing(t)
 	p.behind(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 	due := time.Now().Add(13 * time.Second)
 	p.source.must(t, "UPDATE cmp.t SET v = 2")
@@ -100,5 +109,5 @@ func TestRepairWaitsForEvents(t *testing.T) {
 		t.Error("rows were written right before an event was due")
 	}
 	p.same(t, "cmp")
-	p.wroteNothing(t, "repaired")
+	wroteNothing("repaired")
 }
