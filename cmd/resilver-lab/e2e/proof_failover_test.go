@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -163,10 +164,36 @@ func (cu cure) take(t *testing.T, c *lab.Cluster) {
 	args, ok := strings.CutPrefix(cu.command, "resilver ")
 	if !ok {
 		must(t, n.SQL(t.Context(), cu.command))
+		if strings.HasSuffix(cu.command, "read_only=ON") {
+			endLoadSession(t, n)
+		}
 		return
 	}
-	if code, out := resilver(t, n, strings.Fields(args)...); code != 0 {
+	code, out := resilver(t, n, strings.Fields(args)...)
+	if m := numbersLacking.FindStringSubmatch(out); code != 0 && m != nil {
+		primary, err := c.Primary(t.Context())
+		must(t, err)
+		lacking, err := strconv.Atoi(m[1])
+		must(t, err)
+		must(t, primary.SQL(t.Context(), slices.Repeat([]string{"FLUSH QUERY CACHE"}, lacking)...))
+		code, out = resilver(t, n, strings.Fields(args)...)
+	}
+	if code != 0 {
 		t.Logf("%v: exit code %d: %s", cu, code, out)
+	}
+}
+
+// numbersLacking is MariaDB's refusal until the primary has numbered as far as this node, with its cure.
+var numbersLacking = regexp.MustCompile("once the primary has written (\\d+) more .* each `FLUSH QUERY CACHE`")
+
+// endLoadSession has the load look for the primary anew. It is root, whom MariaDB's read_only does
+// not refuse as it does an application.
+func endLoadSession(t *testing.T, n *lab.Node) {
+	t.Helper()
+	sessions, err := n.Rows(t.Context(), "SELECT ID FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) AND ID <> CONNECTION_ID()")
+	must(t, err)
+	for _, s := range sessions {
+		_ = n.SQL(t.Context(), "KILL "+s["ID"]) // it may have ended, or be the one that asks now
 	}
 }
 
