@@ -84,6 +84,7 @@ func (r *reports) publish(rep watchdog.Report) ([]byte, error) {
 			s.Report.Newest, s.Report.Executed = watchdog.NewestOf(s.Report.Executed, s.Report.ServerUUID), ""
 		},
 		func() { s.Report.Detail = s.Report.Plain }, // a statement that it quotes may be all signs that JSON writes at length
+		func() { s.Report.Conditions = nil },        // class and reason tell the gravest
 	} {
 		if err == nil && len(b) > r.limit {
 			leaveOut()

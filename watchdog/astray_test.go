@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -22,8 +23,8 @@ func TestAReplicaThatWasForgotten(t *testing.T) {
 	} {
 		v := agreed()
 		c.happens(v)
-		d := Diagnosis{Class: ClassHealthy}.astray(StationOf(v, LeaseState{Quorum: true}, replicaObservation(), Past{}, time.Minute))
-		if d.Plain != c.want || c.want != "" && !strings.Contains(d.WayOut, "`resilver rejoin` there has it follow db1") {
+		d, _ := assess(Memory{}, Looks{Own: replicaObservation(), View: v, Group: Group{Quorum: true}, Limits: Limits{Fresh: time.Minute}}, now)
+		if d.Plain != cmp.Or(c.want, "both threads run") || c.want != "" && !strings.Contains(d.WayOut, "`resilver rejoin` there has it follow db1") {
 			t.Errorf("%s: %q -> %q", name, d.Plain, d.WayOut)
 		}
 	}

@@ -38,7 +38,7 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 func unseen(in *Input, trouble Trouble) {
 	in.Facts.Self = Observation{Err: "it says why", Trouble: trouble}
 	in.Facts.Down = &Down{Dead: Answer{Asked: true, Err: "it says why"}}
-	in.Diagnosis, _ = Diagnose(Memory{}, in.Facts.Self, PrimaryFacts{}, now, DiagnoseConfig{})
+	in.State = once(in.Facts.Self).State
 }
 
 // TestStatusNamesNoRefusedRebuild: what `status` says of a server that a rebuild does not
@@ -52,10 +52,11 @@ func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 		"no source":    seen(func(o *Observation) { o.Sources = nil }),
 	} {
 		in := broken()
-		in.Diagnosis, _ = Diagnose(Memory{}, o, PrimaryFacts{}, now, DiagnoseConfig{})
+		said := once(o)
+		in.State = said.State
 		in.Facts = nil
-		line := outlook(in.Diagnosis, Decide(in, now), in.Policy.BrokenFor).line()
-		if strings.Contains(line, "`resilver rebuild`") || serverWays[in.Diagnosis.Reason] == "" || !strings.Contains(line, serverWays[in.Diagnosis.Reason]) {
+		line := outlook(in.State, said.Diagnosis, Decide(in, now), in.Policy.BrokenFor).line()
+		if strings.Contains(line, "`resilver rebuild`") || said.Reason.Way() == "" || !strings.Contains(line, said.Reason.Way()) {
 			t.Errorf("%s: %q", name, line)
 		}
 	}

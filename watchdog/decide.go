@@ -9,12 +9,12 @@ import (
 
 // Input is all that a decision rests on.
 type Input struct {
-	Diagnosis Diagnosis
-	View      View
-	Lease     LeaseState
-	Policy    Policy
-	Facts     *Facts // nil: not gathered yet; the guards that need them are left out
-	Wiped     *Wiped // nil: there are data here
+	State  State
+	View   View
+	Lease  LeaseState
+	Policy Policy
+	Facts  *Facts // nil: not gathered yet; the guards that need them are left out
+	Wiped  *Wiped // nil: there are data here
 	Wish
 	// Holding is the id of this node's own rebuild: its lease is no obstacle
 	// to it, nor is the charge that the grant made.
@@ -146,12 +146,12 @@ func Decide(in Input, now time.Time) Decision {
 
 func rungFor(in Input) Rung {
 	switch {
-	case in.mildly() && in.Wiped == nil && (in.Manual || in.Diagnosis.Rung == RungFollow):
+	case in.mildly() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == RungFollow):
 		return in.wayBack()
 	case in.Manual || in.Drill || in.Wiped != nil:
 		return RungRebuild
 	}
-	return in.Diagnosis.cure()
+	return in.State.Turn.Rung
 }
 
 // overridden lets the overridable guards of ids pass; the reason keeps what they
@@ -169,7 +169,7 @@ func overridden(gs []Guard, ids []string) []Guard {
 
 // asksFirst says that the servers may know more of a fault that several replicas have.
 func (in Input) asksFirst() bool {
-	return in.Facts == nil && !in.Upstream && (slices.Contains(ofRows, in.Diagnosis.Reason) || in.unlogged())
+	return in.Facts == nil && !in.Upstream && (in.State.Chief().Is(OfRows) || in.unlogged())
 }
 
 // already says that the primary has come to what this replica had all the time: whoever brings
@@ -185,10 +185,11 @@ func (in Input) already() bool {
 // no rebuild cures, however long ago it was. A purged replica is alone with
 // its fault.
 func systemic(in Input, now time.Time) []string {
-	if in.Diagnosis.Class != ClassDivergent || in.Diagnosis.Reason == ReasonOtherHistory || in.asksFirst() {
-		return nil // an operator decided that several nodes are rebuilt, or servers may say more
+	own := in.State.Divergence()
+	if own.ID == "" || in.asksFirst() {
+		return nil // or servers may say more
 	}
-	mine := in.Diagnosis.Since.Time
+	mine := own.Since.Time
 	if mine.IsZero() {
 		mine = now // a fault seen just now
 	}
@@ -203,31 +204,28 @@ func systemic(in Input, now time.Time) []string {
 		return apart.Abs() <= in.Policy.SystemicWindow
 	}
 	found := map[string]string{}
-	for _, name := range names(in.View) {
-		n := in.View.Nodes[name]
-		same := n.FaultGTID != "" && n.FaultGTID == in.Diagnosis.Evidence.GTID
-		if name != in.View.Self && n.Heard && n.Class == ClassDivergent && n.Reason != ReasonOtherHistory && (same || near(name, n.Since)) {
-			found[name] = fmt.Sprintf("%s (%s since %s)", name, n.Reason, n.Since)
+	alike := func(node string, s State) {
+		if c := s.Divergence(); c.ID != "" && node != in.View.Self && (c.GTID != "" && c.GTID == own.GTID || near(node, c.Since)) {
+			found[node] = fmt.Sprintf("%s (%s since %s)", node, c.ID, c.Since)
+		}
+	}
+	primary := in.ownRole().Primary
+	for name, n := range in.View.Nodes {
+		if n.Heard {
+			alike(name, in.View.StateOf(name, primary, in.Policy.Fresh))
 		}
 	}
 	if in.Facts != nil { // what they answer themselves is newer than gossip
 		for _, d := range in.Facts.Donors {
-			if d.State == nil || d.State.Diagnosis.Class != ClassDivergent || d.State.Diagnosis.Reason == ReasonOtherHistory {
-				continue
-			}
-			is := d.State.Diagnosis
-			if same := is.Evidence.GTID != "" && is.Evidence.GTID == in.Diagnosis.Evidence.GTID; same || near(d.Node, is.Since) {
-				found[d.Node] = fmt.Sprintf("%s (%s since %s)", d.Node, is.Reason, is.Since)
+			if d.State != nil {
+				alike(d.Node, d.State.State(d.Node, primary))
 			}
 		}
 	}
 	for _, r := range in.Lease.History {
-		since := r.Cause.Since
-		if since.IsZero() {
-			since = r.Started
-		}
-		if r.Node != in.View.Self && r.Cause.Class == ClassDivergent && r.Cause.Reason != ReasonOtherHistory && near(r.Node, since) && found[r.Node] == "" {
-			found[r.Node] = fmt.Sprintf("%s (%s since %s, rebuilt since %s)", r.Node, r.Cause.Reason, since, r.Started)
+		c := r.Cause.State().Divergence()
+		if since := cmp.Or(c.Since, r.Started); r.Node != in.View.Self && c.ID != "" && near(r.Node, since) && found[r.Node] == "" {
+			found[r.Node] = fmt.Sprintf("%s (%s since %s, rebuilt since %s)", r.Node, c.ID, since, r.Started)
 		}
 	}
 	out := make([]string, 0, len(found))

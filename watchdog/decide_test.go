@@ -48,6 +48,27 @@ func replicaObservation() Observation {
 	}
 }
 
+// inState is a replica that has been in a condition for two minutes, at the mildest of its cures;
+// without one it is well.
+func inState(id ID) State {
+	s := State{Role: RoleReplica, Direct: true, Since: StampOf(now.Add(-2 * time.Minute))}
+	if id != "" {
+		s = s.With(Condition{ID: id, Since: s.Since, GTID: "uuid-db1:101"})
+	}
+	s.Turn.Cures = id.Cures()
+	if len(s.Turn.Cures) > 0 {
+		s.Turn.Rung = s.Turn.Cures[0]
+	} else if !s.InTime() {
+		s.Turn.Rung = RungWait
+	}
+	return s
+}
+
+// well is what a node answers that is, by that look at its server.
+func well(obs Observation) *PeerState {
+	return &PeerState{Observation: obs, Diagnosis: Diagnosis{Class: ClassHealthy}, Contents: Contents{Bytes: 1}}
+}
+
 // none is a question asked and no obstacle found.
 var none = Answer{Asked: true}
 
@@ -61,16 +82,16 @@ func broken() Input {
 	self := replicaObservation()
 	self.ServerID = 2
 	return Input{
-		View:      v,
-		Diagnosis: Diagnosis{Class: ClassDivergent, Reason: "row-missing", Since: StampOf(now.Add(-2 * time.Minute)), Evidence: Evidence{GTID: "uuid-db1:101"}},
-		Lease:     LeaseState{Quorum: true, ClusterID: "c"},
-		Policy:    defaultPolicy(),
+		View:   v,
+		State:  inState(ReasonRowMissing),
+		Lease:  LeaseState{Quorum: true, ClusterID: "c"},
+		Policy: defaultPolicy(),
 		Facts: &Facts{
-			Self: self, Primary: &PeerState{Observation: primary}, Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
+			Self: self, Primary: well(primary), Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
 			Errant: none, Local: Local{Asked: true}, Staging: none, Memory: none, Closed: none, NextID: NextID{ID: 2, By: ByOptionFiles}, Closable: Closable{Answer: none}, Account: none, Service: none, Encrypted: none, Engines: none,
 			Donors: []DonorFacts{
-				{Node: "db1", State: &PeerState{Observation: primary, Contents: Contents{Bytes: 1}}, Missing: none, Errant: none, Purged: none},
-				{Node: "db3", State: &PeerState{Observation: replicaObservation(), Contents: Contents{Bytes: 1}}, Missing: none, Errant: none, Purged: none},
+				{Node: "db1", State: well(primary), Missing: none, Errant: none, Purged: none},
+				{Node: "db3", State: well(replicaObservation()), Missing: none, Errant: none, Purged: none},
 			},
 		},
 	}
@@ -80,7 +101,7 @@ func broken() Input {
 func dead(in *Input) {
 	in.Facts.Down = &Down{Since: now.Add(-time.Minute), Dead: none}
 	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
-	in.Diagnosis = Diagnosis{Class: ClassUnreachable, Reason: ReasonServerDown, Since: StampOf(now.Add(-2 * time.Minute))}
+	in.State = inState(ReasonServerDown)
 	change(in.View, "db2", func(n *NodeView) { n.Reachable = false })
 }
 
@@ -147,7 +168,7 @@ func TestInvariant1PrimaryIsNeverOverridden(t *testing.T) {
 func TestManualIsTheOperatorsJudgement(t *testing.T) {
 	in := broken()
 	in.Manual, in.Policy.Mode = true, config.ModeObserve
-	in.Diagnosis = Diagnosis{Class: ClassHealthy}
+	in.State = inState("")
 	change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now) }) // no concern of a healthy node
 	if d := Decide(in, now); !d.WouldAct {
 		t.Fatalf("failing: %+v", Failing(d.Guards))
@@ -163,14 +184,15 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 		t.Fatalf("two others serve: %+v", Failing(d.Guards))
 	}
 	for name, lost := range map[string]func(*NodeView){
-		"drained":   func(n *NodeView) { n.Offline = true },
-		"ill":       func(n *NodeView) { n.Health = HealthLagging },
-		"down":      func(n *NodeView) { n.Reachable = false },
-		"rebuilt":   func(n *NodeView) { n.Progress = &Progress{ID: "other"} },
-		"not heard": func(n *NodeView) { n.Age = time.Hour },
+		"drained":                 func(n *NodeView) { n.Offline = true },
+		"ill":                     func(n *NodeView) { n.Class, n.Reason = ClassLagging, ReasonLag },
+		"down":                    func(n *NodeView) { n.Reachable = false },
+		"rebuilt":                 func(n *NodeView) { n.Progress = &Progress{ID: "other"} },
+		"open beside the primary": func(n *NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" },
+		"not heard":               func(n *NodeView) { n.Age = time.Hour },
 	} {
 		in := broken()
-		in.Policy.KeepServing = 2
+		in.Policy.KeepServing, in.View = 2, agreed()
 		change(in.View, "db3", lost)
 		if d := Decide(in, now); d.WouldAct || !strings.Contains(guardIDs(Failing(d.Guards)), "keep-serving") {
 			t.Errorf("%s: it would act, failing %q", name, guardIDs(Failing(d.Guards)))
@@ -249,13 +271,13 @@ func TestDonors(t *testing.T) {
 			in.Lease.History = []Record{{Node: "db2", Trigger: TriggerDrill, Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))}}
 		}, "db3", ""},
 		{"being rebuilt", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Progress = &Progress{ID: "r", Trigger: TriggerAuto, Step: StepSettle} })
+			in.Facts.Donors[1].State.Report.Progress = &Progress{ID: "r", Trigger: TriggerAuto, Step: StepSettle}
 		}, "db1", "being rebuilt"},
 		{"in a drill", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Progress = &Progress{ID: "d", Trigger: TriggerDrill, Step: StepStage} })
-		}, "db1", "being rebuilt"},
+			in.Facts.Donors[1].State.Report.Progress = &Progress{ID: "d", Trigger: TriggerDrill, Step: StepStage}
+		}, "db1", "being drilled"},
 		{"removes the copy of its drill", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Progress = &Progress{ID: "d", Trigger: TriggerDrill, Step: StepSettle} })
+			in.Facts.Donors[1].State.Report.Progress = &Progress{ID: "d", Trigger: TriggerDrill, Step: StepSettle}
 		}, "db3", ""},
 		{"configured out", func(in *Input) { change(in.View, "db3", func(n *NodeView) { n.MayDonate = false }) }, "db1", "never"},
 		{"no answer", func(in *Input) { in.Facts.Donors[1] = DonorFacts{Node: "db3", Err: "timeout"} }, "db1", "did not answer"},

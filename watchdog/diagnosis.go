@@ -1,9 +1,18 @@
 package watchdog
 
-// Class is what kind of state a replica is in; it decides which cures fit.
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// This file is what is said of a state: to people, and to programs that know classes and
+// reasons. Nothing is decided by it.
+
+// Class is what kind of state a replica is in.
 type Class string
 
-// The classes that Diagnose knows so far.
+// The classes.
 const (
 	ClassHealthy    Class = "healthy"
 	ClassLagging    Class = "lagging"
@@ -35,7 +44,76 @@ func Classes() []Class {
 		ClassPurged, ClassErrant, ClassStopped, ClassRelayLog, ClassResource, ClassConfiguration, ClassUnreachable, ClassUnknown}
 }
 
-// Evidence is what a verdict rests on.
+// Health is one word for the status table.
+type Health string
+
+// The words of the status table.
+const (
+	HealthHealthy     Health = "healthy"
+	HealthLagging     Health = "lagging"
+	HealthBroken      Health = "broken"
+	HealthRebuilding  Health = "rebuilding"
+	HealthCatchingUp  Health = "catching-up"
+	HealthUnreachable Health = "unreachable"
+	HealthUnknown     Health = "unknown"
+)
+
+func (c Class) health() Health {
+	switch c {
+	case ClassHealthy, ClassLagging, ClassUnreachable, ClassUnknown:
+		return Health(c)
+	}
+	return HealthBroken
+}
+
+// class is that of its fault; empty before the first look.
+func (s State) class() Class {
+	if s.Has(NotLookedAt) {
+		return noClass
+	}
+	return cmp.Or(s.Fault().ID.row().class, ClassHealthy)
+}
+
+// Health is the severity of the gravest condition that has one.
+func (s State) Health() Health {
+	for _, c := range s.Conditions {
+		switch r := c.ID.row(); {
+		case s.spares(c):
+		case r.health != byClass:
+			return r.health
+		case r.class != noClass:
+			return r.class.health()
+		}
+	}
+	return HealthHealthy
+}
+
+// Cause is what a record keeps of the state.
+func (s State) Cause() Cause {
+	return Cause{Class: s.class(), Reason: s.Chief().ID.reason(), GTID: s.evidence().GTID, Since: s.Since}
+}
+
+// Words are its class, and its reason where that says more: "divergent (row-missing)", "purged".
+func (c Cause) Words() string {
+	if c.Reason == "" || string(c.Reason) == string(c.Class) {
+		return string(c.Class)
+	}
+	return fmt.Sprintf("%s (%s)", c.Class, c.Reason)
+}
+
+// Says is what is so in one of its conditions, with the reason under which the manual has that.
+func (s State) Says(c Condition) string {
+	reason := c.ID.reason()
+	if c.ID == Standstill {
+		reason = s.Find(OfThread).ID
+	}
+	if reason == unsaid || reason == NoReport {
+		return c.Words()
+	}
+	return fmt.Sprintf("%s (%s)", c.Words(), reason)
+}
+
+// Evidence is what a diagnosis rests on.
 type Evidence struct {
 	Thread  string `json:"thread"` // receiver | applier | server
 	Errno   int    `json:"errno"`
@@ -43,39 +121,141 @@ type Evidence struct {
 	GTID    string `json:"gtid"`
 }
 
-// Diagnosis is the judgement of one observation in the light of the ones
-// before it.
+func (s State) evidence() Evidence {
+	fault := s.Find(OfThread)
+	switch {
+	case s.deciding().Is(OfData | between):
+		return Evidence{}
+	case fault.ID == "":
+		return Evidence{Thread: string(server)}
+	}
+	return Evidence{Thread: string(fault.Thread), Errno: fault.Errno, Message: fault.Quoted, GTID: fault.GTID}
+}
+
+// Diagnosis is a state in words, as `plan` and other sidecars are told it.
 type Diagnosis struct {
 	Class  Class  `json:"class"`
-	Reason string `json:"reason"` // a code from a closed set, such as row-missing
+	Reason ID     `json:"reason"` // a code from a closed set, such as row-missing
 	Detail string `json:"detail"` // one line; it may quote the server
 	// Plain is as much of Detail as quotes nobody.
 	Plain string `json:"plain,omitempty"`
 	// WayOut is what ends this very fault, where Reason alone does not tell it.
 	WayOut   string   `json:"way_out,omitempty"`
 	Evidence Evidence `json:"evidence"`
-	// Since is when the fault began. A class that alternates with others of
-	// the same fault does not start anew.
-	Since Stamp `json:"since"`
-	// Cures are what may end the fault without an operator, mildest first, Tries how
-	// often each was tried. Rung is the one whose turn it is, Due when it is tried;
-	// empty where the class says it all.
-	Cures []Rung `json:"cures,omitempty"`
-	Tries Tries  `json:"-"`
-	Rung  Rung   `json:"rung,omitempty"`
-	Due   Stamp  `json:"-"`
-	Lag   Lag    `json:"-"`
-	// Joins is the primary, where this node is to follow it and does not yet.
-	Joins string `json:"-"`
-	// Moves is how often Executed grew since the fault began; a healthy
-	// replica of an idle source does not move.
-	Moves int `json:"-"`
+	Since    Stamp    `json:"since"`
+	Turn
 }
 
-// Words are its class, and its reason where that says more: "divergent (row-missing)", "purged".
-func (d Diagnosis) Words() string {
-	if d.Reason == "" || d.Reason == string(d.Class) {
-		return string(d.Class)
+// Diagnose words a state that was made of these looks, by its chief condition.
+func Diagnose(s State, in Looks) Diagnosis {
+	c := s.Chief()
+	d := Diagnosis{Class: s.class(), Reason: c.ID.reason(), Evidence: s.evidence(), Since: s.Since, Turn: s.Turn, Plain: c.Words()}
+	switch {
+	case s.Has(NoData):
+		d.Plain, d.WayOut = NoData.row().words, NoData.Way()
+	case c.Is(OfData):
+		doubt := in.doubt(c.ID)
+		d.Detail, d.WayOut = doubt.Detail, doubt.WayOut
+	case c.Is(between):
+		d.between(s, c, &in)
+	case c.Is(Unanswered | OfMachine):
+		d.ofServer(s, c, &in)
+	case c.Is(OfThread):
+		d.Detail, d.Plain = threadWords(c, &in.Own)
+	default:
+		d.ofRunning(s, c, &in)
 	}
-	return string(d.Class) + " (" + d.Reason + ")"
+	d.Detail = cmp.Or(d.Detail, d.Plain)
+	return d
+}
+
+func (in *Looks) doubt(id ID) Doubt {
+	if i := slices.IndexFunc(in.Doubts, func(d Doubt) bool { return d.ID == id }); i >= 0 {
+		return in.Doubts[i]
+	}
+	return Doubt{}
+}
+
+// between words a server between two roles.
+func (d *Diagnosis) between(s State, c Condition, in *Looks) {
+	d.WayOut = fmt.Sprintf("`resilver rejoin` there has it follow %s", c.Node)
+	switch {
+	case c.Is(Closes):
+		d.WayOut = fmt.Sprintf("`%s` closes it", closing(in.Own.Flavor))
+	case s.Turn.Follows != "" && s.Has(OwnTransactions):
+		d.Detail = cut(d.Plain + "; " + in.doubt(OwnTransactions).Detail)
+		d.Plain += ", and has transactions of its own"
+		d.WayOut = fmt.Sprintf("`resilver rejoin` there keeps them in an archive, takes them back, and has it follow %s; else replay them at %[1]s first", c.Node)
+	}
+}
+
+// closing is the statement that closes a server to writers.
+func closing(flavor string) string {
+	if flavor == mariadb {
+		return "SET GLOBAL read_only=ON"
+	}
+	return "SET GLOBAL super_read_only=ON"
+}
+
+// ofServer words a server that does not answer, or whose disks do not.
+func (d *Diagnosis) ofServer(s State, c Condition, in *Looks) {
+	switch around := in.Own.Around; {
+	case !c.Is(Unanswered):
+		d.Plain = around.diskWords()
+		if fault := s.Find(OfThread); fault.ID != "" {
+			said, _ := threadWords(fault, &in.Own)
+			d.Detail = cut(d.Plain + "; " + said)
+		}
+	case !c.Is(Dead):
+		d.Detail, d.Plain = cut(c.Quoted), ""
+	default:
+		d.Detail, d.Plain = around.managerWords(c)
+		// No rebuild is named for one that followed nobody, as a primary: that is refused.
+		if (c.ID == ReasonServerDown || c.ID == ReasonServerDies) && in.Last.Reachable && len(in.Last.Sources) == 0 {
+			d.WayOut = "start mysqld; where it does not come up, initialise an empty server there, then `resilver rebuild --provision`"
+		}
+	}
+}
+
+// threadWords say why a thread stands, with what the server says of it and without.
+func threadWords(c Condition, obs *Observation) (detail, plain string) {
+	t := obs.Source().thread(c.Thread)
+	switch {
+	case c.ID == ReasonStalled:
+		plain = fmt.Sprintf("both threads run, but nothing has come for %s, though its source has more", seconds(c.Span))
+	case c.ID == ReasonThreadsStopped:
+		plain = "both threads are stopped without an error"
+	case c.ID == ReasonNotStarted:
+		plain = "mysqld was started, and replication did not start with it"
+	case t.waitsForRoom():
+		return fmt.Sprintf("%s: %s", c.Thread, t.State), ""
+	case t.Running == ThreadUnknown:
+		plain = fmt.Sprintf("%s: state is not known", c.Thread)
+	case t.failed():
+		plain = fmt.Sprintf("%s error %d", c.Thread, c.Errno)
+		return cut(plain + ": " + c.Quoted), plain
+	case t.Running == ThreadConnecting:
+		return cut("receiver is connecting: " + t.State), "receiver is connecting"
+	default:
+		plain = fmt.Sprintf("%s is stopped without an error", c.Thread)
+	}
+	return plain, plain
+}
+
+// ofRunning words a server that answers, and of which no thread stands.
+func (d *Diagnosis) ofRunning(s State, c Condition, in *Looks) {
+	switch c.ID {
+	case "":
+		if d.Plain = "both threads run"; len(in.Own.Sources) == 0 {
+			d.Plain = "writable, and no source is configured"
+		}
+	case ReasonLag, ReasonNoProgress:
+		d.Plain = lagWords(c, s.Lag.Behind, in)
+	case ReasonManySources:
+		d.Plain = fmt.Sprintf("%d replication channels", len(in.Own.Sources))
+	case ReasonSourceLeft:
+		d.WayOut = in.Own.Source().removal(in.Own.Flavor)
+	case ReasonLeftClosed:
+		d.WayOut = c.ID.Way()
+	}
 }

@@ -4,7 +4,7 @@ import "testing"
 
 // TestNoWordIsSaidTwice: some reasons are called as their class is.
 func TestNoWordIsSaidTwice(t *testing.T) {
-	for want, d := range map[string]Diagnosis{
+	for want, d := range map[string]Cause{
 		"purged":                  {Class: ClassPurged, Reason: ReasonPurged},
 		"configuration":           {Class: ClassConfiguration, Reason: ReasonConfiguration},
 		"stopped":                 {Class: ClassStopped},
@@ -15,7 +15,7 @@ func TestNoWordIsSaidTwice(t *testing.T) {
 		}
 	}
 	in := broken()
-	in.Diagnosis.Class, in.Diagnosis.Reason = ClassConfiguration, ReasonConfiguration
+	in.State = inState(ReasonConfiguration)
 	if got := firstReason(Decide(in, now).Guards); got != "a rebuild does not cure configuration" {
 		t.Errorf("refused with %q", got)
 	}

@@ -4,11 +4,11 @@
 // but the now they are given. The loop that feeds them is here too.
 //
 // Where to look:
-//   - health.go: what counts as healthy, and what a node is still fit for that is not;
+//   - state.go: what counts as healthy, and what a node is still fit for that is not;
 //     serving.go: what load balancers are told.
-//   - diagnose_verdict.go: what one look means; diagnose.go: what it means after those
+//   - look.go: what one look means; assess.go: what it means after those
 //     before. errortable.go, errors_*.go: each error of replication, by its number;
-//     reasontable.go: what a reason comes to, and its cures. doubt.go: what becomes of the
+//     conditiontable.go: what a reason comes to, and its cures. diagnosis.go: what becomes of the
 //     diagnosis where a replica runs well, but lacks a table or has other rows.
 //   - report.go: what a node tells the others; view.go: the cluster by these reports.
 //     role.go, primary*.go: who the primary is, by reports and by the group's record.
@@ -19,7 +19,7 @@
 //   - ladder.go: which cure has its turn; cures.go: which there are, and what became of those
 //     that were tried. repair_decide.go: whether single rows are repaired before any copy.
 //   - between.go: what a server is between two roles, and what is done about it.
-//     oldprimary_close.go closes an old primary that came back and accepts writes; rejoin.go is
+//     oldprimary_close.go closes an old primary that came back and accepts writes; between.go is also
 //     about a server that is to follow the present one, rejoin_follow.go has it do so, by
 //     healing/threads.
 //   - loop.go: the loop that goes through all of this, and notices a fault. loop_cure.go

@@ -34,7 +34,7 @@ func judgeAll(in Input, ownRole RoleVerdict, now time.Time, faults bool) []Candi
 		if name == in.View.Self || (in.From != "" && name != in.From) {
 			continue
 		}
-		w := weighing{in: in, now: now, primary: name == ownRole.Primary}
+		w := weighing{in: in, now: now, primary: ownRole.Primary}
 		if faults && in.From != name {
 			w.earlier(name)
 		}
@@ -100,18 +100,11 @@ func failedLast(in Input, donor string) bool {
 }
 
 // donorScore prefers replicas, then the same zone, then little lag; 0 to 200.
-func donorScore(f DonorFacts, primary, sameZone bool) float64 {
-	if primary {
+func donorScore(s State, sameZone bool) float64 {
+	if s.Role == RolePrimary {
 		return 1
 	}
-	if f.State == nil {
-		return 0
-	}
-	lag := f.State.lag()
-	if !lag.Known {
-		return 0
-	}
-	score := 100 / (1 + lag.Behind.Seconds())
+	score := 100 / (1 + s.Lag.Behind.Seconds())
 	if sameZone {
 		score += 100
 	}

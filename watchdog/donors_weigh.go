@@ -1,7 +1,6 @@
 package watchdog
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,7 +14,7 @@ const restartTime = time.Minute
 type weighing struct {
 	in      Input
 	now     time.Time
-	primary bool // the candidate is the primary
+	primary string // who that is
 	reasons []string
 	lasts   bool // one of the reasons does not pass by itself
 }
@@ -45,16 +44,22 @@ func (w *weighing) judge(n NodeView, f DonorFacts) Candidate {
 	if f.State != nil && f.State.Report.Node == n.Node {
 		n.Report, n.Age, n.Heard = f.State.Report, 0, true
 	}
-	if w.node(n); w.in.Facts != nil && n.Fresh(w.in.Policy.Fresh) {
-		w.answer(n, f)
+	s := w.in.View.StateOf(n.Node, w.primary, w.in.Policy.Fresh)
+	switch w.node(n); {
+	case !n.Fresh(w.in.Policy.Fresh):
+	case w.in.Facts == nil: // gossip can only say no
+		w.unfit(s, s.Says)
+	case w.answered(f):
+		s = f.State.State(n.Node, w.primary)
+		w.answer(n, s, f)
 	}
 	c.Reasons = append([]string{}, w.reasons...)
-	c.Fit = len(w.reasons) == 0 && (w.in.Facts != nil || n.Reachable)
+	c.Fit = len(w.reasons) == 0
 	c.Wait = len(w.reasons) > 0 && !w.lasts
 	if !c.Fit || w.in.Facts == nil {
 		return c
 	}
-	c.Score = donorScore(f, w.primary, n.Zone != "" && n.Zone == w.in.View.Nodes[w.in.View.Self].Zone)
+	c.Score = donorScore(s, n.Zone != "" && n.Zone == w.in.View.Nodes[w.in.View.Self].Zone)
 	if failedLast(w.in, n.Node) {
 		c.Score -= 1000
 	}
@@ -73,28 +78,43 @@ func (w *weighing) node(n NodeView) {
 	if busy := backuping(w.in.Lease, n.Node); busy != "" {
 		w.yet("%s", busy)
 	}
-	// What is left to a drill then is to remove its copy, without the lease.
-	if n.Progress != nil && !(n.Progress.Drill() && n.Progress.Step == StepSettle) {
-		w.no("is being rebuilt")
+}
+
+// answered says that the candidate has, and that there is something to hold its answer against.
+func (w *weighing) answered(f DonorFacts) bool {
+	switch {
+	case f.Err != "":
+		w.no("did not answer: %s", f.Err)
+	case f.State == nil:
+		w.no("was not asked")
+	case !w.in.Facts.known() || w.in.Facts.PrimaryErr != "":
+		w.no("nothing to compare it with (see the guards)")
+	default:
+		return true
+	}
+	return false
+}
+
+// unfit notes the conditions that keep a node from giving a copy, of several of one kind the
+// gravest. A server that is restarted is back in a moment, or not at all.
+func (w *weighing) unfit(s State, says func(Condition) string) {
+	for _, c := range s.Against(Give) {
+		switch soon := c.Is(Unanswered|Passes) && !c.Is(OfData) && w.now.Sub(c.Since.Time) <= restartTime; {
+		case c.ID == Hearsay, c.ID == Standstill && s.Is(OfThread), c.Is(OfThread) && c != s.Find(OfThread):
+		case soon:
+			w.yet("%s", says(c))
+		default:
+			w.no("%s", says(c))
+		}
 	}
 }
 
 // answer judges the candidate's own answer.
-func (w *weighing) answer(n NodeView, f DonorFacts) {
-	switch {
-	case f.Err != "":
-		w.no("did not answer: %s", f.Err)
-		return
-	case f.State == nil:
-		w.no("was not asked")
-		return
-	case !w.in.Facts.known() || w.in.Facts.PrimaryErr != "":
-		w.no("nothing to compare it with (see the guards)")
-		return
-	}
+func (w *weighing) answer(n NodeView, s State, f DonorFacts) {
+	w.unfit(s, func(c Condition) string { return f.State.Says(s, c) })
 	obs, contents := f.State.Observation, f.State.Contents
 	if !obs.Reachable {
-		w.unreachable(n, f.State)
+		w.lasts = w.lasts || s.Role != RolePrimary && n.Channels == 0 // a former primary would be no donor then either
 		return
 	}
 	self := w.in.Facts.Self
@@ -104,11 +124,11 @@ func (w *weighing) answer(n NodeView, f DonorFacts) {
 	if obs.Flavor != self.Flavor || obs.VersionNumber/100 != self.VersionNumber/100 {
 		w.no("runs %s %s, this node %s %s", obs.Flavor, obs.Version, self.Flavor, self.Version)
 	}
-	if d := f.State.Diagnosis; !FlawOf(d.Reason).MayGive() && !w.primary {
-		w.no("%s", cmp.Or(d.Detail, FlawOf(d.Reason).Words))
-	} else if contents.Err != "" {
+	switch m := w.in.method(); {
+	case s.Is(OfData) && s.May(Give) == No: // which it says here, too, for earlier releases
+	case contents.Err != "":
 		w.yet("what it holds is not known: %s", contents.Err)
-	} else if m := w.in.method(); m == "clone" || m == "mariabackup" {
+	case m == "clone" || m == "mariabackup":
 		for _, lack := range contents.Lacks {
 			w.no("%s", lack)
 		}
@@ -119,42 +139,14 @@ func (w *weighing) answer(n NodeView, f DonorFacts) {
 	if held := contents.Engines; len(held) > 0 && !slices.Contains(w.in.Override, "engines") {
 		w.no("has tables that a copy would bring over empty: %s", strings.Join(held, ", "))
 	}
-	if obs.OfflineMode {
-		w.no("is offline (offline_mode)")
-	}
-	if !w.primary {
-		w.replicates(f.State)
+	switch most := w.in.Policy.Donor.MaxLag; {
+	case s.Role == RolePrimary || s.May(Give) != Yes:
+	case !s.Lag.Known:
+		w.no("its lag is unknown")
+	case s.Lag.Behind > most:
+		w.no("lags %s, more than %s", s.Lag.Behind, most)
 	}
 	w.sets(f)
-}
-
-// unreachable: a server that is restarted is back in a moment, or not at all. A former
-// primary follows nobody, and would be no donor then either.
-func (w *weighing) unreachable(n NodeView, s *PeerState) {
-	say := w.yet
-	if d := s.Diagnosis; !w.primary && n.Channels == 0 || (d.Class == ClassUnreachable || d.Class == ClassUnknown || d.Class == ClassResource) && w.now.Sub(d.Since.Time) > restartTime {
-		say = w.no
-	}
-	say("its mysqld does not answer: %s", s.Observation.Err)
-}
-
-// replicates judges the replication of a replica.
-func (w *weighing) replicates(s *PeerState) {
-	src, lag := s.Observation.Source(), s.lag()
-	switch {
-	case src == nil:
-		w.no("is neither the primary nor a replica of one source")
-	case src.Delay > 0:
-		w.no("is delayed by %s", src.Delay)
-	case src.Filters != "":
-		w.no("has replication filters (%s), so its data is not whole", src.Filters)
-	case src.Receiver.Running != ThreadRunning || src.Applier.Running != ThreadRunning || s.Diagnosis.Reason == ReasonStalled:
-		w.no("its replication does not run (%s)", s.Diagnosis.Class)
-	case !lag.Known:
-		w.no("its lag is unknown")
-	case lag.Behind > w.in.Policy.Donor.MaxLag:
-		w.no("lags %s, more than %s", lag.Behind, w.in.Policy.Donor.MaxLag)
-	}
 }
 
 // sets judges what it has executed: it may only have to catch up.
@@ -162,7 +154,7 @@ func (w *weighing) sets(f DonorFacts) {
 	if !w.in.Drill { // which loses nothing
 		w.holds(f.Missing, "lacks what this node needs", w.yet)
 	}
-	if !w.primary {
+	if f.Node != w.primary {
 		w.holds(f.Purged, "lacks what the primary has purged", w.no)
 		w.holds(f.Errant, "has transactions that the primary does not have", w.no)
 	}

@@ -14,7 +14,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 	db3 := func(in *Input) *PeerState { return in.Facts.Donors[1].State }
 	away := func(ago time.Duration) func(*Input) {
 		return func(in *Input) {
-			db3(in).Observation = Observation{Err: "connection refused"}
+			db3(in).Observation = Observation{At: now, Err: "connection refused", Trouble: TroubleDown}
 			db3(in).Diagnosis = Diagnosis{Class: ClassUnreachable, Since: StampOf(now.Add(-ago))}
 		}
 	}
@@ -47,7 +47,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		{"down for long", away(2 * time.Minute), "db1", "connection refused"},
 		{"hangs for long", func(in *Input) {
 			away(2 * time.Minute)(in)
-			db3(in).Diagnosis.Class = ClassUnknown
+			db3(in).Diagnosis.Class, db3(in).Diagnosis.Reason = ClassUnknown, ReasonNoAnswer
 		}, "db1", "connection refused"},
 		{"at fault before it restarted", func(in *Input) {
 			fault(2*time.Minute, 1)(in)
@@ -97,7 +97,9 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 func TestDonorsOwnWordIsNewer(t *testing.T) {
 	in := broken()
 	change(in.View, "db3", func(n *NodeView) { n.Progress = &Progress{ID: "r", Trigger: TriggerAuto, Step: StepSettle} })
-	if d := Decide(in, now); d.Donor != "db1" {
+	heard := in
+	heard.Facts = nil
+	if d := Decide(heard, now); d.Donor != "db1" {
 		t.Fatalf("donor %q where nothing newer is known", d.Donor)
 	}
 	own := in.View.Nodes["db3"].Report

@@ -33,8 +33,8 @@ func GivesWay(v View, fresh time.Duration) string {
 		return "this node is the primary: " + s.Why
 	}
 	self := v.Nodes[v.Self]
-	if c := self.Class; !c.Replicates() {
-		return fmt.Sprintf("this node is %s; a drill needs a replica that replicates", cmp.Or(string(c), "not diagnosed yet"))
+	if s := self.told(); !s.Replicates() {
+		return fmt.Sprintf("this node is %s; a drill needs a replica that replicates", cmp.Or(string(self.Class), "not diagnosed yet"))
 	}
 	return NeedsLease(v)
 }
@@ -43,7 +43,7 @@ func GivesWay(v View, fresh time.Duration) string {
 // this one does not count where it is being rebuilt.
 func NeedsLease(v View) string {
 	for _, name := range names(v) {
-		if n := v.Nodes[name]; n.Alive && n.Class.Curable() && (name != v.Self || n.Progress == nil) {
+		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
 			return fmt.Sprintf("%s is %s and may need the lease for a rebuild", name, n.Class)
 		}
 	}

@@ -74,7 +74,7 @@ func (l *Loop) Unproven() (what string, waits bool) {
 // byCopy adds to what becomes of a broken node that a copy is not made by itself yet.
 func (l *Loop) byCopy(o Outlook) Outlook {
 	what, waits := l.proven.Lacks(&l.lastSeen)
-	if !waits || l.diag.cure() != RungRebuild || o.Cure != "" {
+	if !waits || l.state.Turn.Rung != RungRebuild || o.Cure != "" {
 		return o
 	}
 	o = o.and("by a copy only on an operator's word: " + what)

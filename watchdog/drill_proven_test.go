@@ -42,7 +42,8 @@ func TestNewerServers(t *testing.T) {
 		var log bytes.Buffer
 		l := &Loop{o: LoopOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
 		for range 3 {
-			l.remember(in.Facts.Self, RoleVerdict{})
+			l.obs = in.Facts.Self
+			l.remember()
 		}
 		if got := strings.Count(log.String(), "level=WARN"); (got == 1) != (c.like != "") || got > 1 {
 			t.Errorf("%s: %d warnings: %s", c.version, got, log.String())
@@ -113,7 +114,7 @@ func TestWantsProof(t *testing.T) {
 			t.Errorf("%s after a drill that failed: wants one %t", ago, !wants)
 		}
 	}
-	l.lastSeen, l.diag = l.obs, Diagnosis{Class: ClassDivergent, Reason: ReasonRowMissing, Rung: RungRebuild}
+	l.lastSeen, l.state = l.obs, inState(ReasonRowMissing)
 	if o := l.byCopy(Outlook{Plain: soon}); !strings.Contains(o.Plain, "only on an operator's word") || !strings.Contains(o.Cure, "resilver rebuild") {
 		t.Errorf("of a broken node it says %+v", o)
 	}

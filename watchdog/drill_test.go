@@ -19,7 +19,7 @@ import (
 func healthy() Input {
 	in := broken()
 	in.View = cluster()
-	in.Diagnosis = Diagnosis{Class: ClassHealthy}
+	in.State = inState("")
 	in.Drill = true
 	return in
 }

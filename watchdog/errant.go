@@ -43,7 +43,7 @@ func (s Strays) Doubt(primary string, since Stamp) *Doubt {
 	if s.Err != "" {
 		what = s.GTIDs + "; what they do is not known: " + s.Err
 	}
-	return &Doubt{Reason: ReasonErrant, Since: since, Detail: fmt.Sprintf("it has transactions of its own, which the primary %s lacks: %s", primary, what),
+	return &Doubt{ID: OwnTransactions, Since: since, Detail: fmt.Sprintf("it has transactions of its own, which the primary %s lacks: %s", primary, what),
 		WayOut: "replay them at the primary, or `resilver rejoin` here, which keeps them in an archive (docs/errant.md)"}
 }
 
@@ -82,16 +82,16 @@ func (g *guards) onlyHere() {
 	}
 }
 
-// curable says that a copy cures the diagnosis. An applier that stands behind a
+// curable says that a copy cures the fault. An applier that stands behind a
 // transaction of this server's own is cured by one only where such transactions
 // were found, so that guard errant judges them; else more is wrong than is known.
 func (g *guards) curable() bool {
-	class, f := g.in.Diagnosis.Class, g.in.Facts
+	s, f := g.in.State, g.in.Facts
 	if g.in.Rejoin {
 		return true
 	}
-	if class != ClassErrant || f == nil || f.Errant.Open() != "" {
-		return g.in.Diagnosis.cure() == RungRebuild
+	if s.Fault().ID != ReasonErrant || f == nil || f.Errant.Open() != "" {
+		return s.Turn.Rung == RungRebuild
 	}
 	return f.errant() != ""
 }

@@ -64,7 +64,7 @@ func TestErrantIsCurable(t *testing.T) {
 		"not known":         {Answer{Err: "no answer"}, Strays{}, "errant "},
 	} {
 		in := broken()
-		in.Diagnosis.Class, in.Diagnosis.Reason = ClassErrant, ReasonErrant
+		in.State = inState(ReasonErrant)
 		in.Facts.Errant, in.Facts.Strays = c.errant, c.strays
 		d := Decide(in, now)
 		if got := guardIDs(Failing(d.Guards)); got != c.want || d.WouldAct != (c.want == "") {

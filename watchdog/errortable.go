@@ -37,7 +37,7 @@ type errorRow struct {
 	// text tells apart the meanings of one number. It is a part of the message that
 	// the servers do not translate, and empty where the number says enough.
 	text   string
-	reason string
+	reason ID
 	seen   bool
 	when   string // what brings it about, for the manual
 }
@@ -80,12 +80,12 @@ func rowOfError(engine string, at place, errno int, message string) *errorRow {
 
 // recognise gives an error of a replication thread its reason. It goes by the
 // number: messages are written in the language that the server is set to.
-func recognise(engine string, at place, errno int, message string) string {
+func recognise(engine string, at place, errno int, message string) ID {
 	reason := ReasonUnrecognised
 	if row := rowOfError(engine, at, errno, message); row != nil {
 		reason = row.reason
 	}
-	if !AboutFiles(reason) {
+	if !reason.Is(OfFiles) {
 		return reason // the message quotes statements, and with them the users' words
 	}
 	switch {
@@ -95,16 +95,6 @@ func recognise(engine string, at place, errno int, message string) string {
 		return ReasonResource
 	}
 	return reason
-}
-
-// AboutFiles says that the operating system may have had a word in an error.
-func AboutFiles(reason string) bool {
-	switch reason {
-	case ReasonUnrecognised, ReasonTableMissing, ReasonTablespaceMissing, ReasonTableCorrupt, ReasonPositionTable,
-		ReasonEventDamaged, ReasonRelayLog, ReasonResource:
-		return true
-	}
-	return false
 }
 
 // namedTable is a table in an error's message, which every language quotes alike.

@@ -2,7 +2,6 @@ package watchdog
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 )
 
@@ -16,7 +15,7 @@ func TestErrorTable(t *testing.T) {
 			t.Errorf("%d at the %s, %q, is there twice", r.errno, r.at, r.text)
 		}
 		lines[key] = true
-		if gravity(r.reason) < 0 || r.when == "" {
+		if !r.reason.Is(OfThread) || r.when == "" {
 			t.Errorf("%d at the %s: reason %q, %q", r.errno, r.at, r.reason, r.when)
 		}
 	}
@@ -25,7 +24,7 @@ func TestErrorTable(t *testing.T) {
 // TestDamagedLogsAreCopied: however a source words it that its log cannot be read, another
 // node's copy cures it; what it lacks itself, as memory or a key, a copy does not.
 func TestDamagedLogsAreCopied(t *testing.T) {
-	for text, want := range map[string]string{
+	for text, want := range map[string]ID{
 		"bogus data in log event": ReasonSourceDamaged, "event read from binlog did not pass crc check": ReasonSourceDamaged,
 		"I/O error reading log event": ReasonSourceDamaged, "I/O error reading the header from the binary log": ReasonSourceDamaged,
 		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source": ReasonSourceDamaged,
@@ -37,23 +36,6 @@ func TestDamagedLogsAreCopied(t *testing.T) {
 			if got := recognise(engine, receiver, errno, message); got != want {
 				t.Errorf("%s, %s: %s, want %s", engine, text, got, want)
 			}
-		}
-	}
-}
-
-// TestReasonTable: nothing that a receiver or a setting says leads to a copy, but for
-// logs that the source has no more and files of this node that are damaged.
-func TestReasonTable(t *testing.T) {
-	for i, r := range reasonTable {
-		if gravity(r.reason) != i || r.way == "" || !slices.Contains(Classes(), r.class) {
-			t.Errorf("%+v is there twice, or is not whole", r)
-		}
-		copies := slices.Contains(r.cures, RungRebuild)
-		if mayCopy := r.class.Curable() || r.class == ClassRelayLog; copies != mayCopy {
-			t.Errorf("%s is %s, and a copy may cure it: %t", r.reason, r.class, copies)
-		}
-		if n := len(r.cures); n > 0 && slices.Index(r.cures, RungRebuild) >= 0 && r.cures[n-1] != RungRebuild {
-			t.Errorf("%s: a copy is the last cure: %v", r.reason, r.cures)
 		}
 	}
 }

@@ -13,7 +13,7 @@ type ErrorText struct {
 	Engine   string // empty: both
 	Text     string // what the message holds, where the number alone does not tell
 	When     string
-	Reason   string
+	Reason   ID
 	Observed bool // brought about on a real server
 }
 
@@ -31,7 +31,7 @@ func ErrorTexts() []ErrorText {
 
 // ReasonText is what the manual says of a reason for which replication stands still.
 type ReasonText struct {
-	Reason string
+	Reason ID
 	Class  Class
 	Cures  []Rung
 	Way    string
@@ -40,8 +40,10 @@ type ReasonText struct {
 // ReasonTexts are the manual's rows, the graver the later.
 func ReasonTexts() []ReasonText {
 	var out []ReasonText
-	for _, r := range reasonTable {
-		out = append(out, ReasonText{r.reason, r.class, r.cures, r.way})
+	for _, r := range table {
+		if r.id.Is(OfThread | OfMachine) {
+			out = append(out, ReasonText{r.id, r.class, r.cures, r.way})
+		}
 	}
 	return out
 }

@@ -125,7 +125,7 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 	if f.Down != nil {
 		source = nil // as it was last seen
 	}
-	if text := cmp.Or(in.unloggedWords(primary), purgeWords(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.Diagnosis, source, now)); text != "" {
+	if text := cmp.Or(in.unloggedWords(primary), purgeWords(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.State, source, now)); text != "" {
 		out = append(out, text)
 	}
 	if f.Extensions.Err != "" {

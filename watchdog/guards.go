@@ -74,8 +74,8 @@ func (g *guards) mild() {
 	g.mode()
 	g.paused()
 	g.known()
-	d := g.in.Diagnosis
-	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(d.Since.Time)), "the fault may still clear by itself")
+	d, since := g.in.State.Turn, g.in.State.Since
+	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(since.Time)), "the fault may still clear by itself")
 	wait.Want = "until " + d.Due.String()
 	if wait.Verdict != Pass {
 		wait.Cure = passes(d.Due)
@@ -136,18 +136,15 @@ func (g *guards) attached() []string {
 }
 
 func (g *guards) fault() {
-	d, down := g.in.Diagnosis, g.in.Facts != nil && g.in.Facts.Down != nil
-	class := string(d.Class)
-	if class == "" {
-		class = "not diagnosed yet"
-	}
-	why := "a rebuild does not cure " + cmp.Or(d.Words(), class)
-	if d.Class == ClassErrant {
+	s, down := g.in.State, g.in.Facts != nil && g.in.Facts.Down != nil
+	class := cmp.Or(string(s.Cause().Class), "not diagnosed yet")
+	why := "a rebuild does not cure " + cmp.Or(s.Cause().Words(), class)
+	if s.Fault().ID == ReasonErrant {
 		why = noneErrant
 	}
 	lost := down && !g.in.Facts.known() // whether it is dead is not known, and `resilver rebuild` refuses, too
-	way := d.MachineWay()
-	if !lost && (down || d.Class == ClassUnreachable) && way == "" {
+	way := s.MachineWay()
+	if !lost && (down || s.Is(Dead)) && way == "" {
 		why = "automatic rebuild is disabled for a server that is down; run `resilver rebuild`"
 	}
 	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.Underway) || g.in.Manual || g.in.Wiped != nil, class, why)
@@ -161,8 +158,8 @@ func (g *guards) fault() {
 		g.milder(fixable, f.Milder)
 	}
 	lasted := time.Duration(0)
-	if !d.Since.IsZero() && (d.Class != ClassHealthy || d.Joins != "") { // one left behind may replicate well
-		lasted = g.now.Sub(d.Since.Time)
+	if !s.Since.IsZero() && s.Turn.Rung != RungNone {
+		lasted = g.now.Sub(s.Since.Time)
 	}
 	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may still clear by itself")
 	long.Want = seconds(g.in.Policy.BrokenFor)
@@ -196,13 +193,13 @@ func (g *guards) server() {
 	case d == nil:
 		g.pass(id, "answers")
 	case d.Dead.Open() != "":
-		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = cmp.Or(g.in.Diagnosis.MachineWay(), f.Self.Trouble.WayOut())
+		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = cmp.Or(g.in.State.MachineWay(), f.Self.Trouble.WayOut())
 		return
 	case d.Untold && !g.in.Manual && g.in.Wiped == nil:
 		g.add(id, false, d.words(), d.words()+", and its manager cannot tell a crash from a deliberate stop; run `resilver rebuild`")
 	default:
 		if dead := g.add(id, d.Dead.Text == "", d.words(), d.words()+": "+d.Dead.Text); dead.Verdict != Pass {
-			dead.Cure = cmp.Or(g.in.Diagnosis.MachineWay(), TroubleDown.WayOut())
+			dead.Cure = cmp.Or(g.in.State.MachineWay(), TroubleDown.WayOut())
 		}
 		seen = ", as last seen"
 	}
@@ -277,7 +274,9 @@ func (g *guards) keepServing() {
 
 // serving names the other nodes that are healthy and in service.
 func (g *guards) serving() []string {
-	return g.in.View.which(func(name string, n NodeView) bool { return name != g.in.View.Self && n.counts(g.in.Policy.Fresh) })
+	return g.in.View.which(func(name string, _ NodeView) bool {
+		return name != g.in.View.Self && g.in.View.StateOf(name, g.ownRole.Primary, g.in.Policy.Fresh).May(Count) == Yes
+	})
 }
 
 func orNone(list []string) string { return orText(strings.Join(list, ", ")) }

@@ -104,8 +104,8 @@ func (g *guards) primaryAlive() {
 	switch f := g.in.Facts; {
 	case f.PrimaryErr != "":
 		g.unknown(id, f.PrimaryErr)
-	case f.Primary != nil && f.Primary.Diagnosis.Reason == ReasonHalfRepaired && !g.in.Drill: // what it lacks may be nowhere but here
-		g.put(id, Fail, ReasonHalfRepaired, fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.ownRole.Primary, f.Primary.Diagnosis.Detail)).
+	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(ReasonHalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
+		g.put(id, Fail, string(ReasonHalfRepaired), fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.ownRole.Primary, f.Primary.Diagnosis.Detail)).
 			Cure = HalfRepairedPrimary(g.ownRole.Primary)
 	case f.Primary != nil:
 		o := f.Primary.Observation
@@ -121,11 +121,11 @@ func (g *guards) errant() {
 	const id = "errant"
 	f := g.in.Facts
 	set := f.errant()
-	if g.in.Diagnosis.Reason == ReasonOtherHistory && f.Errant.Open() == "" {
+	if g.in.State.Chief().ID == ReasonOtherHistory && f.Errant.Open() == "" {
 		g.pass(id, orText(set)+", given up by an operator")
 		return
 	}
-	if g.in.Diagnosis.Reason == ReasonAhead && !g.in.Manual && f.Errant.Text != "" && !writtenBy(f.Errant.Text, f.Self.ServerUUID) {
+	if g.in.State.Has(ReasonAhead) && !g.in.Manual && f.Errant.Text != "" && !writtenBy(f.Errant.Text, f.Self.ServerUUID) {
 		g.add(id, false, set, "this node has what its source lacks, and did not write it itself: the source may have lost it: "+set).
 			Cure = fmt.Sprintf("`resilver rejoin` keeps it in an archive, and has this node follow %s without it; or promote this node", g.ownRole.Primary)
 		return
@@ -179,7 +179,7 @@ func (g *guards) versions() {
 	}
 	if unproven := g.in.wantsProof(); unproven != "" {
 		guard := g.add("versions", false, value, unproven+": no drill has passed here")
-		if guard.Cure = ProvesHow; g.in.Diagnosis.Class.Curable() { // a drill wants a replica that replicates
+		if guard.Cure = ProvesHow; g.in.State.Is(NeedsCopy) { // a drill wants a replica that replicates
 			guard.Cure = "`resilver rebuild --follow` heals it now, and later faults then heal by themselves"
 		}
 		return

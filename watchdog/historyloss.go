@@ -39,10 +39,10 @@ func (l *Loss) Doubt(now string) *Doubt {
 		what += ", and lacks " + l.GTIDs
 	}
 	if l.Settled != "" {
-		return &Doubt{Class: ClassDivergent, Reason: ReasonOtherHistory, Since: l.Since,
+		return &Doubt{ID: ReasonOtherHistory, Since: l.Since,
 			Detail: fmt.Sprintf("%s; %s: this node is rebuilt", what, l.Settled)}
 	}
-	return &Doubt{Class: ClassUnknown, Reason: ReasonHistoryLost, Since: l.Since,
+	return &Doubt{ID: ReasonHistoryLost, Since: l.Since,
 		Detail: what + "; nothing is rebuilt until an operator says which data count",
 		WayOut: fmt.Sprintf("`resilver accept %s` rebuilds the others from it; to keep another node's data, promote that node first and accept it", quote.Shell(cmp.Or(now, l.Primary)))}
 }

@@ -38,8 +38,8 @@ func TestCures(t *testing.T) {
 		{"unknown number, an operator knows it", onApplier(4711, ""), map[int]Rung{4711: RungRebuild}, "[rebuild] rebuild"},
 		{"a full disk, whatever the number", onApplier(4711, "No space left on device"), map[int]Rung{4711: RungRebuild}, "[restart-threads] restart-threads"},
 	} {
-		d, _ := Diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), DiagnoseConfig{Errors: c.errors})
-		if got := fmt.Sprint(d.Cures, " ", d.cure()); got != c.want {
+		d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{Errors: c.errors})
+		if got := fmt.Sprint(d.Cures, " ", d.Rung); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -52,7 +52,7 @@ func TestClimb(t *testing.T) {
 	var story []string
 	broken := seen(onApplier(13121, ""))
 	for second := range 200 {
-		d, after := Diagnose(m, broken, PrimaryFacts{}, clock(second), DiagnoseConfig{})
+		d, after := diagnose(m, broken, PrimaryFacts{}, clock(second), Limits{})
 		m = after
 		switch {
 		case d.Rung == RungRebuild:
@@ -93,12 +93,12 @@ func TestMendedFaultsBeginAnew(t *testing.T) {
 		{"MariaDB, the same", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 5", "0-1-10"), false},
 		{"MariaDB, mended", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 9", "0-1-11"), true},
 	} {
-		first, m := Diagnose(Memory{}, c.first, PrimaryFacts{}, clock(0), DiagnoseConfig{Stable: time.Minute})
+		first, m := diagnose(Memory{}, c.first, PrimaryFacts{}, clock(0), Limits{Stable: time.Minute})
 		if !first.Since.Equal(clock(0)) {
 			t.Errorf("%s: begins at %s", c.name, first.Since)
 		}
-		_, m = Diagnose(m, seen(), PrimaryFacts{}, clock(10), DiagnoseConfig{Stable: time.Minute})
-		d, _ := Diagnose(m, c.second, PrimaryFacts{}, clock(11), DiagnoseConfig{Stable: time.Minute})
+		_, m = diagnose(m, seen(), PrimaryFacts{}, clock(10), Limits{Stable: time.Minute})
+		d, _ := diagnose(m, c.second, PrimaryFacts{}, clock(11), Limits{Stable: time.Minute})
 		if anew := d.Since.Equal(clock(11)); anew != c.anew {
 			t.Errorf("%s: since %s", c.name, d.Since)
 		}
@@ -108,15 +108,15 @@ func TestMendedFaultsBeginAnew(t *testing.T) {
 // TestNotStarted: threads that are to start with their server, and that nobody has
 // stopped, did not come up; others are left alone, also where START met an error.
 func TestNotStarted(t *testing.T) {
-	for starts, reason := range map[bool]string{true: ReasonNotStarted, false: ReasonThreadsStopped} {
+	for starts, reason := range map[bool]ID{true: ReasonNotStarted, false: ReasonThreadsStopped} {
 		obs := seen(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = starts })
-		d, m := Diagnose(Memory{}, obs, PrimaryFacts{}, clock(0), DiagnoseConfig{})
-		if d.Reason != reason || d.cure().Mild() != starts {
-			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.cure())
+		d, m := diagnose(Memory{}, obs, PrimaryFacts{}, clock(0), Limits{})
+		if d.Reason != reason || d.Rung.Mild() != starts {
+			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.Rung)
 		}
 		obs.Sources[0].Applier.Errno = 13124 // START says why
-		if d, _ = Diagnose(m, obs, PrimaryFacts{}, clock(1), DiagnoseConfig{}); d.cure().Mild() != starts {
-			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.cure())
+		if d, _ = diagnose(m, obs, PrimaryFacts{}, clock(1), Limits{}); d.Rung.Mild() != starts {
+			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.Rung)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func TestNotStarted(t *testing.T) {
 // need another cure, does not wait with it.
 func TestPostponed(t *testing.T) {
 	refused := seen(onReceiver(ThreadStopped, 1045, "This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Access denied"))
-	d, m := Diagnose(Memory{}, refused, PrimaryFacts{}, clock(0), DiagnoseConfig{})
+	d, m := diagnose(Memory{}, refused, PrimaryFacts{}, clock(0), Limits{})
 	m.Postponed(d.Reason, clock(600))
 	for _, c := range []struct {
 		name string
@@ -135,11 +135,11 @@ func TestPostponed(t *testing.T) {
 		{"the same", refused, 600},
 		{"a lock", seen(onApplier(1205, "")), 5},
 	} {
-		if d, _ := Diagnose(m, c.seen, PrimaryFacts{}, clock(10), DiagnoseConfig{}); !d.Due.Equal(clock(c.due)) {
+		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.Due.Equal(clock(c.due)) {
 			t.Errorf("%s: due %s, want second %d", c.name, d.Due, c.due)
 		}
 	}
-	if d, _ := Diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), DiagnoseConfig{}); d.Rung != RungRebuild || !d.Due.IsZero() {
+	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.Rung != RungRebuild || !d.Due.IsZero() {
 		t.Errorf("a copy is due %s, rung %s", d.Due, d.Rung)
 	}
 }
@@ -152,14 +152,14 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 		spoil         func(*Input)
 	}{
 		{"a replica", "", func(*Input) {}},
-		{"too early", "broken-long-enough ", func(in *Input) { in.Diagnosis.Due = StampOf(now.Add(time.Second)) }},
+		{"too early", "broken-long-enough ", func(in *Input) { in.State.Turn.Due = StampOf(now.Add(time.Second)) }},
 		{"observe", "mode ", func(in *Input) { in.Policy.Mode = config.ModeObserve }},
 		{"paused", "paused ", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann"}} }},
 		{"the primary is silent", "role-known not-primary ", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Minute }) }},
 		{"promoted, with its source left", "role-known not-primary ", func(in *Input) { change(in.View, "db2", func(n *NodeView) { n.Writable = true }) }},
 	} {
 		in := broken()
-		in.Diagnosis = Diagnosis{Class: ClassTransient, Reason: ReasonLockWait, Rung: RungRestart, Due: StampOf(now), Since: StampOf(now.Add(-time.Minute))}
+		in.State = inState(ReasonLockWait)
 		c.spoil(&in)
 		d := Decide(in, now)
 		if got := guardIDs(Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Rung != RungRestart {

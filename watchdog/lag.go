@@ -1,10 +1,39 @@
 package watchdog
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 )
+
+// PrimaryFacts is what is known of the primary: its own report, some seconds
+// old. Empty where there is none.
+type PrimaryFacts struct {
+	Node   string
+	Server string // its server_uuid
+	Newest string // see NewestOf
+	// Through is the source that a replica of a replica has, and SourceLag how far that is
+	// behind itself.
+	Through   string
+	SourceLag Lag
+}
+
+// primaryFacts is what the reports say of where the primary stands, and of the way to it.
+func primaryFacts(v View, s RoleVerdict) PrimaryFacts {
+	n, ok := v.Nodes[s.Primary]
+	if !ok || !n.Reachable || n.Node == v.Self {
+		return PrimaryFacts{}
+	}
+	p := PrimaryFacts{Node: n.Node, Server: n.ServerUUID, Newest: cmp.Or(n.Newest, NewestOf(n.Executed, n.ServerUUID))}
+	if source := SourceName(v, v.Self); source != n.Node {
+		p.Through = source
+		if lag := v.Nodes[source].LagSeconds; lag != nil {
+			p.SourceLag = Lag{Behind: time.Duration(*lag * float64(time.Second)), Known: true}
+		}
+	}
+	return p
+}
 
 // behind is what the primary had written, some seconds ago each, and this server has not
 // executed yet. The server's own estimate is that of its applier: 0 wherever nothing more
@@ -71,14 +100,6 @@ func (b behind) sees(p PrimaryFacts, byGTID bool, now time.Time) behind {
 	return b
 }
 
-// memoryOf is what is left of an earlier process: how far its server was behind.
-func memoryOf(seen Observation) (m Memory) {
-	if src := seen.Source(); src != nil {
-		m.behind.before = src.Lag.Behind
-	}
-	return m
-}
-
 // due says that a sight is far enough from the last one, as seen over all that is lacked.
 func (b behind) due(now time.Time) bool {
 	n := len(b.lacks)
@@ -121,7 +142,7 @@ func (f flow) follow(obs *Observation, moved bool, now time.Time) flow {
 // stalls says that the threads run, and nothing comes although the source has more. What
 // was received and not applied yet, as behind a lock or within a long transaction, is no
 // stall, nor is a source that lacks it itself. Connecting anew alone does not end one.
-func (m *Memory) stalls(obs *Observation, p PrimaryFacts, now time.Time) bool {
+func (m *faultMemory) stalls(obs *Observation, p PrimaryFacts, now time.Time) bool {
 	lag := m.behind.lag(now)
 	if p.Through != "" {
 		lag -= p.SourceLag.Behind
@@ -136,7 +157,7 @@ func (m *Memory) stalls(obs *Observation, p PrimaryFacts, now time.Time) bool {
 
 // lag is how old the data are that this server has: by its own estimate, by what the
 // primary had, and by what its source says of itself.
-func (m *Memory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
+func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 	src := obs.Source()
 	if src == nil || !src.Lag.Known {
 		return Lag{}
@@ -144,29 +165,35 @@ func (m *Memory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 	return Lag{Behind: max(src.Lag.Behind, m.behind.lag(now), p.SourceLag.Behind), Known: true}
 }
 
-// judgeLag judges a replica whose threads run.
-func (m *Memory) judgeLag(obs *Observation, p PrimaryFacts, now time.Time, cfg DiagnoseConfig) verdict {
-	limit, lag, still := cfg.MaxLag+obs.Source().Delay, m.lag(obs, p, now).Behind, now.Sub(m.flow.applied)
-	if cfg.MaxLag <= 0 {
-		return plain(ClassHealthy, "", "both threads run")
-	}
-	if m.stalls(obs, p, now) {
-		v := plain(rowOfReason(ReasonStalled).class, ReasonStalled,
-			fmt.Sprintf("both threads run, but nothing has come for %s, though its source has more", seconds(min(now.Sub(m.flow.received), m.behind.lag(now)))))
-		v.fault, v.evidence.Thread = true, string(receiver)
-		return v
-	}
-	still = min(still, lag)
-	words := fmt.Sprintf("%s behind, allowed are %s", seconds(lag), limit)
+// lagging finds the condition of a replica whose threads run, if it has one.
+func (m *faultMemory) lagging(obs *Observation, p PrimaryFacts, now time.Time, most time.Duration) []Condition {
+	limit, lag := most+obs.Source().Delay, m.lag(obs, p, now).Behind
+	still := min(now.Sub(m.flow.applied), lag)
 	switch {
+	case most <= 0:
+		return nil
+	case m.stalls(obs, p, now):
+		return []Condition{{ID: ReasonStalled, Thread: receiver, Span: min(now.Sub(m.flow.received), m.behind.lag(now))}}
 	case lag <= limit:
-		return plain(ClassHealthy, "", "both threads run")
-	case p.Through != "" && !p.SourceLag.Known:
-		return plain(ClassLagging, ReasonLag, fmt.Sprintf("%s; its source %s does not replicate, or is not heard", words, p.Through))
-	case p.SourceLag.Behind > limit:
-		return plain(ClassLagging, ReasonLag, fmt.Sprintf("%s; its source %s is %s behind itself", words, p.Through, seconds(p.SourceLag.Behind)))
+		return nil
+	case p.Through != "" && !p.SourceLag.Known, p.SourceLag.Behind > limit:
+		return []Condition{{ID: ReasonLag, Source: p.Through, Span: p.SourceLag.Behind}}
 	case still > limit && obs.pending():
-		return plain(ClassLagging, ReasonNoProgress, fmt.Sprintf("%s; it has applied nothing for %s: a long transaction, or a lock", words, seconds(still)))
+		return []Condition{{ID: ReasonNoProgress, Span: still}}
 	}
-	return plain(ClassLagging, ReasonLag, words)
+	return []Condition{{ID: ReasonLag}}
+}
+
+// lagWords say how far a replica is behind, and why where that is known.
+func lagWords(c Condition, lag time.Duration, in *Looks) string {
+	words := fmt.Sprintf("%s behind, allowed are %s", seconds(lag), in.MaxLag+in.Own.Source().Delay)
+	switch {
+	case c.ID == ReasonNoProgress:
+		return fmt.Sprintf("%s; it has applied nothing for %s: a long transaction, or a lock", words, seconds(c.Span))
+	case c.Source != "" && c.Span == 0:
+		return fmt.Sprintf("%s; its source %s does not replicate, or is not heard", words, c.Source)
+	case c.Source != "":
+		return fmt.Sprintf("%s; its source %s is %s behind itself", words, c.Source, seconds(c.Span))
+	}
+	return words
 }

@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// look is what is known at a second: of this server, and of the primary's last number.
-type look struct {
+// moment is what is known at a second: of this server, and of the primary's last number.
+type moment struct {
 	at      int
 	seen    Observation
 	primary int
 	class   Class
-	reason  string
+	reason  ID
 	lag     int
 }
 
-func (l look) facts() PrimaryFacts {
+func (l moment) facts() PrimaryFacts {
 	return PrimaryFacts{Node: "db1", Server: "u", Newest: fmt.Sprintf("u:%d", l.primary)}
 }
 
@@ -46,7 +46,7 @@ func delayed(d time.Duration) func(*Observation) {
 // TestBehind: how far a replica is behind is told by what the primary had, whatever its own
 // estimate says, and a replica that nothing reaches is told from one that has work to do.
 func TestBehind(t *testing.T) {
-	for name, story := range map[string][]look{
+	for name, story := range map[string][]moment{
 		"an idle primary": {{0, seen(), 10, ClassHealthy, "", 0}, {9999, seen(), 10, ClassHealthy, "", 0}},
 		"a replica that keeps up": {
 			{0, seen(having(10)), 11, ClassHealthy, "", 0}, {1, seen(having(11)), 12, ClassHealthy, "", 0}, {2, seen(having(12)), 13, ClassHealthy, "", 0}},
@@ -77,8 +77,8 @@ func TestBehind(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var m Memory
 			for _, s := range story {
-				var d Diagnosis
-				d, m = Diagnose(m, s.seen, s.facts(), clock(s.at), DiagnoseConfig{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
+				var d assessed
+				d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
 				if d.Class != s.class || d.Reason != s.reason || d.Lag != (Lag{time.Duration(s.lag) * time.Second, true}) {
 					t.Errorf("second %d: %s/%s, %s behind; wanted %s/%s, %d", s.at, d.Class, d.Reason, d.Lag.Behind, s.class, s.reason, s.lag)
 				}
@@ -93,7 +93,7 @@ func TestBehindThroughAReplica(t *testing.T) {
 	known := func(d time.Duration) Lag { return Lag{Behind: d, Known: true} }
 	for name, c := range map[string]struct {
 		source Lag
-		reason string
+		reason ID
 		lag    time.Duration
 		words  string
 	}{
@@ -103,12 +103,12 @@ func TestBehindThroughAReplica(t *testing.T) {
 		"what its source has is not known":    {Lag{}, ReasonLag, 40 * time.Second, "db2 does not replicate"},
 		"its source had it a few seconds ago": {known(20 * time.Second), ReasonLag, 40 * time.Second, "its source db2"},
 	} {
-		var d Diagnosis
+		var d assessed
 		var m Memory
 		for _, at := range []int{0, 40} {
-			p := look{primary: 11}.facts()
+			p := moment{primary: 11}.facts()
 			p.Through, p.SourceLag = "db2", c.source
-			d, m = Diagnose(m, seen(), p, clock(at), DiagnoseConfig{MaxLag: 10 * time.Second})
+			d, m = diagnose(m, seen(), p, clock(at), Limits{MaxLag: 10 * time.Second})
 		}
 		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.Plain, c.words) {
 			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.Plain)
@@ -164,10 +164,10 @@ func TestNewestOf(t *testing.T) {
 // TestBehindAfterARestart: a new process goes on from what the last one knew, until the
 // replica has what it lacked.
 func TestBehindAfterARestart(t *testing.T) {
-	m := memoryOf(seen(estimate(time.Minute)))
-	for _, s := range []look{{0, seen(), 11, "", "", 60}, {5, seen(), 12, "", "", 65}, {6, seen(having(11)), 12, "", "", 1}, {7, seen(having(12)), 12, "", "", 0}} {
-		var d Diagnosis
-		if d, m = Diagnose(m, s.seen, s.facts(), clock(s.at), DiagnoseConfig{}); d.Lag.Behind != time.Duration(s.lag)*time.Second {
+	m := MemoryOf(seen(estimate(time.Minute)))
+	for _, s := range []moment{{0, seen(), 11, "", "", 60}, {5, seen(), 12, "", "", 65}, {6, seen(having(11)), 12, "", "", 1}, {7, seen(having(12)), 12, "", "", 0}} {
+		var d assessed
+		if d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{}); d.Lag.Behind != time.Duration(s.lag)*time.Second {
 			t.Errorf("second %d: %s behind, want %d s", s.at, d.Lag.Behind, s.lag)
 		}
 	}
@@ -178,8 +178,8 @@ func TestStalledIsNotHurried(t *testing.T) {
 	var m Memory
 	var tries []int
 	for at := range 1000 {
-		var d Diagnosis
-		d, m = Diagnose(m, seen(), look{primary: 11}.facts(), clock(at), DiagnoseConfig{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
+		var d assessed
+		d, m = diagnose(m, seen(), moment{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
 		if d.Rung.Mild() && !d.Due.After(clock(at)) {
 			m.Tried(d.Rung, clock(at))
 			tries = append(tries, at)

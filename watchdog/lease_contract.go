@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"resilver/config/quote"
@@ -196,4 +197,18 @@ type Leases interface {
 	// Confirm returns nil once this node's copy holds all that the group had agreed on
 	// when it was asked.
 	Confirm(ctx context.Context) error
+}
+
+// Group is what of it says what a node is.
+func (l LeaseState) Group(node string) Group {
+	own := func(r Record) bool { return r.Node == node && r.Rebuilds() }
+	g := Group{Quorum: l.Quorum, Primary: l.Primary, Former: l.Former}
+	g.CameHome = slices.ContainsFunc(l.History, func(r Record) bool {
+		return own(r) && r.Outcome == Healed && r.Cause.State().WasPrimary()
+	})
+	if i := slices.IndexFunc(l.History, own); i >= 0 {
+		last := l.History[i]
+		g.HalfRewound = last.Method == MethodRewind && last.Outcome != Healed && last.Outcome != ""
+	}
+	return g
 }

@@ -73,7 +73,7 @@ func TestPrimaryIsWellDespiteItsOldSource(t *testing.T) {
 	obs.Sources[0].Receiver.Running, obs.Sources[0].Applier.Running = ThreadStopped, ThreadStopped
 	for role, want := range map[Role]Class{RolePrimary: ClassHealthy, RoleReplica: ClassStopped, RoleUnknown: ClassStopped} {
 		seen, left := obs.leading(role)
-		d, _ := Diagnose(Memory{}, seen, PrimaryFacts{}, now, DiagnoseConfig{})
+		d, _ := diagnose(Memory{}, seen, PrimaryFacts{}, now, Limits{})
 		if d.Class != want || (left != nil) != (role == RolePrimary) {
 			t.Errorf("%s: %+v, left over: %v", role, d, left)
 		}
@@ -96,7 +96,7 @@ func TestForgettingNamesTheConnection(t *testing.T) {
 func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
 	in := broken()
 	in.Policy.SystemicWindow = time.Minute
-	began := in.Diagnosis.Since
+	began := in.State.Since
 	for _, c := range []struct {
 		since, started time.Duration // before this node's fault
 		want           bool
@@ -121,7 +121,7 @@ func TestSystemicWithAWrongClock(t *testing.T) {
 			for _, rebuilt := range []bool{false, true} {
 				in := broken()
 				in.Policy.SystemicWindow = time.Minute
-				n, since := in.View.Nodes["db3"], StampOf(in.Diagnosis.Since.Add(off-apart))
+				n, since := in.View.Nodes["db3"], StampOf(in.State.Since.Add(off-apart))
 				n.Time = StampOf(now.Add(off - n.Age))
 				if rebuilt {
 					in.Lease.History = []Record{{Node: "db3", Cause: Cause{Class: ClassDivergent, Reason: ReasonRowMissing, Since: since}, Outcome: Healed}}

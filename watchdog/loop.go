@@ -3,9 +3,9 @@ package watchdog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"resilver/config"
 	"sync"
 	"time"
 )
@@ -55,8 +55,8 @@ type LoopOptions struct {
 	MayDonate bool
 	Interval  time.Duration // between probes
 	Timeout   time.Duration // of one probe
-	Policy    func() Policy // what holds now, as Diagnose
-	Diagnose  func() DiagnoseConfig
+	Policy    func() Policy // what holds now, as Limits
+	Limits    func() Limits
 	Prober    Prober
 	Cluster   Cluster
 	Leases    Leases
@@ -80,11 +80,11 @@ type LoopOptions struct {
 	// Began is when this machine was started, or the container that it is; zero: not known.
 	Began    time.Time
 	Remember func(Observation, Role)
-	Observed func(Observation, Diagnosis, Decision) // for metrics; may be nil
-	// Doubt is why this node's data are not to be trusted, nil for nothing; Log
-	// names its newest binary log. Both may be nil.
-	Doubt func() *Doubt
-	Log   func() string
+	Observed func(Observation, State, Decision) // for metrics; may be nil
+	// Doubts are what was found in this node's data; Log names its newest binary log. Both may
+	// be nil.
+	Doubts func() []Doubt
+	Log    func() string
 	// Held says that the applier stands for a moment because this sidecar repairs rows; it may
 	// be nil.
 	Held func() bool
@@ -96,7 +96,7 @@ type LoopOptions struct {
 	NoData func() bool
 	// Close closes the server to writers, and ends the sessions of those who could write; it
 	// is bounded. One that a statement has opened stays open, unless opened says that it was so
-	// before. It is called where Station.Closes says so.
+	// before. It is called where a condition Closes.
 	Close  func(ctx context.Context, opened bool) error
 	Logger *slog.Logger
 }
@@ -109,30 +109,25 @@ type Loop struct {
 	mu            sync.Mutex
 	confirmations confirmations
 	memory        Memory
-	lastSeen      Observation // the last one in which the server answered
 	obs           Observation
-	diag          Diagnosis
+	state         State
+	diag          Diagnosis   // state in words
+	lastSeen      Observation // the last one in which the server answered,
+	lastState     State       // and what it was then
 	decision      Decision
-	// catchingUp lasts from a healed rebuild until the replica is healthy.
-	catchingUp bool
-	proven     Proven
-	warned     string // of a series that is not proven, once given
-	seenEnd    Stamp
-	attempting bool
-	notBefore  time.Time
-	givenUp    int    // rebuilds in a row that ended cancelled
-	gaveUp     string // why the last of them did
-	cures      Cures
-	purged     Stamp // when the primary's logs that this node needs are purged
-	run        run
-	promotion  promotion
-	promoted   bool      // see promotion
-	waiting    time.Time // since when a donor has to be waited for; zero: none has
-	former     former
-	left       leftBehind
-	upstream   Evidence  // of a fault whose cause is upstream, by all that servers say,
-	asked      time.Time // and when they said so
-	doubt      string    // the reason of what Doubt said last: a graver fault hides it in diag
+	proven        Proven
+	warned        string // of a series that is not proven, once given
+	seenEnd       Stamp
+	attempting    bool
+	notBefore     time.Time
+	givenUp       int    // rebuilds in a row that ended cancelled
+	gaveUp        string // why the last of them did
+	cures         Cures
+	purged        Stamp     // when the primary's logs that this node needs are purged
+	waiting       time.Time // since when a donor has to be waited for; zero: none has
+	former        former
+	upstream      Condition // a fault whose cause is upstream, by all that servers say,
+	asked         time.Time // and when they said so
 }
 
 // NewLoop checks the options.
@@ -142,7 +137,7 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 		return nil, errors.New("watchdog loop: no node name")
 	case o.Interval <= 0 || o.Timeout <= 0:
 		return nil, errors.New("watchdog loop: interval and timeout must be positive")
-	case o.Policy == nil || o.Diagnose == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Curer == nil || o.Logger == nil:
+	case o.Policy == nil || o.Limits == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Curer == nil || o.Logger == nil:
 		return nil, errors.New("watchdog loop: a collaborator is missing")
 	}
 	if o.Proven == nil {
@@ -150,8 +145,12 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 	}
 	remembered := o.Remembered
 	remembered.StartedAt = time.Time{} // it may have been started anew since
-	closed := promotion{closed: remembered.Reachable && !remembered.Writable(), below: remembered.Attached}
-	return &Loop{o: o, promotion: closed, memory: memoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}, nil
+	l := &Loop{o: o, memory: MemoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}
+	l.state = State{Role: RoleUnknown}.With(Condition{ID: NotLookedAt})
+	if l.lastState = l.state; remembered.Reachable {
+		l.lastState = Shown(remembered)
+	}
+	return l, nil
 }
 
 // Run probes until ctx ends. Attempts to heal run beside it, and are waited for.
@@ -166,7 +165,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	}
 }
 
-// pass is one round: observe, diagnose, tell, decide, and perhaps act.
+// pass is one round: observe, assess, tell, decide, and perhaps act.
 func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	held := l.held()
 	probe, cancel := context.WithTimeout(ctx, l.o.Timeout)
@@ -177,14 +176,15 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	}
 	now := time.Now()
 	if held = held || l.held(); !held { // else its threads say nothing
-		l.judge(obs, now)
+		l.assess(obs, now)
 	}
 	l.o.Cluster.Publish(l.Report())
 	l.confirm(ctx, attempts)
 	l.closeFormer(ctx, attempts)
 	d := l.decideCheaply(now)
 	if l.o.Observed != nil {
-		l.o.Observed(l.Seen())
+		obs, _, last := l.Seen()
+		l.o.Observed(obs, l.State(), last)
 	}
 	if !l.due(d, now) {
 		return
@@ -204,100 +204,64 @@ func (l *Loop) noData() bool { return l.o.NoData != nil && l.o.NoData() }
 
 func (l *Loop) held() bool { return l.o.Held != nil && l.o.Held() }
 
-// judge turns an observation into the present diagnosis.
-func (l *Loop) judge(obs Observation, now time.Time) {
+// looks is all that is known beside a look at the server, but for what the loop itself remembers.
+func (l *Loop) looks(obs Observation) Looks {
+	p := l.o.Policy()
+	in := Looks{Own: obs, View: l.o.Cluster.View(), Group: l.o.Leases.State().Group(l.o.Node), Booted: l.o.Began, Limits: l.o.Limits()}
+	in.Fresh, in.Follows, in.FollowsAfter = p.Fresh, p.Follow == config.FollowAuto && !p.Observes(), p.BrokenFor
+	if l.o.Doubts != nil {
+		in.Doubts = l.o.Doubts()
+	}
+	if !obs.Reachable {
+		in.NoData, in.Wiped = l.noData(), l.o.Healer.Wiped() != nil
+	} else if obs.OfflineMode {
+		in.LeftClosed = l.o.Healer.LeftClosed(obs.Datadir)
+	}
+	return in
+}
+
+// assess turns an observation into the present state.
+func (l *Loop) assess(obs Observation, now time.Time) {
 	last := l.o.Healer.Last()
 	ended := last.Outcome != "" && last.Ended != l.seenEnd // which is written here alone
 	var proven Proven
 	if ended {
 		proven = l.o.Proven()
 	}
-	view, group, noData := l.o.Cluster.View(), l.o.Leases.State(), l.noData()
+	in := l.looks(obs)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if ended {
 		l.proven = proven
 		l.after(last, now)
 	}
-	l.run = l.run.next(&l.lastSeen, &obs, l.o.Began)
-	l.promoted = l.promotion.promoted(view, group.Former, &obs, l.o.Policy().Fresh)
-	before := l.diag
-	ownRole := RoleOf(view, l.o.Node, l.o.Policy().Fresh)
-	seen, left := obs.leading(ownRole.Role)
-	if left != nil {
-		l.memory.Fault = Stamp{}
+	in.Last = l.lastSeen
+	l.state, l.memory = Assess(l.memory, in, now)
+	if obs.Source() != nil && l.state.Lag.Known {
+		obs.Sources[0].Lag = l.state.Lag
 	}
-	l.diag, l.memory = Diagnose(l.memory, seen, primaryFacts(view, ownRole), now, l.o.Diagnose())
-	if seen.Source() != nil && l.diag.Lag.Known {
-		obs.Sources[0].Lag = l.diag.Lag
-	}
-	if left != nil {
-		l.diag.Reason = ReasonSourceLeft
-		l.diag.Plain = fmt.Sprintf("the source %s is left configured on this primary, which a restart makes replicate", left.Address())
-		l.diag.Detail, l.diag.WayOut = l.diag.Plain, left.removal(obs.Flavor)
-	}
-	l.obs, l.purged = obs, PurgedAt(view, l.o.Node, l.o.Policy().Fresh)
-	if obs.OfflineMode && l.diag.Class == ClassHealthy {
-		if id := l.o.Healer.LeftClosed(obs.Datadir); id != "" {
-			l.diag.Reason = ReasonLeftClosed
-			l.diag.Plain = fmt.Sprintf("it replicates, but rebuild %s failed and left it closed to clients", id)
-			l.diag.Detail, l.diag.WayOut = l.diag.Plain, "`resilver rebuild`, or turn offline_mode off"
-		}
-	}
-	var doubt *Doubt
-	l.doubt = ""
-	if l.o.Doubt != nil {
-		if doubt = l.o.Doubt(); doubt != nil {
-			l.doubt = doubt.Reason
-		}
-		l.diag = l.diag.doubted(doubt, ownRole.Role)
-	}
+	l.obs, l.purged = obs, PurgedAt(in.View, l.o.Node, in.Fresh)
 	if obs.Reachable {
-		station := StationOf(view, group, obs, l.past(group, now), l.o.Policy().Fresh)
-		l.diag = l.diag.former(station, obs.Flavor, l.o.Policy()).waits(l.former.waits).astray(station)
-		if l.left = l.left.at(station.Follows(), now); !l.diag.dubious() {
-			l.diag = l.diag.leftBehind(station, l.left.since, view, doubt, l.o.Policy())
-		}
-		l.remember(obs, ownRole)
-	} else if noData {
-		l.diag.Plain = "it has no data yet"
-		l.diag.Detail, l.diag.WayOut = l.diag.Plain, "`resilver status` there says what it waits for"
-	} else if w := l.o.Healer.Wiped(); w != nil {
-		l.diag.Reason, l.diag.Plain = ReasonWiped, w.Words()
-		l.diag.Detail, l.diag.WayOut = l.wiped(w)
-	} else {
-		l.diag = l.diag.unled(l.lastSeen)
+		l.remember()
 	}
-	if l.diag.Class == ClassHealthy {
-		l.catchingUp = false
-	}
+	l.diagnose(in)
 	l.settleCure(now)
-	if before.Class != l.diag.Class || before.Reason != l.diag.Reason {
-		level := slog.LevelInfo
-		if !l.diag.Class.Replicates() {
-			level = slog.LevelWarn
-		}
-		l.o.Logger.Log(context.Background(), level, "diagnosis", "class", l.diag.Class, "reason", l.diag.Reason, "detail", l.diag.Detail,
-			"was", before.Class, "since", l.diag.Since.String())
-	}
 }
 
-// wiped says what becomes of a node without data: what it waits for, if the
-// last look at it found something, and what ends that.
-func (l *Loop) wiped(w *Wiped) (detail, wayOut string) {
-	failing := cheap(l.decision.Guards)
-	if l.decision.Weighed {
-		failing = Failing(l.decision.Guards)
-	}
-	if len(failing) == 0 {
-		return w.Words() + "; it is rebuilt automatically", ""
-	}
-	return fmt.Sprintf("%s; it is rebuilt automatically once guard %s passes: %s", w.Words(), failing[0].ID, failing[0].Reason), failing[0].Cure
+// lookAgain is the state by a look of this moment, right before something is done. Nothing is kept of it.
+func (l *Loop) lookAgain(ctx context.Context) (Observation, State) {
+	in := l.looks(l.o.Prober.Observe(ctx))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	in.Last = l.lastSeen
+	s, _ := Assess(l.memory, in, time.Now())
+	return in.Own, s
 }
 
 // remember keeps what will be wanted while the server is down.
-func (l *Loop) remember(obs Observation, s RoleVerdict) {
-	l.lastSeen = obs
+func (l *Loop) remember() {
+	obs := l.obs
+	l.lastSeen, l.lastState = obs, l.state
 	if what, _ := l.proven.Lacks(&obs); what != l.warned && obs.Source() != nil { // the primary is never rebuilt
 		l.warned = what
 		if what != "" {
@@ -305,7 +269,7 @@ func (l *Loop) remember(obs Observation, s RoleVerdict) {
 		}
 	}
 	if l.o.Remember != nil {
-		l.o.Remember(obs, s.Role)
+		l.o.Remember(obs, l.state.Role)
 	}
 }
 
@@ -331,11 +295,11 @@ func (l *Loop) decideCheaply(now time.Time) Decision {
 
 func (l *Loop) input() Input {
 	l.mu.Lock()
-	diag := l.diag
+	s := l.state
 	waited := !l.waiting.IsZero() && time.Since(l.waiting) > longestWait
-	upstream := diag.Evidence == l.upstream && time.Since(l.asked) < upstreamFor
+	upstream := s.Fault().Same(l.upstream) && time.Since(l.asked) < upstreamFor
 	l.mu.Unlock()
-	return Input{Upstream: upstream, Wish: Wish{Rejoin: diag.Joins != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), Diagnosis: diag, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
+	return Input{Upstream: upstream, Wish: Wish{Rejoin: s.Turn.Follows != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
 }
 
 // Seen is the present observation, diagnosis and last decision.
@@ -345,9 +309,9 @@ func (l *Loop) Seen() (Observation, Diagnosis, Decision) {
 	return l.obs, l.diag, l.decision
 }
 
-// Joins is the primary that this node is to follow, and does not yet; empty for none.
-func (l *Loop) Joins() string {
+// State is what this node is, as of the last pass.
+func (l *Loop) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.diag.Joins
+	return l.state
 }

@@ -9,39 +9,37 @@ import (
 
 // cure tries the cure whose turn it is, where that needs no copy.
 func (l *Loop) cure(ctx context.Context, d Decision) {
-	l.mu.Lock()
-	diag := l.diag
-	l.mu.Unlock()
-	view := l.o.Cluster.View()
+	s, view := l.State(), l.o.Cluster.View()
 	source, _ := sourceOf(view, view.Nodes[l.o.Node])
-	err := l.o.Curer.Cure(ctx, diag, source.Node)
+	err := l.o.Curer.Cure(ctx, s, source.Node)
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.attempting = false
 	if errors.Is(err, ErrNotYet) {
-		l.memory.Postponed(diag.Reason, now.Add(patience(diag, now)))
+		l.memory.Postponed(s.Fault().ID, now.Add(patience(s, now)))
 		l.o.Logger.Debug("no cure is tried yet", "rung", d.Rung, "reason", err)
 		return
 	}
+	cause := s.Cause()
 	l.memory.Tried(d.Rung, now)
-	l.cures = l.cures.tried(l.o.Node, d.Rung, diag, err, now)
+	l.cures = l.cures.tried(l.o.Node, d.Rung, cause, err, now)
 	l.keepCures()
-	l.o.Logger.Info("cure tried", "rung", d.Rung, "class", diag.Class, "reason", diag.Reason, "error", err)
+	l.o.Logger.Info("cure tried", "rung", d.Rung, "class", cause.Class, "reason", cause.Reason, "error", err)
 }
 
 // patience is the pause before the next look for the cause of a fault. A login that is
 // refused may lock the account, so that it is tried more rarely.
-func patience(d Diagnosis, now time.Time) time.Duration {
-	if d.Class != ClassCredential {
+func patience(s State, now time.Time) time.Duration {
+	if !s.Fault().Is(OfLogin) {
 		return firstPause
 	}
-	return max(time.Minute, min(now.Sub(d.Since.Time), longestPause))
+	return max(time.Minute, min(now.Sub(s.Since.Time), longestPause))
 }
 
-// settleCure is called with each new diagnosis.
+// settleCure is called with each new state.
 func (l *Loop) settleCure(now time.Time) {
-	if after := l.cures.settled(l.diag, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
+	if after := l.cures.settled(l.state, l.diag.Detail, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
 		l.cures = after
 		l.keepCures()
 	}

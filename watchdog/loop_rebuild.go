@@ -54,7 +54,7 @@ func (l *Loop) attempt(ctx context.Context) {
 	}
 	l.decision, l.attempting = d, false
 	if slices.ContainsFunc(Failing(d.Guards), func(g Guard) bool { return g.ID == "not-systemic" }) {
-		l.upstream, l.asked = l.diag.Evidence, time.Now()
+		l.upstream, l.asked = l.state.Fault(), time.Now()
 	}
 	if begun || !slices.ContainsFunc(d.Donors, func(c Candidate) bool { return c.Wait }) {
 		l.waiting = time.Time{}
@@ -70,7 +70,7 @@ func (l *Loop) attempt(ctx context.Context) {
 // ready to be carried out where the decision would act.
 func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	in := l.input()
-	if in.Diagnosis.Joins != "" && !w.Rollback && !w.WipeFirst && !w.Provision {
+	if in.State.Turn.Follows != "" && !w.Rollback && !w.WipeFirst && !w.Provision {
 		w.Rejoin = true
 	}
 	if w.mildly() && !w.Rows { // mostly nothing is copied
@@ -89,7 +89,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	return d, Order{
 		Decision: d, Wish: in.Wish,
 		Primary: in.ownRole().Primary,
-		Cause:   Cause{Class: in.Diagnosis.Class, Reason: in.Diagnosis.Reason, GTID: in.Diagnosis.Evidence.GTID, Since: in.Diagnosis.Since},
+		Cause:   in.State.Cause(),
 	}
 }
 
@@ -102,7 +102,7 @@ func (l *Loop) after(last Record, now time.Time) {
 		return
 	}
 	if last.Outcome == Healed {
-		l.catchingUp, l.memory = true, Memory{}
+		l.memory.Rebuilt()
 	}
 	if last.Outcome != Cancelled && l.o.Healer.Wiped() == nil {
 		l.givenUp, l.gaveUp = 0, ""

@@ -41,8 +41,8 @@ func (r recorded) observation() Observation {
 // expected is what a fault is to be taken for at one look, by its name, or by name and
 // engine where these differ.
 type expected struct {
-	Reason string `json:"reason"`
-	Cure   Rung   `json:"cure"`
+	Reason ID   `json:"reason"`
+	Cure   Rung `json:"cure"`
 }
 
 func expectedOf(t *testing.T) map[string]expected {
@@ -68,8 +68,8 @@ func TestRecordedFaults(t *testing.T) {
 			name = r.Fault
 		}
 		met[name] = true
-		d, _ := Diagnose(Memory{}, r.observation(), PrimaryFacts{}, clock(0), DiagnoseConfig{})
-		if got := (expected{d.Reason, d.cure()}); got != all[name] {
+		d, _ := diagnose(Memory{}, r.observation(), PrimaryFacts{}, clock(0), Limits{})
+		if got := (expected{d.Reason, d.Rung}); got != all[name] {
 			t.Errorf("%s, %s %s, %s: %+v, want %+v: %s", r.Fault, r.Engine, r.Version, r.Locale, got, all[name], d.Detail)
 		}
 	}

@@ -28,8 +28,7 @@ type former struct {
 // the loop; each look begins it anew where it did not succeed.
 func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	progress := l.o.Healer.Progress()
-	obs, diag, _ := l.Seen()
-	returned := l.station(obs).Closes() != "" && (progress == nil || progress.Drill())
+	returned := l.State().Is(Closes) && (progress == nil || progress.Drill())
 	closes := l.o.Close != nil && l.o.Policy().FormerPrimary == config.FormerClose && !l.o.Policy().Observes()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -39,7 +38,7 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	}
 	l.former.looks++
 	if !closes && l.former.looks == closeLooks {
-		l.o.Logger.Warn("a former primary accepts writes", "detail", diag.Detail, "way_out", diag.WayOut)
+		l.o.Logger.Warn("a former primary accepts writes", "detail", l.diag.Detail, "way_out", l.diag.WayOut)
 	}
 	if !closes || l.former.closes || l.former.looks < closeLooks {
 		return
@@ -59,38 +58,14 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	})
 }
 
-// former is the diagnosis of a server that is to be closed beside the primary.
-func (d Diagnosis) former(s Station, flavor string, p Policy) Diagnosis {
-	if s.Closes() == "" {
-		return d
-	}
-	d.Reason, d.Plain = ReasonFormerPrimary, s.words()
-	switch d.WayOut = fmt.Sprintf("`%s` closes it", closing(flavor)); {
-	case p.FormerPrimary != config.FormerClose:
-		d.WayOut += "; `policy.former_primary: close` does that by itself"
-	case !p.Observes():
-		d.Plain += "; it is being closed to writers"
-	}
-	d.Detail = d.Plain
-	return d
-}
-
-// closing is the statement that closes a server to writers.
-func closing(flavor string) string {
-	if flavor == mariadb {
-		return "SET GLOBAL read_only=ON"
-	}
-	return "SET GLOBAL super_read_only=ON"
-}
-
 // closeNow looks once more, once this node's copy of the record is surely that of the
 // majority: one that was just started may still hold an older primary for the present one.
 func (l *Loop) closeNow(ctx context.Context) error {
 	if err := l.o.Leases.Confirm(ctx); err != nil {
 		return fmt.Errorf("ask the group who the primary is: %w", err)
 	}
-	obs := l.o.Prober.Observe(ctx)
-	primary := l.station(obs).Closes()
+	obs, s := l.lookAgain(ctx)
+	primary := s.Find(Closes).Node
 	if primary == "" {
 		return nil
 	}
@@ -98,30 +73,8 @@ func (l *Loop) closeNow(ctx context.Context) error {
 		return err
 	}
 	l.mu.Lock()
-	l.promotion = promotion{closed: true, below: obs.Attached} // it may be promoted again before the next look
+	l.memory.Closed(obs)
 	l.mu.Unlock()
 	l.o.Logger.Warn("closed a former primary that accepted writes again", "primary", primary)
 	return nil
-}
-
-// station is where this node's server stands between the roles.
-func (l *Loop) station(obs Observation) Station {
-	group := l.o.Leases.State()
-	l.mu.Lock()
-	past := l.past(group, time.Now())
-	l.mu.Unlock()
-	return StationOf(l.o.Cluster.View(), group, obs, past, l.o.Policy().Fresh)
-}
-
-func (l *Loop) past(group LeaseState, now time.Time) Past {
-	return Past{Overtaken: l.promotion.overtaken(group), Lasted: now.Sub(l.memory.Fault.Time)}
-}
-
-// waits adds why a former primary is not closed yet.
-func (d Diagnosis) waits(why string) Diagnosis {
-	if d.Reason == ReasonFormerPrimary && why != "" {
-		d.Plain += "; that has to wait"
-		d.Detail = cut(d.Plain + ": " + why)
-	}
-	return d
 }

@@ -25,6 +25,7 @@ type formerLoop struct {
 
 func (f *formerLoop) Progress() *Progress                 { return f.copying }
 func (f *formerLoop) Last() Record                        { return Record{} }
+func (f *formerLoop) LeftClosed(string) string            { return "" }
 func (f *formerLoop) Wiped() *Wiped                       { return nil }
 func (f *formerLoop) State() LeaseState                   { return f.lease }
 func (f *formerLoop) Confirm(context.Context) error       { return f.confirm }
@@ -34,7 +35,7 @@ func (f *formerLoop) Observe(context.Context) Observation { return f.obs }
 
 func (f *formerLoop) loop(p Policy) *Loop {
 	p.Fresh = broken().Policy.Fresh
-	return &Loop{o: LoopOptions{Node: "db1", Policy: fixed(p), Diagnose: fixed(DiagnoseConfig{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
+	return &Loop{o: LoopOptions{Node: "db1", Policy: fixed(p), Limits: fixed(Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
 		Close: func(context.Context, bool) error { f.closed++; return f.close() }}}
 }
 
@@ -42,7 +43,7 @@ func (f *formerLoop) loop(p Policy) *Loop {
 func (f *formerLoop) look(t *testing.T, l *Loop) Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
-	l.judge(f.obs, now)
+	l.assess(f.obs, now)
 	l.closeFormer(t.Context(), &attempts)
 	attempts.Wait()
 	_, diag, _ := l.Seen()
@@ -87,7 +88,7 @@ func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = returned()
 	l := f.loop(Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
-	l.judge(f.obs, now)
+	l.assess(f.obs, now)
 	f.obs.Opened = true
 	if err := l.closeNow(t.Context()); err != nil || f.closed > 0 {
 		t.Errorf("closed %d times, %v", f.closed, err)

@@ -19,15 +19,15 @@ func returned() (View, LeaseState, Observation) {
 func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 	fresh := broken().Policy.Fresh
 	v, l, obs := returned()
-	if got := StationOf(v, l, obs, Past{}, fresh).Closes(); got != "db2" {
+	if got := closesFor(v, l, obs, Memory{}); got != "db2" {
 		t.Fatalf("the case that all others are made of: %q", got)
 	}
-	if obs.Sources = []SourceStatus{{UUID: "uuid-db2"}}; StationOf(v, l, obs, Past{}, fresh).Closes() != "db2" {
+	if obs.Sources = []SourceStatus{{UUID: "uuid-db2"}}; closesFor(v, l, obs, Memory{}) != "db2" {
 		t.Error("one that follows the primary already, and was started again, stays open")
 	}
 	v, l, obs = returned()
 	change(v, "db3", func(n *NodeView) { n.SourceUUID = "uuid-db1" })
-	if l.Primary.By = "ann"; StationOf(v, l, obs, Past{}, fresh).Closes() != "db2" {
+	if l.Primary.By = "ann"; closesFor(v, l, obs, Memory{}) != "db2" {
 		t.Error("the replicas still follow it, an operator has named the other one, and it stays open")
 	}
 	for name, happens := range map[string]func(*NodeView){
@@ -36,12 +36,12 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 		"its only replica was stopped": func(n *NodeView) { n.Halted = true },
 	} {
 		v, l, obs := returned()
-		if change(v, "db3", happens); StationOf(v, l, obs, Past{}, fresh).Closes() != "db2" {
+		if change(v, "db3", happens); closesFor(v, l, obs, Memory{}) != "db2" {
 			t.Errorf("%s: it stays open", name)
 		}
 	}
 	v, l, obs = returned()
-	if obs.Opened = true; StationOf(v, l, obs, Past{Overtaken: true}, fresh).Closes() != "db2" {
+	if obs.Opened = true; closesFor(v, l, obs, Memory{promotion: promotion{beside: true}}) != "db2" {
 		t.Error("a statement had opened it before another took its place, and it stays open")
 	}
 	for name, but := range map[string]func(v View, l *LeaseState, obs *Observation){
@@ -85,8 +85,14 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 	} {
 		v, l, obs := returned()
 		but(v, &l, &obs)
-		if got := StationOf(v, l, obs, Past{}, fresh).Closes(); got != "" {
+		if got := closesFor(v, l, obs, Memory{}); got != "" {
 			t.Errorf("%s: it would be closed for %s", name, got)
 		}
 	}
+}
+
+// closesFor names the primary beside which a server is to be closed, empty where it is not.
+func closesFor(v View, l LeaseState, obs Observation, m Memory) string {
+	s, _ := Assess(m, Looks{Own: obs, View: v, Group: l.Group(v.Self), Limits: Limits{Fresh: broken().Policy.Fresh}}, now)
+	return s.Find(Closes).Node
 }

@@ -2,7 +2,10 @@ package watchdog
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"log/slog"
+	"resilver/config"
 	"slices"
 	"time"
 )
@@ -36,14 +39,59 @@ func refusedBy(not string, g Guard) Outlook {
 	return Outlook{Detail: cut(plain + ": " + g.Reason), Plain: plain, Cure: g.Cure}
 }
 
+// diagnose words the present state, and logs it where it is another.
+func (l *Loop) diagnose(in Looks) {
+	before, d := l.diag, Diagnose(l.state, in)
+	if w := l.o.Healer.Wiped(); w != nil && l.state.Has(ReasonWiped) {
+		d.Plain = w.Words()
+		d.Detail, d.WayOut = l.wiped(w)
+	} else if l.state.Is(Closes) {
+		l.closing(&d)
+	}
+	if l.diag = d; before.Class != d.Class || before.Reason != d.Reason {
+		level := slog.LevelInfo
+		if !l.state.Replicates() {
+			level = slog.LevelWarn
+		}
+		l.o.Logger.Log(context.Background(), level, "diagnosis", "class", d.Class, "reason", d.Reason, "detail", d.Detail, "was", before.Class, "since", d.Since.String())
+	}
+}
+
+// wiped says what becomes of a node without data: what it waits for, if the
+// last look at it found something, and what ends that.
+func (l *Loop) wiped(w *Wiped) (detail, wayOut string) {
+	failing := cheap(l.decision.Guards)
+	if l.decision.Weighed {
+		failing = Failing(l.decision.Guards)
+	}
+	if len(failing) == 0 {
+		return w.Words() + "; it is rebuilt automatically", ""
+	}
+	return fmt.Sprintf("%s; it is rebuilt automatically once guard %s passes: %s", w.Words(), failing[0].ID, failing[0].Reason), failing[0].Cure
+}
+
+// closing adds what becomes of a former primary that accepts writes.
+func (l *Loop) closing(d *Diagnosis) {
+	switch p := l.o.Policy(); {
+	case p.FormerPrimary != config.FormerClose:
+		d.WayOut += "; `policy.former_primary: close` does that by itself"
+	case !p.Observes():
+		d.Plain += "; it is being closed to writers"
+	}
+	if d.Detail = d.Plain; l.former.waits != "" {
+		d.Plain += "; that has to wait"
+		d.Detail = cut(d.Plain + ": " + l.former.waits)
+	}
+}
+
 // outlook is that of the present diagnosis and decision, of what was given up, and of
 // logs that are about to be purged.
 func (l *Loop) outlook(now time.Time) Outlook {
-	return l.prospect(now).and(cmp.Or(l.decision.Unlogged, purgeWords(l.purged, l.diag, l.obs.Source(), now)))
+	return l.prospect(now).and(cmp.Or(l.decision.Unlogged, purgeWords(l.purged, l.state, l.obs.Source(), now)))
 }
 
 func (l *Loop) prospect(now time.Time) Outlook {
-	o := outlook(l.diag, l.decision, l.o.Policy().BrokenFor)
+	o := outlook(l.state, l.diag, l.decision, l.o.Policy().BrokenFor)
 	if o == (Outlook{}) {
 		return l.proofOutlook()
 	}
@@ -58,30 +106,30 @@ const soon = "it is rebuilt in a moment"
 
 // outlook says what becomes of a node that is not well: what keeps it from being
 // rebuilt, and what ends that. It is what `status` shows of it.
-func outlook(diag Diagnosis, d Decision, brokenFor time.Duration) Outlook {
+func outlook(s State, diag Diagnosis, d Decision, brokenFor time.Duration) Outlook {
 	fault := Outlook{Detail: cut(diag.Detail), Plain: diag.Plain}
 	switch {
 	case diag.Class == "", diag.Class == ClassHealthy && diag.Reason == "":
 		return Outlook{}
 	case diag.Class == ClassLagging:
 		return fault
-	case diag.Joins != "" && diag.Rung == RungFollow:
+	case diag.Rung == RungFollow:
 		return joinOutlook(fault, diag, d)
-	case diag.dubious(), diag.Reason == ReasonWiped, diag.Reason == ReasonFormerPrimary, diag.Class == ClassHealthy:
+	case diag.OfData(), diag.Reason == ReasonWiped, diag.Reason == ReasonFormerPrimary, diag.Class == ClassHealthy:
 		fault.Cure = diag.WayOut
 		return fault
 	case slices.ContainsFunc(d.Guards, func(g Guard) bool { return g.ID == "not-primary" && g.Verdict == Fail }):
-		fault.Cure = cmp.Or(diag.MachineWay(), "mend it") + ", or make another node the primary first"
+		fault.Cure = cmp.Or(s.MachineWay(), "mend it") + ", or make another node the primary first"
 		if diag.Reason == ReasonNoSource {
 			fault.Cure = "`SET GLOBAL read_only=OFF` there, or make another node the primary"
 		}
 		return fault.and("this is the primary, which is never rebuilt")
 	case d.Rung.Mild() && diag.Rung == d.Rung: // else the decision is older, as while a cure is tried
 		return mildOutlook(fault, diag, d)
-	case d.Rung != RungRebuild && diag.cure() == RungRebuild: // the decision is older than the fault
+	case d.Rung != RungRebuild && diag.Rung == RungRebuild: // the decision is older than the fault
 		return fault
 	case d.Rung != RungRebuild:
-		fault.Cure = wayOutOf(diag)
+		fault.Cure = diag.Way()
 		return fault
 	}
 	failing := cheap(d.Guards)
@@ -110,12 +158,12 @@ func joinOutlook(fault Outlook, diag Diagnosis, d Decision) Outlook {
 	}
 	for _, g := range Failing(d.Guards) {
 		if g.ID != "broken-long-enough" {
-			no := refusedBy("it does not follow "+diag.Joins+" yet", g)
+			no := refusedBy("it does not follow "+diag.Follows+" yet", g)
 			fault.Detail, fault.Plain, fault.Cure = fault.Detail+"; "+no.Detail, fault.and(no.Plain).Plain, no.Cure
 			return fault
 		}
 	}
-	return fault.and(fmt.Sprintf("it follows %s by itself from %s on", diag.Joins, diag.Due))
+	return fault.and(fmt.Sprintf("it follows %s by itself from %s on", diag.Follows, diag.Due))
 }
 
 // mildOutlook says when the next cure without a copy is tried, or why not.

@@ -39,10 +39,12 @@ func TestPlainQuotesNobody(t *testing.T) {
 		return strings.Contains(o.Plain+o.Cure, "bob") || strings.Contains(o.Cure, "rm -rf")
 	}
 	told := 0
-	look := func(what string, in Input) {
+	look := func(what string, in Input, obs Observation) {
 		t.Helper()
-		for _, d := range []Decision{{}, Decide(in, now), {Rung: in.Diagnosis.Rung, Guards: []Guard{{ID: "paused", Verdict: Fail, Reason: said}}}} {
-			o := outlook(in.Diagnosis, d, time.Minute)
+		seen := once(obs)
+		in.State = seen.State
+		for _, d := range []Decision{{}, Decide(in, now), {Rung: seen.Rung, Guards: []Guard{{ID: "paused", Verdict: Fail, Reason: said}}}} {
+			o := outlook(seen.State, seen.Diagnosis, d, time.Minute)
 			if strings.Contains(o.Detail, "bob") {
 				told++
 			}
@@ -64,22 +66,19 @@ func TestPlainQuotesNobody(t *testing.T) {
 			if obs.Sources[0].Applier = failed; e.Thread == string(receiver) {
 				obs.Sources[0].Receiver = failed
 			}
-			in.Diagnosis, _ = Diagnose(Memory{}, obs, PrimaryFacts{}, now, DiagnoseConfig{})
-			look(e.Reason, in)
+			look(string(e.Reason), in, obs)
 		}
 	}
 	for _, trouble := range []Trouble{TroubleDown, TroubleHung, TroubleDenied, TroubleFull, TroubleOther} {
-		in := broken()
-		in.Diagnosis, _ = Diagnose(Memory{}, Observation{Err: said, Trouble: trouble}, PrimaryFacts{}, now, DiagnoseConfig{})
-		look(string(trouble), in)
+		look(string(trouble), broken(), Observation{Err: said, Trouble: trouble})
 	}
 	for _, a := range []Answer{{Asked: true, Text: said}, {Asked: true, Err: said}} {
 		in := broken()
 		answers(reflect.ValueOf(in.Facts).Elem(), a)
 		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = said, Breaker{Open: true, Reason: said}, []Pause{{By: said, Reason: said}}
-		look("facts", in)
+		look("facts", in, seen(onApplier(1032, said)))
 	}
-	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, diag: broken().Diagnosis, decision: Decide(broken(), now), gaveUp: said, notBefore: now.Add(time.Minute)}
+	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, diag: worded(broken().State, ""), decision: Decide(broken(), now), gaveUp: said, notBefore: now.Add(time.Minute)}
 	if o := l.outlook(now); quotes(o) || !strings.Contains(o.Detail, "bob") {
 		t.Errorf("given up: %+v", o)
 	}

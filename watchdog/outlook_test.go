@@ -9,54 +9,72 @@ import (
 // line is an outlook as a terminal shows it.
 func (o Outlook) line() string { return strings.TrimSuffix(o.Detail+" -> "+o.Cure, " -> ") }
 
+// worded is a diagnosis of a state, with that detail.
+func worded(s State, detail string) Diagnosis {
+	c := s.Cause()
+	return Diagnosis{Class: c.Class, Reason: c.Reason, Detail: detail, Since: s.Since, Turn: s.Turn}
+}
+
 // TestOutlook: `status` says in one line why a node that is not well is not being
 // rebuilt, and what ends that.
 func TestOutlook(t *testing.T) {
+	var detail, way string
+	is := func(in *Input, id ID, words string) { in.State, detail = inState(id), words }
+	dies := func(in *Input, last Observation) {
+		d, _ := assess(Memory{}, Looks{Own: seen(down), Last: last}, now)
+		in.State, detail, way = d.State, "refused", d.WayOut
+	}
 	for _, c := range []struct {
 		name  string
 		spoil func(*Input)
 		want  string
 	}{
 		{"nothing in the way", func(*Input) {}, "it is rebuilt in a moment"},
-		{"healthy", func(in *Input) { in.Diagnosis = Diagnosis{Class: ClassHealthy, Detail: "both threads run"} }, ""},
-		{"lagging", func(in *Input) { in.Diagnosis = Diagnosis{Class: ClassLagging, Detail: "behind"} }, "behind"},
-		{"too early", func(in *Input) { in.Diagnosis.Since = StampOf(now) }, "it is rebuilt at " + StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
+		{"healthy", func(in *Input) { is(in, "", "both threads run") }, ""},
+		{"lagging", func(in *Input) { is(in, ReasonLag, "behind") }, "behind"},
+		{"too early", func(in *Input) { in.State.Since = StampOf(now) }, "it is rebuilt at " + StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
 		{"too early, and a guard", func(in *Input) {
-			in.Diagnosis.Since, in.Lease.Breaker = StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
+			in.State.Since, in.Lease.Breaker = StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
 		}, "not rebuilt: breaker: "},
 		{"a guard", func(in *Input) { in.Lease.Breaker = Breaker{Open: true, Reason: "db3 failed"} }, "not rebuilt: breaker: "},
 		{"its way out", func(in *Input) { in.Lease.Breaker = Breaker{Open: true, Reason: "db3 failed"} }, " -> read `resilver history`, then `resilver ack`"},
 		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "(and 1 more, see `resilver plan` there)"},
 		{"no copy cures it", func(in *Input) {
-			in.Diagnosis = Diagnosis{Class: ClassStopped, Reason: ReasonThreadsStopped, Detail: "both threads are stopped without an error"}
+			is(in, ReasonThreadsStopped, "both threads are stopped without an error")
 		}, "both threads are stopped without an error -> `START REPLICA` lets it go on"},
 		{"it recovers", func(in *Input) {
-			in.Diagnosis = Diagnosis{Class: ClassUnknown, Reason: ReasonRecovering, Detail: "threads run again"}
+			is(in, ReasonRecovering, "threads run again")
 		}, "threads run again -> passes by itself"},
 		{"a dead primary", func(in *Input) {
 			in.View.Self = "db1"
-			in.Diagnosis = Diagnosis{Class: ClassUnreachable, Reason: ReasonServerDown, Detail: "connection refused"}
+			is(in, ReasonServerDown, "connection refused")
 		}, "connection refused; this is the primary, which is never rebuilt -> mend it"},
 		{"a closed primary", func(in *Input) {
-			in.View.Self, in.Diagnosis = "db1", Diagnosis{Class: ClassUnknown, Reason: ReasonNoSource, Detail: "read-only"}
+			in.View.Self = "db1"
+			is(in, ReasonNoSource, "read-only")
 		}, "this is the primary, which is never rebuilt -> `SET GLOBAL read_only=OFF` there"},
 		{"a former primary, by an older record", func(in *Input) {
-			in.View.Self, in.Diagnosis = "db1", Diagnosis{Class: ClassUnknown, Reason: ReasonFormerPrimary, Detail: "closed", WayOut: "join"}
+			is(in, ReasonFormerPrimary, "closed")
+			in.View.Self, in.State.Turn, way = "db1", Turn{Rung: RungWait}, "join"
 		}, "closed -> join"},
 		{"a dead former primary", func(in *Input) {
 			change(in.View, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
-			in.Diagnosis = Diagnosis{Class: ClassUnreachable, Reason: ReasonServerDown, Detail: "refused"}.unled(Observation{Reachable: true})
+			dies(in, Observation{Reachable: true})
 		}, "refused -> start mysqld; where it does not come up, initialise an empty server"},
 		{"a dead replica", func(in *Input) {
-			in.Diagnosis = Diagnosis{Class: ClassUnreachable, Reason: ReasonServerDown, Detail: "refused"}.unled(replicaObservation())
+			dies(in, replicaObservation())
 		}, "refused -> start mysqld; where it does not come up, `resilver rebuild`"},
 		{"no room", func(in *Input) {
-			in.Diagnosis = Diagnosis{Class: ClassResource, Reason: ReasonResource, Detail: "disk full"}
+			is(in, ReasonResource, "disk full")
+			in.State.Turn = Turn{Rung: RungWait}
 		}, "disk full -> free some room"},
 	} {
 		in := broken()
+		detail, way = "", ""
 		c.spoil(&in)
-		got := outlook(in.Diagnosis, Decide(in, now), in.Policy.BrokenFor).line()
+		diag := worded(in.State, detail)
+		diag.WayOut = way
+		got := outlook(in.State, diag, Decide(in, now), in.Policy.BrokenFor).line()
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
@@ -66,17 +84,16 @@ func TestOutlook(t *testing.T) {
 // TestOutlookOfWhatIsTriedAgain: the threads are started again, and somebody has to mend the
 // cause all the same, unless a copy follows.
 func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
-	for reason, want := range map[string]string{
+	for reason, want := range map[ID]string{
 		ReasonAccessDenied: "mend the replication account at the source", ReasonStalled: "see what the source's error log says",
 		ReasonInterrupted: "", ReasonRelayLog: "",
 	} {
 		in := broken()
-		row := rowOfReason(reason)
-		in.Diagnosis = Diagnosis{Class: row.class, Reason: reason, Detail: "it fails", Cures: row.cures, Rung: RungRestart, Since: in.Diagnosis.Since}
-		d := Decide(in, now)
-		got := outlook(in.Diagnosis, d, in.Policy.BrokenFor)
-		if !strings.Contains(got.Detail, "replication is started again") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || in.Diagnosis.Cure(d.Rung) != got.Cure {
-			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, in.Diagnosis.Cure(d.Rung), want)
+		in.State = inState(reason)
+		d, diag := Decide(in, now), worded(in.State, "it fails")
+		got := outlook(in.State, diag, d, in.Policy.BrokenFor)
+		if !strings.Contains(got.Detail, "replication is started again") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || diag.Cure(d.Rung) != got.Cure {
+			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, diag.Cure(d.Rung), want)
 		}
 	}
 }
@@ -84,8 +101,8 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 // TestOutlookWhileACureIsTried: the decision is still that of the fault, and says nothing
 // of threads that run again.
 func TestOutlookWhileACureIsTried(t *testing.T) {
-	diag := Diagnosis{Class: ClassUnknown, Reason: ReasonRecovering, Detail: "threads run again"}
-	if got := outlook(diag, Decision{Rung: RungRefetch}, time.Minute).line(); got != "threads run again -> passes by itself" {
+	s := inState(ReasonRecovering)
+	if got := outlook(s, worded(s, "threads run again"), Decision{Rung: RungRefetch}, time.Minute).line(); got != "threads run again -> passes by itself" {
 		t.Error(got)
 	}
 }
@@ -93,9 +110,8 @@ func TestOutlookWhileACureIsTried(t *testing.T) {
 // TestOutlookBeforeTheFirstDecision: a fault that is to be rebuilt is not said to need
 // mending by hand before anything was decided.
 func TestOutlookBeforeTheFirstDecision(t *testing.T) {
-	diag := broken().Diagnosis
-	diag.Detail = "a row is missing"
-	if got := outlook(diag, Decision{Rung: RungNone}, time.Minute).line(); got != "a row is missing" {
+	s := broken().State
+	if got := outlook(s, worded(s, "a row is missing"), Decision{Rung: RungNone}, time.Minute).line(); got != "a row is missing" {
 		t.Error(got)
 	}
 }
@@ -119,7 +135,7 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
-	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, diag: broken().Diagnosis, decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
+	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, diag: worded(broken().State, ""), decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
 	if got, want := l.outlook(now).line(), "it is tried again at "+StampOf(l.notBefore).String()+": the last rebuild was given up: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

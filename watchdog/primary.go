@@ -40,7 +40,7 @@ func NextPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
 		}
 		return nil
 	}
-	next := v.which(func(_ string, n NodeView) bool { return betweens[v.opened(n, fresh)].done == records })
+	next := v.which(func(_ string, n NodeView) bool { return v.opened(n, fresh) == Heir })
 	if len(next) != 1 {
 		return nil
 	}
@@ -118,8 +118,12 @@ func (v View) primaryServes(fresh time.Duration) bool {
 // unseen says that a server does not answer its sidecar, which says nothing of its clients:
 // it has no connection left, refuses the account, or is slow for a moment.
 func (n *NodeView) unseen(fresh time.Duration) bool {
-	hangs := n.Reason == ReasonNoAnswer || n.Class == ClassResource // a file system is known to be why
-	return n.Fresh(fresh) && !n.Reachable && (n.Class == ClassUnknown || hangs) && (!hangs || n.Time.Sub(n.Since.Time) < fresh)
+	if !n.Fresh(fresh) || n.Reachable {
+		return false
+	}
+	s := n.told()
+	hangs := s.Has(ReasonNoAnswer) || s.Is(OfMachine)
+	return !s.Is(Dead) && (!hangs || n.Time.Sub(n.Since.Time) < fresh)
 }
 
 // followersNow are the servers that answer and replicate from n by what they say now.
@@ -132,7 +136,8 @@ func (v View) followersNow(n NodeView, fresh time.Duration) []string {
 // feeds says that a replica goes on by what n sends it.
 func (v View) feeds(n NodeView, fresh time.Duration) bool {
 	return slices.ContainsFunc(v.followersNow(n, fresh), func(name string) bool {
-		return v.Nodes[name].Class.Replicates()
+		follower := v.Nodes[name]
+		return follower.told().Replicates()
 	})
 }
 
@@ -144,7 +149,7 @@ const heirAfter = 20 * time.Second
 // goneFor is for how long the primary has been down, or its machine gone, as far as is known.
 func (v View) goneFor(was NodeView, fresh time.Duration) time.Duration {
 	since, now := was.Gone, v.Nodes[v.Self].Time // both by this node's clock
-	if was.Alive && was.Fresh(fresh) && was.Class == ClassUnreachable {
+	if was.Alive && was.Fresh(fresh) && was.told().Is(Dead) {
 		since, now = was.Since, was.Time // both by its own
 	}
 	if since.IsZero() {

@@ -69,21 +69,14 @@ func (l *Loop) confirmed() bool {
 	return l.confirmations.once
 }
 
-// outdated says why the record does not count for who wants to write, though it names this
-// node; empty: it does.
-func (l *Loop) outdated(v View, group LeaseState) string {
+// outdated are the conditions in which the record does not count for who wants to write, though it
+// names this node.
+func (l *Loop) outdated(v View, group LeaseState) []Condition {
 	switch {
 	case group.Refused != "":
-		return "this node was removed from the cluster"
+		return []Condition{{ID: Removed}}
 	case !l.confirmed():
-		return "mysqld was started, and no majority of the sidecars has said since that it is still the primary"
-	case l.run.opened.IsZero() && l.run.away() && l.obs.At.Sub(l.run.started) < justBack:
-		fresh, away := l.o.Policy().Fresh, l.obs.At.Sub(l.run.before) // one that was open before is no new primary
-		if opened := v.which(func(name string, n NodeView) bool {
-			return name != l.o.Node && v.promoted(n, fresh) && n.Open > 0 && n.ago(n.Open) <= away
-		}); len(opened) > 0 {
-			return "mysqld has just come back, and a statement has opened " + opened[0] + ", which may be the primary now"
-		}
+		return []Condition{{ID: Unconfirmed}}
 	}
-	return ""
+	return l.memory.CameBack(v, l.obs.At, l.o.Policy().Fresh)
 }

@@ -19,7 +19,7 @@ func (f *formerLoop) answers(t *testing.T, l *Loop) string {
 	t.Helper()
 	var attempts sync.WaitGroup
 	f.obs.At = time.Now()
-	l.judge(f.obs, now)
+	l.assess(f.obs, now)
 	l.confirm(t.Context(), &attempts)
 	attempts.Wait()
 	s := l.Serving()
@@ -41,7 +41,7 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 	if no := f.answers(t, l); !strings.Contains(no, "no majority") {
 		t.Errorf("and mysqld is started: %q", no)
 	}
-	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Diagnose: l.o.Diagnose,
+	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Limits: l.o.Limits,
 		Gatherer: struct{ Gatherer }{}, Curer: struct{ Curer }{}, Confirmed: now, Remembered: Observation{At: now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}})
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 	} {
 		f, l := primaryLoop()
 		f.answers(t, l)
-		l.judge(Observation{At: time.Now(), Trouble: TroubleDown}, now)
+		l.assess(Observation{At: time.Now(), Trouble: TroubleDown}, now)
 		f.obs.StartedAt = time.Now().Add(5 * time.Second)
 		promote(f.view, "db2")
 		change(f.view, "db2", func(n *NodeView) { n.Open = 1e-9 })

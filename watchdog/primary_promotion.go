@@ -9,15 +9,19 @@ import (
 // that each node's report says so, and NextPrimary goes by the reports. It tells a server that is being promoted from others that a statement has opened: one
 // whose place another has taken meanwhile, and a replica that is looked after.
 type promotion struct {
-	closed bool     // it was seen closed, or replicating, since it last was the primary
-	below  []string // who replicated from it then
-	open   bool     // it accepted writes at the last look, and no other had taken its place
-	beside bool     // it has accepted writes since before another took its place
+	closed   bool     // it was seen closed, or replicating, since it last was the primary
+	below    []string // who replicated from it then
+	open     bool     // it accepted writes at the last look, and no other had taken its place
+	beside   bool     // it has accepted writes since before another took its place
+	promoted bool     // at the last look a statement had opened it to make it the primary
 }
 
-// promoted says that a statement has opened the server to make it the primary. former are
-// the ids of those that were that before.
-func (r *promotion) promoted(v View, former []string, obs *Observation, fresh time.Duration) bool {
+// follow goes on with a look. former are the ids of the servers that were the primary before.
+func (r *promotion) follow(v View, former []string, obs *Observation, fresh time.Duration) {
+	r.promoted = r.promotes(v, former, obs, fresh)
+}
+
+func (r *promotion) promotes(v View, former []string, obs *Observation, fresh time.Duration) bool {
 	is, was := v.Primary != nil && v.Primary.Server == obs.ServerUUID, slices.Contains(former, obs.ServerUUID)
 	if obs.Writable() && was && r.open {
 		r.closed, r.beside = false, true
@@ -41,7 +45,7 @@ func (r *promotion) promoted(v View, former []string, obs *Observation, fresh ti
 
 // overtaken says that a server which a statement has opened is not being promoted: another has
 // taken its place since, or an operator has named that one.
-func (r *promotion) overtaken(l LeaseState) bool {
+func (r *promotion) overtaken(l Group) bool {
 	return r.beside || !r.closed && l.Primary != nil && l.Primary.By != ""
 }
 

@@ -23,12 +23,12 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 	} {
 		var r promotion
 		v, former := agreed(), []string{"uuid-db1"}
-		r.promoted(v, nil, &open, time.Minute)
+		r.promotes(v, nil, &open, time.Minute)
 		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
 		for _, obs := range c.since {
-			r.promoted(v, former, &obs, time.Minute)
+			r.promotes(v, former, &obs, time.Minute)
 		}
-		if got := r.promoted(v, former, &open, time.Minute); got != c.want {
+		if got := r.promotes(v, former, &open, time.Minute); got != c.want {
 			t.Errorf("%s: promoted is %t", name, got)
 		}
 	}
@@ -55,13 +55,13 @@ func TestOvertaken(t *testing.T) {
 		v := agreed()
 		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2", By: c.by}
 		for _, obs := range c.before {
-			r.promoted(v, nil, &obs, time.Minute)
+			r.promotes(v, nil, &obs, time.Minute)
 		}
 		promoted := false
 		for _, obs := range c.since {
-			promoted = r.promoted(v, former, &obs, time.Minute)
+			promoted = r.promotes(v, former, &obs, time.Minute)
 		}
-		if got := r.overtaken(LeaseState{Primary: v.Primary}); got != c.want || got && promoted {
+		if got := r.overtaken(Group{Primary: v.Primary}); got != c.want || got && promoted {
 			t.Errorf("%s: overtaken %t, promoted %t", name, got, promoted)
 		}
 	}
@@ -74,13 +74,13 @@ func TestPromotionOutlivesTheSidecar(t *testing.T) {
 		f.lease.Former = []string{"uuid-db1"}
 		promote(f.view, "db2")
 		f.view.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
-		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.o.Logger, Policy: old.o.Policy, Diagnose: old.o.Diagnose,
+		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.o.Logger, Policy: old.o.Policy, Limits: old.o.Limits,
 			Gatherer: struct{ Gatherer }{}, Curer: struct{ Curer }{}, Remembered: Observation{At: now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		f.obs.Opened = true
-		if l.judge(f.obs, now); l.Report().Promoted != closed {
+		if l.assess(f.obs, now); l.Report().Promoted != closed {
 			t.Errorf("closed when it was last seen: %t, promoted: %t", closed, !closed)
 		}
 	}

@@ -25,8 +25,8 @@ func attachTo(v View, name, source string) {
 	})
 }
 
-// unanswered is a server that its sidecar cannot ask.
-func unanswered(v View, name, why string, since time.Duration) {
+// silence makes a server one that its sidecar cannot ask.
+func silence(v View, name string, why ID, since time.Duration) {
 	change(v, name, func(n *NodeView) {
 		n.Reachable, n.Writable, n.Promoted, n.Class, n.Reason, n.Time, n.Since = false, false, false, ClassUnknown, why, StampOf(now), StampOf(now.Add(-since))
 	})
@@ -121,20 +121,20 @@ func TestNextPrimary(t *testing.T) {
 		"a replica is opened, and the primary is slow for a moment": {func(v View) {
 			lose(v, "db3")
 			promote(v, "db2")
-			unanswered(v, "db1", ReasonNoAnswer, time.Second)
+			silence(v, "db1", ReasonNoAnswer, time.Second)
 		}, ""},
 		"or full for an hour": {func(v View) {
 			lose(v, "db3")
 			promote(v, "db2")
-			unanswered(v, "db1", ReasonServerFull, time.Hour)
+			silence(v, "db1", ReasonServerFull, time.Hour)
 		}, ""},
 		"the primary hangs": {func(v View) {
-			unanswered(v, "db1", ReasonNoAnswer, time.Minute)
+			silence(v, "db1", ReasonNoAnswer, time.Minute)
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
 		"a full one is left": {func(v View) {
-			unanswered(v, "db1", ReasonServerFull, time.Hour)
+			silence(v, "db1", ReasonServerFull, time.Hour)
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
@@ -310,7 +310,7 @@ func TestReplicaThatIsLookedAfter(t *testing.T) {
 		want    bool
 	}{
 		"looked after":                   {func(View, *Observation) {}, false},
-		"the primary is slow meanwhile":  {func(v View, _ *Observation) { unanswered(v, "db1", ReasonNoAnswer, time.Second) }, false},
+		"the primary is slow meanwhile":  {func(v View, _ *Observation) { silence(v, "db1", ReasonNoAnswer, time.Second) }, false},
 		"the primary dies":               {func(v View, _ *Observation) { lose(v, "db1") }, true},
 		"the primary is closed":          {func(v View, _ *Observation) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, true},
 		"its source is removed":          {func(_ View, obs *Observation) { obs.Sources = nil }, true},
@@ -319,10 +319,10 @@ func TestReplicaThatIsLookedAfter(t *testing.T) {
 		v, r := agreed(), promotion{}
 		attachTo(v, "db3", "db2")
 		obs := Observation{Reachable: true, ServerUUID: "uuid-db2", ReadOnly: true, Sources: make([]SourceStatus, 1), Attached: []string{"uuid-db3"}}
-		r.promoted(v, nil, &obs, fresh)
+		r.promotes(v, nil, &obs, fresh)
 		obs.ReadOnly, obs.Opened = false, true
 		c.happens(v, &obs)
-		if got := r.promoted(v, nil, &obs, fresh); got != c.want {
+		if got := r.promotes(v, nil, &obs, fresh); got != c.want {
 			t.Errorf("%s: promoted is %t", name, got)
 		}
 	}

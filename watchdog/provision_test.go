@@ -13,7 +13,7 @@ import (
 // fresh one is, and an operator who wants it to be a replica.
 func provisioning() Input {
 	in := broken()
-	in.Diagnosis = Diagnosis{Class: ClassHealthy}
+	in.State = inState("")
 	in.Manual, in.Provision = true, true
 	in.Facts.Provision = Provision{UserObjects: none}
 	self := &in.Facts.Self
@@ -22,7 +22,7 @@ func provisioning() Input {
 	in.Facts.Errant, in.Facts.Local = none, Local{}
 	change(in.View, "db2", func(n *NodeView) {
 		n.Channels, n.SourceAddress, n.SourceUUID, n.Writable = 0, "", "", true
-		n.Health, n.Class = HealthHealthy, ClassHealthy
+		n.Health, n.Class, n.Reason = HealthHealthy, ClassHealthy, ""
 	})
 	return in
 }

@@ -34,8 +34,8 @@ func (r *Record) WayOn() string { return "`resilver history " + quote.Shell(r.ID
 
 // Cause is why a rebuild was begun.
 type Cause struct {
-	Class  Class  `json:"class"`
-	Reason string `json:"reason"`
+	Class  Class `json:"class"`
+	Reason ID    `json:"reason"`
 	// GTID is the transaction the replica failed at, where there is one: the
 	// same error at the same GTID after a rebuild opens the breaker.
 	GTID string `json:"gtid,omitempty"`

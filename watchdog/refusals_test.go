@@ -36,10 +36,10 @@ func refusals() []refusal {
 			change(in.View, "db3", func(n *NodeView) { n.Alive = false })
 		}, ""},
 		{"replica attached", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-x"} }, "no-replicas-attached"},
-		{"credential", func(in *Input) { in.Diagnosis.Class = ClassCredential }, "fixable-by-rebuild"},
+		{"configuration", func(in *Input) { in.State = inState(ReasonConfiguration) }, "fixable-by-rebuild"},
 		{"a copy for nothing", func(in *Input) { in.Facts.Milder = AnswerOf("a temporary table", nil) }, "fixable-by-rebuild"},
 		{"perhaps for nothing", func(in *Input) { in.Facts.Milder = AnswerOf("", errors.New("no answer")) }, "fixable-by-rebuild"},
-		{"just broken", func(in *Input) { in.Diagnosis.Since = StampOf(now.Add(-time.Second)) }, "broken-long-enough"},
+		{"just broken", func(in *Input) { in.State.Since = StampOf(now.Add(-time.Second)) }, "broken-long-enough"},
 		{"systemic", func(in *Input) {
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
 		}, "not-systemic"},
@@ -67,18 +67,18 @@ func refusals() []refusal {
 		{"systemic, by rows that are as the primary's already", func(in *Input) { // as after a lost one was brought back there
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
 			in.Facts.Self.Sources[0].AutoPosition = true
-			in.Diagnosis.Reason, in.Facts.AlreadyHasRows, in.Facts.Repair = ReasonDuplicateKey, true, AnswerOf("", nil)
+			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = inState(ReasonDuplicateKey), true, AnswerOf("", nil)
 		}, ""},
 		{"systemic, by such rows, which cannot be repaired", func(in *Input) {
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
-			in.Diagnosis.Reason, in.Facts.AlreadyHasRows, in.Facts.Repair = ReasonDuplicateKey, true, AnswerOf("a trigger", nil)
+			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = inState(ReasonDuplicateKey), true, AnswerOf("a trigger", nil)
 		}, "not-systemic"},
 		{"systemic, by other rows", func(in *Input) {
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
-			in.Diagnosis.Reason = ReasonDuplicateKey
+			in.State = inState(ReasonDuplicateKey)
 		}, "not-systemic"},
 		{"purged twice is no system", func(in *Input) {
-			in.Diagnosis.Class = ClassPurged
+			in.State = inState(ReasonPurged)
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassPurged, StampOf(now) })
 		}, ""},
 		{"two channels", func(in *Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, SourceStatus{}) }, "single-source"},
@@ -90,7 +90,7 @@ func refusals() []refusal {
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"no other node left", func(in *Input) {
 			in.Policy.KeepServing = 2
-			change(in.View, "db3", func(n *NodeView) { n.Health = HealthLagging })
+			change(in.View, "db3", func(n *NodeView) { n.Class, n.Reason = ClassLagging, ReasonLag })
 		}, "keep-serving"},
 		{"node budget", func(in *Input) {
 			in.Lease.Attempts = attemptsOf(
@@ -148,7 +148,7 @@ func refusals() []refusal {
 			change(in.View, "db3", func(n *NodeView) { n.Offline = true })
 		}, "keep-serving"},
 		{"systemic does not pass with time", func(in *Input) {
-			in.Diagnosis.Since = StampOf(now.Add(-3 * time.Hour))
+			in.State.Conditions[0].Since = StampOf(now.Add(-3 * time.Hour))
 			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-3*time.Hour+time.Minute)) })
 		}, "not-systemic"},
 		{"an old divergence of another node", func(in *Input) {
@@ -174,15 +174,15 @@ func refusals() []refusal {
 		{"dead, by policy", dead, "fixable-by-rebuild"},
 		{"dead by policy, its class still the one of a moment ago", func(in *Input) {
 			dead(in)
-			in.Diagnosis.Class = ClassDivergent
+			in.State = inState(ReasonRowMissing)
 		}, "fixable-by-rebuild"},
 		{"died under the copy", func(in *Input) {
 			dead(in)
-			in.Diagnosis.Class, in.Underway = ClassDivergent, true
+			in.State, in.Underway = inState(ReasonRowMissing), true
 		}, ""},
 		{"died under the copy, or was stopped on purpose", func(in *Input) {
 			dead(in)
-			in.Diagnosis.Class, in.Underway, in.Facts.Down.Untold = ClassDivergent, true, true
+			in.State, in.Underway, in.Facts.Down.Untold = inState(ReasonRowMissing), true, true
 		}, "server"},
 		{"dead, and its manager cannot tell why, but an operator asked", func(in *Input) {
 			dead(in)

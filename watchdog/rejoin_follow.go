@@ -7,19 +7,18 @@ import (
 
 // joinsStill looks once more: somebody may have stopped replication, or opened the server.
 func (l *Loop) joinsStill(ctx context.Context) bool {
-	return l.station(l.o.Prober.Observe(ctx)).Follows() != ""
+	_, s := l.lookAgain(ctx)
+	return s.Turn.Follows != ""
 }
 
 // Follow has this node follow the primary, as was decided with all facts.
 func (l *Loop) Follow(ctx context.Context, o Order) error {
-	l.mu.Lock()
-	diag := l.diag // the next look may find the server between two sources
-	l.mu.Unlock()
+	cause := l.State().Cause() // the next look may find the server between two sources
 	err := l.o.Curer.Follow(ctx, o.Primary)
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cures = l.cures.tried(l.o.Node, RungFollow, diag, err, now)
+	l.cures = l.cures.tried(l.o.Node, RungFollow, cause, err, now)
 	l.cures[0].Trigger, l.cures[0].By = o.Trigger, o.By
 	l.keepCures()
 	if err != nil {

@@ -81,7 +81,7 @@ func TestWhoFollowsThePrimary(t *testing.T) {
 	} {
 		v, l, obs := homecoming()
 		c.but(v, &l, &obs)
-		if got := StationOf(v, l, obs, Past{Lasted: time.Minute}, broken().Policy.Fresh).Follows(); (got == "db2") != c.follows || got != "" && got != "db2" {
+		if got := leftFor(time.Minute, v, l, obs, true).Turn.Follows; (got == "db2") != c.follows || got != "" && got != "db2" {
 			t.Errorf("%s: it follows %q", name, got)
 		}
 	}
@@ -98,7 +98,7 @@ func TestTheMildestWayBack(t *testing.T) {
 		refused string // the guards
 	}{
 		"nothing of its own":       {func(*Input) {}, RungFollow, false, ""},
-		"too early":                {func(in *Input) { in.Diagnosis.Due = StampOf(now.Add(time.Minute)) }, RungFollow, false, "broken-long-enough"},
+		"too early":                {func(in *Input) { in.State.Turn.Due = StampOf(now.Add(time.Minute)) }, RungFollow, false, "broken-long-enough"},
 		"paused":                   {func(in *Input) { in.Lease.Pauses = []Pause{{By: "eve"}} }, RungFollow, false, "paused"},
 		"observe":                  {func(in *Input) { in.Policy.Mode = config.ModeObserve }, RungFollow, false, "mode"},
 		"it accepts writes":        {func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Writable = true }) }, RungFollow, false, "role-known not-primary"},
@@ -117,7 +117,7 @@ func TestTheMildestWayBack(t *testing.T) {
 			in.Facts.Self.Flavor, in.Facts.Self.VersionNumber = "mysql", 80042
 		}, RungRebuild, true, "versions"},
 		"by an operator": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Manual, in.Archive, in.Diagnosis.Due = some, config.ErrantArchive, true, true, StampOf(now.Add(time.Minute))
+			in.Facts.Errant, in.Policy.Errant, in.Manual, in.Archive, in.State.Turn.Due = some, config.ErrantArchive, true, true, StampOf(now.Add(time.Minute))
 		}, RungRebuild, true, ""},
 		"an operator wants a copy": {func(in *Input) { in.Manual = true }, RungRebuild, false, ""},
 		"they cannot be taken back": {func(in *Input) {
@@ -132,10 +132,10 @@ func TestTheMildestWayBack(t *testing.T) {
 			in.Lease.History = []Record{{ID: "r", Node: "db1", Method: MethodRewind, Outcome: Cancelled, Untouched: true, Ended: StampOf(now.Add(-24 * time.Hour))}}
 		}, RungRebuild, true, ""},
 		"what the source may have lost": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Diagnosis.Reason = Answer{Asked: true, Text: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, ReasonAhead
+			in.Facts.Errant, in.Policy.Errant, in.State = Answer{Asked: true, Text: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, in.State.With(Condition{ID: ReasonAhead})
 		}, RungRebuild, true, "errant"},
 		"only its own, ahead of its source": {func(in *Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Diagnosis.Reason = some, config.ErrantArchive, ReasonAhead
+			in.Facts.Errant, in.Policy.Errant, in.State = some, config.ErrantArchive, in.State.With(Condition{ID: ReasonAhead})
 		}, RungRebuild, true, ""},
 		"only without data":        {func(in *Input) { in.Facts.Strays = Strays{GTIDs: "uuid-db1:101", Harmless: true} }, RungRebuild, true, ""},
 		"no room, and none needed": {func(in *Input) { in.Facts.Errant, in.Policy.Errant, in.Facts.Free = some, config.ErrantArchive, 0 }, RungRebuild, true, ""},
@@ -157,7 +157,7 @@ func TestTheMildestWayBack(t *testing.T) {
 		in.Facts.Rejoin = Rejoining{Lacks: none, Crash: none, Undo: none}
 		in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
 		in.Policy.Follow = config.FollowAuto
-		in.Diagnosis = Diagnosis{Class: ClassUnknown}.leftBehind(Station{Is: Closed, Primary: "db2"}, StampOf(now.Add(-2*time.Minute)), in.View, nil, in.Policy)
+		in.State = leftFor(2*time.Minute, in.View, in.Lease, obs, true)
 		c.but(&in)
 		d := Decide(in, now)
 		if refused := strings.TrimSpace(guardIDs(Failing(d.Guards))); d.Rung != c.rung || d.Rewinds != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
@@ -173,15 +173,21 @@ func TestTheMildestWayBack(t *testing.T) {
 
 // TestReplicasBelowGoFirst: else they would be left in a chain behind a former primary.
 func TestReplicasBelowGoFirst(t *testing.T) {
-	v, _, _ := homecoming()
-	p, s := Policy{Policy: config.Policy{BrokenFor: time.Minute, Follow: config.FollowAuto}, Fresh: time.Minute}, Station{Is: Closed, Primary: "db2"}
-	alone := Diagnosis{}.leftBehind(s, StampOf(now), v, nil, p)
+	v, l, obs := homecoming()
+	alone := leftFor(0, v, l, obs, true).Turn
 	attachTo(v, "db3", "db1")
-	if d := (Diagnosis{}).leftBehind(s, StampOf(now), v, nil, p); !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
+	if d := leftFor(0, v, l, obs, true).Turn; !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
 		t.Errorf("alone at %s, with a replica at %s", alone.Due, d.Due)
 	}
-	p.Follow = config.FollowNever
-	if d := (Diagnosis{}).leftBehind(s, StampOf(now), v, nil, p); d.cure() != RungWait {
-		t.Error("it follows by itself though the policy is never")
+	if d := leftFor(0, v, l, obs, false).Turn; d.Rung != RungWait || d.Follows != "db2" {
+		t.Errorf("the policy is never: %+v", d)
 	}
+}
+
+// leftFor is the state of a server that has been seen so for a while.
+func leftFor(lasted time.Duration, v View, l LeaseState, obs Observation, follows bool) State {
+	in := Looks{Own: obs, View: v, Group: l.Group(v.Self), Limits: Limits{Fresh: broken().Policy.Fresh, Follows: follows, FollowsAfter: time.Minute}}
+	_, m := Assess(Memory{}, in, now.Add(-lasted))
+	s, _ := Assess(m, in, now)
+	return s
 }

@@ -2,14 +2,11 @@ package watchdog
 
 import "slices"
 
-// ofRows are the reasons of faults that lie in single rows.
-var ofRows = []string{ReasonRowMissing, ReasonDuplicateKey}
-
 // repairs says whether rows are repaired before anything is copied, and for a fault of
 // rows why not. An operator who asks for a rebuild gets a copy.
 func (in Input) repairs() (yes bool, whyNot string) {
 	f := in.Facts
-	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !slices.Contains(ofRows, in.Diagnosis.Reason) || !f.Repair.Asked {
+	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !in.State.Chief().Is(OfRows) || !f.Repair.Asked {
 		return false, ""
 	}
 	source := f.Self.Source()

@@ -1,26 +1,28 @@
 package watchdog
 
 import (
-	"cmp"
 	"time"
 )
 
 // Report is what a sidecar tells the others of its node, by gossip: short,
 // and only a hint. Nothing that destroys data rests on it alone.
 type Report struct {
-	Node       string   `json:"node"`
-	Seq        uint64   `json:"seq"` // grows with each report of one incarnation
-	Time       Stamp    `json:"time"`
-	Zone       string   `json:"zone,omitempty"`
-	Health     Health   `json:"health"`
-	Class      Class    `json:"class"`
-	Reason     string   `json:"reason,omitempty"`
-	Doubt      string   `json:"doubt,omitempty"` // see Serving.Doubt; earlier releases do not tell it
-	Since      Stamp    `json:"since"`
-	FaultGTID  string   `json:"fault_gtid,omitempty"`
-	LagSeconds *float64 `json:"lag"`
-	Version    string   `json:"version,omitempty"`
-	Flavor     string   `json:"flavor,omitempty"`
+	Node   string `json:"node"`
+	Seq    uint64 `json:"seq"` // grows with each report of one incarnation
+	Time   Stamp  `json:"time"`
+	Zone   string `json:"zone,omitempty"`
+	Health Health `json:"health"`
+	Class  Class  `json:"class"`
+	Reason ID     `json:"reason,omitempty"`
+	// Conditions are all that it is in, but for what Progress tells. Earlier releases go by Class
+	// and Reason, and by Doubt: what keeps its data from leading, where Reason tells of another thing.
+	Conditions []Condition `json:"is,omitempty"`
+	Doubt      ID          `json:"doubt,omitempty"`
+	Since      Stamp       `json:"since"`
+	FaultGTID  string      `json:"fault_gtid,omitempty"`
+	LagSeconds *float64    `json:"lag"`
+	Version    string      `json:"version,omitempty"`
+	Flavor     string      `json:"flavor,omitempty"`
 	Outlook
 
 	SQLAddress string `json:"sql,omitempty"` // host:port of its mysqld
@@ -57,9 +59,7 @@ type Report struct {
 	NoData bool `json:"no_data,omitempty"`
 }
 
-// Report is what this node tells the others now. A server that does not answer
-// keeps the source it was last seen with, so that it still counts as a replica;
-// but it is not reachable, and not writable.
+// Report is what this node tells the others now.
 func (l *Loop) Report() Report {
 	progress, log := l.o.Healer.Progress(), ""
 	if l.o.Log != nil {
@@ -77,45 +77,40 @@ func (l *Loop) Report() Report {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seq++
-	obs := l.obs
-	known := obs
-	if !obs.Reachable {
-		known = l.lastSeen
-	}
-	r := Report{
-		Node: l.o.Node, Seq: l.seq, Time: StampOf(time.Now()), Zone: l.o.Zone,
-		Health: l.health(progress), Class: l.diag.Class, Reason: l.diag.Reason, Doubt: doubtOf(l.doubt, known.Source()), Since: l.diag.Since,
-		FaultGTID: l.diag.Evidence.GTID, LagSeconds: l.diag.Lag.Seconds(),
-		Version: known.Version, Flavor: known.Flavor, SQLAddress: known.Address, ServerUUID: known.ServerUUID,
-		Channels: len(known.Sources), Writable: obs.Writable(), Promoted: l.promoted, Offline: obs.OfflineMode, Reachable: obs.Reachable,
-		MayDonate: l.o.MayDonate, Executed: obs.Executed, Progress: progress, Log: log, Purges: purges,
-		NoData: noData && !obs.Reachable,
-	}
-	if obs.Reachable {
-		l.run.tell(&r, r.Time.Time)
-	}
+	r := l.memory.Report(l.state, progress, l.obs, l.lastSeen, time.Now())
+	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
+	r.Log, r.Purges, r.NoData = log, purges, noData && !r.Reachable
 	if progress == nil {
 		r.Outlook = l.outlook(time.Now())
 	}
-	if src := known.Source(); src != nil {
-		r.SourceAddress, r.SourceUUID, r.Channel, r.Halted = src.Address(), src.UUID, src.Channel, obs.Reachable && src.Halted()
+	if r.Channels == 1 {
 		r.RowsProven = proven
 	}
 	return r
 }
 
-// primaryFacts is what the reports say of where the primary stands, and of the way to it.
-func primaryFacts(v View, s RoleVerdict) PrimaryFacts {
-	n, ok := v.Nodes[s.Primary]
-	if !ok || !n.Reachable || n.Node == v.Self {
-		return PrimaryFacts{}
+// Report tells the others of a state, and of the look that it was made of. A server that does not
+// answer keeps the source that it was last seen with, so that it still counts as a replica; but it
+// is not reachable, and not writable.
+func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now time.Time) Report {
+	known, cause := obs, s.Cause()
+	if !obs.Reachable {
+		known = last
 	}
-	p := PrimaryFacts{Node: n.Node, Server: n.ServerUUID, Newest: cmp.Or(n.Newest, NewestOf(n.Executed, n.ServerUUID))}
-	if source := SourceName(v, v.Self); source != n.Node {
-		p.Through = source
-		if lag := v.Nodes[source].LagSeconds; lag != nil {
-			p.SourceLag = Lag{Behind: time.Duration(*lag * float64(time.Second)), Known: true}
-		}
+	r := Report{
+		Time: StampOf(now), Health: s.During(progress).Health(), Class: cause.Class, Reason: cause.Reason, Doubt: s.Flaw().ID, Since: s.Since,
+		FaultGTID: cause.GTID, LagSeconds: s.Lag.Seconds(), Progress: progress,
+		Version: known.Version, Flavor: known.Flavor, SQLAddress: known.Address, ServerUUID: known.ServerUUID, Channels: len(known.Sources),
+		Writable: obs.Writable(), Promoted: m.promotion.promoted, Offline: obs.OfflineMode, Reachable: obs.Reachable, Executed: obs.Executed,
 	}
-	return p
+	for _, c := range s.Conditions { // its arguments change at each look, and may quote rows
+		r.Conditions = append(r.Conditions, Condition{ID: c.ID, Since: c.Since})
+	}
+	if obs.Reachable {
+		m.run.tell(&r, r.Time.Time)
+	}
+	if src := known.Source(); src != nil {
+		r.SourceAddress, r.SourceUUID, r.Channel, r.Halted = src.Address(), src.UUID, src.Channel, obs.Reachable && src.Halted()
+	}
+	return r
 }

@@ -66,11 +66,11 @@ func PurgedAt(v View, node string, fresh time.Duration) Stamp {
 	return primary.Purges[node]
 }
 
-// purgeWords say what follows from that for a node with this diagnosis and source;
+// purgeWords say what follows from that for a node in this state, with this source;
 // nothing where it has come to it already. A node that still receives has what it
 // lacks in its relay logs.
-func purgeWords(at Stamp, diag Diagnosis, src *SourceStatus, now time.Time) string {
-	if at.IsZero() || diag.Class == ClassPurged {
+func purgeWords(at Stamp, s State, src *SourceStatus, now time.Time) string {
+	if at.IsZero() || s.Purged() {
 		return ""
 	}
 	what, then := "the primary's binary logs that it needs", "a whole copy is due"

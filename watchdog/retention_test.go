@@ -56,21 +56,21 @@ func TestPurgesAreTold(t *testing.T) {
 	const needs, due = "the primary's binary logs that it needs ", ": a whole copy is due"
 	at := StampOf(now.Add(3*time.Hour + time.Minute))
 	for name, c := range map[string]struct {
-		at    Stamp
-		class Class
-		runs  Thread
-		want  string
+		at   Stamp
+		is   ID
+		runs Thread
+		want string
 	}{
-		"in time":      {at, ClassStopped, ThreadStopped, needs + "are purged at " + at.String() + ", in 3h" + due + " then"},
-		"late":         {StampOf(now.Add(-time.Second)), ClassStopped, ThreadStopped, needs + "may be purged any moment" + due + " then"},
-		"too late":     {StampOf(time.Unix(0, 0)), ClassStopped, ThreadStopped, needs + "are purged already" + due},
-		"known by now": {StampOf(time.Unix(0, 0)), ClassPurged, ThreadStopped, ""},
-		"it still receives": {at, ClassLagging, ThreadRunning, "the primary's binary logs of what it has yet to apply are purged at " + at.String() +
+		"in time":      {at, ReasonThreadsStopped, ThreadStopped, needs + "are purged at " + at.String() + ", in 3h" + due + " then"},
+		"late":         {StampOf(now.Add(-time.Second)), ReasonThreadsStopped, ThreadStopped, needs + "may be purged any moment" + due + " then"},
+		"too late":     {StampOf(time.Unix(0, 0)), ReasonThreadsStopped, ThreadStopped, needs + "are purged already" + due},
+		"known by now": {StampOf(time.Unix(0, 0)), ReasonPurged, ThreadStopped, ""},
+		"it still receives": {at, ReasonLag, ThreadRunning, "the primary's binary logs of what it has yet to apply are purged at " + at.String() +
 			", in 3h: if it must receive that anew, a whole copy is due then"},
-		"nothing": {Stamp{}, ClassStopped, ThreadStopped, ""},
+		"nothing": {Stamp{}, ReasonThreadsStopped, ThreadStopped, ""},
 	} {
 		in := broken()
-		in.Diagnosis = Diagnosis{Class: c.class}
+		in.State = inState(c.is)
 		in.Facts.Self.Sources[0].Receiver.Running = c.runs
 		change(in.View, "db1", func(n *NodeView) {
 			if !c.at.IsZero() {
@@ -80,7 +80,7 @@ func TestPurgesAreTold(t *testing.T) {
 		if got := strings.Join(Decide(in, now).Warnings, "|"); got != c.want {
 			t.Errorf("%s: plan warns %q, want %q", name, got, c.want)
 		}
-		l := &Loop{o: LoopOptions{Policy: fixed(in.Policy)}, diag: in.Diagnosis, obs: in.Facts.Self, purged: PurgedAt(in.View, "db2", in.Policy.Fresh)}
+		l := &Loop{o: LoopOptions{Policy: fixed(in.Policy)}, state: in.State, diag: worded(in.State, ""), obs: in.Facts.Self, purged: PurgedAt(in.View, "db2", in.Policy.Fresh)}
 		if got := l.outlook(now).Detail; !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}

@@ -25,7 +25,7 @@ func TestRollbackGuards(t *testing.T) {
 		want  string
 	}{
 		{"as it is", func(*Input) {}, ""},
-		{"healthy", func(in *Input) { in.Diagnosis = Diagnosis{Class: ClassHealthy} }, ""},
+		{"healthy", func(in *Input) { in.State = inState("") }, ""},
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, ""},
 		{"budgets", func(in *Input) { in.Policy.Budget, in.Policy.Cooldown = config.Budget{}, 0 }, ""},
 		{"no donor, no room", func(in *Input) { in.Facts.Donors, in.Facts.Free = nil, 0 }, ""},

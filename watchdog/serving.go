@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,13 +18,9 @@ type Serving struct {
 	Fresh       time.Duration // how old Observation may be
 	MaxLag      time.Duration // verify.max_lag
 	Observation Observation   // see Loop.Serving
-	Trouble     Trouble       // why the server did not answer since
-	Diagnosis   Diagnosis
-	Doubt       string // a reason to doubt its data, also where the source is away and Diagnosis says so
-	Progress    *Progress
+	State       State
 	OwnRole     RoleVerdict
-	Unconfirmed string // why this node may be the primary no more, whatever is recorded here
-	view        View
+	View        View
 }
 
 // Serving judges by the last look at which the server answered, unless it is down. A
@@ -37,18 +34,29 @@ func (l *Loop) Serving() Serving {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := Serving{
-		Node: l.o.Node, Now: time.Now(), Fresh: l.o.Policy().Fresh, MaxLag: l.o.Diagnose().MaxLag,
-		Observation: l.obs, Trouble: l.obs.Trouble, Diagnosis: l.diag, Progress: progress, view: view,
+	s := Serving{Node: l.o.Node, Now: time.Now(), Fresh: l.o.Policy().Fresh, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
+	if l.state.Is(Unanswered) && !l.state.Is(Dead) {
+		s.Observation, s.State = l.lastSeen, l.lastState
 	}
 	if recorded {
-		s.Unconfirmed = l.outdated(view, group)
+		s.State = s.State.With(l.outdated(view, group)...)
 	}
-	if s.Trouble != TroubleNone && s.Trouble != TroubleDown {
-		s.Observation = l.lastSeen
+	return s.Asked(l.obs.Trouble, progress)
+}
+
+// Asked completes it by what has come about since the last pass; trouble is why the server has not
+// answered since the look that it goes by.
+func (s Serving) Asked(trouble Trouble, progress *Progress) Serving {
+	s.OwnRole = roleForWriters(s.View, s.Node, s.Fresh, s.Observation.Writable())
+	s.State.Role = s.OwnRole.Role
+	s.State = s.State.During(progress)
+	if trouble == TroubleFull {
+		s.State = s.State.With(Condition{ID: Crowded})
 	}
-	s.Doubt = doubtOf(l.doubt, s.Observation.Source())
-	s.OwnRole = roleForWriters(view, l.o.Node, s.Fresh, s.Observation.Writable())
+	// With any other trouble it does answer, if not what it was asked.
+	if s.Observation.Reachable && s.age() > s.Fresh && (trouble == TroubleNone || trouble == TroubleHung) {
+		s.State = s.State.With(Condition{ID: LookOutdated, Span: s.age()})
+	}
 	return s
 }
 
@@ -75,39 +83,21 @@ func (v View) isLeaf(n NodeView) bool {
 
 // NotPrimary says why writes should not be sent here; empty: they may.
 func (s *Serving) NotPrimary() string {
-	closed := s.closed()
-	switch {
-	case closed != "":
-		return closed
-	case s.OwnRole.Role != RolePrimary:
-		return "not the primary: " + s.OwnRole.Why
-	case !s.Observation.Writable():
-		return "the primary, but read-only"
+	if no := s.State.WhyNot(Write); no != "" || s.State.Role == RolePrimary {
+		return no
 	}
-	return s.Unconfirmed
+	return "not the primary: " + s.OwnRole.Why
 }
 
 // NotReplica says why reads should not be sent here, if they may be as old as
 // limit; empty: they may.
 func (s *Serving) NotReplica(limit time.Duration) string {
-	if closed := s.closed(); closed != "" {
-		return closed
-	}
-	if s.OwnRole.Role == RolePrimary || len(s.Observation.Sources) == 0 {
-		return "not a replica"
-	}
-	if s.Observation.Full() || s.Trouble == TroubleFull { // a primary stays: no other node takes its writes
-		return "no client gets in: it has as many connections as it may (max_connections)"
-	}
-	if f := FlawOf(s.Diagnosis.Reason); !f.MayServe() { // its threads may run
-		return fmt.Sprintf("it %s (%s)", f.Words, s.Diagnosis.Reason)
-	}
-	for _, src := range s.Observation.Sources {
-		if src.Applier.Running != ThreadRunning || !receives(s.Observation.Flavor, &src) {
-			return "replication does not run: " + s.Diagnosis.Words()
-		}
+	if no := s.State.WhyNot(Read); no != "" {
+		return no
 	}
 	switch lag := s.Lag(); {
+	case s.State.Role == RolePrimary || len(s.Observation.Sources) == 0:
+		return "not a replica"
 	case !lag.Known:
 		return "how far it is behind is not known"
 	case lag.Behind > limit:
@@ -122,12 +112,10 @@ func (s *Serving) NotCandidate(limit time.Duration) string {
 	if no := s.NotReplica(limit); no != "" {
 		return no
 	}
-	if p := s.Progress; p != nil && !p.Drill() { // its rows, or all of its data, are about to be replaced
-		return fmt.Sprintf("being rebuilt: %s, step %s", p.Trigger, p.Step)
+	if no := s.State.WhyNot(Lead); no != "" {
+		return no + ": `resilver status` names what ends that"
 	}
-	switch flaw, better := s.Flaw(), s.better(limit); {
-	case !FlawOf(s.doubted()).MayStepIn():
-		return flaw + ": `resilver status` names what ends that"
+	switch flaw, better := s.State.WhyNot(Prefer), s.better(limit); {
 	case flaw != "" && better != "":
 		return fmt.Sprintf("%s: make %s the primary", flaw, better)
 	case s.lacksIt():
@@ -139,60 +127,35 @@ func (s *Serving) NotCandidate(limit time.Duration) string {
 // Flaw says what is wrong with this replica's data, which would be everybody's if it became
 // the primary; empty: nothing that is known.
 func (s *Serving) Flaw() string {
-	if f := FlawOf(s.doubted()); !f.MayLead() {
-		return fmt.Sprintf("it %s (%s)", f.Words, s.doubted())
+	if c := s.State.Flaw(); c.ID != "" {
+		return s.State.Says(c)
 	}
 	return ""
-}
-
-// doubted is the reason why its data should not lead, if there is one.
-func (s *Serving) doubted() string {
-	if !FlawOf(s.Diagnosis.Reason).MayLead() {
-		return s.Diagnosis.Reason
-	}
-	return s.Doubt
 }
 
 // lacksIt says that the source is there, and has what this replica is known to lack: then nobody
 // has to take its place before that is mended.
 func (s *Serving) lacksIt() bool {
-	src := s.Observation.Source()
-	return src != nil && src.Receiver.Running == ThreadRunning && slices.Contains([]string{ReasonRowsDiffer, ReasonObjectsMissing}, s.doubted())
+	return s.State.Flaw().Is(OfData) && s.Observation.Source() != nil && s.receiver().ID == ""
 }
 
-// better names the other replicas whose data may lead, empty where there is none.
+// receiver is the fault of the receiver, as long as it has lasted.
+func (s *Serving) receiver() Condition {
+	return s.State.first(func(c Condition) bool { return c.Thread == receiver && c.ID != ReasonStalled })
+}
+
+// better names the other replicas that would not refuse to become the primary, by all that they
+// tell of themselves: two that leave it to each other would end all writes. Without binary logs
+// nobody could follow one.
 func (s *Serving) better(limit time.Duration) string {
-	others := s.view.which(func(name string, n NodeView) bool {
-		_, follows := sourceOf(s.view, n)
-		return name != s.Node && follows && RoleOf(s.view, name, s.Fresh).Role != RolePrimary && n.takesOver(s.Fresh, limit)
+	others := s.View.which(func(name string, n NodeView) bool {
+		if _, follows := sourceOf(s.View, n); name == s.Node || !follows || n.Log == "" {
+			return false
+		}
+		other := s.View.StateOf(name, "", s.Fresh)
+		return other.Role != RolePrimary && other.May(Read|Lead|Prefer) == Yes && other.Lag.Behind <= limit
 	})
 	return strings.Join(others, " or ")
-}
-
-// takesOver says that a replica would not refuse to become the primary, by all that it tells
-// of itself: two that leave it to each other would end all writes. Without binary logs nobody
-// could follow it.
-func (n *NodeView) takesOver(fresh, limit time.Duration) bool {
-	sourceAway := slices.Contains([]string{ReasonSourceUnreachable, ReasonConnecting, ReasonTooManyConnections, ReasonRecovering}, n.Reason)
-	switch {
-	case !n.Fresh(fresh), !n.Reachable, n.Offline, n.Log == "", n.Progress != nil && !n.Progress.Drill():
-		return false
-	case !n.Class.Replicates() && !sourceAway, n.LagSeconds != nil && *n.LagSeconds > limit.Seconds():
-		return false
-	}
-	return FlawOf(n.Reason).MayLead() && FlawOf(n.Doubt).MayLead()
-}
-
-// receives says that the receiver runs, or would if its source were there: after some
-// attempts MySQL's gives up.
-func receives(flavor string, src *SourceStatus) bool {
-	switch src.Receiver.Running {
-	case ThreadRunning, ThreadConnecting:
-		return true
-	case ThreadStopped:
-		return judgeThread(flavor, receiver, &src.Receiver).class == ClassTransient
-	}
-	return false
 }
 
 // Lag is how old what a client reads here may be. While the source is away, all
@@ -209,7 +172,7 @@ func (s *Serving) Lag() Lag {
 			if !lag.Known { // what waits to be applied counts, too, and MariaDB does not tell it then
 				lag = Lag{Behind: src.Delay, Known: true}
 			}
-			if since := s.Diagnosis.Since; !since.IsZero() {
+			if since := cmp.Or(s.receiver().Since, s.State.Since); !since.IsZero() {
 				lag.Behind = max(lag.Behind, s.Now.Sub(since.Time))
 			}
 		}
@@ -222,24 +185,6 @@ func (s *Serving) Lag() Lag {
 }
 
 func (s *Serving) age() time.Duration { return s.Now.Sub(s.Observation.At) }
-
-// closed says why no client should be sent here, whatever the node's role is.
-func (s *Serving) closed() string {
-	answers := s.Trouble != TroubleNone && s.Trouble != TroubleDown && s.Trouble != TroubleHung // if not what it was asked
-	switch {
-	case s.Observation.At.IsZero():
-		return "mysqld was not looked at yet"
-	case !s.Observation.Reachable:
-		return "mysqld does not answer"
-	case s.age() > s.Fresh && !answers:
-		return "mysqld has not answered for " + s.age().Round(time.Second).String()
-	case s.Observation.OfflineMode:
-		return "closed to clients (offline_mode)"
-	case s.Progress != nil && s.Progress.Leaving():
-		return fmt.Sprintf("being exchanged for a new copy: %s, step %s", s.Progress.Trigger, s.Progress.Step)
-	}
-	return ""
-}
 
 // Leaving says that the server is about to be ended, or is not verified yet: from the
 // rehearsal on, so that load balancers have the time to send their clients elsewhere.

@@ -1,6 +1,8 @@
 package watchdog
 
 import (
+	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,33 +10,35 @@ import (
 
 // TestServing: what a load balancer is told of a node in each state.
 func TestServing(t *testing.T) {
-	replica := func(change func(*Serving)) Serving {
-		s := Serving{
-			Node: "db2", Now: clock(60), Fresh: 8 * time.Second, MaxLag: 10 * time.Second, Observation: seen(),
-			Diagnosis: Diagnosis{Class: ClassHealthy}, OwnRole: RoleVerdict{Role: RoleReplica, Primary: "db1", Why: "replicates from db1"},
-		}
-		s.Observation.At = clock(59)
-		if change != nil {
-			change(&s)
-		}
-		return s
+	type asked struct {
+		Observation Observation
+		Doubts      []Doubt
+		Progress    *Progress
+		since       time.Duration // it has been seen so
+		beside      bool          // another node accepts writes
 	}
-	primary := func(change func(*Serving)) Serving {
-		return replica(func(s *Serving) {
-			s.OwnRole = RoleVerdict{Role: RolePrimary, Primary: "db2"}
-			s.Observation.Sources, s.Observation.ReadOnly, s.Observation.SuperReadOnly = nil, false, false
-			if change != nil {
-				change(s)
+	serving := func(node string, change func(*asked)) Serving {
+		a := asked{Observation: pairOf(node, nil).obs}
+		if change != nil {
+			change(&a)
+		}
+		l := pairOf(node, func(nodes map[string]NodeView) {
+			if a.beside {
+				nodes["db3"] = NodeView{Alive: true, Heard: true, Report: Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
+		l.o.Doubts, l.o.Healer = fixed(a.Doubts), &formerLoop{copying: a.Progress}
+		l.assess(a.Observation, time.Now().Add(-a.since))
+		return l.Serving()
 	}
-	step := func(trigger string, step Step, waits string) func(*Serving) {
-		return func(s *Serving) { s.Progress = &Progress{Trigger: trigger, Step: step, Waits: waits} }
+	replica := func(change func(*asked)) Serving { return serving("db2", change) }
+	primary := func(change func(*asked)) Serving { return serving("db1", change) }
+	step := func(trigger string, step Step, waits string) func(*asked) {
+		return func(s *asked) { s.Progress = &Progress{Trigger: trigger, Step: step, Waits: waits} }
 	}
-	away := func(for_ time.Duration) func(*Serving) {
-		return func(s *Serving) {
-			s.Observation.Sources[0].Receiver.Running, s.Observation.Sources[0].Lag = ThreadConnecting, Lag{}
-			s.Diagnosis = Diagnosis{Class: ClassTransient, Reason: ReasonConnecting, Since: StampOf(s.Now.Add(-for_))}
+	away := func(since time.Duration) func(*asked) {
+		return func(s *asked) {
+			s.Observation.Sources[0].Receiver.Running, s.Observation.Sources[0].Lag, s.since = ThreadConnecting, Lag{}, since
 		}
 	}
 	const yes = ""
@@ -44,31 +48,31 @@ func TestServing(t *testing.T) {
 	}{
 		"a healthy replica":            {replica(nil), yes, "not the primary: replicates from db1"},
 		"the primary":                  {primary(nil), "not a replica", yes},
-		"a primary that is read-only":  {primary(func(s *Serving) { s.Observation.ReadOnly = true }), "not a replica", "read-only"},
-		"two writable nodes":           {primary(func(s *Serving) { s.OwnRole = RoleVerdict{Role: RoleUnknown, Why: "several nodes are writable"} }), "not a replica", "several nodes"},
-		"an old look":                  {replica(func(s *Serving) { s.Observation.At = clock(30) }), "not answered for 30s", "not answered for 30s"},
-		"a dead server":                {replica(func(s *Serving) { s.Observation.Reachable = false }), "does not answer", "does not answer"},
-		"closed to clients":            {replica(func(s *Serving) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
-		"full":                         {replica(func(s *Serving) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", "not the primary"},
-		"a full primary":               {primary(func(s *Serving) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "not a replica", yes},
-		"behind":                       {replica(func(s *Serving) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind, allowed are 10s", "not the primary"},
-		"a lag that is not known":      {replica(func(s *Serving) { s.Observation.Sources[0].Lag = Lag{} }), "not known", "not the primary"},
+		"a primary that is read-only":  {primary(func(s *asked) { s.Observation.ReadOnly = true }), "read-only", "read-only"},
+		"two writable nodes":           {primary(func(s *asked) { s.beside = true }), "not a replica", "several nodes"},
+		"an old look":                  {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not answered for 30s", "not answered for 30s"},
+		"a dead server":                {replica(func(s *asked) { down(&s.Observation) }), "does not answer", "does not answer"},
+		"closed to clients":            {replica(func(s *asked) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
+		"full":                         {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", "not the primary"},
+		"a full primary":               {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", yes},
+		"behind":                       {replica(func(s *asked) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind, allowed are 10s", "not the primary"},
+		"a lag that is not known":      {replica(func(s *asked) { s.Observation.Sources[0].Lag = Lag{} }), "not known", "not the primary"},
 		"the source away for a moment": {replica(away(4 * time.Second)), yes, "not the primary"},
 		"the source away for long":     {replica(away(14 * time.Second)), "14s behind", "not the primary"},
-		"behind when the source left": {replica(func(s *Serving) {
+		"behind when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Lag = Lag{Behind: time.Minute, Known: true}
 		}), "1m0s behind", "not the primary"},
-		"delayed when the source left": {replica(func(s *Serving) {
+		"delayed when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Delay = time.Hour
 		}), "1h0m0s behind", "not the primary"},
-		"a receiver that gave up its source": {replica(func(s *Serving) {
+		"a receiver that gave up its source": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Receiver = ThreadStatus{Running: ThreadStopped, Errno: 2003, Message: "error connecting to source"}
 		}), yes, "not the primary"},
-		"a receiver that somebody stopped":    {replica(func(s *Serving) { s.Observation.Sources[0].Receiver.Running = ThreadStopped }), "does not run", "not the primary"},
-		"rows that are being repaired":        {replica(func(s *Serving) { s.Diagnosis = Diagnosis{Class: ClassDivergent, Reason: ReasonHalfRepaired} }), "half repaired", "not the primary"},
+		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = ThreadStopped }), "does not run", "not the primary"},
+		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []Doubt{{ID: ReasonHalfRepaired}} }), "half repaired", "not the primary"},
 		"copying":                             {replica(step(TriggerAuto, StepStage, "")), yes, "not the primary"},
 		"about to be exchanged":               {replica(step(TriggerAuto, StepRehearse, "")), "exchanged", "exchanged"},
 		"a finished copy that waits":          {replica(step(TriggerManual, StepStop, "no quorum")), yes, "not the primary"},
@@ -90,7 +94,7 @@ func TestServing(t *testing.T) {
 func TestNoCandidateInTheMiddleOfARebuild(t *testing.T) {
 	for name, c := range map[string]struct {
 		progress *Progress
-		reason   string // of the diagnosis
+		reason   ID
 		want     string
 	}{
 		"a healthy replica": {nil, "", ""},
@@ -100,9 +104,9 @@ func TestNoCandidateInTheMiddleOfARebuild(t *testing.T) {
 		"half repaired":     {nil, ReasonHalfRepaired, "half repaired"},
 		"a drill":           {&Progress{Trigger: TriggerDrill, Step: StepStage}, "", ""},
 	} {
-		s := Serving{Now: clock(1), Fresh: time.Minute, Observation: seen(), OwnRole: RoleVerdict{Role: RoleReplica}, Progress: c.progress, Diagnosis: Diagnosis{Reason: c.reason}}
-		s.Observation.At = clock(0)
-		s.Observation.Sources[0].Lag = Lag{Known: true}
+		l := pairOf("db2", nil)
+		l.state, l.o.Healer = inState(c.reason), &formerLoop{copying: c.progress}
+		s := l.Serving()
 		if got := s.NotCandidate(time.Minute); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
@@ -130,16 +134,21 @@ func TestWhoIsBetter(t *testing.T) {
 		"being rebuilt":            {func(n *NodeView) { n.Progress = &Progress{Trigger: TriggerAuto, Step: StepStage} }, false},
 		"a drill":                  {func(n *NodeView) { n.Progress = &Progress{Trigger: TriggerDrill, Step: StepStage} }, true},
 		"stopped":                  {func(n *NodeView) { n.Class, n.Reason = ClassStopped, ReasonThreadsStopped }, false},
-		"late":                     {func(n *NodeView) { n.Class, n.Reason, n.LagSeconds = ClassLagging, ReasonLag, &late }, false},
-		"of no cluster":            {func(n *NodeView) { n.SourceUUID = "elsewhere" }, false},
+		"crowded":                  {func(n *NodeView) { n.Conditions = []Condition{{ID: Crowded}} }, false},
+		"stopped, and its source is away": {func(n *NodeView) {
+			n.Class, n.Reason, n.Conditions = ClassTransient, ReasonConnecting, []Condition{{ID: ReasonConnecting}, {ID: ReasonApplierStopped}, {ID: Standstill}}
+		}, false},
+		"late":          {func(n *NodeView) { n.Class, n.Reason, n.LagSeconds = ClassLagging, ReasonLag, &late }, false},
+		"of no cluster": {func(n *NodeView) { n.SourceUUID = "elsewhere" }, false},
 	} {
 		l := pairOf("db2", func(nodes map[string]NodeView) {
 			n := NodeView{Alive: true, Heard: true, Report: Report{Node: "db3", ServerUUID: "three", Reachable: true, Class: ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
 			c.change(&n)
 			nodes["db3"] = n
 		})
-		l.doubt = ReasonRowsDiffer
+		l.o.Doubts = fixed([]Doubt{{ID: ReasonRowsDiffer}})
 		l.obs.Sources[0].Receiver = ThreadStatus{Running: ThreadConnecting} // the primary is dead
+		l.assess(l.obs, time.Now())
 		s := l.Serving()
 		if got := s.NotCandidate(10 * time.Second); (got != "") != c.better || c.better && !strings.HasSuffix(got, ": make db3 the primary") {
 			t.Errorf("%s: %q", name, got)
@@ -150,24 +159,14 @@ func TestWhoIsBetter(t *testing.T) {
 // TestServingSaysNothingOfTheData: who asks may be anybody, and the message of an
 // error may hold a row.
 func TestServingSaysNothingOfTheData(t *testing.T) {
-	s := Serving{Now: clock(1), Fresh: time.Minute, Observation: seen(), OwnRole: RoleVerdict{Role: RoleReplica},
-		Diagnosis: Diagnosis{Class: ClassDivergent, Reason: "duplicate-key", Detail: "Duplicate entry 'alice' for key", Evidence: Evidence{Message: "alice"}}}
-	s.Observation.At = clock(0)
-	s.Observation.Sources[0].Applier = ThreadStatus{Running: ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
-	if got := s.NotReplica(time.Minute); got != "replication does not run: divergent (duplicate-key)" {
+	l := pairOf("db2", nil)
+	l.obs.Sources[0].Applier = ThreadStatus{Running: ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
+	l.assess(l.obs, time.Now())
+	s := l.Serving()
+	if got := s.NotReplica(time.Minute); got != "its replication does not run (duplicate-key)" {
 		t.Error(got)
 	}
 }
-
-// servingLoop is a Loop that knows a view and nothing else.
-type servingLoop struct {
-	Cluster
-	Healer
-	view View
-}
-
-func (s *servingLoop) View() View          { return s.view }
-func (s *servingLoop) Progress() *Progress { return nil }
 
 // pairOf is db1, the primary, with its replica db2, and the loop of one of them.
 func pairOf(node string, change func(nodes map[string]NodeView)) *Loop {
@@ -178,15 +177,16 @@ func pairOf(node string, change func(nodes map[string]NodeView)) *Loop {
 	if change != nil {
 		change(nodes)
 	}
-	known := &servingLoop{view: View{Self: node, Nodes: nodes}}
-	l := &Loop{o: LoopOptions{Node: node, Policy: fixed(Policy{Fresh: 8 * time.Second}), Diagnose: fixed(DiagnoseConfig{MaxLag: 10 * time.Second}), Cluster: known, Healer: known}}
+	known := &formerLoop{view: View{Self: node, Nodes: nodes}}
+	l := &Loop{o: LoopOptions{Node: node, Policy: fixed(Policy{Fresh: 8 * time.Second}), Limits: fixed(Limits{MaxLag: 10 * time.Second}),
+		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
 	l.obs = seen(func(o *Observation) {
 		o.At = time.Now()
 		if node == "db1" {
 			o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false
 		}
 	})
-	l.lastSeen = l.obs
+	l.assess(l.obs, l.obs.At)
 	return l
 }
 
@@ -213,7 +213,7 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 				nodes[node] = n
 			})
 			l.lastSeen.At = time.Now().Add(-c.since)
-			l.obs = Observation{At: time.Now(), Trouble: c.trouble}
+			l.assess(Observation{At: time.Now(), Trouble: c.trouble}, time.Now())
 			return l.Serving()
 		}
 		primary, replica := ask("db1"), ask("db2")
@@ -234,7 +234,7 @@ func TestServingAfterAFailoverUnseen(t *testing.T) {
 		replica.Writable, replica.Channels, replica.SourceUUID = true, 0, ""
 		nodes["db1"], nodes["db2"] = primary, replica
 	})
-	l.obs = Observation{At: time.Now(), Trouble: TroubleDenied}
+	l.assess(Observation{At: time.Now(), Trouble: TroubleDenied}, time.Now())
 	s := l.Serving()
 	if got := s.NotPrimary(); !strings.Contains(got, "several nodes are writable: db1, db2") {
 		t.Error(got)
@@ -265,6 +265,76 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 			s.Observation.ReadOnly, s.Observation.SuperReadOnly = false, false
 			if got := s.NotPrimary(); (got == "") != (c.clear && node == "db1") {
 				t.Errorf("%s, %s: %q", name, node, got)
+			}
+		}
+	}
+}
+
+// TestNoCandidateThatLacksData: also once the primary is gone, when that is all that the
+// diagnosis says. Where the other replica has the same flaw, one of them has to do, unless an
+// operator has not said yet which data count, or has given these up.
+func TestNoCandidateThatLacksData(t *testing.T) {
+	filtered, delayed := func(s *SourceStatus) { s.Filters = "replicate-do-db=a" }, func(s *SourceStatus) { s.Delay = time.Hour }
+	for _, c := range []struct {
+		found  ID
+		source func(*SourceStatus)
+		want   string // beside a better replica
+		alike  string // beside one with the same flaw
+	}{
+		{"", nil, "", ""},
+		{ReasonRowsSurplus, nil, "", ""},
+		{ReasonRowsUnproven, nil, "", ""},
+		{OwnTransactions, nil, "", ""},
+		{ReasonObjectsMissing, nil, "lacks tables, indexes or routines of the primary (objects-missing): make db3 the primary", ""},
+		{ReasonRowsDiffer, nil, "not the primary's (rows-differ): make db3 the primary", ""},
+		{"", filtered, "has replication filters, so its data are not whole (filtered): make db3 the primary", ""},
+		{"", delayed, "behind on purpose (delayed): make db3 the primary", ""},
+		{ReasonHistoryLost, filtered, "another history", "another history"},
+		{ReasonOtherHistory, nil, "given up", "given up"},
+	} {
+		var nodes map[string]NodeView
+		l := pairOf("db2", func(known map[string]NodeView) { nodes = known })
+		if c.found != "" {
+			l.o.Doubts = fixed([]Doubt{{ID: c.found, Detail: "secret"}})
+		}
+		l.o.Log = fixed("binlog.000001")
+		for _, away := range []bool{false, true} {
+			obs := l.obs
+			obs.Sources = slices.Clone(obs.Sources)
+			obs.Sources[0].UUID = "one"
+			if c.source != nil {
+				c.source(&obs.Sources[0])
+			}
+			if away {
+				obs.Sources[0].Receiver = ThreadStatus{Running: ThreadConnecting}
+			}
+			l.assess(obs, obs.At)
+			same := l.Report()
+			same.Node, same.ServerUUID = "db3", "three"
+			whole := same
+			whole.Class, whole.Reason, whole.Doubt, whole.Conditions = ClassHealthy, "", "", nil
+			earlier := same
+			earlier.Conditions = nil
+			for beside, other := range map[string]struct {
+				told Report
+				want string
+			}{"a whole one": {whole, c.want}, "one alike": {same, c.alike}, "one alike, of an earlier release": {earlier, c.alike}} {
+				nodes["db3"] = NodeView{Alive: true, Heard: true, Report: other.told}
+				s := l.Serving()
+				limit := 2 * time.Hour
+				if got := s.NotReplica(limit); got != "" {
+					t.Errorf("%+v, the primary away %t: clients are sent away: %s", c, away, got)
+				}
+				if !away && beside != "a whole one" && (c.found == ReasonObjectsMissing || c.found == ReasonRowsDiffer) {
+					other.want = "its source has that"
+				}
+				got := s.NotCandidate(limit)
+				if (got == "") != (other.want == "") || !strings.Contains(got, other.want) || strings.Contains(got, "secret") {
+					t.Errorf("%s%s, the primary away %t, beside %s: %q, want %q", c.found, c.want, away, beside, got, other.want)
+				}
+				if (s.Flaw() == "") != (c.want == "") {
+					t.Errorf("%s%s: it says %q of its data", c.found, c.want, s.Flaw())
+				}
 			}
 		}
 	}

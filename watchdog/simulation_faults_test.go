@@ -13,7 +13,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: now, changed: now, next: now.Add(time.Hour), reports: map[string]NodeView{}, count: map[string]int{}}
 	for i := range simNodes {
 		name := fmt.Sprintf("db%d", i+1)
-		n := &simServer{sim: s, name: name, started: now, Loop: Loop{o: LoopOptions{Node: name, MayDonate: true, Policy: fixed(simPolicy), Healer: &servingLoop{}}}}
+		n := &simServer{sim: s, name: name, started: now, Loop: Loop{o: LoopOptions{Node: name, MayDonate: true, Policy: fixed(simPolicy), Healer: &formerLoop{}}}}
 		if s.nodes = append(s.nodes, n); i > 0 {
 			n.source = s.nodes[0]
 			n.start()
@@ -88,9 +88,9 @@ func (s *simulation) diverge(n *simServer) {
 		}
 	}
 	if !n.isPrimary() {
-		n.real = []string{ReasonRowMissing, ReasonDuplicateKey, ReasonPurged}[s.rng.IntN(3)]
+		n.real = []ID{ReasonRowMissing, ReasonDuplicateKey, ReasonPurged}[s.rng.IntN(3)]
 		n.broke = s.now
-		s.count[n.real]++
+		s.count[string(n.real)]++
 	}
 }
 
@@ -186,7 +186,7 @@ func (n *simServer) mend(r Rung, primary string) {
 	}
 	away := n.has(simCut) || n.source.has(simCut) || n.source.has(simDown)
 	if n.receiver.Running != ThreadRunning && (away || n.has(simRefused)) || r == RungRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
-		n.memory.Postponed(n.diag.Reason, s.now.Add(patience(n.diag, s.now)))
+		n.memory.Postponed(n.state.Fault().ID, s.now.Add(patience(n.state, s.now)))
 		return
 	}
 	s.count[string(r)]++
@@ -206,7 +206,8 @@ func (n *simServer) rebuild() {
 	}
 	s.count["rebuilt"]++
 	s.changed = s.now
-	n.real, n.damaged, n.memory, n.executed = "", false, Memory{}, s.written
+	n.real, n.damaged, n.executed = "", false, s.written
+	n.memory.Rebuilt()
 	n.ill, n.free = time.Time{}, time.Time{}
 	n.causes[simStopped] = 0
 	n.stops++
@@ -219,7 +220,7 @@ func (n *simServer) facts() *Facts {
 	f.Donors = nil
 	for _, other := range n.sim.nodes {
 		if other != n {
-			state := PeerState{Observation: replicaObservation(), Contents: Contents{Bytes: 1}}
+			state := *well(replicaObservation())
 			if other.isPrimary() {
 				state = *f.Primary
 			}

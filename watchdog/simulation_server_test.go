@@ -34,7 +34,7 @@ type simServer struct {
 
 	causes   [simCauses]int // how many of each hold now
 	damaged  bool           // its relay logs are
-	real     string         // the fault that only a copy cures: row-missing, duplicate-key, purged
+	real     ID             // the fault that only a copy cures: row-missing, duplicate-key, purged
 	broke    time.Time      // since when
 	source   *simServer     // nil: none is configured; a new primary may still have its old one
 	open     bool           // it accepts writes
@@ -203,7 +203,7 @@ func (n *simServer) report() NodeView {
 	if n.obs = n.observe(); n.obs.Reachable {
 		n.lastSeen = n.obs
 	}
-	n.promoted = n.promotion.promoted(n.sim.view(n.name), n.sim.former, &n.obs, simPolicy.Fresh)
+	n.memory.promotion.follow(n.sim.view(n.name), n.sim.former, &n.obs, simPolicy.Fresh)
 	v.Report = n.Report()
 	return v
 }

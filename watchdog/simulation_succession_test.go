@@ -79,7 +79,7 @@ func newSuccession(nodes int, machines, archives bool) *succession {
 
 func (n *heirServer) sidecar() {
 	policy := successionPolicy.Archiving(n.archives)
-	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: fixed(policy), Diagnose: fixed(DiagnoseConfig{MaxLag: time.Minute, Stable: 3 * time.Second}),
+	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: fixed(policy), Limits: fixed(Limits{MaxLag: time.Minute, Stable: 3 * time.Second}),
 		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Curer: n, Remembered: n.lastSeen, Began: n.began, Remember: func(o Observation, _ Role) { n.lastSeen = o },
 		Close: func(_ context.Context, opened bool) error {
 			if n.open = n.opened && !opened; n.open {
@@ -279,16 +279,22 @@ func (n *heirServer) Gather(_ context.Context, v View, w Wish) Facts {
 		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", Answer{Err: "the primary does not answer"}
 		return f
 	}
-	f.Primary = &PeerState{Observation: primary.Observe(context.Background())}
+	f.Primary = primary.answer()
 	if own := setText(n.own(primary)); own != "" {
 		f.Errant, f.Strays = AnswerOf(own, nil), Strays{GTIDs: own, What: []string{"1 row of shop.orders"}}
 	}
 	for _, other := range n.nodes {
 		if other != n && !other.down {
-			f.Donors = append(f.Donors, DonorFacts{Node: other.name, State: &PeerState{Observation: other.Observe(context.Background()), Contents: Contents{Bytes: 1}}, Missing: none, Errant: none, Purged: none})
+			f.Donors = append(f.Donors, DonorFacts{Node: other.name, State: other.answer(), Missing: none, Errant: none, Purged: none})
 		}
 	}
 	return f
+}
+
+// answer is what its sidecar tells who asks.
+func (n *heirServer) answer() *PeerState {
+	_, diag, _ := n.loop.Seen()
+	return &PeerState{Report: n.loop.Report(), Observation: n.Observe(context.Background()), Diagnosis: diag, Contents: Contents{Bytes: 1}}
 }
 
 // What it does to its server.
@@ -298,7 +304,7 @@ func (n *heirServer) Last() Record             { return n.ended }
 func (n *heirServer) LeftClosed(string) string { return "" }
 func (n *heirServer) Wiped() *Wiped            { return nil }
 
-func (n *heirServer) Cure(context.Context, Diagnosis, string) error {
+func (n *heirServer) Cure(context.Context, State, string) error {
 	n.runs = true
 	return nil
 }

@@ -19,7 +19,7 @@ const (
 	simRealOnce = 12 // one fault in so many is one that a copy cures
 )
 
-// simulation is a cluster in modelled time. Only Diagnose and Decide are the
+// simulation is a cluster in modelled time. Only Assess and Decide are the
 // product's own; the rest does what servers, operators and cures do.
 type simulation struct {
 	t       *testing.T
@@ -151,15 +151,13 @@ func (n *simServer) look() {
 	n.looked = s.now
 	view := s.view(n.name)
 	ownRole := RoleOf(view, n.name, simPolicy.Fresh)
-	seen, left := n.observe().leading(ownRole.Role)
-	if left != nil {
-		n.memory.Fault = Stamp{}
-	}
-	n.diag, n.memory = Diagnose(n.memory, seen, primaryFacts(view, ownRole), s.now, DiagnoseConfig{MaxLag: 30 * time.Second, Stable: 10 * time.Second})
-	if r := n.diag.cure(); r == RungNone || r == RungWait {
+	looks := Looks{Own: n.observe(), Last: n.lastSeen, View: view, Group: Group{Former: s.former}, Limits: Limits{Fresh: simPolicy.Fresh, MaxLag: 30 * time.Second, Stable: 10 * time.Second}}
+	n.state, n.memory = Assess(n.memory, looks, s.now)
+	n.diag = Diagnose(n.state, looks)
+	if r := n.diag.Rung; r == RungNone || r == RungWait {
 		return
 	}
-	in := Input{Diagnosis: n.diag, View: view, Lease: LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
+	in := Input{State: n.state, View: view, Lease: LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
 	d := Decide(in, s.now)
 	n.refused = guardIDs(Failing(d.Guards))
 	switch {
@@ -177,7 +175,7 @@ func (n *simServer) look() {
 func (n *simServer) judged() {
 	s := n.sim
 	if n.well() {
-		if n.free = (time.Time{}); n.memory.Fault.IsZero() {
+		if n.free = (time.Time{}); n.memory.replication.fault.IsZero() {
 			n.ill, n.slow = time.Time{}, false
 		}
 		return

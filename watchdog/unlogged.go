@@ -14,7 +14,7 @@ func (in Input) unlogged() bool {
 
 // unloggedWords name that cause, empty where it is none, or the node's own diagnosis.
 func (in Input) unloggedWords(primary string) string {
-	if in.Facts == nil || in.Facts.Unlogged.Text == "" || in.Diagnosis.Class == ClassPurged {
+	if in.Facts == nil || in.Facts.Unlogged.Text == "" || in.State.Purged() {
 		return ""
 	}
 	return fmt.Sprintf("%s has %s, which its binary logs do not have, as after a dump with SET GTID_PURGED was restored there: only a copy brings that, and takes over all other data of %[1]s too", primary, in.Facts.Unlogged.Text)

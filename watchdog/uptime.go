@@ -68,6 +68,21 @@ func (n *NodeView) ago(seconds float64) time.Duration {
 // opened meanwhile. Who has served longer than that stays.
 const justBack = time.Minute
 
+// CameBack finds that the server, as it was seen at that time, has just come back, and that a
+// statement has opened another meanwhile; one that was open before is no new primary.
+func (m *Memory) CameBack(v View, at time.Time, fresh time.Duration) []Condition {
+	if !m.run.opened.IsZero() || !m.run.away() || at.Sub(m.run.started) >= justBack {
+		return nil
+	}
+	opened := v.which(func(name string, n NodeView) bool {
+		return name != v.Self && v.promoted(n, fresh) && n.Open > 0 && n.ago(n.Open) <= at.Sub(m.run.before)
+	})
+	if len(opened) == 0 {
+		return nil
+	}
+	return []Condition{{ID: JustBack, Node: opened[0]}}
+}
+
 // inAbsenceOf says that a statement has opened n while was did not run, which has just come back and
 // accepts writes as it is started.
 func (n *NodeView) inAbsenceOf(was NodeView) bool {

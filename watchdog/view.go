@@ -65,19 +65,6 @@ type PeerState struct {
 	Cures       Cures       `json:"cures,omitempty"`
 }
 
-// lag is the larger of what the server says and what its sidecar has seen.
-func (s *PeerState) lag() Lag {
-	src := s.Observation.Source()
-	if src == nil || !src.Lag.Known {
-		return Lag{}
-	}
-	lag := src.Lag
-	if seen := s.Report.LagSeconds; seen != nil {
-		lag.Behind = max(lag.Behind, time.Duration(*seen*float64(time.Second)))
-	}
-	return lag
-}
-
 // Contents is what a server holds that bears on how it can be copied.
 type Contents struct {
 	Bytes     int64    `json:"bytes"`     // data and indexes; 0: unknown

@@ -19,9 +19,6 @@ func (w *Wiped) Words() string {
 	return fmt.Sprintf("no data here since %s: wiped by %s (rebuild %s)", w.Since, orText(w.By), w.Rebuild)
 }
 
-// ReasonWiped is the reason of a node that is down because it was wiped.
-const ReasonWiped = "wiped"
-
 // Wipe is what only a rebuild that wipes first must know.
 type Wipe struct {
 	Bytes int64  // that the live datadir takes
@@ -100,16 +97,16 @@ func (g *guards) unwipeable(f *Facts) string {
 // answered just now; not says why each of the rest does not count.
 func (g *guards) reliedOn() (healthy, not []string) {
 	for _, d := range g.in.Facts.Donors {
-		why := "did not answer: " + orText(d.Err)
-		if d.State != nil && d.Err == "" {
-			why = d.State.notRelied()
+		why := "it did not answer: " + orText(d.Err)
+		if d.State != nil && d.Err == "" { // it must have all of the primary's now
+			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(Rely | Count)
 		}
 		switch {
 		case d.Node == g.in.View.Self:
 		case why == "":
 			healthy = append(healthy, d.Node)
 		default:
-			not = append(not, d.Node+" "+why)
+			not = append(not, d.Node+": "+why)
 		}
 	}
 	return healthy, not

@@ -102,18 +102,18 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 		{"whole", func(*PeerState) {}, ""},
 		{"it lacks a table", func(s *PeerState) {
 			s.Diagnosis.Reason, s.Contents.Lacks = ReasonObjectsMissing, []string{"it does not have all that db1 has: table shop.orders"}
-		}, "db3 lacks tables"},
-		{"rows differ", func(s *PeerState) { s.Diagnosis.Reason = ReasonRowsDiffer }, "db3 has rows that are not the primary's (rows-differ)"},
-		{"rows are compared", func(s *PeerState) { s.Diagnosis.Reason = ReasonRowsUnproven }, "db3 has tables that are still being compared"},
-		{"it follows another server", func(s *PeerState) { s.Diagnosis.Reason = ReasonOtherSource }, "db3 follows another server"},
+		}, "db3: it lacks tables"},
+		{"rows differ", func(s *PeerState) { s.Diagnosis.Reason = ReasonRowsDiffer }, "db3: it has rows that are not the primary's (rows-differ)"},
+		{"rows are compared", func(s *PeerState) { s.Diagnosis.Reason = ReasonRowsUnproven }, "db3: it has tables that are still being compared"},
+		{"it follows another server", func(s *PeerState) { s.Diagnosis.Reason = ReasonOtherSource }, "db3: it replicates from another server"},
 		{"a reason of a later release", func(s *PeerState) { s.Diagnosis.Reason = "brand-new" }, "does not know (brand-new)"},
 		{"another history", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = ClassDivergent, ReasonOtherHistory }, "given up"},
-		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = ClassLagging, ReasonLag }, "db3 is behind"},
+		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = ClassLagging, ReasonLag }, "db3: it is behind"},
 		{"filtered", func(s *PeerState) {
 			s.Observation.Sources = []SourceStatus{s.Observation.Sources[0]}
 			s.Observation.Sources[0].Filters = "replicate-do-db=a"
-		}, "db3 has replication filters"},
-		{"being rebuilt", func(s *PeerState) { s.Report.Progress = &Progress{Trigger: TriggerManual, Step: StepStage} }, "db3 is being rebuilt"},
+		}, "db3: it has replication filters"},
+		{"being rebuilt", func(s *PeerState) { s.Report.Progress = &Progress{Trigger: TriggerManual, Step: StepStage} }, "db3: it is being rebuilt"},
 		{"in a drill", func(s *PeerState) { s.Report.Progress = &Progress{Trigger: TriggerDrill, Step: StepStage} }, ""},
 	} {
 		in := wiping()

@@ -16,7 +16,7 @@ func TestWritesOf(t *testing.T) {
 	}{
 		"all is well":               {func(View) {}, false, "db1", "", ""},
 		"a majority is lost":        {func(v View) { lose(v, "db2"); lose(v, "db3") }, true, "db1", "there are two", "start the sidecars"},
-		"its watchdog is refused":   {func(v View) { unanswered(v, "db1", ReasonOwnAccount, time.Hour) }, false, "db1", "", ""},
+		"its watchdog is refused":   {func(v View) { silence(v, "db1", ReasonOwnAccount, time.Hour) }, false, "db1", "", ""},
 		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 accepts writes, too, and db3 follows it", "resilver accept --role-only db2"},
 		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is not heard", "promote a replica"},
 		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "SET GLOBAL read_only=OFF"},

@@ -64,7 +64,7 @@ func (s *state) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 	drill := watchdog.Drill(req.Trigger)
 	if !over("breaker") {
 		if !drill && s.sameAgain(node, req.Cause) {
-			with := watchdog.Diagnosis{Class: req.Cause.Class, Reason: req.Cause.Reason}.Words()
+			with := req.Cause.Words()
 			if req.Cause.GTID != "" {
 				with += " at " + req.Cause.GTID
 			}

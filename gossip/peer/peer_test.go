@@ -147,7 +147,7 @@ func TestAPI(t *testing.T) {
 	}
 	h := refuse()
 	h.State = func(_ context.Context, caller string) (watchdog.PeerState, error) {
-		return watchdog.PeerState{Report: watchdog.Report{Node: "db2", Reason: "asked by " + caller}}, nil
+		return watchdog.PeerState{Report: watchdog.Report{Node: "db2", Reason: watchdog.ID("asked by " + caller)}}, nil
 	}
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
 	h.GTIDSubtract = func(_ context.Context, a, b string) (string, error) { return a + "-" + b, nil }

@@ -141,7 +141,7 @@ func (c *Census) Doubt() *watchdog.Doubt {
 	if !slices.ContainsFunc(c.missing, holdsRows) {
 		cure = "make it here with SET sql_log_bin = 0, or `resilver rebuild`"
 	}
-	return &watchdog.Doubt{Reason: watchdog.ReasonObjectsMissing, Since: c.since, WayOut: cure + " (verify.primary_only, where that is on purpose)",
+	return &watchdog.Doubt{ID: watchdog.ReasonObjectsMissing, Since: c.since, WayOut: cure + " (verify.primary_only, where that is on purpose)",
 		Detail: fmt.Sprintf("it does not have all that %s has: %s", c.primary, watchdog.Few(c.missing))}
 }
 

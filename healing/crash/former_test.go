@@ -224,14 +224,15 @@ func (p *pipe) follows() bool {
 func (p *pipe) rejoin() error {
 	ctx := context.Background()
 	view, group := cluster{p}.View(), leases{pipe: p}.State()
-	primary := watchdog.StationOf(view, group, server{p}.Observe(ctx), watchdog.Past{Lasted: time.Minute}, policy.Fresh).Follows()
+	looks := watchdog.Looks{Own: server{p}.Observe(ctx), View: view, Group: group.Group(view.Self), Limits: watchdog.Limits{Fresh: policy.Fresh, Follows: true}}
+	is, _ := watchdog.Assess(watchdog.Memory{}, looks, time.Now())
+	primary := is.Turn.Follows
 	if primary == "" {
 		return nil
 	}
 	wish := watchdog.Wish{Rejoin: true}
 	facts := p.healer.Gather(ctx, view, wish)
-	in := watchdog.Input{View: cluster{p}.View(), Lease: leases{pipe: p}.State(), Policy: policy, Facts: &facts, Wish: wish,
-		Diagnosis: watchdog.Diagnosis{Class: watchdog.ClassUnknown, Reason: watchdog.ReasonFormerPrimary, Joins: primary, Rung: watchdog.RungFollow}}
+	in := watchdog.Input{View: cluster{p}.View(), Lease: leases{pipe: p}.State(), Policy: policy, Facts: &facts, Wish: wish, State: is}
 	d := watchdog.Decide(in, time.Now())
 	var err error
 	switch {
@@ -241,7 +242,7 @@ func (p *pipe) rejoin() error {
 	case d.Rung == watchdog.RungFollow:
 		err = p.curer.Follow(ctx, primary)
 	default:
-		_, err = p.healer.Begin(ctx, watchdog.Order{Trigger: watchdog.TriggerAuto, By: "resilver", Cause: watchdog.Cause{Class: in.Diagnosis.Class, Reason: in.Diagnosis.Reason}, Decision: d, Wish: wish, Primary: primary})
+		_, err = p.healer.Begin(ctx, watchdog.Order{Trigger: watchdog.TriggerAuto, By: "resilver", Cause: is.Cause(), Decision: d, Wish: wish, Primary: primary})
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "not begun:", err)

@@ -154,7 +154,7 @@ func (w *world) judgeRepair(data string) {
 	if len(w.history) == 0 || data != old || w.former || w.history[0].Outcome != watchdog.Healed {
 		return
 	}
-	if d := repair.Doubt(w.live); w.server.rows() != equal || d == nil || d.Reason != watchdog.ReasonRowsUnproven || !w.server.applies {
+	if d := repair.Doubt(w.live); w.server.rows() != equal || d == nil || d.ID != watchdog.ReasonRowsUnproven || !w.server.applies {
 		w.wrong("it is healed, and %s, in doubt: %v, applies: %t", w.server.rows(), d, w.server.applies)
 	}
 	if replaced := filepath.Join(w.live+".resilver", datadir.NameRepairs, w.history[0].ID+".sql"); w.history[0].Repaired.File == replaced {

@@ -20,7 +20,7 @@ func (e *onlyHereError) Error() string {
 
 // givesUp says that an operator has accepted another node's data: what only this
 // one has is kept with its old datadir, and nowhere else.
-func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.Reason == watchdog.ReasonOtherHistory }
+func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.State().Has(watchdog.ReasonOtherHistory) }
 
 // archives says that what only this node has is archived.
 func (r *Rebuild) archives() bool { return r.o.Policy().Archives() || r.j.Archives }

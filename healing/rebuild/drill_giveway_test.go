@@ -53,7 +53,7 @@ func TestDrillGivesWay(t *testing.T) {
 		class.Store(watchdog.ClassHealthy)
 		view := func() watchdog.View {
 			return watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{
-				"db2": {Report: watchdog.Report{Node: "db2", Class: watchdog.ClassHealthy}, Alive: true},
+				"db2": {Report: watchdog.Report{Node: "db2", Class: watchdog.ClassHealthy, Reachable: true}, Alive: true},
 				"db3": {Report: watchdog.Report{Node: "db3", Class: class.Load().(watchdog.Class)}, Alive: true},
 			}}
 		}

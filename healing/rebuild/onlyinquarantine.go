@@ -7,12 +7,6 @@ import (
 	"resilver/watchdog"
 )
 
-// harmless are faults in which a replica lacks something; in all others it may
-// have what its source has not. The empty reason is that of a replica without a
-// fault.
-var harmless = []string{"", watchdog.ReasonRowMissing, watchdog.ReasonTableMissing, watchdog.ReasonDatabaseMissing,
-	watchdog.ReasonObjectsMissing, watchdog.ReasonPurged, watchdog.ReasonLag, watchdog.ReasonNoProgress}
-
 // looseGuards are those that keep data from being lost with a swap; where an
 // operator lets one fail, some may exist in the old datadir alone.
 var looseGuards = []string{"local-objects", "not-systemic", "engines", "same-filters", "not-delayed"}
@@ -20,7 +14,7 @@ var looseGuards = []string{"local-objects", "not-systemic", "engines", "same-fil
 // existsOnlyThere is what, as far as can be known, exists in the old datadir alone, empty
 // for nothing. It decides whether that may be let go while it is the newest.
 func (r *Rebuild) existsOnlyThere() string {
-	f, cause := r.facts, r.j.Record.Cause.Reason
+	f, cause := r.facts, r.j.Record.Cause.State().Chief()
 	switch {
 	case !r.mode().archives || !f.Local.Asked:
 		return "it was not looked for"
@@ -32,8 +26,8 @@ func (r *Rebuild) existsOnlyThere() string {
 		return "transactions that the primary lacked"
 	case f.Local.Err != "" || len(f.Local.Objects) > 0:
 		return "objects made there alone: " + cmp.Or(f.Local.Err, watchdog.Few(f.Local.Objects))
-	case !slices.Contains(harmless, cause):
-		return "rows or objects of its own, as its fault was " + cause
+	case cause.ID != "" && !cause.Is(watchdog.Lacking):
+		return "rows or objects of its own, as its fault was " + string(r.j.Record.Cause.Reason)
 	}
 	for _, id := range looseGuards {
 		if slices.Contains(r.j.Override, id) {

@@ -66,8 +66,8 @@ func (r *Rebuild) input(view watchdog.View, facts *watchdog.Facts) watchdog.Inpu
 		Holding:  r.j.Record.ID,
 		Underway: !r.j.At(watchdog.StepPreflight),
 	}
-	c := r.j.Record.Cause
-	in.Diagnosis = watchdog.Diagnosis{Class: c.Class, Reason: c.Reason, Since: c.Since, Rung: watchdog.RungRebuild, Evidence: watchdog.Evidence{GTID: c.GTID}}
+	in.State = r.j.Record.Cause.State()
+	in.State.Turn.Rung = watchdog.RungRebuild
 	in.Policy = in.Policy.Archiving(r.j.Archives)
 	if r.j.Rejoin && r.j.Rewind == nil { // a copy has been decided on
 		in.Facts.Rejoin.Undo = watchdog.AnswerOf("a copy is made", nil)
@@ -76,7 +76,7 @@ func (r *Rebuild) input(view watchdog.View, facts *watchdog.Facts) watchdog.Inpu
 		in.Facts.Repair = watchdog.Answer{} // what needs a copy is refused without room for one
 	}
 	if r.j.Rejoin {
-		in.Diagnosis.Rung = watchdog.RungFollow
+		in.State.Turn.Rung = watchdog.RungFollow
 	}
 	if in.Lease.Lease != nil && in.Lease.Lease.ID == r.j.Record.ID {
 		in.Lease.Lease = nil // the donor is BACKUPING for us

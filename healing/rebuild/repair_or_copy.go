@@ -123,7 +123,7 @@ func (r *Rebuild) writable(ctx context.Context) bool {
 
 // halfRepaired says that the live data lack rows, whatever replication shows.
 func (r *Rebuild) halfRepaired() bool {
-	return r.j.Record.Cause.Reason == watchdog.ReasonHalfRepaired
+	return r.j.Record.Cause.State().Has(watchdog.ReasonHalfRepaired)
 }
 
 // onlyAlready keeps a repair to transactions that come to rows which are here already, where

@@ -192,7 +192,7 @@ func (r *Rebuild) same(obs watchdog.Observation) error {
 // down.
 func (r *Rebuild) stillBroken(obs watchdog.Observation) error {
 	src := obs.Source()
-	wanted := r.manual && r.j.Record.Cause.Class != watchdog.ClassUnreachable || r.givesUp() || r.halfRepaired() || r.j.Rejoin
+	wanted := r.manual && !r.j.Record.Cause.State().Is(watchdog.Dead) || r.givesUp() || r.halfRepaired() || r.j.Rejoin
 	if !wanted && obs.Reachable && src != nil && src.Receiver.Running == watchdog.ThreadRunning && src.Applier.Running == watchdog.ThreadRunning {
 		return fmt.Errorf("%w: its replication runs again", errCancelled)
 	}

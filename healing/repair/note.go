@@ -142,7 +142,7 @@ func Doubt(dir string) *watchdog.Doubt {
 	case err == nil && n == nil:
 		return nil
 	case err != nil || n.Version == notePassed:
-		d := &watchdog.Doubt{Class: watchdog.ClassDivergent, Reason: watchdog.ReasonHalfRepaired,
+		d := &watchdog.Doubt{ID: watchdog.ReasonHalfRepaired,
 			Detail: "an older release has begun to repair rows, and has not come to its end",
 			WayOut: fmt.Sprintf("a copy; or, where you have mended them yourself, `rm %s`", quote.Shell(filepath.Join(dir, datadir.RepairName)))}
 		if err != nil {
@@ -152,7 +152,7 @@ func Doubt(dir string) *watchdog.Doubt {
 		}
 		return d
 	case len(n.Tables) > 0:
-		return &watchdog.Doubt{Reason: watchdog.ReasonRowsUnproven, Since: n.Since,
+		return &watchdog.Doubt{ID: watchdog.ReasonRowsUnproven, Since: n.Since,
 			Detail: "rows have differed, and their tables are being compared with the primary's: " + watchdog.Few(namesOf(n.Tables))}
 	}
 	return nil

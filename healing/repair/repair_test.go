@@ -183,7 +183,7 @@ func TestOlderNotes(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := Doubt(dir)
-		if d == nil || d.Class != watchdog.ClassDivergent || d.Reason != watchdog.ReasonHalfRepaired || !strings.Contains(d.WayOut, filepath.Join(dir, datadir.RepairName)) {
+		if d == nil || d.ID != watchdog.ReasonHalfRepaired || !strings.Contains(d.WayOut, filepath.Join(dir, datadir.RepairName)) {
 			t.Errorf("%s: %+v", text, d)
 		}
 		synctest.Test(t, func(t *testing.T) {
@@ -259,7 +259,7 @@ func TestNotesOfAReleaseBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	left, err := Left(dir)
-	if d := Doubt(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.Class != "" || d.Reason != watchdog.ReasonRowsUnproven {
+	if d := Doubt(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.ID != watchdog.ReasonRowsUnproven {
 		t.Errorf("%+v, %v, %+v", left, err, d)
 	}
 }

@@ -166,5 +166,5 @@ func (r *Retention) trouble(n watchdog.NodeView) (watchdog.Lag, bool) {
 		return watchdog.Lag{}, true
 	}
 	lag := watchdog.Lag{Behind: time.Duration(*n.LagSeconds * float64(time.Second)), Known: true}
-	return lag, n.Health != watchdog.HealthHealthy || lag.Behind > behind
+	return lag, r.o.Cluster.View().StateOf(n.Node, r.o.Node, r.o.Fresh).May(watchdog.Count) != watchdog.Yes || lag.Behind > behind
 }

@@ -37,7 +37,7 @@ func (s *server) KeepsUntil(_ context.Context, executed string) (time.Time, time
 }
 
 func node(name, source string) watchdog.NodeView {
-	n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: name, Health: watchdog.HealthHealthy, Reachable: true,
+	n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: name, Class: watchdog.ClassHealthy, Reachable: true,
 		SQLAddress: name + ":3306", ServerUUID: name, Executed: "set of " + name, LagSeconds: new(0.0)}}
 	if source == "" {
 		n.Writable, n.LagSeconds = true, nil
@@ -68,7 +68,7 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 		if len(s.asked) > 0 || r.Purges() != nil {
 			t.Fatalf("all are well, but asked for %v: %v", s.asked, r.Purges())
 		}
-		stop := func(n *watchdog.NodeView) { n.Health, n.LagSeconds, n.Executed = watchdog.HealthBroken, nil, "" }
+		stop := func(n *watchdog.NodeView) { n.Class, n.LagSeconds, n.Executed = watchdog.ClassStopped, nil, "" }
 		c.change("db2", stop)
 		c.change("db3", stop)
 		for range 60 {
@@ -82,7 +82,7 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 		if len(s.asked) != 2 {
 			t.Errorf("a minute later asked %d times", len(s.asked))
 		}
-		c.change("db2", func(n *watchdog.NodeView) { n.Health, n.LagSeconds = watchdog.HealthHealthy, new(0.0) })
+		c.change("db2", func(n *watchdog.NodeView) { n.Class, n.LagSeconds = watchdog.ClassHealthy, new(0.0) })
 		if r.look(t.Context()); r.Purges() != nil {
 			t.Errorf("it is well again: %v", r.Purges())
 		}
@@ -98,7 +98,7 @@ func TestASlowReplicaIsMeasured(t *testing.T) {
 		minutes := func(n int, gains float64) {
 			for range n {
 				behind += gains
-				c.change("db2", func(n *watchdog.NodeView) { n.Health, n.LagSeconds = watchdog.HealthLagging, new(behind) })
+				c.change("db2", func(n *watchdog.NodeView) { n.Class, n.LagSeconds = watchdog.ClassLagging, new(behind) })
 				r.look(t.Context())
 				time.Sleep(time.Minute)
 			}
@@ -146,7 +146,7 @@ func TestPurgedAlreadyHasNoTime(t *testing.T) {
 		r, c, s, _ := world(t)
 		var log strings.Builder
 		r.o.Logger, s.until = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
-		c.change("db2", func(n *watchdog.NodeView) { n.Health, n.LagSeconds = watchdog.HealthBroken, nil })
+		c.change("db2", func(n *watchdog.NodeView) { n.Class, n.LagSeconds = watchdog.ClassStopped, nil })
 		for range 2 {
 			r.look(t.Context())
 			time.Sleep(pace)

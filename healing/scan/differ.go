@@ -61,17 +61,17 @@ func (d *difference) traced() []watchdog.Traced {
 // stays says that rows are not the primary's now, as far as is known.
 func (d *difference) stays() bool { return d.Any() || d.Why != "" || d.Looked.IsZero() }
 
-// reasons are what a node is in for rows that differ, the gravest last.
-var reasons = []string{watchdog.ReasonRowsSurplus, watchdog.ReasonRowsAlike, watchdog.ReasonRowsDiffer}
+// conditions are what a node is in for rows that differ, the gravest last.
+var conditions = []watchdog.ID{watchdog.ReasonRowsSurplus, watchdog.ReasonRowsAlike, watchdog.ReasonRowsDiffer}
 
 func (d *difference) gravity() int {
-	reason := watchdog.ReasonRowsDiffer
+	id := watchdog.ReasonRowsDiffer
 	if d.Missing+d.Other == 0 && !d.More && d.Surplus > 0 {
-		reason = watchdog.ReasonRowsSurplus
+		id = watchdog.ReasonRowsSurplus
 	} else if d.Alike {
-		reason = watchdog.ReasonRowsAlike
+		id = watchdog.ReasonRowsAlike
 	}
-	return slices.Index(reasons, reason)
+	return slices.Index(conditions, id)
 }
 
 // due says that the rows are to be looked at.

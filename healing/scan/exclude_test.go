@@ -48,7 +48,7 @@ func TestExcludedTables(t *testing.T) {
 				before := maps.Clone(m.nodes["db2"][still])
 				if c.known {
 					later()
-					if d := s.Doubt(); d == nil || d.Reason != watchdog.ReasonRowsDiffer {
+					if d := s.Doubt(); d == nil || d.ID != watchdog.ReasonRowsDiffer {
 						t.Fatalf("nothing was found: %+v", d)
 					}
 				}

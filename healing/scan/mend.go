@@ -121,7 +121,7 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 	}
 	id := watchdog.NewID(time.Now())
 	lease, err := s.o.Leases.Acquire(ctx, watchdog.Request{ID: id, Donor: primary, Method: watchdog.MethodRepair, Trigger: watchdog.TriggerScan,
-		By: cmp.Or(d.removes, "resilver"), Budget: watchdog.Budget{NodePerDay: unbounded, ClusterPerHour: unbounded}, Cause: watchdog.Cause{Class: watchdog.ClassHealthy, Reason: watchdog.ReasonRowsDiffer, Since: d.Since}})
+		By: cmp.Or(d.removes, "resilver"), Budget: watchdog.Budget{NodePerDay: unbounded, ClusterPerHour: unbounded}, Cause: watchdog.State{Since: d.Since}.With(watchdog.Condition{ID: watchdog.ReasonRowsDiffer}).Cause()})
 	if err != nil {
 		return done, err
 	}

@@ -26,7 +26,6 @@ func (s *Scanner) others(ctx context.Context, primary string, parts []part) (als
 	}
 	view := s.o.Cluster.View()
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
-		n := view.Nodes[name]
 		if name == primary || name == s.o.Node {
 			continue
 		}
@@ -35,16 +34,16 @@ func (s *Scanner) others(ctx context.Context, primary string, parts []part) (als
 		if err == nil && len(left) > 0 { // perhaps only in rows that are its own
 			alike, err = s.markAlike(ctx, primary, name, left, parts)
 		}
-		switch {
+		switch other := view.StateOf(name, primary, s.o.Fresh); {
 		case ctx.Err() != nil:
 			return nil, "", err
 		case errors.Is(err, errNoTable): // it says nothing of the rows
 		case err != nil:
 			dark = fmt.Sprintf("whether the rows of %s are the primary's is not known: %s", name, err)
-		case alike && n.Class != watchdog.ClassHealthy:
-			dark = fmt.Sprintf("the rows of %s are not the primary's either, perhaps because it is %s", name, n.Class)
-		case alike && n.LagSeconds != nil && *n.LagSeconds > s.o.Settings().MaxLag.Seconds(): // on purpose, too
-			dark = fmt.Sprintf("the rows of %s are not the primary's either, perhaps because it is %.0f s behind", name, *n.LagSeconds)
+		case alike && !other.InTime():
+			dark = fmt.Sprintf("the rows of %s are not the primary's either, perhaps because it is %s", name, other.Cause().Words())
+		case alike && other.Lag.Behind > s.o.Settings().MaxLag: // on purpose, too
+			dark = fmt.Sprintf("the rows of %s are not the primary's either, perhaps because it is %.0f s behind", name, other.Lag.Behind.Seconds())
 		case alike:
 			also = append(also, name)
 		}

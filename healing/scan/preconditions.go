@@ -13,15 +13,14 @@ import (
 // are, if anything asks for it.
 func (s *Scanner) off() string {
 	obs := s.o.Seen()
-	src := obs.Source()
-	switch {
+	switch is := watchdog.Shown(obs); {
 	case watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == watchdog.RolePrimary:
 		return "this node is the primary, with which the others are compared"
-	case src == nil:
+	case obs.Source() == nil:
 		return "this node is no replica of one source"
-	case src.Filters != "":
+	case is.Has(watchdog.Filtered):
 		return "it has replication filters, and does not hold what the primary does"
-	case src.Delay > 0:
+	case is.Has(watchdog.Delayed):
 		return "it is delayed, and does not hold what the primary does"
 	}
 	return ""
@@ -33,12 +32,10 @@ func (s *Scanner) primary() (string, error) {
 		return "", nil
 	}
 	role := watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
-	obs := s.o.Seen()
-	src := obs.Source()
 	if role.Role != watchdog.RoleReplica || role.Primary == "" {
 		return "", errors.New("the primary is not known")
 	}
-	if src == nil || src.Receiver.Running != watchdog.ThreadRunning || src.Applier.Running != watchdog.ThreadRunning {
+	if !watchdog.Shown(s.o.Seen()).Replicates() {
 		return "", errors.New("this node does not replicate")
 	}
 	if s.o.Data() == "" {
@@ -58,7 +55,7 @@ func (s *Scanner) disturbs() error {
 	if l := s.o.Leases.State().InForce(); l != nil && !urgent {
 		return fmt.Errorf("%s has the lease, for a %s", l.Holder, l.Trigger)
 	}
-	if d := repair.Doubt(s.o.Datadir()); d != nil && d.Class != "" {
+	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == watchdog.ReasonHalfRepaired {
 		return errors.New(d.Detail)
 	}
 	return nil

@@ -184,7 +184,7 @@ func (s *Scanner) Unproven(dir string) *watchdog.Doubt {
 	d := repair.Doubt(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d == nil || d.Reason != watchdog.ReasonRowsUnproven {
+	if d == nil || d.ID != watchdog.ReasonRowsUnproven {
 		return d
 	}
 	why := s.why

@@ -113,7 +113,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 			m.noteRepair()
 		})
 		later()
-		if d := s.Unproven(dir); d == nil || d.Class != "" || d.Reason != watchdog.ReasonRowsUnproven || !strings.Contains(d.Detail, "db1 does not answer") {
+		if d := s.Unproven(dir); d == nil || d.ID != watchdog.ReasonRowsUnproven || !strings.Contains(d.Detail, "db1 does not answer") {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(comparetest.Rows) { m.dark = "" })
@@ -121,7 +121,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 		if d, is := s.Unproven(dir), s.Status(); d != nil || len(is.Differ) != 1 || is.Differ[0].Surplus != 1 {
 			t.Errorf("%+v, %+v", d, is.Differ)
 		}
-		if d := s.Doubt(); d == nil || d.Reason != watchdog.ReasonRowsSurplus {
+		if d := s.Doubt(); d == nil || d.ID != watchdog.ReasonRowsSurplus {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(here comparetest.Rows) { m.holding = nil; delete(here, 7); delete(m.nodes["db3"][still], 7) })
@@ -129,7 +129,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 			t.Fatal(err)
 		}
 		later()
-		if d := s.Doubt(); d == nil || d.Reason != watchdog.ReasonRowsAlike {
+		if d := s.Doubt(); d == nil || d.ID != watchdog.ReasonRowsAlike {
 			t.Errorf("%+v", d)
 		}
 	})

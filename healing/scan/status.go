@@ -83,7 +83,7 @@ func (s *Scanner) Doubt() *watchdog.Doubt {
 		return nil
 	}
 	gravest := slices.MaxFunc(left, func(a, b *difference) int { return cmp.Compare(a.gravity(), b.gravity()) })
-	d := &watchdog.Doubt{Reason: reasons[gravest.gravity()], Since: gravest.Since, WayOut: gravest.Cure, Detail: "rows are not the primary's, in " + gravest.TableDiffer.String()}
+	d := &watchdog.Doubt{ID: conditions[gravest.gravity()], Since: gravest.Since, WayOut: gravest.Cure, Detail: "rows are not the primary's, in " + gravest.TableDiffer.String()}
 	if gravest.Why != "" {
 		d.Detail += "; " + gravest.Why
 	}

@@ -18,15 +18,15 @@ func (g *gathering) milder() {
 	if !g.f.Self.Reachable || g.manual {
 		return
 	}
-	reason := watchdog.Shown(g.f.Self)
-	if watchdog.AboutFiles(reason) {
+	fault := watchdog.Shown(g.f.Self).Fault()
+	if fault.Is(watchdog.OfFiles) {
 		g.f.Milder = watchdog.AnswerOf(g.unreadable())
 	}
 	switch {
 	case g.f.Milder.Text != "" || g.f.Primary == nil:
-	case reason == watchdog.ReasonTableMissing:
+	case fault.ID == watchdog.ReasonTableMissing:
 		g.f.Milder = watchdog.AnswerOf(g.temporary())
-	case reason == watchdog.ReasonLostEvents:
+	case fault.ID == watchdog.ReasonLostEvents:
 		g.f.Milder = watchdog.AnswerOf(g.toldAgain(), nil)
 	}
 }

@@ -188,7 +188,7 @@ var lacked = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 func (g *gathering) unseen() error {
 	src, primary := g.f.Self.Source(), g.f.Primary
 	if g.f.Self.Flavor != "mariadb" || g.f.Errant.Text != "" || g.f.Strays.GTIDs != "" || src == nil ||
-		src.UUID != primary.Observation.ServerUUID || watchdog.Shown(g.f.Self) != watchdog.ReasonAhead {
+		src.UUID != primary.Observation.ServerUUID || !watchdog.Shown(g.f.Self).Has(watchdog.ReasonAhead) {
 		return nil
 	}
 	at := lacked.FindStringSubmatch(src.Receiver.Message)

@@ -56,7 +56,7 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 		return err
 	}
 	now := place{source.Host, source.Port, state.Observation.ServerUUID, obs.Executed}
-	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && watchdog.Shown(obs) == watchdog.ReasonAhead {
+	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && watchdog.Shown(obs).Has(watchdog.ReasonAhead) {
 		return fmt.Errorf("%s refuses to send to this node, as it lacks what this one has, and no comparison says what that is: `resilver rebuild` here copies, and keeps it in the old datadir", primary)
 	}
 	m.given = now

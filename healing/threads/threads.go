@@ -54,11 +54,11 @@ const (
 	coveredLimit = 10 * time.Second
 )
 
-// Cure tries the rung of a diagnosis, if that still holds.
-func (m *Curer) Cure(ctx context.Context, d watchdog.Diagnosis, source string) error {
+// Cure tries the rung whose turn it is, if that still holds.
+func (m *Curer) Cure(ctx context.Context, s watchdog.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	obs, err := m.still(ctx, d)
+	obs, err := m.still(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -66,20 +66,20 @@ func (m *Curer) Cure(ctx context.Context, d watchdog.Diagnosis, source string) e
 		if err := m.answers(ctx); err != nil {
 			return err
 		}
-		if obs, err = m.still(ctx, d); err != nil { // that took a while
+		if obs, err = m.still(ctx, s); err != nil { // that took a while
 			return err
 		}
 	}
 	src := obs.Source()
-	restart := (d.Tries.Restart > 0 || d.Reason == watchdog.ReasonStalled) && !src.Halted()
+	restart := (s.Turn.Tries.Restart > 0 || s.Has(watchdog.ReasonStalled)) && !src.Halted()
 	covered := func(ctx context.Context) error { return m.covered(ctx, source) }
-	if d.Rung == watchdog.RungRefetch || fetchesAnew(obs, restart) {
+	if s.Turn.Rung == watchdog.RungRefetch || fetchesAnew(obs, restart) {
 		if err := covered(ctx); err != nil {
 			return err
 		}
 	}
 	switch {
-	case d.Rung == watchdog.RungRefetch:
+	case s.Turn.Rung == watchdog.RungRefetch:
 		return m.Server.Refetch(ctx, src.Channel, covered)
 	case restart:
 		return m.Server.RestartReplica(ctx)
@@ -87,22 +87,22 @@ func (m *Curer) Cure(ctx context.Context, d watchdog.Diagnosis, source string) e
 	return m.Server.StartReplica(ctx)
 }
 
-// still is what the server shows now, where that is the fault of a diagnosis and nobody
+// still is what the server shows now, where that is the fault of a state and nobody
 // has taken the node in hand since.
-func (m *Curer) still(ctx context.Context, d watchdog.Diagnosis) (watchdog.Observation, error) {
+func (m *Curer) still(ctx context.Context, s watchdog.State) (watchdog.Observation, error) {
 	obs := m.Server.Observe(ctx)
-	src, shows := obs.Source(), d.Reason
+	src, shows := obs.Source(), s.Fault().ID
 	if shows == watchdog.ReasonStalled { // both threads run
 		shows = ""
 	}
-	switch now := watchdog.Shown(obs); {
+	switch now := watchdog.Shown(obs).Fault().ID; {
 	case src == nil:
 		return obs, fmt.Errorf("%w: no single source is configured", watchdog.ErrNotYet)
 	case obs.Writable():
 		return obs, fmt.Errorf("%w: the server is writable", watchdog.ErrNotYet)
 	case now != shows:
 		return obs, fmt.Errorf("%w: the replica shows %q now", watchdog.ErrNotYet, now)
-	case src.StoppedByOperator(time.Since(d.Since.Time)) && !obs.NeverStarted():
+	case src.StoppedByOperator(time.Since(s.Since.Time)) && !obs.NeverStarted():
 		return obs, fmt.Errorf("%w: an operator has stopped replication", watchdog.ErrNotYet)
 	}
 	return obs, nil

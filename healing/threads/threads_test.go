@@ -68,7 +68,7 @@ func TestCure(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		reason string
+		reason watchdog.ID
 		rung   watchdog.Rung
 		tries  int
 		change func(*fakeServer, *watchdog.PeerState)
@@ -109,7 +109,7 @@ func TestCure(t *testing.T) {
 			c.change(s, &state)
 		}
 		m := &Curer{Server: s, Peers: peers{state: state}, Complete: func(c replica.SourceConfig) replica.SourceConfig { return c }}
-		err := m.Cure(t.Context(), watchdog.Diagnosis{Reason: c.reason, Rung: c.rung, Tries: watchdog.Tries{Restart: c.tries}}, "db1")
+		err := m.Cure(t.Context(), watchdog.State{Turn: watchdog.Turn{Rung: c.rung, Tries: watchdog.Tries{Restart: c.tries}}}.With(watchdog.Condition{ID: c.reason}), "db1")
 		if s.did != c.did || errors.Is(err, watchdog.ErrNotYet) != c.notYet || (err == nil) != (c.did != "") {
 			t.Errorf("%s: did %q, %v", c.name, s.did, err)
 		}

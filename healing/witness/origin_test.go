@@ -52,7 +52,7 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		}
 		s.primary("db1", "server-id:1", "a1 a2 a3 a4", "", "binlog.000007@aa")
 		d := s.looks(t)
-		if lost := d != nil && d.Reason == watchdog.ReasonHistoryLost; lost != c.lost || asked != 1 {
+		if lost := d != nil && d.ID == watchdog.ReasonHistoryLost; lost != c.lost || asked != 1 {
 			t.Errorf("%s: %+v after %d questions", name, d, asked)
 		}
 		s.next = time.Time{}

@@ -178,7 +178,7 @@ func (w *Witness) told(view watchdog.View) error {
 			continue
 		}
 		all = all && n.Fresh(w.o.Fresh) && n.Reachable
-		if n.Reason == watchdog.ReasonHistoryLost && n.Since.After(decided.Time) { // others may not have heard yet
+		if view.StateOf(name, w.o.Node, w.o.Fresh).Get(watchdog.ReasonHistoryLost).Since.After(decided.Time) { // others may not have heard yet
 			holders = append(holders, name)
 		}
 	}

@@ -160,7 +160,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	lose(s)
 	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: watchdog.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
-	if d := s.looks(t); d == nil || d.Class != watchdog.ClassDivergent || !strings.Contains(d.Detail, "ann has accepted") {
+	if d := s.looks(t); d == nil || d.ID != watchdog.ReasonOtherHistory || !strings.Contains(d.Detail, "ann has accepted") {
 		t.Fatalf("%+v", d)
 	}
 	again, err := New(s.o)
@@ -198,7 +198,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 // takes its place, and forgotten where nobody has it.
 func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	s := newScene(t)
-	says := func(reason string) {
+	says := func(reason watchdog.ID) {
 		for _, name := range []string{"db1", "db3"} {
 			n := s.view.Nodes[name]
 			n.Reason, n.Since = reason, watchdog.StampOf(time.Now())
@@ -225,11 +225,11 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	says(watchdog.ReasonHistoryLost)
 	s.looks(t)
 	s.primary("db3", "u3", "a1 a2 a3 a4", "", "binlog.000002@cc")
-	if d := s.looks(t); d == nil || d.Class != watchdog.ClassUnknown || !strings.Contains(d.WayOut, "`resilver accept db3`") {
+	if d := s.looks(t); d == nil || d.ID != watchdog.ReasonHistoryLost || !strings.Contains(d.WayOut, "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
 	s.leases.Accepted = &watchdog.Accepted{Node: "db3", By: "ann", At: watchdog.StampOf(time.Now())}
-	if d := s.looks(t); d == nil || d.Class != watchdog.ClassDivergent {
+	if d := s.looks(t); d == nil || d.ID != watchdog.ReasonOtherHistory {
 		t.Errorf("the other one is accepted: %+v", d)
 	}
 }

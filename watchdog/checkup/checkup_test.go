@@ -13,7 +13,7 @@ import (
 // well are the facts of a replica to which nothing is wrong.
 func well() Facts {
 	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Primary: "db1"},
-		Server: watchdog.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"}, Health: watchdog.Diagnosis{Class: watchdog.ClassHealthy},
+		Server: watchdog.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
 		Denied: "account may not", Guards: []watchdog.Guard{{ID: "role-known", Verdict: watchdog.Pass, Value: "replica"}, {ID: "mode", Verdict: watchdog.Pass}},
 		Settings: map[string]string{"server_id": "2", "sql_mode": "A,B"},
 		Peers:    []Peer{answered("db1", "1", 0), answered("db3", "3", 0)}}
@@ -84,12 +84,12 @@ func TestJudge(t *testing.T) {
 		}, []string{"fail unit"}, "no start guard", "install the drop-in"},
 		"socket": {func(f *Facts) { f.Sockets = []string{"mariadb.socket"} }, []string{"warn socket"}, "mariadb.socket", "FlushPending=yes"},
 		"a missing table": {func(f *Facts) {
-			f.Health.Reason, f.Health.WayOut = watchdog.ReasonObjectsMissing, "`resilver rebuild` brings it back"
+			f.State, f.Health.WayOut = f.State.With(watchdog.Condition{ID: watchdog.ReasonObjectsMissing}), "`resilver rebuild` brings it back"
 		}, []string{"warn copied-from"}, "it lacks tables", "resilver rebuild"},
-		"broken":    {func(f *Facts) { f.Health = watchdog.Diagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing"} }, []string{"warn replication"}, "divergent (row-missing)", "resilver plan"},
+		"broken":    {func(f *Facts) { f.State = f.State.With(watchdog.Condition{ID: watchdog.ReasonRowMissing}) }, []string{"warn replication"}, "divergent (row-missing)", "resilver plan"},
 		"too large": {func(f *Facts) { f.Bytes, f.MaxBytes = 2, 1 }, []string{"fail size"}, "policy.max_bytes", "resilver rebuild"},
 		"never drilled, and broken": {func(f *Facts) {
-			f.Unproven, f.Waits, f.Health = "not proven yet on MySQL 8.0", true, watchdog.Diagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing"}
+			f.Unproven, f.Waits, f.State = "not proven yet on MySQL 8.0", true, f.State.With(watchdog.Condition{ID: watchdog.ReasonRowMissing})
 		}, []string{"fail series", "warn replication"}, "no copy heals this node", "resilver rebuild"},
 		"never drilled": {func(f *Facts) { f.Unproven = "not proven yet on MySQL 8.0" }, []string{"warn series"}, "not proven yet on MySQL 8.0", "resilver drill"},
 		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", watchdog.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts (seen; wanted: wanted)", "change the option or the mount"},

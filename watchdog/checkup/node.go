@@ -19,7 +19,8 @@ type Facts struct {
 	Quorum  bool
 	Role    watchdog.RoleVerdict
 	Server  watchdog.Observation
-	Health  watchdog.Diagnosis
+	State   watchdog.State
+	Health  watchdog.Diagnosis // that in words
 	// Grants are the statements that give the sidecar's account what it lacks.
 	Grants    []string
 	Repairs   []string // those without which single rows are not repaired
@@ -93,10 +94,10 @@ func (f *Findings) server(facts Facts) {
 		f.Fail("server", s.Err, s.Trouble.WayOut())
 	case !s.Reachable:
 		why := lastWords(s.Err)
-		if facts.Health.ByMachine() {
+		if facts.State.Is(watchdog.OfMachine) {
 			why = facts.Health.Detail
 		}
-		f.Fail("server", fmt.Sprintf("mysqld does not answer at %s: %s", facts.Socket, why), cmp.Or(facts.Health.MachineWay(), s.Trouble.WayOut()))
+		f.Fail("server", fmt.Sprintf("mysqld does not answer at %s: %s", facts.Socket, why), cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut()))
 	case facts.GrantsErr != "":
 		f.Fail("rights", "the rights of the sidecar's account are not known: "+facts.GrantsErr, "compare them with what `resilver grants` prints")
 	default:
@@ -116,8 +117,8 @@ func (f *Findings) server(facts Facts) {
 			f.Warn("copied-from", "no other node can be healed from this one: "+lack, curesLack(lack))
 		}
 	}
-	if flaw := watchdog.FlawOf(facts.Health.Reason); !flaw.MayGive() && facts.Role.Role != watchdog.RolePrimary {
-		f.Warn("copied-from", fmt.Sprintf("no other node is healed from this one: it %s (%s)", flaw.Words, facts.Health.Reason), cmp.Or(facts.Health.WayOut, "`resilver status` says more"))
+	if against := facts.State.Against(watchdog.Give); len(against) > 0 && against[0].Is(watchdog.OfData) {
+		f.Warn("copied-from", "no other node is healed from this one: "+facts.State.Says(against[0]), cmp.Or(facts.Health.WayOut, "`resilver status` says more"))
 	} else if len(facts.Lacks) == 0 {
 		f.Pass("copied-from", "other nodes can be healed from this one")
 	}
@@ -194,15 +195,15 @@ func (f *Findings) unit(facts Facts) {
 func (f *Findings) replica(facts Facts) {
 	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "provision" && g.Verdict == watchdog.Pass }) {
 		f.Warn("replication", "this server is empty, and follows nobody", "`resilver rebuild --provision` makes it a replica")
-	} else if way := facts.Health.MachineWay(); facts.Server.Reachable && way != "" {
+	} else if way := facts.State.MachineWay(); facts.Server.Reachable && way != "" {
 		f.Warn("replication", "it does not replicate: "+facts.Health.Detail, way)
-	} else if c := facts.Health.Class; facts.Server.Reachable && !c.Replicates() {
-		f.Warn("replication", "it does not replicate: "+facts.Health.Words(), "`resilver plan` says what is done about it, and why not yet")
+	} else if facts.Server.Reachable && !facts.State.Replicates() {
+		f.Warn("replication", "it does not replicate: "+facts.State.Cause().Words(), "`resilver plan` says what is done about it, and why not yet")
 	}
 	f.writable(facts)
 	switch {
 	case facts.Unproven == "" || !facts.Server.Reachable:
-	case facts.Waits && facts.Health.Class.Curable():
+	case facts.Waits && facts.State.Is(watchdog.NeedsCopy):
 		f.Fail("series", facts.Unproven+": no copy heals this node by itself", "`resilver rebuild --follow`, after which later faults heal by themselves")
 	default:
 		f.Warn("series", facts.Unproven+": no copy was ever rehearsed here", watchdog.ProvesHow)

@@ -72,7 +72,7 @@ func TestFirstLookIsALineANode(t *testing.T) {
 	}
 }
 
-func health(h watchdog.Health, reason, detail string) func(*watchdog.NodeView) {
+func health(h watchdog.Health, reason watchdog.ID, detail string) func(*watchdog.NodeView) {
 	return func(n *watchdog.NodeView) { n.Health, n.Reason, n.Detail = h, reason, detail }
 }
 
@@ -247,7 +247,7 @@ func TestSeveralFaults(t *testing.T) {
 	n = settled()
 	n.change("db2", health(watchdog.HealthBroken, "connecting", ""))
 	for i := range tooMany {
-		n.change("db2", health(watchdog.HealthBroken, []string{"purged", "connecting"}[i%2], ""))
+		n.change("db2", health(watchdog.HealthBroken, []watchdog.ID{"purged", "connecting"}[i%2], ""))
 		n.pass(time.Minute)
 	}
 	if got := n.lines(); !strings.Contains(got[len(got)-1], ", now broken: connecting;") {

@@ -25,7 +25,7 @@ func (t *Track) node(name string, s Seen, now time.Time) (e watchdog.Event, tell
 		if passing(&n) {
 			return e, false
 		}
-		if f, hold = factOf(&n), holds; f.is == healthy && watchdog.OfRows(f.reason) {
+		if f, hold = factOf(&n), holds; f.is == healthy && watchdog.ID(f.reason).Is(watchdog.Differs) {
 			hold = holdsRows
 		}
 	case name == s.View.Self:
@@ -56,12 +56,12 @@ func (c *change) healedBy(node string, history []watchdog.Record) string {
 // tells, or which ends by itself.
 func passing(n *watchdog.NodeView) bool {
 	return slices.Contains([]watchdog.Health{watchdog.HealthRebuilding, watchdog.HealthCatchingUp, ""}, n.Health) ||
-		slices.Contains([]string{watchdog.ReasonRecovering, watchdog.ReasonNotObserved}, n.Reason) ||
+		slices.Contains([]watchdog.ID{watchdog.ReasonRecovering, watchdog.ReasonNotObserved}, n.Reason) ||
 		n.Health == watchdog.HealthUnknown && n.Reason == ""
 }
 
 func factOf(n *watchdog.NodeView) fact {
-	f := fact{is: string(n.Health), reason: n.Reason, detail: n.Detail, cure: n.Cure}
+	f := fact{is: string(n.Health), reason: string(n.Reason), detail: n.Detail, cure: n.Cure}
 	if n.Health == watchdog.HealthLagging && n.LagSeconds != nil && n.Detail == "" { // of an older release
 		f.detail = took(time.Duration(*n.LagSeconds*float64(time.Second))) + " behind the primary"
 	}
@@ -83,7 +83,7 @@ func (c *change) text() string {
 		return "heard again after " + since + ": " + words
 	case c.was.Is == unsteady:
 		return words + ", and steady for " + took(calm)
-	case words == healthy && c.was.Is == healthy && watchdog.OfRows(c.was.Reason):
+	case words == healthy && c.was.Is == healthy && watchdog.ID(c.was.Reason).Is(watchdog.Differs):
 		return "its rows are the primary's again, after " + since
 	case words == healthy:
 		return "healthy again, after " + since
@@ -109,11 +109,11 @@ func (c *change) words() string {
 	switch {
 	case detail == "" && f.reason == "":
 		return f.is
-	case f.is == healthy && (f.reason == "" || watchdog.OfRows(f.reason) && detail != ""): // which says the same in plain words
+	case f.is == healthy && (f.reason == "" || watchdog.ID(f.reason).Is(watchdog.Differs) && detail != ""): // which says the same in plain words
 		return "healthy, but " + detail
 	case f.is == healthy:
 		return strings.TrimSuffix("healthy, but "+f.reason+": "+detail, ": ")
-	case f.reason == watchdog.ReasonLag:
+	case f.reason == string(watchdog.ReasonLag):
 		return f.is + ", " + detail
 	}
 	return strings.TrimSuffix(f.is+": "+f.reason+": "+detail, ": ")

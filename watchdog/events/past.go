@@ -42,14 +42,14 @@ func what(r watchdog.Record) string {
 
 func begin(r watchdog.Record) watchdog.Event {
 	if cure := cures[watchdog.Rung(r.Method)]; cure != "" {
-		return event(r, r.Started, cure+", for "+r.Cause.Reason)
+		return event(r, r.Started, cure+", for "+string(r.Cause.Reason))
 	}
 	if r.Trigger == watchdog.TriggerScan {
 		return event(r, r.Started, fmt.Sprintf("rows are not the primary's: they are repaired, as they are at %s (token %d)", r.Donor, r.Token))
 	}
 	text, by := what(r)+" begins", r.Trigger
 	if r.Cause.Reason != "" && what(r) == "rebuild" {
-		text += " for " + r.Cause.Reason
+		text += " for " + string(r.Cause.Reason)
 	}
 	if r.Donor != "" {
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)

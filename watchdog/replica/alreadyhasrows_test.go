@@ -18,7 +18,7 @@ func already(t *testing.T, p *pair) {
 	for _, c := range []struct {
 		name           string
 		behind, source []string
-		reason         string
+		reason         watchdog.ID
 		want           bool
 	}{
 		{"a row that is here", []string{"INSERT INTO cmp.t VALUES " + all}, []string{"INSERT INTO cmp.t VALUES " + all}, watchdog.ReasonDuplicateKey, true},

@@ -186,7 +186,7 @@ func attachCopy(t *testing.T, n *node) *Server {
 	lab.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
 	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs := s.Observe(ctx)
-	if d, _ := watchdog.Diagnose(watchdog.Memory{}, obs, watchdog.PrimaryFacts{}, time.Now(), watchdog.DiagnoseConfig{}); d.Class != watchdog.ClassHealthy {
+	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	want, err := lab.source.own.Executed(ctx)

@@ -20,7 +20,7 @@ type fault struct {
 	replica []string // run on the replica alone, before
 	source  []string // what then happens on the source
 	class   watchdog.Class
-	reason  string
+	reason  watchdog.ID
 	errno   int
 	heal    []string // run on the replica alone, after
 }
@@ -116,19 +116,20 @@ func (p *pair) applierFaults(t *testing.T, own []fault) {
 }
 
 // diagnosed waits for a diagnosis.
-func diagnosed(t *testing.T, class watchdog.Class, reason string) watchdog.Diagnosis {
+func diagnosed(t *testing.T, class watchdog.Class, reason watchdog.ID) watchdog.Diagnosis {
 	t.Helper()
 	return lab.diagnosed(t, class, reason)
 }
 
-func (p *pair) diagnosed(t *testing.T, class watchdog.Class, reason string) watchdog.Diagnosis {
+func (p *pair) diagnosed(t *testing.T, class watchdog.Class, reason watchdog.ID) watchdog.Diagnosis {
 	t.Helper()
-	var d watchdog.Diagnosis
+	var s watchdog.State
 	var m watchdog.Memory
 	deadline := time.Now().Add(30 * time.Second)
 	for {
-		obs := p.replica.own.Observe(t.Context())
-		d, m = watchdog.Diagnose(m, obs, watchdog.PrimaryFacts{}, time.Now(), watchdog.DiagnoseConfig{MaxLag: time.Minute})
+		in := watchdog.Looks{Own: p.replica.own.Observe(t.Context()), Limits: watchdog.Limits{MaxLag: time.Minute}}
+		s, m = watchdog.Assess(m, in, time.Now())
+		d := watchdog.Diagnose(s, in)
 		if d.Class == class && d.Reason == reason {
 			return d
 		}
@@ -176,7 +177,7 @@ func TestStoppedThreads(t *testing.T) {
 
 // stoppedThreads stops the threads in every way; applier asks for the id of
 // that thread, killed is the reason once it was killed.
-func (p *pair) stoppedThreads(t *testing.T, applier, killed string) {
+func (p *pair) stoppedThreads(t *testing.T, applier string, killed watchdog.ID) {
 	p.healthy(t)
 	s, ctx := p.replica.own, t.Context()
 	p.replica.must(t, "STOP REPLICA IO_THREAD")

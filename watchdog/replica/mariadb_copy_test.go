@@ -87,7 +87,7 @@ func mariaFollows(t *testing.T, p *pair, n *node, s *Server) {
 	p.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
 	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs, primary := s.Observe(t.Context()), p.source.own.Observe(t.Context())
-	if d, _ := watchdog.Diagnose(watchdog.Memory{}, obs, watchdog.PrimaryFacts{}, time.Now(), watchdog.DiagnoseConfig{}); d.Class != watchdog.ClassHealthy {
+	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	if rest, err := s.GTIDBeyond(t.Context(), obs.Executed, obs.ServerID, primary); err != nil || rest != "" || obs.Executed != primary.Executed {

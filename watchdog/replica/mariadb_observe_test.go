@@ -44,7 +44,7 @@ func TestMariaDBObserve(t *testing.T) {
 	if n, err := p.source.own.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
-	if d, _ := watchdog.Diagnose(watchdog.Memory{}, obs, watchdog.PrimaryFacts{}, time.Now(), watchdog.DiagnoseConfig{MaxLag: time.Minute}); d.Class != watchdog.ClassHealthy {
+	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	p.replica.own.Observe(t.Context()) // in a session that has begun

@@ -61,7 +61,7 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 			t.Errorf("without a source: %v", err)
 		}
 		obs := s.Observe(ctx)
-		if d, _ := watchdog.Diagnose(watchdog.Memory{}, obs, watchdog.PrimaryFacts{}, obs.At, watchdog.DiagnoseConfig{}); d.Class != watchdog.ClassUnknown || d.Reason != watchdog.ReasonNoSource {
+		if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassUnknown || d.Reason != watchdog.ReasonNoSource {
 			t.Errorf("without a source: %+v", d)
 		}
 		if err := s.ResetSource(ctx); err != nil {

@@ -87,7 +87,7 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 		if !strings.Contains(obs.Err, strings.Split(want, "|")[len(strings.Split(want, "|"))-1]) {
 			t.Errorf("without %s: %s", all[i], obs.Err)
 		}
-		if d, _ := watchdog.Diagnose(watchdog.Memory{}, obs, watchdog.PrimaryFacts{}, time.Now(), watchdog.DiagnoseConfig{}); d.Class != watchdog.ClassUnknown {
+		if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassUnknown {
 			t.Errorf("without %s: class %s", all[i], d.Class)
 		}
 	}

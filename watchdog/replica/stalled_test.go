@@ -87,11 +87,17 @@ func TestStalled(t *testing.T) {
 			p.healthy(t)
 
 			var m watchdog.Memory
+			var s watchdog.State
 			var d watchdog.Diagnosis
 			look := func(after time.Duration) {
 				primary := p.source.own.Observe(t.Context())
-				facts := watchdog.PrimaryFacts{Node: "db1", Server: primary.ServerUUID, Newest: watchdog.NewestOf(primary.Executed, primary.ServerUUID)}
-				d, m = watchdog.Diagnose(m, p.replica.own.Observe(t.Context()), facts, time.Now().Add(after), watchdog.DiagnoseConfig{MaxLag: 10 * time.Second, Stable: time.Second})
+				in := watchdog.Looks{Own: p.replica.own.Observe(t.Context()), Limits: watchdog.Limits{MaxLag: 10 * time.Second, Stable: time.Second},
+					View: watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{
+						"db1": {Alive: true, Heard: true, Report: watchdog.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
+						"db2": {Alive: true, Heard: true, Report: watchdog.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
+					}}}
+				s, m = watchdog.Assess(m, in, time.Now().Add(after))
+				d = watchdog.Diagnose(s, in)
 			}
 			look(0)
 			l.dead.Store(true)
@@ -109,7 +115,7 @@ func TestStalled(t *testing.T) {
 			p.healthy(t)
 			until(t, "the lag to be gone after a new connection", func() bool { // MySQL names a transaction a moment longer than it takes
 				look(33 * time.Second)
-				return d.Lag.Behind == 0
+				return s.Lag.Behind == 0
 			})
 		})
 	}

@@ -31,7 +31,7 @@ import (
 type node struct {
 	lag          time.Duration
 	notCandidate string
-	reason       string // of its diagnosis
+	is           []watchdog.Condition
 	said         string // by the server, wherever that is told
 }
 
@@ -48,7 +48,7 @@ func (n *node) History(context.Context) ([]watchdog.Record, error) {
 func (n *node) Serving() watchdog.Serving {
 	running := watchdog.ThreadStatus{Running: watchdog.ThreadRunning, Message: n.said, State: n.said}
 	return watchdog.Serving{Node: "db2", Now: time.Now(), Fresh: time.Minute, MaxLag: 10 * time.Second, OwnRole: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Why: "follows db1"},
-		Diagnosis:   watchdog.Diagnosis{Reason: n.reason, Detail: n.said, Evidence: watchdog.Evidence{Message: n.said}},
+		State:       watchdog.State{Role: watchdog.RoleReplica}.With(n.is...),
 		Observation: watchdog.Observation{At: time.Now(), Reachable: true, Sources: []watchdog.SourceStatus{{Receiver: running, Applier: running, Lag: watchdog.Lag{Behind: n.lag, Known: true}}}}}
 }
 
@@ -132,8 +132,10 @@ func TestRoutes(t *testing.T) {
 		}
 	}
 	n.notCandidate = ""
-	for reason, flaw := range map[string]string{"": "", "filtered": `,"flaw":"it has replication filters, so its data are not whole (filtered)"`} {
-		n.reason = reason
+	for reason, flaw := range map[watchdog.ID]string{"": "", "filtered": `,"flaw":"it has replication filters, so its data are not whole (filtered)"`} {
+		if n.is = nil; reason != "" {
+			n.is = []watchdog.Condition{{ID: reason}}
+		}
 		for path, more := range map[string]string{"/candidate": flaw, "/replica": ""} {
 			want := `200 {"ok":true,"node":"db2","role":"replica","lag_seconds":4,"reason":null` + more + "}"
 			if got := ask(t, client(), "GET", base+path, nil); strings.TrimSpace(got) != want {

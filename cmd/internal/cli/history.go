@@ -125,12 +125,12 @@ func outcomeText(r watchdog.Record) string {
 
 func causeText(c watchdog.Cause) string {
 	switch {
-	case c.Reason == "" || c.Reason == string(c.Class):
+	case c.Reason == "" || string(c.Reason) == string(c.Class):
 		return orDash(c.Class)
 	case c.Class == watchdog.ClassHealthy: // replication was, not the data
-		return c.Reason
+		return string(c.Reason)
 	}
-	return string(c.Class) + "/" + c.Reason
+	return string(c.Class) + "/" + string(c.Reason)
 }
 
 func totalText(r watchdog.Record) string {

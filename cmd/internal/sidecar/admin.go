@@ -122,10 +122,9 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 
 // strayed refuses to have a node rejoin that follows the primary.
 func (d *daemon) strayed() error {
-	obs, diag, _ := d.loop.Seen()
-	view := d.gossip.View()
+	obs, is, view := d.seen(), d.loop.State(), d.gossip.View()
 	src, s := obs.Source(), watchdog.RoleOf(view, d.cfg.Node.Name, d.fresh())
-	if diag.Joins == "" && diag.Reason != watchdog.ReasonErrant && src != nil && s.Role == watchdog.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
+	if is.Turn.Follows == "" && !is.Has(watchdog.OwnTransactions) && !is.Has(watchdog.ReasonErrant) && src != nil && s.Role == watchdog.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
 		return admin.Usage("this node replicates from %s, the primary: `resilver plan` says what is wrong where it is not healthy", s.Primary)
 	}
 	return nil

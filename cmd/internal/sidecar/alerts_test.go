@@ -37,7 +37,7 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 		}
 	}()
 	now, outage := time.Now(), 1.5
-	s.metrics.observed(watchdog.Observation{}, watchdog.Diagnosis{Lag: watchdog.Lag{Known: true}}, watchdog.Decision{})
+	s.metrics.observed(watchdog.State{Lag: watchdog.Lag{Known: true}}, watchdog.Decision{})
 	s.metrics.serves(true)
 	s.metrics.inTouch(&watchdog.CutOff{Since: watchdog.StampOf(now)})
 	s.metrics.purges(watchdog.StampOf(now.Add(time.Hour)), now)

@@ -247,22 +247,22 @@ func (s *Sidecar) buildLoop() (err error) {
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
 		Node: s.cfg.Node.Name, Zone: s.cfg.Node.Zone, MayDonate: s.cfg.Node.Donor,
 		Interval: s.cfg.Probe.Interval, Timeout: s.cfg.Probe.Timeout, Policy: s.policy,
-		Diagnose: s.diagnosing,
-		Prober:   mysqld.NewProber(s.instance), Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
+		Limits: s.limits,
+		Prober: mysqld.NewProber(s.instance), Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
 		Curer: s.curer, Cured: recall[watchdog.Cures](s, keptCures), KeepCures: func(c watchdog.Cures) { s.keep(keptCures, c) },
 		Confirmed: recall[watchdog.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, watchdog.StampOf(started)) },
 		Proven: s.instance.Proven,
-		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubt: s.doubt, Log: (&witness.NewestLog{Known: s.known}).Name,
+		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
 		Held: s.scanner.Holds, RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,
 	})
 	return err
 }
 
-func (s *Sidecar) observed(obs watchdog.Observation, diag watchdog.Diagnosis, d watchdog.Decision) {
+func (s *Sidecar) observed(obs watchdog.Observation, is watchdog.State, d watchdog.Decision) {
 	s.o.Beat()
 	s.once.Do(func() { close(s.looked) })
-	s.metrics.observed(obs, diag, d)
+	s.metrics.observed(is, d)
 	s.metrics.inTouch(s.cutOff())
 	s.metrics.expects(s.expected())
 	view, fresh := s.gossip.View(), s.fresh()

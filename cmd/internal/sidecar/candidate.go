@@ -43,7 +43,10 @@ func (d *daemon) NotCandidate(ctx context.Context) string {
 
 // wantsLogs says that a node could go on by another one's binary logs. One that needs a
 // copy in any case does not count: it would leave no candidate at all.
-func wantsLogs(n watchdog.NodeView) bool { return n.Reachable && n.Alive && !n.Class.Curable() }
+func wantsLogs(v watchdog.View, name string) bool {
+	n := v.Nodes[name]
+	return n.Reachable && n.Alive && !v.NeedsCopy(name)
+}
 
 func (d *daemon) askCandidate(ctx context.Context) string {
 	obs, _, _ := d.loop.Seen()
@@ -53,10 +56,10 @@ func (d *daemon) askCandidate(ctx context.Context) string {
 	case !obs.LogUpdates:
 		return "its binary logs lack what it replicates (log_replica_updates)"
 	}
-	nodes := d.gossip.View().Nodes
-	for _, name := range slices.Sorted(maps.Keys(nodes)) {
-		n := nodes[name]
-		if name == d.cfg.Node.Name || !wantsLogs(n) {
+	view := d.gossip.View()
+	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
+		n := view.Nodes[name]
+		if name == d.cfg.Node.Name || !wantsLogs(view, name) {
 			continue
 		}
 		if n.Executed == "" { // left out of reports where it is long

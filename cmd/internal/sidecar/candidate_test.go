@@ -43,7 +43,7 @@ func TestWhoWantsLogs(t *testing.T) {
 		watchdog.ClassHealthy: true, watchdog.ClassStopped: true, watchdog.ClassTransient: true,
 		watchdog.ClassPurged: false, watchdog.ClassDivergent: false,
 	} {
-		if got := wantsLogs(watchdog.NodeView{Alive: true, Report: watchdog.Report{Reachable: true, Class: class}}); got != want {
+		if got := wantsLogs(watchdog.View{Nodes: map[string]watchdog.NodeView{"db3": {Alive: true, Report: watchdog.Report{Reachable: true, Class: class}}}}, "db3"); got != want {
 			t.Errorf("%s: %t", class, got)
 		}
 	}

@@ -21,7 +21,7 @@ func (s *Sidecar) buildDoubts() (err error) {
 	}
 	every := func() time.Duration { return s.now().Verify.Census }
 	if s.strays, err = census.NewStrays(census.StraysOptions{
-		Node: s.cfg.Node.Name, Every: every, Fresh: fresh, Data: s.witness.Data, Cluster: s.gossip, Seen: s.seen, Joins: func() string { return s.loop.Joins() }, Find: s.healer.OnlyHere, Logger: s.o.Logger,
+		Node: s.cfg.Node.Name, Every: every, Fresh: fresh, Data: s.witness.Data, Cluster: s.gossip, Seen: s.seen, Joins: func() string { return s.loop.State().Turn.Follows }, Find: s.healer.OnlyHere, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
@@ -33,17 +33,23 @@ func (s *Sidecar) buildDoubts() (err error) {
 	return err
 }
 
-// doubt is why this node's data are not the primary's.
-func (s *Sidecar) doubt() *watchdog.Doubt {
-	if d := s.incomplete(); d != nil {
-		return d
-	}
-	return s.strays.Doubt()
+// doubts are why this node's data are not the primary's.
+func (s *Sidecar) doubts() []watchdog.Doubt {
+	return append(s.incomplete(), found(s.strays.Doubt())...)
 }
 
-// incomplete is why they may lack something that the primary has.
-func (s *Sidecar) incomplete() *watchdog.Doubt {
-	return watchdog.Gravest(s.witness.Doubt(), s.ofRepair(), s.census.Doubt(), s.scanner.Doubt())
+// incomplete are why they may lack something that the primary has.
+func (s *Sidecar) incomplete() []watchdog.Doubt {
+	return found(s.witness.Doubt(), s.ofRepair(), s.census.Doubt(), s.scanner.Doubt())
+}
+
+func found(doubts ...*watchdog.Doubt) (out []watchdog.Doubt) {
+	for _, d := range doubts {
+		if d != nil {
+			out = append(out, *d)
+		}
+	}
+	return out
 }
 
 // ofRepair is what a repair of rows has left in doubt.
@@ -53,7 +59,7 @@ func (s *Sidecar) ofRepair() *watchdog.Doubt {
 		return nil
 	}
 	d := s.scanner.Unproven(dir)
-	if name := s.cfg.Node.Name; d != nil && d.Reason == watchdog.ReasonHalfRepaired && s.roleOf(name).Role == watchdog.RolePrimary {
+	if name := s.cfg.Node.Name; d != nil && d.ID == watchdog.ReasonHalfRepaired && s.roleOf(name).Role == watchdog.RolePrimary {
 		d.WayOut = watchdog.HalfRepairedPrimary(name)
 	}
 	return d
@@ -76,7 +82,7 @@ func (s *Sidecar) datadir() string {
 
 // lacksData is why a replica may not have all that the primary has.
 func (s *Sidecar) lacksData(ctx context.Context) (out []string) {
-	if d := s.incomplete(); d != nil { // a sidecar of an older release learns it in no other way
+	for _, d := range s.incomplete() { // a sidecar of an older release learns it in no other way
 		out = append(out, d.Detail)
 	}
 	forgives, err := s.server.Forgives(ctx)

@@ -175,7 +175,6 @@ func (s *Sidecar) well() func() bool {
 		return nil
 	}
 	return func() bool {
-		obs, diag, _ := s.loop.Seen()
-		return time.Since(obs.At) < s.fresh() && watchdog.NotWhole(&obs, &diag) == ""
+		return time.Since(s.seen().At) < s.fresh() && s.loop.State().May(watchdog.Rely) == watchdog.Yes
 	}
 }

@@ -114,12 +114,12 @@ func (m *metrics) showRole(role watchdog.Role) {
 func (m *metrics) serves(writes bool) { m.writes.WithLabelValues().Set(truth(writes)) }
 
 // observed is told of every pass of the loop.
-func (m *metrics) observed(_ watchdog.Observation, diag watchdog.Diagnosis, d watchdog.Decision) {
+func (m *metrics) observed(s watchdog.State, d watchdog.Decision) {
 	for _, c := range watchdog.Classes() {
-		m.class.WithLabelValues(string(c)).Set(truth(c == diag.Class))
+		m.class.WithLabelValues(string(c)).Set(truth(c == s.Cause().Class))
 	}
-	if s := diag.Lag.Seconds(); s != nil {
-		m.lag.WithLabelValues().Set(*s)
+	if lag := s.Lag.Seconds(); lag != nil {
+		m.lag.WithLabelValues().Set(*lag)
 	} else {
 		m.lag.DeleteLabelValues()
 	}

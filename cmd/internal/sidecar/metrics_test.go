@@ -31,7 +31,7 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 		}
 	}
 	decided := func(rung watchdog.Rung, guards ...watchdog.Guard) {
-		m.observed(watchdog.Observation{}, watchdog.Diagnosis{}, watchdog.Decision{Rung: rung, Guards: guards})
+		m.observed(watchdog.State{}, watchdog.Decision{Rung: rung, Guards: guards})
 	}
 	errant := watchdog.Guard{ID: "errant", Verdict: watchdog.Fail}
 	lease := watchdog.Guard{ID: "lease", Verdict: watchdog.Unknown}
@@ -95,7 +95,7 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 func TestMetricsQuoteNobody(t *testing.T) {
 	const said = "Duplicate entry 'bob' for key"
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
-	m.observed(watchdog.Observation{Err: said}, watchdog.Diagnosis{Class: watchdog.ClassDivergent, Detail: said, Evidence: watchdog.Evidence{Message: said}},
+	m.observed(watchdog.State{}.With(watchdog.Condition{ID: watchdog.ReasonRowMissing, Quoted: said}),
 		watchdog.Decision{Rung: watchdog.RungRebuild, Guards: []watchdog.Guard{{ID: "errant", Verdict: watchdog.Fail, Value: said, Reason: said}}})
 	for _, trigger := range []string{watchdog.TriggerAuto, watchdog.TriggerDrill} {
 		failed := watchdog.Record{Trigger: trigger, Outcome: watchdog.Failed, Error: said, DonorFault: said}

@@ -110,9 +110,9 @@ func (s *Sidecar) policy() watchdog.Policy {
 	return out
 }
 
-func (s *Sidecar) diagnosing() watchdog.DiagnoseConfig {
+func (s *Sidecar) limits() watchdog.Limits {
 	now := s.now()
-	return watchdog.DiagnoseConfig{MaxLag: now.Verify.MaxLag, Stable: 10 * s.cfg.Probe.Interval, Errors: rungs(now.Policy.Errors)}
+	return watchdog.Limits{MaxLag: now.Verify.MaxLag, Stable: 10 * s.cfg.Probe.Interval, Errors: rungs(now.Policy.Errors)}
 }
 
 // refresh has a rebuild that begins go by the configuration as it is now.

@@ -110,7 +110,7 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 			return false, fmt.Sprint("nothing was tried, ", err)
 		}
 		c := cures[0]
-		return c.Cause.Reason == want.Heals && c.Outcome == watchdog.Healed, fmt.Sprintf("%s of %s: %s %s", c.Method, c.Cause.Reason, c.Outcome, c.Error)
+		return string(c.Cause.Reason) == want.Heals && c.Outcome == watchdog.Healed, fmt.Sprintf("%s of %s: %s %s", c.Method, c.Cause.Reason, c.Outcome, c.Error)
 	}))
 	t.Logf("%s healed by itself in %.1f s", want.Heals, time.Since(began).Seconds())
 }

@@ -39,7 +39,7 @@ func schemaChanges(t *testing.T, engine string) {
 			t.Logf("drill %d: %s", drills, r.Error)
 		}
 		for _, node := range c.Nodes[1:] {
-			if self, err := node.Self(t.Context()); err != nil || self.Reason == watchdog.ReasonObjectsMissing {
+			if self, err := node.Self(t.Context()); err != nil || watchdog.ID(self.Reason) == watchdog.ReasonObjectsMissing {
 				t.Errorf("%s: %s, %v", node.Name, fmt.Sprint(self.Detail), err)
 			}
 		}

@@ -72,16 +72,16 @@ func caughtUp(t *testing.T, c *lab.Cluster) {
 
 // says waits until status, as a node shows it, has that reason and those words
 // of another one.
-func says(t *testing.T, via, of *lab.Node, reason, words string) {
+func says(t *testing.T, via, of *lab.Node, reason watchdog.ID, words string) {
 	t.Helper()
-	must(t, lab.WaitFor(t.Context(), time.Minute, via.Name+" to say of "+of.Name+": "+reason, func(ctx context.Context) (bool, string) {
+	must(t, lab.WaitFor(t.Context(), time.Minute, via.Name+" to say of "+of.Name+": "+string(reason), func(ctx context.Context) (bool, string) {
 		s, err := via.Status(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
 		for _, n := range s.Nodes {
 			if n.Name == of.Name {
-				return string(n.Reason) == reason && strings.Contains(string(n.Detail+" -> "+n.Cure), words), string(n.Health) + " " + string(n.Reason) + ": " + string(n.Detail)
+				return watchdog.ID(n.Reason) == reason && strings.Contains(string(n.Detail+" -> "+n.Cure), words), string(n.Health) + " " + string(n.Reason) + ": " + string(n.Detail)
 			}
 		}
 		return false, "it is not there"

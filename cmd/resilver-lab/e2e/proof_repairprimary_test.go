@@ -99,7 +99,7 @@ func (p *promotion) whileCompared(t *testing.T) {
 		p.diverge(t)
 		must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to serve while its table is compared", func(ctx context.Context) (bool, string) {
 			self, err := p.n.Self(ctx)
-			return err == nil && self.Rebuild == nil && self.Reason == watchdog.ReasonRowsUnproven, present(ctx, p.n)
+			return err == nil && self.Rebuild == nil && watchdog.ID(self.Reason) == watchdog.ReasonRowsUnproven, present(ctx, p.n)
 		}))
 		p.takeOver(t)
 	})

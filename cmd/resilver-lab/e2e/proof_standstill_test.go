@@ -59,11 +59,11 @@ func standstill(t *testing.T, engine string) {
 }
 
 // named waits until a node's state has that reason, and holds what people read of it.
-func named(t *testing.T, n *lab.Node, reason, detail, cure string, also ...string) {
+func named(t *testing.T, n *lab.Node, reason watchdog.ID, detail, cure string, also ...string) {
 	t.Helper()
-	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be "+reason, func(ctx context.Context) (bool, string) {
+	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be "+string(reason), func(ctx context.Context) (bool, string) {
 		self, err := n.Self(ctx)
-		return err == nil && string(self.Reason) == reason && strings.Contains(string(self.Detail), detail), present(ctx, n)
+		return err == nil && watchdog.ID(self.Reason) == reason && strings.Contains(string(self.Detail), detail), present(ctx, n)
 	}))
 	// A server that its manager starts again and again is another for moments.
 	for _, command := range append([]string{"status", "plan"}, also...) {

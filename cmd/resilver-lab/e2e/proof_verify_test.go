@@ -56,7 +56,7 @@ func TestInvariant12VerifyFails(t *testing.T) {
 		s, err := c.Node(1).Status(ctx)
 		for _, node := range s.Nodes {
 			if node.Name == n.Name {
-				return node.Health == watchdog.HealthBroken && node.Reason == watchdog.ReasonLeftClosed, fmt.Sprint(node.Health, node.Reason)
+				return node.Health == watchdog.HealthBroken && watchdog.ID(node.Reason) == watchdog.ReasonLeftClosed, fmt.Sprint(node.Health, node.Reason)
 			}
 		}
 		return false, fmt.Sprint(err)

@@ -254,7 +254,7 @@ func isWiped(t *testing.T, n *lab.Node) {
 func saysWiped(t *testing.T, n *lab.Node) {
 	t.Helper()
 	for _, args := range [][]string{{"status"}, {"plan"}} {
-		want := map[string]string{"status": watchdog.ReasonWiped, "plan": "no data here since"}[args[0]]
+		want := map[string]string{"status": string(watchdog.ReasonWiped), "plan": "no data here since"}[args[0]]
 		must(t, lab.WaitFor(t.Context(), time.Minute, args[0]+" to say that there are no data", func(context.Context) (bool, string) {
 			code, said := resilver(t, n, args...)
 			return code == 0 && strings.Contains(said, want), said

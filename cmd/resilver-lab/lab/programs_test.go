@@ -107,7 +107,7 @@ func TestLastWordsOfDumpThreads(t *testing.T) {
 				Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: p.errno, Message: fmt.Sprintf("Got fatal error 1236 from source when reading data from binary log: '%s'", text)},
 				Applier:  watchdog.ThreadStatus{Running: watchdog.ThreadRunning},
 			}}}
-			if watchdog.Shown(obs) == watchdog.ReasonUnrecognised {
+			if watchdog.Shown(obs).Fault().ID == watchdog.ReasonUnrecognised {
 				t.Errorf("%s %s: its dump thread can say %q, which no line of the table knows", p.Engine, p.Version, text)
 			}
 		}
@@ -180,7 +180,7 @@ func TestTransientErrorsOfAppliers(t *testing.T) {
 		}
 		for number := range strings.SplitSeq(string(found[1]), ",") {
 			if !slices.ContainsFunc(watchdog.ErrorTexts(), func(e watchdog.ErrorText) bool {
-				return fmt.Sprint(e.Errno) == number && e.Thread == "applier" && e.Engine != MySQL && slices.Contains([]string{watchdog.ReasonLockWait, watchdog.ReasonInterrupted}, e.Reason)
+				return fmt.Sprint(e.Errno) == number && e.Thread == "applier" && e.Engine != MySQL && slices.Contains([]watchdog.ID{watchdog.ReasonLockWait, watchdog.ReasonInterrupted}, e.Reason)
 			}) {
 				t.Errorf("%s tries again after %s, and the table does not know that it passes", p.Version, number)
 			}

@@ -28,14 +28,14 @@ func onQuery(errno int, text string) func(*Observation) {
 	return onApplier(errno, "Error '"+text+"' on query. Default database: ''. Query: 'insert into t.a values (1, \"x\")'")
 }
 
-// TestDiagnoseMariaDB holds the texts of MariaDB 10.11, as they were seen.
-func TestDiagnoseMariaDB(t *testing.T) {
+// TestAssessMariaDB holds the texts of MariaDB 10.11, as they were seen.
+func TestAssessMariaDB(t *testing.T) {
 	const rowEvent = "; the event's master log binlog.000002, end_log_pos 442"
 	for _, c := range []struct {
 		name   string
 		change func(*Observation)
 		class  Class
-		reason string
+		reason ID
 	}{
 		{"healthy", func(*Observation) {}, ClassHealthy, ""},
 		{"a primary", func(o *Observation) { o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false }, ClassHealthy, ""},
@@ -111,7 +111,7 @@ func TestDiagnoseMariaDB(t *testing.T) {
 		}, ClassDivergent, ReasonDuplicateKey},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d, _ := Diagnose(Memory{}, seen(onMariaDB(c.change)), PrimaryFacts{}, clock(0), DiagnoseConfig{MaxLag: 30 * time.Second})
+			d, _ := diagnose(Memory{}, seen(onMariaDB(c.change)), PrimaryFacts{}, clock(0), Limits{MaxLag: 30 * time.Second})
 			if d.Class != c.class || d.Reason != c.reason {
 				t.Errorf("%s/%s, wanted %s/%s: %s", d.Class, d.Reason, c.class, c.reason, d.Detail)
 			}

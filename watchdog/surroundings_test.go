@@ -19,7 +19,7 @@ func TestStandstillIsNamed(t *testing.T) {
 		obs    Observation
 		around *Surroundings
 		class  Class
-		reason string
+		reason ID
 		words  string
 	}{
 		{"hangs on a full disk", hung, disks(full), ClassResource, ReasonDiskFull, "/srv/relay (relay logs) is full: 4.0 KiB free of 20.0 GiB"},
@@ -43,12 +43,12 @@ func TestStandstillIsNamed(t *testing.T) {
 			t.Errorf("%s: nobody would look", c.name)
 		}
 		c.obs.Around = c.around
-		d, _ := Diagnose(Memory{}, c.obs, PrimaryFacts{}, now, DiagnoseConfig{})
+		d, _ := diagnose(Memory{}, c.obs, PrimaryFacts{}, now, Limits{})
 		if d.Class != c.class || d.Reason != c.reason || !strings.Contains(d.Detail, c.words) {
 			t.Errorf("%s: %s %s: %s", c.name, d.Class, d.Reason, d.Detail)
 		}
-		if c.reason != ReasonRowMissing && (len(d.Cures) > 0 || wayOutOf(d) == "") {
-			t.Errorf("%s: cures %v, way on %q", c.name, d.Cures, wayOutOf(d))
+		if c.reason != ReasonRowMissing && (len(d.Cures) > 0 || d.Way() == "") {
+			t.Errorf("%s: cures %v, way on %q", c.name, d.Cures, d.Way())
 		}
 	}
 	if o := seen(func(*Observation) {}); o.Puzzling() {

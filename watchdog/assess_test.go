@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +18,38 @@ func seen(changes ...func(*Observation)) Observation {
 		change(&o)
 	}
 	return o
+}
+
+// assessed is a state with what is said of it.
+type assessed struct {
+	Diagnosis
+	State State
+	Lag   Lag
+}
+
+func assess(m Memory, in Looks, at time.Time) (assessed, Memory) {
+	s, m := Assess(m, in, at)
+	return assessed{Diagnose(s, in), s, s.Lag}, m
+}
+
+// diagnose assesses a server of which nothing else is known than that of the primary, if anything.
+func diagnose(m Memory, obs Observation, p PrimaryFacts, at time.Time, limits Limits) (assessed, Memory) {
+	v := View{Self: "db9", Nodes: map[string]NodeView{}}
+	add := func(r Report) { v.Nodes[r.Node] = NodeView{Report: r, Alive: true, Heard: true} }
+	if p.Node != "" {
+		add(Report{Node: p.Node, ServerUUID: p.Server, Newest: p.Newest, Reachable: true, Writable: true})
+		add(Report{Node: v.Self, Channels: 1, SourceUUID: cmp.Or(p.Through, p.Server)})
+	}
+	if p.Through != "" {
+		add(Report{Node: p.Through, ServerUUID: p.Through, Channels: 1, SourceUUID: p.Server, LagSeconds: p.SourceLag.Seconds()})
+	}
+	return assess(m, Looks{Own: obs, View: v, Limits: limits}, at)
+}
+
+// once assesses a server that was never seen before.
+func once(obs Observation, doubts ...Doubt) assessed {
+	d, _ := assess(Memory{}, Looks{Own: obs, Doubts: doubts}, now)
+	return d
 }
 
 func onReceiver(running Thread, errno int, message string) func(*Observation) {
@@ -53,13 +86,13 @@ func connecting(text string) string {
 
 const generic = "Coordinator stopped because there were error(s) in the worker(s). The most recent failure being: Worker 1 failed executing transaction 'u:11'"
 
-func TestDiagnoseOneObservation(t *testing.T) {
+func TestAssessOneObservation(t *testing.T) {
 	none := func(*Observation) {}
 	for _, c := range []struct {
 		name   string
 		change func(*Observation)
 		class  Class
-		reason string
+		reason ID
 	}{
 		{"healthy", none, ClassHealthy, ""},
 		{"a primary", func(o *Observation) { o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false }, ClassHealthy, ""},
@@ -185,7 +218,7 @@ func TestDiagnoseOneObservation(t *testing.T) {
 		}, ClassResource, ReasonResource},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d, _ := Diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), DiagnoseConfig{MaxLag: 30 * time.Second})
+			d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{MaxLag: 30 * time.Second})
 			if d.Class != c.class || d.Reason != c.reason {
 				t.Errorf("%s/%s, wanted %s/%s: %s", d.Class, d.Reason, c.class, c.reason, d.Detail)
 			}
@@ -212,12 +245,12 @@ type scene struct {
 	seen    Observation
 	primary string
 	class   Class
-	reason  string
+	reason  ID
 	since   int
 }
 
-func TestDiagnoseOverTime(t *testing.T) {
-	cfg := DiagnoseConfig{MaxLag: 30 * time.Second, Stable: 10 * time.Second}
+func TestAssessOverTime(t *testing.T) {
+	cfg := Limits{MaxLag: 30 * time.Second, Stable: 10 * time.Second}
 	diverged := onApplier(1062, worker("Duplicate entry '1'"))
 	sourceDown := onReceiver(ThreadConnecting, 2003, "")
 	hung := Observation{Trouble: TroubleHung}
@@ -305,8 +338,8 @@ func TestDiagnoseOverTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var m Memory
 			for _, s := range story {
-				var d Diagnosis
-				d, m = Diagnose(m, s.seen, PrimaryFacts{Node: "db1", Server: "u", Newest: NewestOf(s.primary, "u")}, clock(s.at), cfg)
+				var d assessed
+				d, m = diagnose(m, s.seen, PrimaryFacts{Node: "db1", Server: "u", Newest: NewestOf(s.primary, "u")}, clock(s.at), cfg)
 				if d.Class != s.class || d.Reason != s.reason || d.Since != StampOf(clock(s.since)) {
 					t.Errorf("second %d: %s/%s since %s, wanted %s/%s since second %d", s.at, d.Class, d.Reason, d.Since, s.class, s.reason, s.since)
 				}
@@ -315,27 +348,8 @@ func TestDiagnoseOverTime(t *testing.T) {
 	}
 }
 
-func TestDiagnoseCountsMoves(t *testing.T) {
-	var m Memory
-	var d Diagnosis
-	cfg := DiagnoseConfig{Stable: time.Second}
-	for i, o := range []struct {
-		seen  Observation
-		moves int
-	}{
-		{seen(executed("u:1")), 0}, {seen(executed("u:1-2")), 1}, {seen(executed("u:1-2")), 1},
-		{seen(executed("u:1-3"), onApplier(1062, worker("Duplicate entry"))), 0}, {seen(down), 0},
-		{seen(executed("u:1-4"), onApplier(1062, worker("Duplicate entry"))), 1}, {seen(executed("u:1-4")), 1}, {seen(executed("u:1-4")), 0},
-	} {
-		d, m = Diagnose(m, o.seen, PrimaryFacts{}, clock(i), cfg)
-		if d.Moves != o.moves {
-			t.Errorf("observation %d: %d moves, wanted %d", i, d.Moves, o.moves)
-		}
-	}
-}
-
 func TestDetailIsOneShortLine(t *testing.T) {
-	d, _ := Diagnose(Memory{}, seen(onApplier(1062, worker("Duplicate entry 'é\n"+strings.Repeat("é", 5000)+"'"))), PrimaryFacts{}, clock(0), DiagnoseConfig{})
+	d, _ := diagnose(Memory{}, seen(onApplier(1062, worker("Duplicate entry 'é\n"+strings.Repeat("é", 5000)+"'"))), PrimaryFacts{}, clock(0), Limits{})
 	if len(d.Detail) > maxDetail+10 || strings.ContainsAny(d.Detail, "\n\r") || !strings.HasSuffix(d.Detail, "…") || strings.ContainsRune(d.Detail, '\uFFFD') {
 		t.Errorf("%d bytes: %q", len(d.Detail), d.Detail)
 	}

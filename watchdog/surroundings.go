@@ -51,7 +51,7 @@ func (d *Disk) words() string {
 	return at + fmt.Sprintf("is full: %s free of %s", size.Text(d.Free), size.Text(d.Size))
 }
 
-func (d *Disk) reason() string {
+func (d *Disk) condition() ID {
 	switch {
 	case d.Silent:
 		return ReasonDiskSilent
@@ -61,52 +61,67 @@ func (d *Disk) reason() string {
 	return ReasonDiskFull
 }
 
-// disk is the verdict that file systems call for, the gravest first; false for none.
-func (s *Surroundings) disk() (v verdict, found bool) {
-	if s == nil {
-		return v, false
-	}
-	var all []string
-	for i := range s.Disks {
-		d := &s.Disks[i]
-		if all = append(all, d.words()); gravity(d.reason()) > gravity(v.reason) {
-			v.reason = d.reason()
+// disk is the gravest condition of the file systems, empty for none.
+func (s *Surroundings) disk() (gravest ID) {
+	for i := 0; s != nil && i < len(s.Disks); i++ {
+		if id := s.Disks[i].condition(); gravest == "" || id.gravity() > gravest.gravity() {
+			gravest = id
 		}
 	}
-	if len(all) == 0 {
-		return v, false
-	}
-	return plain(rowOfReason(v.reason).class, v.reason, strings.Join(all, "; ")), true
+	return gravest
 }
 
-// managed is the verdict on a dead server that its manager calls for; false for none.
-// Silence is how it does not answer.
-func (s *Surroundings) managed(silence string) (v verdict, found bool) {
-	if s == nil || s.Manager == nil {
-		return v, false
+func (s *Surroundings) diskWords() string {
+	var all []string
+	for i := range s.Disks {
+		all = append(all, s.Disks[i].words())
 	}
-	of := func(reason, words, said string) (verdict, bool) {
-		v := plain(ClassUnreachable, reason, words)
-		if said != "" {
-			v = v.quoting(words + "; " + said)
-		}
-		return v, true
+	return strings.Join(all, "; ")
+}
+
+// managed is the condition of a dead server, by what its manager says.
+func (s *Surroundings) managed() ID {
+	if s == nil || s.Manager == nil {
+		return ReasonServerDown
 	}
 	switch m := s.Manager; {
 	case m.Refused != "":
-		return of(ReasonStartRefused, "mysqld is not let start", m.Refused)
+		return ReasonStartRefused
 	case m.OutOfMemory:
-		return of(ReasonOutOfMemory, "the kernel killed mysqld for want of memory", "")
-	case m.PID == 0 && m.Held:
-		return of(ReasonServerDown, "mysqld is held down for a rebuild", "")
-	case m.PID == 0 && m.Left != "":
-		return of(ReasonServerDown, "mysqld is down: "+m.Left, "")
+		return ReasonOutOfMemory
+	case m.PID == 0 && (m.Held || m.Left != ""):
 	case m.Deaths > 1 || m.PID == 0 && m.LastExit != "":
-		return of(ReasonServerDies, m.died(), m.Said)
-	case m.PID != 0:
-		return of(ReasonServerDown, fmt.Sprintf("mysqld runs as process %d and does not answer: wait where it is still starting, else correct mysql.socket", m.PID), silence)
+		return ReasonServerDies
 	}
-	return v, false
+	return ReasonServerDown
+}
+
+// managerWords say why a server is in that condition, with what others say and without.
+func (s *Surroundings) managerWords(c Condition) (detail, plain string) {
+	m, said := &Managed{}, ""
+	if s != nil && s.Manager != nil {
+		m = s.Manager
+	}
+	switch {
+	case c.ID == ReasonStartRefused:
+		plain, said = "mysqld is not let start", m.Refused
+	case c.ID == ReasonOutOfMemory:
+		plain = "the kernel killed mysqld for want of memory"
+	case c.ID == ReasonServerDies:
+		plain, said = m.died(), m.Said
+	case m.PID != 0:
+		plain, said = fmt.Sprintf("mysqld runs as process %d and does not answer: wait where it is still starting, else correct mysql.socket", m.PID), c.Quoted
+	case m.Held:
+		plain = "mysqld is held down for a rebuild"
+	case m.Left != "":
+		plain = "mysqld is down: " + m.Left
+	default:
+		return cut(cut(c.Quoted) + "; is mysqld up, and mysql.socket right?"), "mysqld does not answer"
+	}
+	if said == "" {
+		return plain, plain
+	}
+	return cut(plain + "; " + said), plain
 }
 
 func (m *Managed) died() string {
@@ -130,5 +145,6 @@ func (o *Observation) Puzzling() bool {
 	if o.Source() == nil {
 		return o.Writable()
 	}
-	return AboutFiles(judgeSource(o.Source(), o.Flavor).reason)
+	faults := threads(o.Flavor, o.Source())
+	return len(faults) > 0 && faults[0].Is(OfFiles)
 }

@@ -1,0 +1,163 @@
+package houses
+
+import (
+	"fmt"
+	"go/ast"
+	"go/importer"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// offers is the package that has class, reason and health.
+const offers = "resilver/watchdog"
+
+// mayAsk are the sources that may go by a class, a reason or a word of health. None of them
+// decides what is done to data, or where clients are sent.
+var mayAsk = []string{
+	// They make these of conditions, or conditions of them.
+	"watchdog/conditiontable.go", "watchdog/state.go", "watchdog/assess.go", "watchdog/fault.go", "watchdog/ladder.go", "watchdog/diagnosis.go",
+	"watchdog/told.go", "watchdog/errortexts.go", "watchdog/record.go", "watchdog/watchdogtest/",
+	// They speak.
+	"watchdog/wayout.go", "watchdog/outlook.go", "watchdog/events/", "watchdog/admin/", "cmd/internal/cli/", "cmd/internal/sidecar/status.go", "cmd/internal/sidecar/metrics.go",
+	// It waits until status has seen the server.
+	"cmd/internal/container/firststart.go",
+}
+
+// TestNobodyDecidesByClassOrReason: these tell of one condition each, and hide the others. Who
+// decides asks the state what it forbids; class and reason may only be printed, or handed on.
+func TestNobodyDecidesByClassOrReason(t *testing.T) {
+	c := newChecker(t)
+	checked := 0
+	for house, sources := range c.sources {
+		if strings.HasPrefix(house, "resilver/"+lab) {
+			continue
+		}
+		files := map[string]any{}
+		for _, name := range sources {
+			files[filepath.Join(strings.TrimPrefix(house, "resilver/"), name)] = nil
+		}
+		checked++
+		for _, found := range c.asks(t, house, files) {
+			if !slices.ContainsFunc(mayAsk, func(path string) bool { return strings.HasPrefix(found, path) }) {
+				t.Errorf("%s: ask the state, by May or by a trait", found)
+			}
+		}
+	}
+	if checked < 20 {
+		t.Errorf("only %d packages were checked", checked)
+	}
+	for code, asks := range map[string]bool{
+		`_ = r.Class == "healthy"`: true, `_ = r.Class.Curable()`: true, `switch r.Reason {}`: true, `_ = string(r.Health) != ""`: true,
+		`c := r.Class; _ = c`: true, `_ = r.Reason.Is(0)`: true, `_ = s.Cause().Reason == ""`: true, `_ = s.Health() == ""`: true, `_ = map[string]bool{}[string(r.Doubt)]`: true,
+		`_ = "it is " + string(r.Class)`: false, `func(...any) {}(r.Reason)`: false, `_ = w.Cause{Class: r.Class}`: false, `_ = s.Fault().ID == ""`: false,
+	} {
+		text := fmt.Sprintf("package p\nimport w %q\nfunc _(r w.Report, s w.State) { %s }", offers, code)
+		if found := c.asks(t, "p", map[string]any{"p.go": text}); len(found) > 0 != asks {
+			t.Errorf("%s: found %v", code, found)
+		}
+	}
+}
+
+// checker knows the types of all packages that can come by a class or a reason.
+type checker struct {
+	files   *token.FileSet
+	imports types.Importer
+	sources map[string][]string
+}
+
+func newChecker(t *testing.T) checker {
+	t.Helper()
+	const line = `{{.ImportPath}}|{{.Export}}|{{join .GoFiles " "}}|{{join .Deps " "}}`
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", line, "resilver/cmd/resilver").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	c, exports := checker{files: token.NewFileSet(), sources: map[string][]string{}}, map[string]string{}
+	for row := range strings.Lines(string(out)) {
+		cells := strings.Split(row, "|")
+		if exports[cells[0]] = cells[1]; cells[0] == offers || slices.Contains(strings.Fields(cells[3]), offers) {
+			c.sources[cells[0]] = strings.Fields(cells[2])
+		}
+	}
+	c.imports = importer.ForCompiler(c.files, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	return c
+}
+
+// asks finds where these sources of one package, by their paths and with their text where they are
+// no files, do more with a class, a reason or a word of health than to print it or hand it on.
+func (c checker) asks(t *testing.T, house string, sources map[string]any) (found []string) {
+	t.Helper()
+	var files []*ast.File
+	for path, text := range sources {
+		var err error
+		if text == nil {
+			if text, err = os.ReadFile(filepath.Join("..", "..", "..", path)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		file, err := parser.ParseFile(c.files, path, text, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
+	if _, err := (&types.Config{Importer: c.imports}).Check(house, c.files, files, info); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		ast.PreorderStack(file, nil, func(n ast.Node, above []ast.Node) bool {
+			e, is := n.(ast.Expr)
+			if is && offered(info, e) && !onlySaid(info, e, above) {
+				found = append(found, fmt.Sprintf("%s: %s", c.files.Position(e.Pos()), types.ExprString(e)))
+			}
+			return true
+		})
+	}
+	return found
+}
+
+// offered says that an expression is a class, a reason or a word of health.
+func offered(info *types.Info, e ast.Expr) bool {
+	is := info.Types[e]
+	if !is.IsValue() {
+		return false
+	}
+	field, _ := e.(*ast.SelectorExpr)
+	switch is.Type.String() {
+	case offers + ".Class", offers + ".Health":
+		return true
+	case offers + ".ID":
+		return field != nil && (field.Sel.Name == "Reason" || field.Sel.Name == "Doubt")
+	}
+	return false
+}
+
+// onlySaid says that it goes into a field of another value, or into a text that is not looked at
+// on the spot.
+func onlySaid(info *types.Info, e ast.Expr, above []ast.Node) bool {
+	switch parent := above[len(above)-1].(type) {
+	case *ast.KeyValueExpr:
+		return parent.Value == e
+	case *ast.CallExpr:
+		if function, is := info.Types[parent.Fun].Type.(*types.Signature); is {
+			return function.Variadic() && function.Params().At(function.Params().Len()-1).Type().String() == "[]any"
+		}
+		switch next := above[len(above)-2].(type) { // it is converted
+		case *ast.BinaryExpr:
+			return next.Op == token.ADD
+		case *ast.SwitchStmt, *ast.CaseClause, *ast.IndexExpr:
+			return false
+		}
+		return true
+	}
+	return false
+}
