@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -42,7 +43,7 @@ type Options struct {
 	// missed. May be nil.
 	Removed func() []watchdog.Removal
 	// Primary is the server that the group holds for the primary; may be nil.
-	Primary func() *watchdog.PrimaryRecord
+	Primary func() *state.PrimaryRecord
 	Join    []string // gossip addresses host:port of the configured nodes, this one may be among them
 
 	// What the others are told of this node once.
@@ -118,7 +119,7 @@ func New(o Options) (*Gossip, error) {
 		o.Removed = func() []watchdog.Removal { return nil }
 	}
 	if o.Primary == nil {
-		o.Primary = func() *watchdog.PrimaryRecord { return nil }
+		o.Primary = func() *state.PrimaryRecord { return nil }
 	}
 	m, err := meta{PeerAddress: o.PeerAddress, RaftID: o.RaftID, Version: o.Version}.encode()
 	if err != nil {
@@ -186,25 +187,25 @@ func (g *Gossip) Seed(address string) string {
 }
 
 // View is the cluster as known here now (watchdog.Cluster).
-func (g *Gossip) View() watchdog.View {
-	v := watchdog.View{Self: g.opts.Name, Nodes: map[string]watchdog.NodeView{}, Primary: g.opts.Primary()}
+func (g *Gossip) View() state.View {
+	v := state.View{Self: g.opts.Name, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}
 	gone := g.opts.Removed()
 	removed := func(node string) bool {
 		return node != g.opts.Name && slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Node == node })
 	}
-	v.Nodes[g.opts.Name] = watchdog.NodeView{Report: watchdog.Report{Node: g.opts.Name}, Alive: true}
+	v.Nodes[g.opts.Name] = state.NodeView{Report: state.Report{Node: g.opts.Name}, Alive: true}
 	for _, m := range g.Members() {
 		if removed(m.Name) {
 			continue
 		}
-		n := watchdog.NodeView{Report: watchdog.Report{Node: m.Name}, Address: m.GossipAddress,
+		n := state.NodeView{Report: state.Report{Node: m.Name}, Address: m.GossipAddress,
 			Alive: m.Alive || m.Name == g.opts.Name}
 		if !n.Alive {
-			n.Gone = watchdog.StampOf(m.Since)
+			n.Gone = state.StampOf(m.Since)
 		}
 		v.Nodes[m.Name] = n
 	}
-	g.reports.each(time.Now(), func(rep watchdog.Report, age time.Duration) {
+	g.reports.each(time.Now(), func(rep state.Report, age time.Duration) {
 		if removed(rep.Node) {
 			return
 		}
@@ -218,7 +219,7 @@ func (g *Gossip) View() watchdog.View {
 // Publish tells the others of this node (watchdog.Cluster). Node and Seq are
 // filled in. GTID sets that do not fit into a packet are left out on the way.
 // A report that says nothing new is broadcast every 2.5 s.
-func (g *Gossip) Publish(rep watchdog.Report) {
+func (g *Gossip) Publish(rep state.Report) {
 	b, err := g.reports.publish(rep)
 	switch {
 	case err != nil:

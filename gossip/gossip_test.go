@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestMain(m *testing.M) {
@@ -125,14 +125,14 @@ func TestThreeNodesShareReports(t *testing.T) {
 		}
 	}
 	long := strings.Repeat("3e11fa47-71ca-11e1-9e33-c80aa9429562:1-77,", 100)
-	nodes[1].Publish(watchdog.Report{Health: watchdog.HealthHealthy, Executed: "u:1-5"})
-	nodes[2].Publish(watchdog.Report{Health: watchdog.HealthBroken, Executed: long})
+	nodes[1].Publish(state.Report{Health: state.HealthHealthy, Executed: "u:1-5"})
+	nodes[2].Publish(state.Report{Health: state.HealthBroken, Executed: long})
 	for _, g := range nodes {
 		eventually(t, "reports everywhere", func() bool {
 			v := g.View().Nodes
 			two, three := v["db2"], v["db3"]
-			return two.Fresh(5*time.Second) && two.Health == watchdog.HealthHealthy && two.Executed == "u:1-5" &&
-				three.Fresh(5*time.Second) && three.Health == watchdog.HealthBroken
+			return two.Fresh(5*time.Second) && two.Health == state.HealthHealthy && two.Executed == "u:1-5" &&
+				three.Fresh(5*time.Second) && three.Health == state.HealthBroken
 		})
 	}
 	if got := nodes[2].View().Nodes["db3"].Executed; got != long {
@@ -180,7 +180,7 @@ func partitionThenRejoin(t *testing.T, cut time.Duration) {
 	publish := func(seconds int) {
 		for range seconds {
 			for _, g := range nodes {
-				g.Publish(watchdog.Report{Health: watchdog.HealthHealthy})
+				g.Publish(state.Report{Health: state.HealthHealthy})
 			}
 			time.Sleep(time.Second)
 		}
@@ -245,19 +245,19 @@ func TestUnheard(t *testing.T) {
 func TestRestartWithClockSetBack(t *testing.T) {
 	r := newReports("db1", 1200)
 	other := newReports("db2", 1200)
-	before := said{Life: r.life + int64(time.Hour), Origin: 1, Report: watchdog.Report{Node: "db1", Seq: 900}}
+	before := said{Life: r.life + int64(time.Hour), Origin: 1, Report: state.Report{Node: "db1", Seq: 900}}
 	other.take(before, time.Now())
 	if v := r.take(before, time.Now()); v != known {
 		t.Fatalf("its own earlier life is %v", v)
 	}
-	if _, err := r.publish(watchdog.Report{Health: watchdog.HealthHealthy}); err != nil {
+	if _, err := r.publish(state.Report{Health: state.HealthHealthy}); err != nil {
 		t.Fatal(err)
 	}
 	if v := other.take(r.byNode["db1"].said, time.Now()); v != fresh {
 		t.Errorf("the report of the new life is %v", v)
 	}
 	// A second one that is ahead again is alive: it answered.
-	if v := r.take(said{Life: r.life + 1, Origin: 1, Report: watchdog.Report{Node: "db1", Seq: 1}}, time.Now()); v != twin {
+	if v := r.take(said{Life: r.life + 1, Origin: 1, Report: state.Report{Node: "db1", Seq: 1}}, time.Now()); v != twin {
 		t.Errorf("a living twin is %v", v)
 	}
 }
@@ -266,7 +266,7 @@ func TestRestartWithClockSetBack(t *testing.T) {
 func TestAgeTravels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newReports("a", 1200), newReports("b", 1200)
-		a.take(said{Life: 1, Report: watchdog.Report{Node: "c", Seq: 1}}, time.Now())
+		a.take(said{Life: 1, Report: state.Report{Node: "c", Seq: 1}}, time.Now())
 		time.Sleep(time.Minute)
 		all, err := a.all(time.Now())
 		if err != nil {
@@ -278,7 +278,7 @@ func TestAgeTravels(t *testing.T) {
 		}
 		delegate{g: g}.MergeRemoteState(all, false)
 		time.Sleep(time.Second)
-		b.each(time.Now(), func(rep watchdog.Report, age time.Duration) {
+		b.each(time.Now(), func(rep state.Report, age time.Duration) {
 			if rep.Node != "c" || age != 61*time.Second {
 				t.Errorf("report of %s is %s old", rep.Node, age)
 			}
@@ -301,8 +301,8 @@ func TestTwinName(t *testing.T) {
 	second := start(t, o)
 	eventually(t, "the second sees its twin", func() bool { return twinMet(second) })
 	eventually(t, "the first sees its twin", func() bool {
-		first.Publish(watchdog.Report{Health: watchdog.HealthHealthy})
-		second.Publish(watchdog.Report{Health: watchdog.HealthHealthy})
+		first.Publish(state.Report{Health: state.HealthHealthy})
+		second.Publish(state.Report{Health: state.HealthHealthy})
 		return twinMet(first)
 	})
 	if twinMet(a) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 var nextKey = bytes.Repeat([]byte{8}, 32)
@@ -44,7 +45,7 @@ func TestKeyTurns(t *testing.T) {
 		}()
 		for second := range 150 {
 			for _, g := range nodes {
-				g.Publish(watchdog.Report{Health: watchdog.HealthHealthy})
+				g.Publish(state.Report{Health: state.HealthHealthy})
 			}
 			time.Sleep(time.Second)
 			if v := nodes[0].View().Nodes["db2"]; second > 5 && !v.Fresh(5*time.Second) {
@@ -121,8 +122,8 @@ func TestRemovedNodeSeesItself(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.Publish(watchdog.Report{Node: "db4", Health: watchdog.HealthHealthy})
-	if n := g.View().Nodes["db4"]; n.Health != watchdog.HealthHealthy {
+	g.Publish(state.Report{Node: "db4", Health: state.HealthHealthy})
+	if n := g.View().Nodes["db4"]; n.Health != state.HealthHealthy {
 		t.Errorf("it sees %+v", n)
 	}
 }

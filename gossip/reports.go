@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -21,10 +21,10 @@ const (
 // said is one node's report on its way, with what orders it among others of
 // the node: first the life of the sidecar, then the report's number in it.
 type said struct {
-	Life   int64           `json:"l"` // grows with each start of the node's sidecar
-	Origin uint64          `json:"o"` // drawn at each start: tells two sidecars of one name apart
-	AgeMS  int64           `json:"a"` // how old the report was when it was sent, in milliseconds
-	Report watchdog.Report `json:"r"`
+	Life   int64        `json:"l"` // grows with each start of the node's sidecar
+	Origin uint64       `json:"o"` // drawn at each start: tells two sidecars of one name apart
+	AgeMS  int64        `json:"a"` // how old the report was when it was sent, in milliseconds
+	Report state.Report `json:"r"`
 }
 
 func (s *said) newer(than *said) bool {
@@ -51,8 +51,8 @@ type reports struct {
 	seq    uint64
 	raised bool // the life has been raised over one of ours from before
 	byNode map[string]heard
-	own    watchdog.Report // this node's last report, nothing left out
-	told   watchdog.Report // the last one that was broadcast, without number and time
+	own    state.Report // this node's last report, nothing left out
+	told   state.Report // the last one that was broadcast, without number and time
 	toldAt time.Time
 }
 
@@ -67,21 +67,21 @@ func newReports(self string, limit int) *reports {
 
 // publish takes this node's report and returns what to broadcast; nil where
 // it does not fit into a packet and only full exchanges can carry it.
-func (r *reports) publish(rep watchdog.Report) ([]byte, error) {
+func (r *reports) publish(rep state.Report) ([]byte, error) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seq++
 	rep.Node, rep.Seq = r.self, r.seq
 	if rep.Time.IsZero() {
-		rep.Time = watchdog.StampOf(now)
+		rep.Time = state.StampOf(now)
 	}
 	r.own = rep
 	s := said{Life: r.life, Origin: r.origin, Report: rep}
 	b, err := json.Marshal(s)
 	for _, leaveOut := range []func(){
 		func() {
-			s.Report.Newest, s.Report.Executed = watchdog.NewestOf(s.Report.Executed, s.Report.ServerUUID), ""
+			s.Report.Newest, s.Report.Executed = state.NewestOf(s.Report.Executed, s.Report.ServerUUID), ""
 		},
 		func() { s.Report.Detail = s.Report.Plain }, // a statement that it quotes may be all signs that JSON writes at length
 		func() { s.Report.Conditions = nil },        // class and reason tell the gravest
@@ -103,8 +103,8 @@ func (r *reports) publish(rep watchdog.Report) ([]byte, error) {
 
 // repeats says that a report of this node tells nothing new so soon after the
 // last broadcast that it may be left out.
-func (r *reports) repeats(rep watchdog.Report, now time.Time) bool {
-	rep.Node, rep.Seq, rep.Time, rep.Up, rep.Open = "", 0, watchdog.Stamp{}, 0, 0 // which only go on
+func (r *reports) repeats(rep state.Report, now time.Time) bool {
+	rep.Node, rep.Seq, rep.Time, rep.Up, rep.Open = "", 0, state.Stamp{}, 0, 0 // which only go on
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Sub(r.toldAt) < repeatEvery && reflect.DeepEqual(rep, r.told) {
@@ -178,7 +178,7 @@ func (r *reports) all(now time.Time) ([]byte, error) {
 }
 
 // each calls f with every report known and its age, this node's whole.
-func (r *reports) each(now time.Time, f func(rep watchdog.Report, age time.Duration)) {
+func (r *reports) each(now time.Time, f func(rep state.Report, age time.Duration)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for node, h := range r.byNode {

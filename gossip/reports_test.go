@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // What is new is broadcast at once, and what is not only now and then: an idle
@@ -13,9 +13,9 @@ import (
 func TestRepeats(t *testing.T) {
 	r := newReports("db1", 1000)
 	lag := func(s float64) *float64 { return &s }
-	say := func(after time.Duration, lag *float64) watchdog.Report {
-		return watchdog.Report{Seq: uint64(after), Time: watchdog.StampOf(time.Unix(0, 0).Add(after)),
-			Health: watchdog.HealthHealthy, LagSeconds: lag}
+	say := func(after time.Duration, lag *float64) state.Report {
+		return state.Report{Seq: uint64(after), Time: state.StampOf(time.Unix(0, 0).Add(after)),
+			Health: state.HealthHealthy, LagSeconds: lag}
 	}
 	began := time.Now()
 	for _, c := range []struct {
@@ -41,8 +41,8 @@ func TestRepeats(t *testing.T) {
 // same, whatever JSON makes of its signs.
 func TestAnyMessageFitsAPacket(t *testing.T) {
 	r := newReports("db2", packet-headroom)
-	said := watchdog.Outlook{Detail: "applier error 1064: " + strings.Repeat("<&>", 130), Plain: "applier error 1064", Cure: "mend it"}
-	b, err := r.publish(watchdog.Report{Health: watchdog.HealthBroken, ServerUUID: "u", Executed: strings.Repeat("v:1-5,", 500) + "u:1-7", Outlook: said})
+	said := state.Outlook{Detail: "applier error 1064: " + strings.Repeat("<&>", 130), Plain: "applier error 1064", Cure: "mend it"}
+	b, err := r.publish(state.Report{Health: state.HealthBroken, ServerUUID: "u", Executed: strings.Repeat("v:1-5,", 500) + "u:1-7", Outlook: said})
 	for _, want := range []string{`"detail":"applier error 1064"`, `"cure":"mend it"`, `"newest":"u:7"`} {
 		if err != nil || !strings.Contains(string(b), want) {
 			t.Errorf("%s, %v; want %s", b, err, want)

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // label is what all begins with that is sent to the tests' cluster.
@@ -63,7 +64,7 @@ func TestStrangersAreBounded(t *testing.T) {
 func TestLargestExchangeFits(t *testing.T) {
 	a, b := start(t, options("db1")), start(t, options("db2"))
 	for i := range maxReports - 1 {
-		a.reports.take(said{Report: watchdog.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", packet-headroom)}}, time.Now())
+		a.reports.take(said{Report: state.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", packet-headroom)}}, time.Now())
 	}
 	eventually(t, "the reports", func() bool {
 		a.Reach(t.Context(), "db2", addressIn(b))

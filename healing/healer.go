@@ -10,6 +10,7 @@ import (
 	"resilver/healing/rebuild"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Healer carries out one rebuild at a time.
@@ -45,7 +46,7 @@ func New(o rebuild.Options) (*Healer, error) {
 		o.Failpoint = func(string) {}
 	}
 	if o.Stepped == nil {
-		o.Stepped = func(watchdog.Step, time.Duration) {}
+		o.Stepped = func(state.Step, time.Duration) {}
 	}
 	if o.Copied == nil {
 		o.Copied = func(int64) {}
@@ -135,7 +136,7 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	if h.running == r {
 		h.running = nil
 	}
-	if !watchdog.Drill(r.SoFar().Trigger) {
+	if !state.Drill(r.SoFar().Trigger) {
 		h.calm = calm{} // the day begins anew
 	}
 	select {
@@ -145,12 +146,12 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 }
 
 // Gather asks what the guards of a rebuild must know.
-func (h *Healer) Gather(ctx context.Context, v watchdog.View, w watchdog.Wish) watchdog.Facts {
+func (h *Healer) Gather(ctx context.Context, v state.View, w watchdog.Wish) watchdog.Facts {
 	return h.survey.Gather(ctx, v, w)
 }
 
 // OnlyHere finds what this replica has and its primary lacks; see survey.Survey.
-func (h *Healer) OnlyHere(ctx context.Context, v watchdog.View, known watchdog.Strays) (watchdog.Strays, error) {
+func (h *Healer) OnlyHere(ctx context.Context, v state.View, known watchdog.Strays) (watchdog.Strays, error) {
 	return h.survey.OnlyHere(ctx, v, known)
 }
 
@@ -174,7 +175,7 @@ func (h *Healer) Cancel(by string) error {
 }
 
 // Progress is the rebuild under way, nil for none.
-func (h *Healer) Progress() *watchdog.Progress {
+func (h *Healer) Progress() *state.Progress {
 	h.mu.Lock()
 	r := h.running
 	h.mu.Unlock()

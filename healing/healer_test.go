@@ -13,6 +13,7 @@ import (
 	"resilver/healing/rebuild"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestBeginBesideAnother: a rebuild that runs is named as what it is; only one
@@ -20,7 +21,7 @@ import (
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
 	h := &Healer{o: rebuild.Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
-	j := journal.Journal{Record: watchdog.Record{ID: "r1"}, Step: watchdog.StepStage}
+	j := journal.Journal{Record: watchdog.Record{ID: "r1"}, Step: state.StepStage}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -79,9 +80,9 @@ func TestEndedRebuildIsOver(t *testing.T) {
 	var told watchdog.Record
 	h := &Healer{ended: make(chan struct{}, 1), life: t.Context(), o: rebuild.Options{
 		Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
-		Failpoint: func(string) {}, Stepped: func(watchdog.Step, time.Duration) {}, Ended: func(rec watchdog.Record) { told = rec },
+		Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Ended: func(rec watchdog.Record) { told = rec },
 	}}
-	j := journal.Journal{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Step: watchdog.StepStage}
+	j := journal.Journal{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Step: state.StepStage}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}

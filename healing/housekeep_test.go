@@ -10,13 +10,13 @@ import (
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/mysqld"
 	"resilver/healing/rebuild"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestPruneWhereNothingWasRebuilt: a node without a staging area has nothing
 // to prune, and nothing to complain of.
 func TestPruneWhereNothingWasRebuilt(t *testing.T) {
-	f := journaltest.New(t, watchdog.StepStage, false)
+	f := journaltest.New(t, state.StepStage, false)
 	f.Do(t, os.RemoveAll(filepath.Dir(f.J.Staged.Path)))
 	place, err := datadir.PlaceFor(f.J.Live.Path, "")
 	f.Do(t, err)
@@ -26,10 +26,10 @@ func TestPruneWhereNothingWasRebuilt(t *testing.T) {
 // observed is a server that is as it says.
 type observed struct {
 	mysqld.Server
-	obs watchdog.Observation
+	obs state.Observation
 }
 
-func (o observed) Observe(context.Context) watchdog.Observation { return o.obs }
+func (o observed) Observe(context.Context) state.Observation { return o.obs }
 
 // TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed
 // until somebody opens it, who may have made it the primary.
@@ -40,9 +40,9 @@ func TestOpenedServerStartsAsConfigured(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		obs    watchdog.Observation
+		obs    state.Observation
 		closed bool
-	}{{watchdog.Observation{}, true}, {watchdog.Observation{Reachable: true, ReadOnly: true}, true}, {watchdog.Observation{Reachable: true}, false}} {
+	}{{state.Observation{}, true}, {state.Observation{Reachable: true, ReadOnly: true}, true}, {state.Observation{Reachable: true}, false}} {
 		h.o.Server = observed{obs: c.obs}
 		if h.leaveOpened(t.Context()); h.o.StartsClosed() != c.closed {
 			t.Errorf("answers %t, read-only %t: starts closed %t", c.obs.Reachable, c.obs.ReadOnly, !c.closed)

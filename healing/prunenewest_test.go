@@ -18,6 +18,7 @@ import (
 	"resilver/healing/rebuild"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // live is a server that answers, and may lack what the old one had.
@@ -27,8 +28,8 @@ type live struct {
 	down, odd atomic.Bool
 }
 
-func (l *live) Observe(context.Context) watchdog.Observation {
-	return watchdog.Observation{Reachable: !l.down.Load(), Datadir: l.dir, Executed: "a:1-9"}
+func (l *live) Observe(context.Context) state.Observation {
+	return state.Observation{Reachable: !l.down.Load(), Datadir: l.dir, Executed: "a:1-9"}
 }
 
 func (l *live) GTIDSubtract(context.Context, string, string) (string, error) {
@@ -50,7 +51,7 @@ type aftermath struct {
 }
 
 func healed(t *testing.T, only string) *aftermath {
-	half := journaltest.New(t, watchdog.StepSwap, true)
+	half := journaltest.New(t, state.StepSwap, true)
 	place := half.Place(t)
 	_, err := place.Prepare()
 	half.Do(t, err)
@@ -148,12 +149,12 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 		}},
 		"rollback ended": {"", func(a *aftermath) {
 			a.after(23*hour, true)
-			ended(a, watchdog.TriggerRollback)
+			ended(a, state.TriggerRollback)
 			a.after(23*hour, true)
 		}},
-		"drill ended": {"", func(a *aftermath) { a.after(23*hour, true); ended(a, watchdog.TriggerDrill); a.after(2*hour, false) }},
+		"drill ended": {"", func(a *aftermath) { a.after(23*hour, true); ended(a, state.TriggerDrill); a.after(2*hour, false) }},
 		"rebuild left to be finished": {"", func(a *aftermath) {
-			j := journal.Journal{Record: watchdog.Record{ID: "r2"}, Step: watchdog.StepSwap}
+			j := journal.Journal{Record: watchdog.Record{ID: "r2"}, Step: state.StepSwap}
 			if err := j.Save(a.h.o.StateDir, time.Now()); err != nil {
 				a.t.Fatal(err)
 			}

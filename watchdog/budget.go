@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // Attempts are the attempts at healing that count, as the lease machine keeps them: for
@@ -22,9 +24,9 @@ type Charge struct {
 
 // NodeAttempts is what cooldown and breaker need to know of one node's rebuilds.
 type NodeAttempts struct {
-	Fails  int    `json:"fails"`  // failed in a row
-	Ended  int64  `json:"ended"`  // end of the last one that counts
-	Healed *Cause `json:"healed"` // what its last rebuild healed, until ack
+	Fails  int          `json:"fails"`  // failed in a row
+	Ended  int64        `json:"ended"`  // end of the last one that counts
+	Healed *state.Cause `json:"healed"` // what its last rebuild healed, until ack
 }
 
 // maxCharges bounds what is kept.
@@ -80,10 +82,10 @@ func (a *Attempts) Count(rec Record, at int64) {
 
 // Bound is one bound on rebuilds, and how much of it is used.
 type Bound struct {
-	Guard      string // budget-node, budget-cluster or cooldown
-	Used, Most int    // rebuilds, of the budgets
-	Until      Stamp  // when it lets a rebuild begin, as far as that is known
-	Full       bool   // none may begin now
+	Guard      string      // budget-node, budget-cluster or cooldown
+	Used, Most int         // rebuilds, of the budgets
+	Until      state.Stamp // when it lets a rebuild begin, as far as that is known
+	Full       bool        // none may begin now
 }
 
 // Words say how far a bound on rebuilds of node is used.
@@ -104,7 +106,7 @@ func (a Attempts) Bounds(b Budget, node string, now time.Time) []Bound {
 	wait := Bound{Guard: "cooldown"}
 	if n := a.Nodes[node]; n.Ended != 0 {
 		pause := cooldown(b.Cooldown, n.Fails)
-		wait.Until = StampOf(time.UnixMilli(n.Ended).Add(pause))
+		wait.Until = state.StampOf(time.UnixMilli(n.Ended).Add(pause))
 		wait.Full = time.Duration(now.UnixMilli()-n.Ended)*time.Millisecond < pause
 	}
 	return []Bound{
@@ -126,7 +128,7 @@ func (a Attempts) budget(guard, node string, while time.Duration, most int, now 
 	b.Used = len(at)
 	if b.Full = b.Used >= most; b.Full && most > 0 {
 		slices.Sort(at)
-		b.Until = StampOf(time.UnixMilli(at[len(at)-most]).Add(while))
+		b.Until = state.StampOf(time.UnixMilli(at[len(at)-most]).Add(while))
 	}
 	return b
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // attemptsOf counts these rebuilds, newest first, as the lease machine would have done.
@@ -25,7 +27,7 @@ func attemptsOf(history ...Record) Attempts {
 func TestWhatCounts(t *testing.T) {
 	base, budget := 10*time.Minute, Budget{NodePerDay: 2, ClusterPerHour: 2, Cooldown: 10 * time.Minute}
 	ended := func(outcome Result, ago time.Duration) Record {
-		return Record{Node: "db2", Outcome: outcome, Started: StampOf(now.Add(-ago - time.Minute)), Ended: StampOf(now.Add(-ago))}
+		return Record{Node: "db2", Outcome: outcome, Started: state.StampOf(now.Add(-ago - time.Minute)), Ended: state.StampOf(now.Add(-ago))}
 	}
 	with := func(change func(*Record), rs ...Record) []Record {
 		for i := range rs {
@@ -40,13 +42,13 @@ func TestWhatCounts(t *testing.T) {
 		cools     time.Duration // after now; negative: nothing does
 	}{
 		{"nothing", nil, 0, 0, -1},
-		{"one under way", []Record{{Node: "db2", Started: StampOf(now)}}, 1, 1, -1},
-		{"another node's", []Record{{Node: "db3", Started: StampOf(now)}}, 0, 1, -1},
+		{"one under way", []Record{{Node: "db2", Started: state.StampOf(now)}}, 1, 1, -1},
+		{"another node's", []Record{{Node: "db3", Started: state.StampOf(now)}}, 0, 1, -1},
 		{"healed", []Record{ended(Healed, 0)}, 1, 1, base},
 		{"cancelled by an operator, or died", []Record{ended(Cancelled, 0)}, 1, 1, -1},
 		{"no attempt, as its sidecar says", with(func(r *Record) { r.Untouched = true }, ended(Cancelled, 0), ended(Cancelled, time.Minute)), 0, 0, -1},
-		{"drills", with(func(r *Record) { r.Trigger = TriggerDrill }, ended(Failed, 0)), 0, 0, -1},
-		{"rollbacks", with(func(r *Record) { r.Trigger = TriggerRollback }, ended(Failed, 0)), 0, 0, -1},
+		{"drills", with(func(r *Record) { r.Trigger = state.TriggerDrill }, ended(Failed, 0)), 0, 0, -1},
+		{"rollbacks", with(func(r *Record) { r.Trigger = state.TriggerRollback }, ended(Failed, 0)), 0, 0, -1},
 		{"failed", []Record{ended(Failed, 0)}, 1, 1, 2 * base},
 		{"failed twice", []Record{ended(Failed, 0), ended(Failed, time.Hour)}, 2, 1, 4 * base},
 		{"failed, healed before", []Record{ended(Failed, 0), ended(Healed, time.Hour)}, 2, 1, 2 * base},
@@ -65,7 +67,7 @@ func TestWhatCounts(t *testing.T) {
 
 // TestWhenABudgetHasRoom: once enough of its charges are old.
 func TestWhenABudgetHasRoom(t *testing.T) {
-	a := attemptsOf(Record{Node: "db2", Started: StampOf(now.Add(-time.Hour))}, Record{Node: "db2", Started: StampOf(now.Add(-2 * time.Hour))}, Record{Node: "db2", Started: StampOf(now.Add(-3 * time.Hour))})
+	a := attemptsOf(Record{Node: "db2", Started: state.StampOf(now.Add(-time.Hour))}, Record{Node: "db2", Started: state.StampOf(now.Add(-2 * time.Hour))}, Record{Node: "db2", Started: state.StampOf(now.Add(-3 * time.Hour))})
 	for most, want := range map[int]time.Duration{1: 23 * time.Hour, 2: 22 * time.Hour, 3: 21 * time.Hour} {
 		b := a.Bounds(Budget{NodePerDay: most, ClusterPerHour: 1}, "db2", now)[0]
 		if !b.Full || !b.Until.Equal(now.Add(want)) {

@@ -3,13 +3,15 @@ package watchdog
 import (
 	"strings"
 	"testing"
+
+	"resilver/watchdog/state"
 )
 
 // TestNoAdviceLeadsInACircle: where a refusal names `resilver rebuild`, that does not
 // end at the same guard in the very same state.
 func TestNoAdviceLeadsInACircle(t *testing.T) {
 	states := refusals()
-	for _, trouble := range []Trouble{TroubleHung, TroubleDenied, TroubleFull, TroubleOther} {
+	for _, trouble := range []state.Trouble{state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
 		states = append(states, refusal{name: "trouble: " + string(trouble), spoil: func(in *Input) { unseen(in, trouble) }})
 	}
 	for _, c := range states {
@@ -35,8 +37,8 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 }
 
 // unseen is a server that is not dead, and cannot be looked at.
-func unseen(in *Input, trouble Trouble) {
-	in.Facts.Self = Observation{Err: "it says why", Trouble: trouble}
+func unseen(in *Input, trouble state.Trouble) {
+	in.Facts.Self = state.Observation{Err: "it says why", Trouble: trouble}
 	in.Facts.Down = &Down{Dead: Answer{Asked: true, Err: "it says why"}}
 	in.State = once(in.Facts.Self).State
 }
@@ -44,20 +46,20 @@ func unseen(in *Input, trouble Trouble) {
 // TestStatusNamesNoRefusedRebuild: what `status` says of a server that a rebuild does not
 // cure names none, unless it may be dead.
 func TestStatusNamesNoRefusedRebuild(t *testing.T) {
-	for name, o := range map[string]Observation{
-		"hung": {Trouble: TroubleHung}, "denied": {Trouble: TroubleDenied}, "full": {Trouble: TroubleFull}, "other": {Trouble: TroubleOther},
-		"many sources": seen(func(o *Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
-		"group member": seen(func(o *Observation) { o.GroupMember = true }),
-		"unsupported":  seen(func(o *Observation) { o.Flavor = "drizzle" }),
-		"no source":    seen(func(o *Observation) { o.Sources = nil }),
+	for name, o := range map[string]state.Observation{
+		"hung": {Trouble: state.TroubleHung}, "denied": {Trouble: state.TroubleDenied}, "full": {Trouble: state.TroubleFull}, "other": {Trouble: state.TroubleOther},
+		"many sources": seen(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
+		"group member": seen(func(o *state.Observation) { o.GroupMember = true }),
+		"unsupported":  seen(func(o *state.Observation) { o.Flavor = "drizzle" }),
+		"no source":    seen(func(o *state.Observation) { o.Sources = nil }),
 	} {
 		in := broken()
 		said := once(o)
 		in.State = said.State
 		in.Facts = nil
-		line := outlook(in.State, said.Diagnosis, Decide(in, now), in.Policy.BrokenFor).line()
-		if strings.Contains(line, "`resilver rebuild`") || said.Reason.Way() == "" || !strings.Contains(line, said.Reason.Way()) {
-			t.Errorf("%s: %q", name, line)
+		text := line(outlook(in.State, said.Diagnosis, Decide(in, now), in.Policy.BrokenFor))
+		if strings.Contains(text, "`resilver rebuild`") || said.Reason.Way() == "" || !strings.Contains(text, said.Reason.Way()) {
+			t.Errorf("%s: %q", name, text)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // Cures are the cures of this node that needed no copy, newest first, as history has
@@ -15,12 +17,12 @@ type Cures []Record
 const maxCures = 20
 
 // tried notes a try. Tries of one rung against one fault are one record.
-func (c Cures) tried(node string, r Rung, cause Cause, err error, now time.Time) Cures {
+func (c Cures) tried(node string, r state.Rung, cause state.Cause, err error, now time.Time) Cures {
 	if len(c) == 0 || c[0].Outcome != "" || c[0].Method != string(r) {
 		c = slices.Insert(c.ended(Failed, "", now), 0, Record{
-			ID: now.UTC().Format("20060102T150405") + "-" + string(r), Node: node, Trigger: TriggerAuto, By: "resilver",
+			ID: now.UTC().Format("20060102T150405") + "-" + string(r), Node: node, Trigger: state.TriggerAuto, By: "resilver",
 			Cause:  cause,
-			Method: string(r), Started: StampOf(now), Untouched: true,
+			Method: string(r), Started: state.StampOf(now), Untouched: true,
 		})
 	}
 	if c[0].Error = ""; err != nil {
@@ -35,7 +37,7 @@ func (c Cures) ended(r Result, why string, now time.Time) Cures {
 		return c
 	}
 	c = slices.Clone(c)
-	c[0].Outcome, c[0].Ended = r, StampOf(now)
+	c[0].Outcome, c[0].Ended = r, state.StampOf(now)
 	if why != "" || r == Healed {
 		c[0].Error = why
 	}
@@ -44,25 +46,25 @@ func (c Cures) ended(r Result, why string, now time.Time) Cures {
 
 // settled says what came of the last cure: replication is well again, or something
 // else is wrong, or is tried.
-func (c Cures) settled(s State, detail string, now time.Time) Cures {
+func (c Cures) settled(s state.State, detail string, now time.Time) Cures {
 	switch {
 	case len(c) == 0 || c[0].Outcome != "":
 		return c
 	case s.Replicates():
 		return c.ended(Healed, "", now)
-	case c[0].Method == string(RungFollow) && now.Sub(c[0].Started.Time) < followPause: // it was seen while its source was changed
+	case c[0].Method == string(state.RungFollow) && now.Sub(c[0].Started.Time) < followPause: // it was seen while its source was changed
 		return c
-	case s.Fault().ID == ReasonRecovering || s.Is(Dead) || string(s.Turn.Rung) == c[0].Method:
+	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Turn.Rung) == c[0].Method:
 		return c
 	}
-	return c.ended(Failed, cut(detail), now)
+	return c.ended(Failed, state.Short(detail), now)
 }
 
 // Curer carries out cures that need no copy: package healing/threads.
 type Curer interface {
 	// Cure tries the rung whose turn it is in a state of this node, which replicates from the node
 	// source. ErrNotYet: its cause is still there, so that nothing was tried.
-	Cure(ctx context.Context, s State, source string) error
+	Cure(ctx context.Context, s state.State, source string) error
 	// Follow has this node follow the primary, where nothing stands in the way of that.
 	Follow(ctx context.Context, primary string) error
 }

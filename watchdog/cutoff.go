@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // How long a node is out of touch before it says so. Raft's followers bear a
@@ -17,7 +19,7 @@ const (
 
 // CutOff is what a node knows of the others while it is out of touch with its group.
 type CutOff struct {
-	Since     Stamp
+	Since     state.Stamp
 	Leader    bool     // raft still knows a leader
 	Reached   []string // the others that gossip reaches
 	Unreached []string
@@ -26,9 +28,9 @@ type CutOff struct {
 
 // CutOffOf says since when no leader answers this node, or none of the others does;
 // nil while it is in touch, and in a new cluster that never had a leader.
-func CutOffOf(v View, l LeaseState, now time.Time) *CutOff {
+func CutOffOf(v state.View, l LeaseState, now time.Time) *CutOff {
 	c := &CutOff{Leader: l.Quorum, Refused: l.Refused}
-	var gone Stamp // when the last of the others went
+	var gone state.Stamp // when the last of the others went
 	others := slices.Concat(slices.Collect(maps.Keys(v.Nodes)), l.Voters)
 	slices.Sort(others)
 	for _, name := range slices.Compact(others) {
@@ -58,7 +60,7 @@ func CutOffOf(v View, l LeaseState, now time.Time) *CutOff {
 }
 
 // earlier is the earlier of two times that may be absent.
-func earlier(a, b Stamp) Stamp {
+func earlier(a, b state.Stamp) state.Stamp {
 	if a.IsZero() || !b.IsZero() && b.Before(a.Time) {
 		return b
 	}

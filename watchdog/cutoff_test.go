@@ -4,16 +4,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 func TestCutOff(t *testing.T) {
-	ago := func(d time.Duration) Stamp { return StampOf(now.Add(-d)) }
-	gone := func(d time.Duration) NodeView { return NodeView{Gone: ago(d)} }
-	alive := NodeView{Alive: true}
+	ago := func(d time.Duration) state.Stamp { return state.StampOf(now.Add(-d)) }
+	gone := func(d time.Duration) state.NodeView { return state.NodeView{Gone: ago(d)} }
+	alive := state.NodeView{Alive: true}
 	voters := []string{"db1", "db2", "db3"}
 	for _, test := range []struct {
 		name     string
-		db1, db3 NodeView
+		db1, db3 state.NodeView
 		lease    LeaseState
 		want     string
 	}{
@@ -31,11 +33,11 @@ func TestCutOff(t *testing.T) {
 		{"alone, and raft has not noticed", gone(5 * time.Second), gone(4 * time.Second), LeaseState{Quorum: true, Heard: ago(0)},
 			"cut off since 2026-03-01T02:59:56.000Z: no other sidecar answers; nothing can be rebuilt; not reached: db1, db3"},
 		{"the others are restarted", gone(5 * time.Second), gone(time.Second), LeaseState{Quorum: true, Heard: ago(0)}, ""},
-		{"alone since its start", NodeView{}, NodeView{}, LeaseState{Heard: ago(time.Minute), Voters: voters},
+		{"alone since its start", state.NodeView{}, state.NodeView{}, LeaseState{Heard: ago(time.Minute), Voters: voters},
 			"cut off since 2026-03-01T02:59:00.000Z: no leader of the group answers; nothing can be rebuilt; not reached: db1, db3"},
-		{"just started", NodeView{}, NodeView{}, LeaseState{Heard: ago(time.Second), Voters: voters}, ""},
+		{"just started", state.NodeView{}, state.NodeView{}, LeaseState{Heard: ago(time.Second), Voters: voters}, ""},
 	} {
-		v := View{Self: "db2", Nodes: map[string]NodeView{"db2": alive}}
+		v := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db2": alive}}
 		if test.lease.Voters == nil { // else gossip has never heard of them
 			v.Nodes["db1"], v.Nodes["db3"] = test.db1, test.db3
 		}
@@ -47,7 +49,7 @@ func TestCutOff(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %q", test.name, got, test.want)
 		}
 	}
-	empty := View{Self: "db1", Nodes: map[string]NodeView{"db1": alive}}
+	empty := state.View{Self: "db1", Nodes: map[string]state.NodeView{"db1": alive}}
 	if c := CutOffOf(empty, LeaseState{}, now); c != nil {
 		t.Errorf("the only node of a new cluster: %v", c)
 	}
@@ -57,10 +59,10 @@ func TestCutOff(t *testing.T) {
 // quorum", and a lease that must have expired lets nothing begin there.
 func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 	in := broken()
-	in.Lease.Quorum, in.Lease.Heard = false, StampOf(now.Add(-time.Minute))
+	in.Lease.Quorum, in.Lease.Heard = false, state.StampOf(now.Add(-time.Minute))
 	in.Lease.Lease = &Holding{ID: "other", Holder: "db4", Donor: "db3", Phase: PhaseCopying}
-	in.Lease.Lapsed = StampOf(now.Add(-time.Second))
-	change(in.View, "db1", func(n *NodeView) { n.Alive = false })
+	in.Lease.Lapsed = state.StampOf(now.Add(-time.Second))
+	change(in.View, "db1", func(n *state.NodeView) { n.Alive = false })
 	d := Decide(in, now)
 	for _, g := range Failing(d.Guards) {
 		if g.ID == "lease" && (g.Verdict != Unknown || !strings.HasPrefix(g.Reason, "cut off since 2026-03-01T02:59:00.000Z: ") || !strings.Contains(g.Reason, "not reached: db1")) {
@@ -73,7 +75,7 @@ func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 	if d.WouldAct || !strings.Contains(guardIDs(Failing(d.Guards)), "lease ") {
 		t.Errorf("it would act: %v, failing %s", d.WouldAct, guardIDs(Failing(d.Guards)))
 	}
-	in.Lease.Heard = StampOf(now.Add(-5 * time.Second))
+	in.Lease.Heard = state.StampOf(now.Add(-5 * time.Second))
 	for _, g := range Failing(Decide(in, now).Guards) {
 		if g.ID == "lease" && g.Reason != ErrNoQuorum.Error() {
 			t.Errorf("during an election the guard says %+v", g)

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // Input is all that a decision rests on.
 type Input struct {
-	State  State
-	View   View
+	State  state.State
+	View   state.View
 	Lease  LeaseState
 	Policy Policy
 	Facts  *Facts // nil: not gathered yet; the guards that need them are left out
@@ -95,15 +97,15 @@ func Decide(in Input, now time.Time) Decision {
 		}
 	}
 	g := guards{in: in, now: now, ownRole: ownRole}
-	if (d.Rung.Mild() || d.Rung == RungFollow) && ownRole.Role != RolePrimary {
-		if g.mild(); d.Rung == RungFollow {
+	if (d.Rung.Mild() || d.Rung == state.RungFollow) && ownRole.Role != state.RolePrimary {
+		if g.mild(); d.Rung == state.RungFollow {
 			g.follows()
 		}
 		d.Guards, d.Donors, d.Donor = g.out, nil, ""
 		d.WouldAct = len(Failing(d.Guards)) == 0
 		return d
 	}
-	if ownRole.Role == RolePrimary {
+	if ownRole.Role == state.RolePrimary {
 		g.role() // which refuses: nothing else matters
 		d.Guards = g.out
 		return d
@@ -140,16 +142,16 @@ func Decide(in Input, now time.Time) Decision {
 		}
 		d.Guards, d.Donor = spared(d.Guards, "without a copy", but...), cmp.Or(d.Donor, ownRole.Primary)
 	}
-	d.WouldAct = d.Rung == RungRebuild && len(Failing(d.Guards)) == 0 && in.Facts != nil
+	d.WouldAct = d.Rung == state.RungRebuild && len(Failing(d.Guards)) == 0 && in.Facts != nil
 	return d
 }
 
-func rungFor(in Input) Rung {
+func rungFor(in Input) state.Rung {
 	switch {
-	case in.mildly() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == RungFollow):
+	case in.mildly() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == state.RungFollow):
 		return in.wayBack()
 	case in.Manual || in.Drill || in.Wiped != nil:
-		return RungRebuild
+		return state.RungRebuild
 	}
 	return in.State.Turn.Rung
 }
@@ -169,7 +171,7 @@ func overridden(gs []Guard, ids []string) []Guard {
 
 // asksFirst says that the servers may know more of a fault that several replicas have.
 func (in Input) asksFirst() bool {
-	return in.Facts == nil && !in.Upstream && (in.State.Chief().Is(OfRows) || in.unlogged())
+	return in.Facts == nil && !in.Upstream && (in.State.Chief().Is(state.OfRows) || in.unlogged())
 }
 
 // already says that the primary has come to what this replica had all the time: whoever brings
@@ -193,7 +195,7 @@ func systemic(in Input, now time.Time) []string {
 	if mine.IsZero() {
 		mine = now // a fault seen just now
 	}
-	near := func(node string, t Stamp) bool {
+	near := func(node string, t state.Stamp) bool {
 		apart := t.Sub(mine)
 		if n := in.View.Nodes[node]; n.Fresh(in.Policy.Fresh) && !n.Time.IsZero() {
 			// Its clock is not this one's, and may have been right when it noted t.
@@ -204,7 +206,7 @@ func systemic(in Input, now time.Time) []string {
 		return apart.Abs() <= in.Policy.SystemicWindow
 	}
 	found := map[string]string{}
-	alike := func(node string, s State) {
+	alike := func(node string, s state.State) {
 		if c := s.Divergence(); c.ID != "" && node != in.View.Self && (c.GTID != "" && c.GTID == own.GTID || near(node, c.Since)) {
 			found[node] = fmt.Sprintf("%s (%s since %s)", node, c.ID, c.Since)
 		}
@@ -229,10 +231,26 @@ func systemic(in Input, now time.Time) []string {
 		}
 	}
 	out := make([]string, 0, len(found))
-	for _, name := range names(in.View) {
+	for _, name := range in.View.Names() {
 		if found[name] != "" {
 			out = append(out, found[name])
 		}
 	}
 	return out
+}
+
+func (in Input) ownRole() state.RoleVerdict { return OwnRoleOf(in.View, in.Wish, in.Policy) }
+
+// OwnRoleOf is this node's role and primary. An empty node that is to be
+// provisioned has no role yet, and the primary is the one that it will follow.
+func OwnRoleOf(v state.View, w Wish, p Policy) state.RoleVerdict {
+	s := state.RoleOf(v, v.Self, p.Fresh)
+	if w.Rejoin {
+		return v.Joining(s, p.Fresh)
+	}
+	if !w.Provision {
+		return s
+	}
+	primary, why := primaryBeside(v, p)
+	return state.RoleVerdict{Role: state.RoleUnknown, Primary: primary, Why: why}
 }

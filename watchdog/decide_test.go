@@ -1,72 +1,33 @@
 package watchdog
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
-
-var now = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
-
-// cluster is db1 the primary with two replicas, all healthy, seen from db2.
-func cluster() View {
-	v := View{Self: "db2", Nodes: map[string]NodeView{}}
-	for i, name := range []string{"db1", "db2", "db3"} {
-		n := NodeView{Alive: true, Heard: true}
-		n.Report = Report{
-			Node: name, Health: HealthHealthy, Class: ClassHealthy, Reachable: true, MayDonate: true,
-			SQLAddress: fmt.Sprintf("10.0.0.%d:3306", i+1), ServerUUID: "uuid-" + name, Flavor: "mysql", Version: "9.7.4",
-		}
-		if name == "db1" {
-			n.Writable = true
-		} else {
-			n.Channels, n.SourceAddress, n.SourceUUID = 1, "10.0.0.1:3306", "uuid-db1"
-		}
-		v.Nodes[name] = n
-	}
-	return v
-}
-
-func change(v View, name string, f func(*NodeView)) View {
-	n := v.Nodes[name]
-	f(&n)
-	v.Nodes[name] = n
-	return v
-}
-
-func replicaObservation() Observation {
-	return Observation{
-		At: now, Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Executed: "uuid-db1:1-100",
-		ReadOnly: true, SuperReadOnly: true,
-		Sources: []SourceStatus{{
-			Host: "10.0.0.1", Port: 3306, UUID: "uuid-db1", Lag: Lag{Known: true},
-			Receiver: ThreadStatus{Running: ThreadRunning}, Applier: ThreadStatus{Running: ThreadRunning},
-		}},
-	}
-}
 
 // inState is a replica that has been in a condition for two minutes, at the mildest of its cures;
 // without one it is well.
-func inState(id ID) State {
-	s := State{Role: RoleReplica, Direct: true, Since: StampOf(now.Add(-2 * time.Minute))}
+func inState(id state.ID) state.State {
+	s := state.State{Role: state.RoleReplica, Direct: true, Since: state.StampOf(now.Add(-2 * time.Minute))}
 	if id != "" {
-		s = s.With(Condition{ID: id, Since: s.Since, GTID: "uuid-db1:101"})
+		s = s.With(state.Condition{ID: id, Since: s.Since, GTID: "uuid-db1:101"})
 	}
 	s.Turn.Cures = id.Cures()
 	if len(s.Turn.Cures) > 0 {
 		s.Turn.Rung = s.Turn.Cures[0]
 	} else if !s.InTime() {
-		s.Turn.Rung = RungWait
+		s.Turn.Rung = state.RungWait
 	}
 	return s
 }
 
 // well is what a node answers that is, by that look at its server.
-func well(obs Observation) *PeerState {
-	return &PeerState{Observation: obs, Diagnosis: Diagnosis{Class: ClassHealthy}, Contents: Contents{Bytes: 1}}
+func well(obs state.Observation) *PeerState {
+	return &PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: Contents{Bytes: 1}}
 }
 
 // none is a question asked and no obstacle found.
@@ -76,14 +37,16 @@ var none = Answer{Asked: true}
 // good: it would act.
 func broken() Input {
 	v := cluster()
-	change(v, "db2", func(n *NodeView) { n.Health, n.Class, n.Reason = HealthBroken, ClassDivergent, "row-missing" })
+	change(v, "db2", func(n *state.NodeView) {
+		n.Health, n.Class, n.Reason = state.HealthBroken, state.ClassDivergent, "row-missing"
+	})
 	primary := replicaObservation()
 	primary.ReadOnly, primary.SuperReadOnly, primary.Sources = false, false, nil
 	self := replicaObservation()
 	self.ServerID = 2
 	return Input{
 		View:   v,
-		State:  inState(ReasonRowMissing),
+		State:  inState(state.RowMissing),
 		Lease:  LeaseState{Quorum: true, ClusterID: "c"},
 		Policy: defaultPolicy(),
 		Facts: &Facts{
@@ -101,13 +64,13 @@ func broken() Input {
 func dead(in *Input) {
 	in.Facts.Down = &Down{Since: now.Add(-time.Minute), Dead: none}
 	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
-	in.State = inState(ReasonServerDown)
-	change(in.View, "db2", func(n *NodeView) { n.Reachable = false })
+	in.State = inState(state.ServerDown)
+	change(in.View, "db2", func(n *state.NodeView) { n.Reachable = false })
 }
 
 func TestDecideActsOnACurableFault(t *testing.T) {
 	d := Decide(broken(), now)
-	if !d.WouldAct || d.Rung != RungRebuild || d.Donor != "db3" || d.Method != "clone" {
+	if !d.WouldAct || d.Rung != state.RungRebuild || d.Donor != "db3" || d.Method != "clone" {
 		t.Fatalf("would act %t, rung %q, donor %q, method %q; failing: %+v", d.WouldAct, d.Rung, d.Donor, d.Method, Failing(d.Guards))
 	}
 }
@@ -148,10 +111,10 @@ func TestInvariant1PrimaryIsNeverOverridden(t *testing.T) {
 	}
 	spoils := map[string]func(*Input){
 		"primary": func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Writable, n.Channels = true, 0 })
-			change(in.View, "db1", func(n *NodeView) { n.Writable = false })
+			change(in.View, "db2", func(n *state.NodeView) { n.Writable, n.Channels = true, 0 })
+			change(in.View, "db1", func(n *state.NodeView) { n.Writable = false })
 		},
-		"unknown": func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Alive = false }) },
+		"unknown": func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Alive = false }) },
 		"disk":    func(in *Input) { in.Facts.Free = 0 },
 		"itself":  func(in *Input) { in.From = "db2" },
 	}
@@ -169,7 +132,7 @@ func TestManualIsTheOperatorsJudgement(t *testing.T) {
 	in := broken()
 	in.Manual, in.Policy.Mode = true, config.ModeObserve
 	in.State = inState("")
-	change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now) }) // no concern of a healthy node
+	change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now) }) // no concern of a healthy node
 	if d := Decide(in, now); !d.WouldAct {
 		t.Fatalf("failing: %+v", Failing(d.Guards))
 	}
@@ -183,13 +146,13 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 	if d := Decide(in, now); !d.WouldAct {
 		t.Fatalf("two others serve: %+v", Failing(d.Guards))
 	}
-	for name, lost := range map[string]func(*NodeView){
-		"drained":                 func(n *NodeView) { n.Offline = true },
-		"ill":                     func(n *NodeView) { n.Class, n.Reason = ClassLagging, ReasonLag },
-		"down":                    func(n *NodeView) { n.Reachable = false },
-		"rebuilt":                 func(n *NodeView) { n.Progress = &Progress{ID: "other"} },
-		"open beside the primary": func(n *NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" },
-		"not heard":               func(n *NodeView) { n.Age = time.Hour },
+	for name, lost := range map[string]func(*state.NodeView){
+		"drained":                 func(n *state.NodeView) { n.Offline = true },
+		"ill":                     func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Behind },
+		"down":                    func(n *state.NodeView) { n.Reachable = false },
+		"rebuilt":                 func(n *state.NodeView) { n.Progress = &state.Progress{ID: "other"} },
+		"open beside the primary": func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" },
+		"not heard":               func(n *state.NodeView) { n.Age = time.Hour },
 	} {
 		in := broken()
 		in.Policy.KeepServing, in.View = 2, agreed()
@@ -239,7 +202,7 @@ func TestDonors(t *testing.T) {
 		{"lagging", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Lag.Behind = time.Hour }, "db1", "lags"},
 		{"lag unknown", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Lag.Known = false }, "db1", "lag is unknown"},
 		{"threads off", func(in *Input) {
-			in.Facts.Donors[1].State.Observation.Sources[0].Applier.Running = ThreadStopped
+			in.Facts.Donors[1].State.Observation.Sources[0].Applier.Running = state.ThreadStopped
 		}, "db1", "does not run"},
 		{"delayed", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Delay = time.Minute }, "db1", "delayed"},
 		{"filtered", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Filters = "REPLICATE_DO_DB=a" }, "db1", "not whole"},
@@ -257,29 +220,29 @@ func TestDonors(t *testing.T) {
 		{"other version", func(in *Input) { in.Facts.Donors[1].State.Observation.VersionNumber = 80400 }, "db1", "runs"},
 		{"failed with it last time", func(in *Input) {
 			in.Policy.Donor.Primary = config.PrimaryAllowed
-			in.Lease.History = []Record{{Node: "db2", Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))}}
+			in.Lease.History = []Record{{Node: "db2", Donor: "db3", Outcome: Failed, Started: state.StampOf(now.Add(-3 * time.Hour)), Ended: state.StampOf(now.Add(-2 * time.Hour))}}
 		}, "db1", ""},
 		{"failed with it last time, drilled since", func(in *Input) {
 			in.Policy.Donor.Primary = config.PrimaryAllowed
 			in.Lease.History = []Record{
-				{Node: "db2", Trigger: TriggerDrill, Donor: "db3", Outcome: Passed, Started: StampOf(now.Add(-time.Hour)), Ended: StampOf(now.Add(-time.Minute))},
-				{Node: "db2", Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))},
+				{Node: "db2", Trigger: state.TriggerDrill, Donor: "db3", Outcome: Passed, Started: state.StampOf(now.Add(-time.Hour)), Ended: state.StampOf(now.Add(-time.Minute))},
+				{Node: "db2", Donor: "db3", Outcome: Failed, Started: state.StampOf(now.Add(-3 * time.Hour)), Ended: state.StampOf(now.Add(-2 * time.Hour))},
 			}
 		}, "db1", ""},
 		{"a drill failed with it", func(in *Input) {
 			in.Policy.Donor.Primary = config.PrimaryAllowed
-			in.Lease.History = []Record{{Node: "db2", Trigger: TriggerDrill, Donor: "db3", Outcome: Failed, Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour))}}
+			in.Lease.History = []Record{{Node: "db2", Trigger: state.TriggerDrill, Donor: "db3", Outcome: Failed, Started: state.StampOf(now.Add(-3 * time.Hour)), Ended: state.StampOf(now.Add(-2 * time.Hour))}}
 		}, "db3", ""},
 		{"being rebuilt", func(in *Input) {
-			in.Facts.Donors[1].State.Report.Progress = &Progress{ID: "r", Trigger: TriggerAuto, Step: StepSettle}
+			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "r", Trigger: state.TriggerAuto, Step: state.StepSettle}
 		}, "db1", "being rebuilt"},
 		{"in a drill", func(in *Input) {
-			in.Facts.Donors[1].State.Report.Progress = &Progress{ID: "d", Trigger: TriggerDrill, Step: StepStage}
+			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "d", Trigger: state.TriggerDrill, Step: state.StepStage}
 		}, "db1", "being drilled"},
 		{"removes the copy of its drill", func(in *Input) {
-			in.Facts.Donors[1].State.Report.Progress = &Progress{ID: "d", Trigger: TriggerDrill, Step: StepSettle}
+			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "d", Trigger: state.TriggerDrill, Step: state.StepSettle}
 		}, "db3", ""},
-		{"configured out", func(in *Input) { change(in.View, "db3", func(n *NodeView) { n.MayDonate = false }) }, "db1", "never"},
+		{"configured out", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { n.MayDonate = false }) }, "db1", "never"},
 		{"no answer", func(in *Input) { in.Facts.Donors[1] = DonorFacts{Node: "db3", Err: "timeout"} }, "db1", "did not answer"},
 		{"primary never", func(in *Input) {
 			in.Policy.Donor.Primary = config.PrimaryNever
@@ -287,8 +250,8 @@ func TestDonors(t *testing.T) {
 		}, "", "does not have"},
 		{"primary allowed but a replica is better", func(in *Input) { in.Policy.Donor.Primary = config.PrimaryAllowed }, "db3", ""},
 		{"the same zone before less lag", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Zone = "a" })
-			change(in.View, "db3", func(n *NodeView) { n.Zone = "a" })
+			change(in.View, "db2", func(n *state.NodeView) { n.Zone = "a" })
+			change(in.View, "db3", func(n *state.NodeView) { n.Zone = "a" })
 			in.Facts.Donors[1].State.Observation.Sources[0].Lag.Behind = 20 * time.Second
 		}, "db3", ""},
 		{"an operator's choice of the primary", func(in *Input) { in.From = "db1" }, "db1", ""},
@@ -316,4 +279,104 @@ func defaultPolicy() Policy {
 	c := config.Default()
 	c.Policy.Follow, c.Policy.ErrantConfirm = config.FollowNever, 0
 	return Policy{Policy: c.Policy, Donor: c.Donor, Fresh: 5 * time.Second}
+}
+
+// TestMildCuresAreForReplicas: threads are started only where the node is certainly a
+// replica, nothing is paused, and the policy heals.
+func TestMildCuresAreForReplicas(t *testing.T) {
+	for _, c := range []struct {
+		name, refuses string
+		spoil         func(*Input)
+	}{
+		{"a replica", "", func(*Input) {}},
+		{"too early", "broken-long-enough ", func(in *Input) { in.State.Turn.Due = state.StampOf(now.Add(time.Second)) }},
+		{"observe", "mode ", func(in *Input) { in.Policy.Mode = config.ModeObserve }},
+		{"paused", "paused ", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann"}} }},
+		{"the primary is silent", "role-known not-primary ", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }},
+		{"promoted, with its source left", "role-known not-primary ", func(in *Input) { change(in.View, "db2", func(n *state.NodeView) { n.Writable = true }) }},
+	} {
+		in := broken()
+		in.State = inState(state.LockWait)
+		c.spoil(&in)
+		d := Decide(in, now)
+		if got := guardIDs(Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Rung != state.RungRestart {
+			t.Errorf("%s: %s refused by %q, would act %t", c.name, d.Rung, got, d.WouldAct)
+		}
+	}
+}
+
+// TestStatementsAreWarnedOf: where the primary logs statements, lost rows may go unnoticed.
+func TestStatementsAreWarnedOf(t *testing.T) {
+	for format, warns := range map[string]bool{"": false, "ROW": false, "MIXED": true, "STATEMENT": true} {
+		in := broken()
+		in.Facts.Primary.Observation.LogFormat = format
+		if got := Decide(in, now).Warnings; len(got) > 0 != warns {
+			t.Errorf("%q: %q", format, got)
+		}
+	}
+}
+
+// TestSystemicGoesByWhenTheFaultsBegan, not by when the other node was rebuilt.
+func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
+	in := broken()
+	in.Policy.SystemicWindow = time.Minute
+	began := in.State.Since
+	for _, c := range []struct {
+		since, started time.Duration // before this node's fault
+		want           bool
+	}{
+		{2 * time.Minute, 30 * time.Second, false},
+		{30 * time.Second, 0, true},
+		{30 * time.Second, -10 * time.Minute, true},
+	} {
+		cause := state.Cause{Class: state.ClassDivergent, Reason: state.RowMissing, Since: state.StampOf(began.Add(-c.since))}
+		in.Lease.History = []Record{{Node: "db3", Cause: cause, Started: state.StampOf(began.Add(-c.started)), Ended: state.StampOf(now), Outcome: Healed}}
+		d := Decide(in, now)
+		if got := strings.Contains(guardIDs(Failing(d.Guards)), "not-systemic"); got != c.want {
+			t.Errorf("fault %s, rebuild %s before this one: refused %t", c.since, c.started, got)
+		}
+	}
+}
+
+// TestSystemicWithAWrongClock: faults that began together did so whatever the other's clock says.
+func TestSystemicWithAWrongClock(t *testing.T) {
+	for _, off := range []time.Duration{day, -day} {
+		for apart, want := range map[time.Duration]bool{30 * time.Second: true, time.Hour: false} {
+			for _, rebuilt := range []bool{false, true} {
+				in := broken()
+				in.Policy.SystemicWindow = time.Minute
+				n, since := in.View.Nodes["db3"], state.StampOf(in.State.Since.Add(off-apart))
+				n.Time = state.StampOf(now.Add(off - n.Age))
+				if rebuilt {
+					in.Lease.History = []Record{{Node: "db3", Cause: state.Cause{Class: state.ClassDivergent, Reason: state.RowMissing, Since: since}, Outcome: Healed}}
+				} else {
+					n.Class, n.Reason, n.Since = state.ClassDivergent, state.RowMissing, since
+				}
+				in.View.Nodes["db3"] = n
+				if got := systemic(in, now); len(got) > 0 != want {
+					t.Errorf("clock %s off, faults %s apart, rebuilt %t: %v", off, apart, rebuilt, got)
+				}
+			}
+		}
+	}
+}
+
+// TestNoRecordMakesAPrimaryFit: a server that accepts writes and follows nobody is no
+// replica, whatever the group holds for its primary.
+func TestNoRecordMakesAPrimaryFit(t *testing.T) {
+	for _, recordedNode := range []string{"db1", "db2", "db3", "gone"} {
+		for _, opened := range []bool{true, false} {
+			v := cluster()
+			v.Primary = &state.PrimaryRecord{Node: recordedNode, Server: "uuid-" + recordedNode}
+			promote(v, "db2")
+			change(v, "db2", func(n *state.NodeView) { n.Promoted = opened })
+			if got := state.RoleOf(v, "db2", time.Minute); got.Role == state.RoleReplica {
+				t.Errorf("recorded %s: db2 is %+v", recordedNode, got)
+			}
+			change(v, "db2", func(n *state.NodeView) { n.Channels, n.SourceUUID, n.Halted = 1, "uuid-db1", true })
+			if got := state.RoleOf(v, "db2", time.Minute); got.Role == state.RoleReplica {
+				t.Errorf("recorded %s, its source left configured: db2 is %+v", recordedNode, got)
+			}
+		}
+	}
 }

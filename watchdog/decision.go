@@ -1,6 +1,10 @@
 package watchdog
 
-import "slices"
+import (
+	"slices"
+
+	"resilver/watchdog/state"
+)
 
 // Verdict is a guard's answer. Unknown counts as fail.
 type Verdict string
@@ -37,24 +41,9 @@ type Candidate struct {
 	Wait bool `json:"-"`
 }
 
-// Rung is one step of the healing ladder.
-type Rung string
-
-// The rungs, from the mildest cure.
-const (
-	RungNone    Rung = ""
-	RungWait    Rung = "wait"            // an operator's work, or passes by itself
-	RungRestart Rung = "restart-threads" // start replication again
-	RungRefetch Rung = "refetch"         // have the relay logs sent anew
-	RungFollow  Rung = "follow"          // have it follow the primary, where its source is gone
-	RungRebuild Rung = "rebuild"
-	// RungRollback is not on the ladder: only an operator asks for it.
-	RungRollback Rung = "rollback"
-)
-
 // Decision is what is to be done now and why.
 type Decision struct {
-	Rung     Rung
+	Rung     state.Rung
 	WouldAct bool // every guard of the rung passes
 	Guards   []Guard
 	Donors   []Candidate

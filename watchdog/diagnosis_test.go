@@ -1,21 +1,25 @@
 package watchdog
 
-import "testing"
+import (
+	"testing"
+
+	"resilver/watchdog/state"
+)
 
 // TestNoWordIsSaidTwice: some reasons are called as their class is.
 func TestNoWordIsSaidTwice(t *testing.T) {
-	for want, d := range map[string]Cause{
-		"purged":                  {Class: ClassPurged, Reason: ReasonPurged},
-		"configuration":           {Class: ClassConfiguration, Reason: ReasonConfiguration},
-		"stopped":                 {Class: ClassStopped},
-		"divergent (row-missing)": {Class: ClassDivergent, Reason: "row-missing"},
+	for want, d := range map[string]state.Cause{
+		"purged":                  {Class: state.ClassPurged, Reason: state.Purged},
+		"configuration":           {Class: state.ClassConfiguration, Reason: state.Configuration},
+		"stopped":                 {Class: state.ClassStopped},
+		"divergent (row-missing)": {Class: state.ClassDivergent, Reason: "row-missing"},
 	} {
 		if got := d.Words(); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 	in := broken()
-	in.State = inState(ReasonConfiguration)
+	in.State = inState(state.Configuration)
 	if got := firstReason(Decide(in, now).Guards); got != "a rebuild does not cure configuration" {
 		t.Errorf("refused with %q", got)
 	}

@@ -1,11 +1,13 @@
 package watchdog
 
+import "resilver/watchdog/state"
+
 // Checkup is a node's answer to another one that checks the way to it.
 type Checkup struct {
-	Asked   Stamp  `json:"asked"`   // its clock, as the question came
-	Time    Stamp  `json:"time"`    // its clock, as it answered
-	Release string `json:"release"` // of its resilver
-	Ways    []Way  `json:"ways"`    // back to the asker
+	Asked   state.Stamp `json:"asked"`   // its clock, as the question came
+	Time    state.Stamp `json:"time"`    // its clock, as it answered
+	Release string      `json:"release"` // of its resilver
+	Ways    []Way       `json:"ways"`    // back to the asker
 	// Settings are global variables of its server, by name; Err is why they are
 	// not known.
 	Settings map[string]string `json:"settings"`

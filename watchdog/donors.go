@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // judgeDonors says of every other node whether it can be copied from, best
 // first; where the operator chose one, of that alone, by the same rules. One that
 // is left alone for an earlier fault serves where an operator asks for the
 // rebuild and no other fits.
-func judgeDonors(in Input, ownRole RoleVerdict, now time.Time) []Candidate {
+func judgeDonors(in Input, ownRole state.RoleVerdict, now time.Time) []Candidate {
 	out := judgeAll(in, ownRole, now, true)
 	if in.Manual && !slices.ContainsFunc(out, func(c Candidate) bool { return c.Fit }) {
 		out = judgeAll(in, ownRole, now, false)
@@ -22,7 +23,7 @@ func judgeDonors(in Input, ownRole RoleVerdict, now time.Time) []Candidate {
 }
 
 // judgeAll judges them; faults says that earlier ones count.
-func judgeAll(in Input, ownRole RoleVerdict, now time.Time, faults bool) []Candidate {
+func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) []Candidate {
 	facts := map[string]DonorFacts{}
 	if in.Facts != nil {
 		for _, d := range in.Facts.Donors {
@@ -30,7 +31,7 @@ func judgeAll(in Input, ownRole RoleVerdict, now time.Time, faults bool) []Candi
 		}
 	}
 	var out []Candidate
-	for _, name := range names(in.View) {
+	for _, name := range in.View.Names() {
 		if name == in.View.Self || (in.From != "" && name != in.From) {
 			continue
 		}
@@ -92,7 +93,7 @@ func backuping(l LeaseState, node string) string {
 // failed nor one that passed since.
 func failedLast(in Input, donor string) bool {
 	for _, r := range in.Lease.History {
-		if r.Node == in.View.Self && !r.Ended.IsZero() && Copies(r.Trigger) && r.Trigger != TriggerScan {
+		if r.Node == in.View.Self && !r.Ended.IsZero() && Copies(r.Trigger) && r.Trigger != state.TriggerScan {
 			return r.Donor == donor && r.Outcome == Failed
 		}
 	}
@@ -100,8 +101,8 @@ func failedLast(in Input, donor string) bool {
 }
 
 // donorScore prefers replicas, then the same zone, then little lag; 0 to 200.
-func donorScore(s State, sameZone bool) float64 {
-	if s.Role == RolePrimary {
+func donorScore(s state.State, sameZone bool) float64 {
+	if s.Role == state.RolePrimary {
 		return 1
 	}
 	score := 100 / (1 + s.Lag.Behind.Seconds())

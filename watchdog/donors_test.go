@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 	faulty := func(ago time.Duration) Record {
-		return Record{ID: "r", Node: "db2", Donor: "db3", Trigger: TriggerAuto, Outcome: Cancelled, DonorFault: "the copy stalled", Untouched: true, Ended: StampOf(now.Add(-ago))}
+		return Record{ID: "r", Node: "db2", Donor: "db3", Trigger: state.TriggerAuto, Outcome: Cancelled, DonorFault: "the copy stalled", Untouched: true, Ended: state.StampOf(now.Add(-ago))}
 	}
 	good := faulty(time.Hour)
 	good.DonorFault, good.Outcome, good.Node = "", Passed, "db4"

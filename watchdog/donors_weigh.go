@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // restartTime is how long a server that went away is taken to be restarting.
@@ -33,13 +35,13 @@ func (w *weighing) yet(format string, args ...any) {
 // earlier: a donor by whose fault a copy came to nothing is left alone for a while.
 func (w *weighing) earlier(donor string) {
 	if until, why := leftAlone(w.in.Lease.History, donor); until.After(w.now) {
-		w.no("left alone until %s: %s", StampOf(until), why)
+		w.no("left alone until %s: %s", state.StampOf(until), why)
 	}
 }
 
 // judge applies the donor rule of docs/guards.md to one node. What the node says
 // itself is newer than what gossip has of it.
-func (w *weighing) judge(n NodeView, f DonorFacts) Candidate {
+func (w *weighing) judge(n state.NodeView, f DonorFacts) Candidate {
 	c := Candidate{Name: n.Node}
 	if f.State != nil && f.State.Report.Node == n.Node {
 		n.Report, n.Age, n.Heard = f.State.Report, 0, true
@@ -67,7 +69,7 @@ func (w *weighing) judge(n NodeView, f DonorFacts) Candidate {
 }
 
 // node judges by what gossip and raft say.
-func (w *weighing) node(n NodeView) {
+func (w *weighing) node(n state.NodeView) {
 	if !n.Fresh(w.in.Policy.Fresh) {
 		w.no("no fresh report")
 		return
@@ -97,10 +99,10 @@ func (w *weighing) answered(f DonorFacts) bool {
 
 // unfit notes the conditions that keep a node from giving a copy, of several of one kind the
 // gravest. A server that is restarted is back in a moment, or not at all.
-func (w *weighing) unfit(s State, says func(Condition) string) {
-	for _, c := range s.Against(Give) {
-		switch soon := c.Is(Unanswered|Passes) && !c.Is(OfData) && w.now.Sub(c.Since.Time) <= restartTime; {
-		case c.ID == Hearsay, c.ID == Standstill && s.Is(OfThread), c.Is(OfThread) && c != s.Find(OfThread):
+func (w *weighing) unfit(s state.State, says func(state.Condition) string) {
+	for _, c := range s.Against(state.Give) {
+		switch soon := c.Is(state.Unanswered|state.Passes) && !c.Is(state.OfData) && w.now.Sub(c.Since.Time) <= restartTime; {
+		case c.ID == state.Hearsay, c.ID == state.Standstill && s.Is(state.OfThread), c.Is(state.OfThread) && c != s.Find(state.OfThread):
 		case soon:
 			w.yet("%s", says(c))
 		default:
@@ -110,11 +112,11 @@ func (w *weighing) unfit(s State, says func(Condition) string) {
 }
 
 // answer judges the candidate's own answer.
-func (w *weighing) answer(n NodeView, s State, f DonorFacts) {
-	w.unfit(s, func(c Condition) string { return f.State.Says(s, c) })
+func (w *weighing) answer(n state.NodeView, s state.State, f DonorFacts) {
+	w.unfit(s, func(c state.Condition) string { return f.State.Says(s, c) })
 	obs, contents := f.State.Observation, f.State.Contents
 	if !obs.Reachable {
-		w.lasts = w.lasts || s.Role != RolePrimary && n.Channels == 0 // a former primary would be no donor then either
+		w.lasts = w.lasts || s.Role != state.RolePrimary && n.Channels == 0 // a former primary would be no donor then either
 		return
 	}
 	self := w.in.Facts.Self
@@ -125,7 +127,7 @@ func (w *weighing) answer(n NodeView, s State, f DonorFacts) {
 		w.no("runs %s %s, this node %s %s", obs.Flavor, obs.Version, self.Flavor, self.Version)
 	}
 	switch m := w.in.method(); {
-	case s.Is(OfData) && s.May(Give) == No: // which it says here, too, for earlier releases
+	case s.Is(state.OfData) && s.May(state.Give) == state.No: // which it says here, too, for earlier releases
 	case contents.Err != "":
 		w.yet("what it holds is not known: %s", contents.Err)
 	case m == "clone" || m == "mariabackup":
@@ -140,7 +142,7 @@ func (w *weighing) answer(n NodeView, s State, f DonorFacts) {
 		w.no("has tables that a copy would bring over empty: %s", strings.Join(held, ", "))
 	}
 	switch most := w.in.Policy.Donor.MaxLag; {
-	case s.Role == RolePrimary || s.May(Give) != Yes:
+	case s.Role == state.RolePrimary || s.May(state.Give) != state.Yes:
 	case !s.Lag.Known:
 		w.no("its lag is unknown")
 	case s.Lag.Behind > most:

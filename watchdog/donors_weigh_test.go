@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // TestDonorThatIsWaitedFor: what passes by itself at a replica does not bring the
@@ -14,15 +15,15 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 	db3 := func(in *Input) *PeerState { return in.Facts.Donors[1].State }
 	away := func(ago time.Duration) func(*Input) {
 		return func(in *Input) {
-			db3(in).Observation = Observation{At: now, Err: "connection refused", Trouble: TroubleDown}
-			db3(in).Diagnosis = Diagnosis{Class: ClassUnreachable, Since: StampOf(now.Add(-ago))}
+			db3(in).Observation = state.Observation{At: now, Err: "connection refused", Trouble: state.TroubleDown}
+			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassUnreachable, Since: state.StampOf(now.Add(-ago))}
 		}
 	}
 	fault := func(ago time.Duration, times int) func(*Input) {
 		return func(in *Input) {
 			for range times {
-				in.Lease.History = append(in.Lease.History, Record{ID: "r", Node: "db2", Donor: "db3", Trigger: TriggerAuto, Outcome: Cancelled,
-					DonorFault: "it restarts", DonorPasses: true, Untouched: true, Ended: StampOf(now.Add(-ago))})
+				in.Lease.History = append(in.Lease.History, Record{ID: "r", Node: "db2", Donor: "db3", Trigger: state.TriggerAuto, Outcome: Cancelled,
+					DonorFault: "it restarts", DonorPasses: true, Untouched: true, Ended: state.StampOf(now.Add(-ago))})
 			}
 		}
 	}
@@ -42,12 +43,12 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		{"restarting", away(10 * time.Second), "", "connection refused"},
 		{"a former primary that has just died", func(in *Input) {
 			away(10 * time.Second)(in)
-			change(in.View, "db3", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
+			change(in.View, "db3", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 		}, "db1", "connection refused"},
 		{"down for long", away(2 * time.Minute), "db1", "connection refused"},
 		{"hangs for long", func(in *Input) {
 			away(2 * time.Minute)(in)
-			db3(in).Diagnosis.Class, db3(in).Diagnosis.Reason = ClassUnknown, ReasonNoAnswer
+			db3(in).Diagnosis.Class, db3(in).Diagnosis.Reason = state.ClassUnknown, state.NoAnswer
 		}, "db1", "connection refused"},
 		{"at fault before it restarted", func(in *Input) {
 			fault(2*time.Minute, 1)(in)
@@ -55,7 +56,9 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 			older := &in.Lease.History[len(in.Lease.History)-1]
 			older.DonorFault, older.DonorPasses = "its copy differs", false
 		}, "db1", "its copy differs"},
-		{"stalled", func(in *Input) { db3(in).Diagnosis = Diagnosis{Class: ClassTransient, Reason: ReasonStalled} }, "db1", "does not run"},
+		{"stalled", func(in *Input) {
+			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassTransient, Reason: state.Stalled}
+		}, "db1", "does not run"},
 		{"further behind than its server says", func(in *Input) {
 			db3(in).Report = in.View.Nodes["db3"].Report
 			db3(in).Report.LagSeconds = new(3600.0)
@@ -96,7 +99,9 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 // others as being rebuilt for a moment longer.
 func TestDonorsOwnWordIsNewer(t *testing.T) {
 	in := broken()
-	change(in.View, "db3", func(n *NodeView) { n.Progress = &Progress{ID: "r", Trigger: TriggerAuto, Step: StepSettle} })
+	change(in.View, "db3", func(n *state.NodeView) {
+		n.Progress = &state.Progress{ID: "r", Trigger: state.TriggerAuto, Step: state.StepSettle}
+	})
 	heard := in
 	heard.Facts = nil
 	if d := Decide(heard, now); d.Donor != "db1" {

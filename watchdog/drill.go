@@ -5,35 +5,22 @@ import (
 	"fmt"
 	"slices"
 	"time"
-)
 
-// What begins a rebuild.
-const (
-	TriggerAuto   = "auto"
-	TriggerManual = "manual"
-	TriggerDrill  = "drill"
-	TriggerBackup = "backup"
+	"resilver/watchdog/state"
 )
-
-// Drill says that the trigger begins a drill: the steps up to rehearse, without
-// touching the live server. A backup is a drill whose copy is kept.
-func Drill(trigger string) bool { return trigger == TriggerDrill || trigger == TriggerBackup }
 
 // Drill says that the record is of a drill.
-func (r *Record) Drill() bool { return Drill(r.Trigger) }
-
-// Drill says that a drill is under way, during which the node serves.
-func (p *Progress) Drill() bool { return p != nil && Drill(p.Trigger) }
+func (r *Record) Drill() bool { return state.Drill(r.Trigger) }
 
 // GivesWay is why no drill may begin or go on: this node is the primary or does
 // not replicate, or another node needs the lease for a rebuild. Empty where none
 // of that is so.
-func GivesWay(v View, fresh time.Duration) string {
-	if s := RoleOf(v, v.Self, fresh); s.Role == RolePrimary {
+func GivesWay(v state.View, fresh time.Duration) string {
+	if s := state.RoleOf(v, v.Self, fresh); s.Role == state.RolePrimary {
 		return "this node is the primary: " + s.Why
 	}
 	self := v.Nodes[v.Self]
-	if s := self.told(); !s.Replicates() {
+	if s := self.Told(); !s.Replicates() {
 		return fmt.Sprintf("this node is %s; a drill needs a replica that replicates", cmp.Or(string(self.Class), "not diagnosed yet"))
 	}
 	return NeedsLease(v)
@@ -41,8 +28,8 @@ func GivesWay(v View, fresh time.Duration) string {
 
 // NeedsLease names a node that may need the lease for a rebuild, empty for none;
 // this one does not count where it is being rebuilt.
-func NeedsLease(v View) string {
-	for _, name := range names(v) {
+func NeedsLease(v state.View) string {
+	for _, name := range v.Names() {
 		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
 			return fmt.Sprintf("%s is %s and may need the lease for a rebuild", name, n.Class)
 		}

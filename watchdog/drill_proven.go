@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"resilver/watchdog/series"
+	"resilver/watchdog/state"
 )
 
 // Proven are the series of servers, such as MySQL 8.0, on which a copy was rehearsed on
@@ -14,7 +15,7 @@ type Proven map[string]string
 // Lacks says that no copy was ever rehearsed here on the server's series, where the tests
 // of this release do not run on that; empty where neither is so. Waits: nobody's data are
 // touched by themselves before that.
-func (p Proven) Lacks(o *Observation) (what string, waits bool) {
+func (p Proven) Lacks(o *state.Observation) (what string, waits bool) {
 	name := series.Name(o.Flavor, o.VersionNumber)
 	known, takenFor := series.Of(o.Flavor, o.VersionNumber)
 	if o.Flavor == "" || p[name] != "" || known == series.Run {
@@ -40,13 +41,13 @@ func (in Input) wantsProof() string {
 const ProvesHow = "`resilver drill --follow`"
 
 // proofOutlook is what is shown of a healthy replica that a copy would not heal yet.
-func (l *Loop) proofOutlook() Outlook {
+func (l *Loop) proofOutlook() state.Outlook {
 	what, waits := l.proven.Lacks(&l.obs)
 	if !waits || l.obs.Source() == nil {
-		return Outlook{}
+		return state.Outlook{}
 	}
 	what += ": a copy heals this node by itself only once a drill has passed on it"
-	return Outlook{Detail: what, Plain: what, Cure: ProvesHow + " there"}
+	return state.Outlook{Detail: what, Plain: what, Cure: ProvesHow + " there"}
 }
 
 // provesAgain is how long this node leaves a drill alone that it began by itself and that
@@ -61,7 +62,7 @@ func (l *Loop) WantsProof() bool {
 	defer l.mu.Unlock()
 	l.proven = proven
 	failed := last != nil && last.Outcome == Failed && time.Since(last.Ended.Time) < provesAgain
-	return l.proofOutlook() != Outlook{} && !failed
+	return l.proofOutlook() != state.Outlook{} && !failed
 }
 
 // Unproven is what Proven.Lacks says of this node's server.
@@ -72,12 +73,12 @@ func (l *Loop) Unproven() (what string, waits bool) {
 }
 
 // byCopy adds to what becomes of a broken node that a copy is not made by itself yet.
-func (l *Loop) byCopy(o Outlook) Outlook {
+func (l *Loop) byCopy(o state.Outlook) state.Outlook {
 	what, waits := l.proven.Lacks(&l.lastSeen)
-	if !waits || l.state.Turn.Rung != RungRebuild || o.Cure != "" {
+	if !waits || l.state.Turn.Rung != state.RungRebuild || o.Cure != "" {
 		return o
 	}
-	o = o.and("by a copy only on an operator's word: " + what)
+	o = o.And("by a copy only on an operator's word: " + what)
 	o.Cure = "`resilver rebuild --follow` there"
 	return o
 }

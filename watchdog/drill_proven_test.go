@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // TestNewerServers: a server of a later series than any known is healed like the
@@ -23,7 +25,7 @@ func TestNewerServers(t *testing.T) {
 		{"mariadb", "13.0.1-MariaDB", 130001, "like 12.3"},
 	} {
 		in := broken()
-		all := []*Observation{&in.Facts.Self}
+		all := []*state.Observation{&in.Facts.Self}
 		for _, donor := range in.Facts.Donors {
 			all = append(all, &donor.State.Observation)
 		}
@@ -57,7 +59,7 @@ func TestNewerServers(t *testing.T) {
 func TestOnlyADrillProves(t *testing.T) {
 	server := func(number int, version string) Input {
 		in := broken()
-		all := []*Observation{&in.Facts.Self}
+		all := []*state.Observation{&in.Facts.Self}
 		for _, donor := range in.Facts.Donors {
 			all = append(all, &donor.State.Observation)
 		}
@@ -100,25 +102,25 @@ func TestOnlyADrillProves(t *testing.T) {
 func TestWantsProof(t *testing.T) {
 	var proven Proven
 	leases := &pastAlone{}
-	l := &Loop{o: LoopOptions{Node: "db2", Proven: func() Proven { return proven }, Leases: leases}, obs: Observation{Flavor: "mysql", VersionNumber: 80042}}
+	l := &Loop{o: LoopOptions{Node: "db2", Proven: func() Proven { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
 	if l.WantsProof() {
 		t.Error("the primary wants a drill")
 	}
-	l.obs.Sources = []SourceStatus{{}}
+	l.obs.Sources = []state.SourceStatus{{}}
 	if o := l.proofOutlook(); !l.WantsProof() || o.Cure != ProvesHow+" there" || !strings.Contains(o.Plain, "MySQL 8.0") {
 		t.Errorf("it says %+v", o)
 	}
 	for ago, wants := range map[time.Duration]bool{time.Hour: false, 8 * 24 * time.Hour: true} {
-		leases.history = []Record{{Node: "db2", Trigger: TriggerDrill, Outcome: Failed, Ended: StampOf(time.Now().Add(-ago))}}
+		leases.history = []Record{{Node: "db2", Trigger: state.TriggerDrill, Outcome: Failed, Ended: state.StampOf(time.Now().Add(-ago))}}
 		if l.WantsProof() != wants {
 			t.Errorf("%s after a drill that failed: wants one %t", ago, !wants)
 		}
 	}
-	l.lastSeen, l.state = l.obs, inState(ReasonRowMissing)
-	if o := l.byCopy(Outlook{Plain: soon}); !strings.Contains(o.Plain, "only on an operator's word") || !strings.Contains(o.Cure, "resilver rebuild") {
+	l.lastSeen, l.state = l.obs, inState(state.RowMissing)
+	if o := l.byCopy(state.Outlook{Plain: soon}); !strings.Contains(o.Plain, "only on an operator's word") || !strings.Contains(o.Cure, "resilver rebuild") {
 		t.Errorf("of a broken node it says %+v", o)
 	}
-	if proven = (Proven{"MySQL 8.0": "a"}); l.WantsProof() || l.byCopy(Outlook{Plain: soon}).Plain != soon {
+	if proven = (Proven{"MySQL 8.0": "a"}); l.WantsProof() || l.byCopy(state.Outlook{Plain: soon}).Plain != soon {
 		t.Error("a drill has passed")
 	}
 }

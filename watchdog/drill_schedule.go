@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // Schedule says when something is due next; the zero time is never.
@@ -69,7 +71,7 @@ func (d Drills) try(ctx context.Context, said *string) (again bool) {
 	decision, order := d.Weigh(ctx, Wish{Drill: true})
 	failing := Failing(decision.Guards)
 	if decision.WouldAct {
-		order.Trigger, order.By = TriggerDrill, d.By
+		order.Trigger, order.By = state.TriggerDrill, d.By
 		rec, err := d.Begin(ctx, order)
 		var no *Refusal
 		switch {

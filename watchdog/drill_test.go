@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // healthy is db2 with nothing to mend and a drill that is due by its schedule.
@@ -49,34 +50,34 @@ func TestDrillGuards(t *testing.T) {
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"held", func(in *Input) {
-			in.Lease.Lease = &Holding{ID: "other", Holder: "db4", Donor: "db5", Trigger: TriggerDrill}
+			in.Lease.Lease = &Holding{ID: "other", Holder: "db4", Donor: "db5", Trigger: state.TriggerDrill}
 		}, "lease"},
 		{"primary", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Writable, n.Channels = true, 0 })
-			change(in.View, "db1", func(n *NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID = "uuid-db2" })
+			change(in.View, "db2", func(n *state.NodeView) { n.Writable, n.Channels = true, 0 })
+			change(in.View, "db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
 		}, "not-primary"},
 		{"followed", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, ""},
 		{"acknowledging", func(in *Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = SemiSync{On: true, Clients: 1, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
 		}, ""},
 		{"this node is broken", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Class = ClassCredential })
+			change(in.View, "db2", func(n *state.NodeView) { n.Class = state.ClassCredential })
 		}, "drill"},
-		{"this node lags", func(in *Input) { change(in.View, "db2", func(n *NodeView) { n.Class = ClassLagging }) }, ""},
-		{"this node is not known", func(in *Input) { change(in.View, "db2", func(n *NodeView) { n.Class = "" }) }, "drill"},
+		{"this node lags", func(in *Input) { change(in.View, "db2", func(n *state.NodeView) { n.Class = state.ClassLagging }) }, ""},
+		{"this node is not known", func(in *Input) { change(in.View, "db2", func(n *state.NodeView) { n.Class = "" }) }, "drill"},
 		{"another waits for a rebuild", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Class = ClassPurged })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class = state.ClassPurged })
 			in.Facts.Donors = in.Facts.Donors[:1]
 			in.Policy.Donor.Primary = config.PrimaryAllowed
 		}, "drill"},
 		{"one that is gone does not", func(in *Input) {
-			in.View.Nodes["db4"] = NodeView{Report: Report{Node: "db4", Class: ClassDivergent}, Heard: true}
+			in.View.Nodes["db4"] = state.NodeView{Report: state.Report{Node: "db4", Class: state.ClassDivergent}, Heard: true}
 		}, ""},
 		{"budgets", func(in *Input) {
 			in.Policy.Budget, in.Policy.Cooldown = config.Budget{NodePerDay: 1, ClusterPerHour: 1}, time.Hour
-			in.Lease.Attempts = attemptsOf(Record{Node: "db2", Started: StampOf(now.Add(-2 * time.Minute)), Ended: StampOf(now.Add(-time.Minute)), Outcome: Failed})
+			in.Lease.Attempts = attemptsOf(Record{Node: "db2", Started: state.StampOf(now.Add(-2 * time.Minute)), Ended: state.StampOf(now.Add(-time.Minute)), Outcome: Failed})
 		}, ""},
 		{"too large", func(in *Input) { in.Policy.MaxBytes, in.Facts.DataBytes = 1, 2 }, "size"},
 		{"the donor is a moment behind", func(in *Input) { in.Facts.Donors[1].Missing = Answer{Asked: true, Text: "uuid-db1:100"} }, ""},
@@ -114,11 +115,11 @@ func TestDrillIsNotCharged(t *testing.T) {
 	in := broken()
 	for i := range 5 {
 		at := now.Add(-time.Duration(i+1) * time.Minute)
-		in.Lease.History = append(in.Lease.History, Record{Node: "db2", Trigger: TriggerDrill, Started: StampOf(at), Ended: StampOf(at), Outcome: Failed})
+		in.Lease.History = append(in.Lease.History, Record{Node: "db2", Trigger: state.TriggerDrill, Started: state.StampOf(at), Ended: state.StampOf(at), Outcome: Failed})
 	}
 	in.Lease.Attempts = attemptsOf(in.Lease.History...)
 	in.Policy.KeepServing = 2
-	change(in.View, "db3", func(n *NodeView) { n.Progress = &Progress{ID: "d", Trigger: TriggerBackup} })
+	change(in.View, "db3", func(n *state.NodeView) { n.Progress = &state.Progress{ID: "d", Trigger: state.TriggerBackup} })
 	failing := strings.Fields(guardIDs(Failing(Decide(in, now).Guards)))
 	if !slices.Equal(failing, nil) && !slices.Equal(failing, []string{"donor"}) { // db3 itself is at work
 		t.Errorf("failing: %v", failing)
@@ -169,7 +170,7 @@ func TestDrillsBySchedule(t *testing.T) {
 			Begin: func(_ context.Context, o Order) (Record, error) {
 				mu.Lock()
 				defer mu.Unlock()
-				if o.Trigger != TriggerDrill || !o.Drill {
+				if o.Trigger != state.TriggerDrill || !o.Drill {
 					t.Errorf("begun as %+v", o)
 				}
 				if refuse != nil {

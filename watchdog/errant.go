@@ -3,6 +3,8 @@ package watchdog
 import (
 	"cmp"
 	"fmt"
+
+	"resilver/watchdog/state"
 )
 
 // Strays are the transactions that only this node has, by what they do. The zero
@@ -35,7 +37,7 @@ func (s Strays) words() string {
 
 // Doubt is what follows for a replica that replicates with them: nothing is done by itself,
 // and reads go on. nil where there are none with data.
-func (s Strays) Doubt(primary string, since Stamp) *Doubt {
+func (s Strays) Doubt(primary string, since state.Stamp) *state.Doubt {
 	if s.GTIDs == "" || s.Harmless && s.Err == "" {
 		return nil
 	}
@@ -43,7 +45,7 @@ func (s Strays) Doubt(primary string, since Stamp) *Doubt {
 	if s.Err != "" {
 		what = s.GTIDs + "; what they do is not known: " + s.Err
 	}
-	return &Doubt{ID: OwnTransactions, Since: since, Detail: fmt.Sprintf("it has transactions of its own, which the primary %s lacks: %s", primary, what),
+	return &state.Doubt{ID: state.OwnTransactions, Since: since, Detail: fmt.Sprintf("it has transactions of its own, which the primary %s lacks: %s", primary, what),
 		WayOut: "replay them at the primary, or `resilver rejoin` here, which keeps them in an archive (docs/errant.md)"}
 }
 
@@ -90,8 +92,8 @@ func (g *guards) curable() bool {
 	if g.in.Rejoin {
 		return true
 	}
-	if s.Fault().ID != ReasonErrant || f == nil || f.Errant.Open() != "" {
-		return s.Turn.Rung == RungRebuild
+	if s.Fault().ID != state.Errant || f == nil || f.Errant.Open() != "" {
+		return s.Turn.Rung == state.RungRebuild
 	}
 	return f.errant() != ""
 }

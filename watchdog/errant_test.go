@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/state"
 )
 
 // TestStrays: what only this node has passes where it is known to hold no data,
@@ -64,15 +66,25 @@ func TestErrantIsCurable(t *testing.T) {
 		"not known":         {Answer{Err: "no answer"}, Strays{}, "errant "},
 	} {
 		in := broken()
-		in.State = inState(ReasonErrant)
+		in.State = inState(state.Errant)
 		in.Facts.Errant, in.Facts.Strays = c.errant, c.strays
 		d := Decide(in, now)
 		if got := guardIDs(Failing(d.Guards)); got != c.want || d.WouldAct != (c.want == "") {
 			t.Errorf("%s: %q fail, want %q, would act %t", name, got, c.want, d.WouldAct)
 		}
 		in.Facts = nil
-		if d := Decide(in, now); d.Rung != RungRebuild || len(Failing(d.Guards)) > 0 {
+		if d := Decide(in, now); d.Rung != state.RungRebuild || len(Failing(d.Guards)) > 0 {
 			t.Errorf("%s: at a first look %s, %v", name, d.Rung, Failing(d.Guards))
+		}
+	}
+}
+
+// TestOnlyTransactionsWithDataAreADoubt: FLUSH on a replica keeps nobody from relying on it.
+func TestOnlyTransactionsWithDataAreADoubt(t *testing.T) {
+	for harmless, want := range map[bool]bool{false: true, true: false} {
+		d := Strays{GTIDs: "u2:1", What: []string{"a.b"}, Harmless: harmless}.Doubt("db1", state.Stamp{})
+		if (d != nil) != want || want && d.ID != state.OwnTransactions {
+			t.Errorf("harmless %t: %+v", harmless, d)
 		}
 	}
 }

@@ -1,5 +1,7 @@
 package watchdog
 
+import "resilver/watchdog/state"
+
 // EventKind says what an Event is about: a closed set, for programs.
 type EventKind string
 
@@ -17,10 +19,10 @@ const (
 
 // Event is one thing that was noticed, decided or done in the cluster.
 type Event struct {
-	Time Stamp     `json:"time"`
-	Node string    `json:"node,omitempty"` // empty: the whole cluster
-	Kind EventKind `json:"kind"`
-	Text string    `json:"text"`           // for people, in one line
-	Cure string    `json:"cure,omitempty"` // what ends it, commands between backquotes
-	ID   string    `json:"id,omitempty"`   // of the rebuild that it is about
+	Time state.Stamp `json:"time"`
+	Node string      `json:"node,omitempty"` // empty: the whole cluster
+	Kind EventKind   `json:"kind"`
+	Text string      `json:"text"`           // for people, in one line
+	Cure string      `json:"cure,omitempty"` // what ends it, commands between backquotes
+	ID   string      `json:"id,omitempty"`   // of the rebuild that it is about
 }

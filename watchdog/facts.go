@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // Facts is what must be asked for before a rebuild: gossip is too old and too
@@ -12,7 +14,7 @@ import (
 type Facts struct {
 	// Self is this node's server as it answered, or, where Down is set, as it
 	// was last seen.
-	Self           Observation
+	Self           state.Observation
 	Down           *Down
 	Primary        *PeerState // the primary's own answer
 	PrimaryErr     string

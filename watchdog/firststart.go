@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/state"
 )
 
 // FirstStart is what becomes of a node whose server has no data at all yet, or data that are not
 // known to be the cluster's.
 type FirstStart struct {
-	As  Role   // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
-	Why string // what the role rests on, or what is waited for
+	As  state.Role // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
+	Why string     // what the role rests on, or what is waited for
 }
 
 // DataArrived is why a server does not start that has got data while it waited for some: nobody
@@ -24,17 +25,17 @@ const DataArrived = "data were put into its datadir while it waited: once they a
 // the group never had a primary, and all its members, and all that a join list names, are
 // there and say that they have none either. Unheard are those of the list that are not. The
 // first of them by name makes the data; all others wait for them.
-func FirstStartOf(v View, l LeaseState, unheard []string, fresh time.Duration) FirstStart {
+func FirstStartOf(v state.View, l LeaseState, unheard []string, fresh time.Duration) FirstStart {
 	leaders := slices.DeleteFunc(v.Leaders(fresh), func(name string) bool { return name == v.Self })
 	if len(leaders) == 1 {
-		return FirstStart{RoleReplica, leaders[0] + " is the primary"}
+		return FirstStart{state.RoleReplica, leaders[0] + " is the primary"}
 	}
 	wait := func(format string, args ...any) FirstStart {
-		return FirstStart{RoleUnknown, fmt.Sprintf(format, args...)}
+		return FirstStart{state.RoleUnknown, fmt.Sprintf(format, args...)}
 	}
 	lacks := func(name string) bool { n := v.Nodes[name]; return n.Fresh(fresh) && n.NoData }
 	silent := silentOf(v, l, fresh)
-	switch has := v.which(func(name string, n NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
+	switch has := v.Which(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
 	case len(leaders) > 1:
 		return wait("several nodes accept writes: %s; close all but the primary (`SET GLOBAL read_only=ON`)", strings.Join(leaders, ", "))
 	case v.Primary != nil && len(has)+len(silent) == 0:
@@ -50,39 +51,39 @@ func FirstStartOf(v View, l LeaseState, unheard []string, fresh time.Duration) F
 	case !lacks(v.Self):
 		return wait("this node has data")
 	}
-	if first := names(v)[0]; first != v.Self {
+	if first := v.Names()[0]; first != v.Self {
 		return wait("%s makes the cluster's first data", first)
 	}
-	return FirstStart{RolePrimary, "no node of the cluster has data, and this is the first of them"}
+	return FirstStart{state.RolePrimary, "no node of the cluster has data, and this is the first of them"}
 }
 
 // AdoptionOf decides that for a node with data from before there was a cluster: moved in by a
 // user, or copied by Docker from the image into the new volume, as into those of all other nodes.
 // They become the cluster's only where no other node may have such, too: whose server runs has
 // none, as it would wait like this one. Which of several are wanted only a person knows.
-func AdoptionOf(v View, l LeaseState, unheard []string, fresh time.Duration) FirstStart {
+func AdoptionOf(v state.View, l LeaseState, unheard []string, fresh time.Duration) FirstStart {
 	leaders := slices.DeleteFunc(v.Leaders(fresh), func(name string) bool { return name == v.Self })
 	silent := silentOf(v, l, fresh)
-	rivals := v.which(func(name string, n NodeView) bool {
+	rivals := v.Which(func(name string, n state.NodeView) bool {
 		return name != v.Self && n.Fresh(fresh) && !n.NoData && !n.Reachable
 	})
 	switch {
 	case len(leaders) > 0:
-		return FirstStart{RoleReplica, strings.Join(leaders, ", ") + " accepts writes already"}
+		return FirstStart{state.RoleReplica, strings.Join(leaders, ", ") + " accepts writes already"}
 	case v.Primary != nil && v.Primary.Node != v.Self:
-		return FirstStart{RoleReplica, "the primary was " + v.Primary.Node}
+		return FirstStart{state.RoleReplica, "the primary was " + v.Primary.Node}
 	case v.Primary != nil:
-		return FirstStart{RolePrimary, "this node was the primary"}
+		return FirstStart{state.RolePrimary, "this node was the primary"}
 	case len(rivals) > 0:
-		return FirstStart{RoleUnknown, fmt.Sprintf("%s may have data, too, and no server is started before one node alone has some: "+
+		return FirstStart{state.RoleUnknown, fmt.Sprintf("%s may have data, too, and no server is started before one node alone has some: "+
 			"choose one, empty the datadir of the others (`find /var/lib/mysql -mindepth 1 -delete` in their containers), and restart these. "+
 			"Docker copies what an image has there into every new volume", strings.Join(rivals, ", "))}
 	case len(silent)+len(unheard) > 0:
-		return FirstStart{RoleUnknown, "its data become the cluster's once all nodes are there, and none has other data: " + notYet(silent, unheard, l)}
+		return FirstStart{state.RoleUnknown, "its data become the cluster's once all nodes are there, and none has other data: " + notYet(silent, unheard, l)}
 	case !l.Quorum || !slices.Contains(l.Members, v.Self):
-		return FirstStart{RoleUnknown, noGroup}
+		return FirstStart{state.RoleUnknown, noGroup}
 	}
-	return FirstStart{RolePrimary, "no other node has data from before there was a cluster"}
+	return FirstStart{state.RolePrimary, "no other node has data from before there was a cluster"}
 }
 
 // noGroup lasts where a node that is left belongs to a group whose majority is lost.
@@ -91,8 +92,8 @@ const noGroup = "the sidecars are about to form their group; where most nodes of
 
 // silentOf are the nodes that say nothing now, those among them that were never heard but are
 // members of the group.
-func silentOf(v View, l LeaseState, fresh time.Duration) []string {
-	silent := v.which(func(_ string, n NodeView) bool { return !n.Fresh(fresh) })
+func silentOf(v state.View, l LeaseState, fresh time.Duration) []string {
+	silent := v.Which(func(_ string, n state.NodeView) bool { return !n.Fresh(fresh) })
 	for _, member := range l.Members {
 		if _, known := v.Nodes[member]; !known {
 			silent = append(silent, member)

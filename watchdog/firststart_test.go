@@ -3,13 +3,15 @@ package watchdog
 import (
 	"strings"
 	"testing"
+
+	"resilver/watchdog/state"
 )
 
 // newCluster are three nodes without data, as db1 sees them.
-func newCluster() (View, LeaseState) {
-	v := View{Self: "db1", Nodes: map[string]NodeView{}}
+func newCluster() (state.View, LeaseState) {
+	v := state.View{Self: "db1", Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		v.Nodes[name] = NodeView{Alive: true, Heard: true, Report: Report{Node: name, NoData: true}}
+		v.Nodes[name] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, NoData: true}}
 	}
 	return v, LeaseState{Quorum: true, Members: []string{"db1", "db2", "db3"}}
 }
@@ -19,40 +21,48 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 	fresh := broken().Policy.Fresh
 	for _, c := range []struct {
 		name string
-		but  func(v *View, l *LeaseState, unheard *[]string)
-		want Role
+		but  func(v *state.View, l *LeaseState, unheard *[]string)
+		want state.Role
 		why  string
 	}{
-		{"all are there and empty", func(*View, *LeaseState, *[]string) {}, RolePrimary, "first of them"},
-		{"another is the first", func(v *View, _ *LeaseState, _ *[]string) { v.Self = "db2" }, RoleUnknown, "db1 makes"},
-		{"one was never heard", func(_ *View, _ *LeaseState, u *[]string) { *u = []string{"db4:7373"} }, RoleUnknown, "db4:7373 not yet; where one is lost for good: take it out of RESILVER_CLUSTER_JOIN"},
-		{"one is silent", func(v *View, _ *LeaseState, _ *[]string) { change(*v, "db3", func(n *NodeView) { n.Alive = false }) }, RoleUnknown, "db3 not yet"},
-		{"one is not known here", func(v *View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, RoleUnknown, "db3 not yet; where one is lost for good: `resilver node remove db3`"},
-		{"that one was removed", func(v *View, l *LeaseState, _ *[]string) { delete(v.Nodes, "db3"); l.Members = l.Members[:2] }, RolePrimary, "first of them"},
-		{"one has data that do not answer", func(v *View, _ *LeaseState, _ *[]string) { change(*v, "db3", func(n *NodeView) { n.NoData = false }) }, RoleUnknown, "db3 may have the data"},
-		{"one has data and is read-only", func(v *View, _ *LeaseState, _ *[]string) {
-			change(*v, "db2", func(n *NodeView) { n.NoData, n.Reachable = false, true })
-		}, RoleUnknown, "db2 may have the data"},
-		{"the group had a primary, and all data are gone", func(v *View, _ *LeaseState, _ *[]string) { v.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-db1"} }, RoleUnknown, "restore a backup"},
-		{"the group had a primary", func(v *View, _ *LeaseState, _ *[]string) {
-			v.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-db1"}
-			change(*v, "db2", func(n *NodeView) { n.NoData, n.Reachable = false, true })
-		}, RoleUnknown, "the primary was db1"},
-		{"no group", func(_ *View, l *LeaseState, _ *[]string) { l.Members = nil }, RoleUnknown, "form their group"},
-		{"no majority", func(_ *View, l *LeaseState, _ *[]string) { l.Quorum = false }, RoleUnknown, "form their group"},
-		{"not in the group", func(_ *View, l *LeaseState, _ *[]string) { l.Members = []string{"db2", "db3"} }, RoleUnknown, "form their group"},
-		{"there is a primary", func(v *View, _ *LeaseState, _ *[]string) {
-			change(*v, "db2", func(n *NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
-		}, RoleReplica, "db2 is the primary"},
-		{"there are two", func(v *View, _ *LeaseState, _ *[]string) {
+		{"all are there and empty", func(*state.View, *LeaseState, *[]string) {}, state.RolePrimary, "first of them"},
+		{"another is the first", func(v *state.View, _ *LeaseState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 makes"},
+		{"one was never heard", func(_ *state.View, _ *LeaseState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not yet; where one is lost for good: take it out of RESILVER_CLUSTER_JOIN"},
+		{"one is silent", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
+		}, state.RoleUnknown, "db3 not yet"},
+		{"one is not known here", func(v *state.View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "db3 not yet; where one is lost for good: `resilver node remove db3`"},
+		{"that one was removed", func(v *state.View, l *LeaseState, _ *[]string) { delete(v.Nodes, "db3"); l.Members = l.Members[:2] }, state.RolePrimary, "first of them"},
+		{"one has data that do not answer", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
+		}, state.RoleUnknown, "db3 may have the data"},
+		{"one has data and is read-only", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
+		}, state.RoleUnknown, "db2 may have the data"},
+		{"the group had a primary, and all data are gone", func(v *state.View, _ *LeaseState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1"}
+		}, state.RoleUnknown, "restore a backup"},
+		{"the group had a primary", func(v *state.View, _ *LeaseState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1"}
+			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
+		}, state.RoleUnknown, "the primary was db1"},
+		{"no group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "form their group"},
+		{"no majority", func(_ *state.View, l *LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "form their group"},
+		{"not in the group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "form their group"},
+		{"there is a primary", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
+		}, state.RoleReplica, "db2 is the primary"},
+		{"there are two", func(v *state.View, _ *LeaseState, _ *[]string) {
 			for _, name := range []string{"db2", "db3"} {
-				change(*v, name, func(n *NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
+				change(*v, name, func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 			}
-		}, RoleUnknown, "several nodes"},
-		{"the recorded primary came back, another was promoted", func(v *View, _ *LeaseState, _ *[]string) {
-			v.Primary = &PrimaryRecord{Node: "db3", Server: "uuid-db3"}
-			change(*v, "db3", func(n *NodeView) { n.NoData, n.Reachable, n.Writable, n.ServerUUID = false, true, true, "uuid-db3" })
-		}, RoleReplica, "db3 is the primary"},
+		}, state.RoleUnknown, "several nodes"},
+		{"the recorded primary came back, another was promoted", func(v *state.View, _ *LeaseState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db3", Server: "uuid-db3"}
+			change(*v, "db3", func(n *state.NodeView) {
+				n.NoData, n.Reachable, n.Writable, n.ServerUUID = false, true, true, "uuid-db3"
+			})
+		}, state.RoleReplica, "db3 is the primary"},
 	} {
 		v, l := newCluster()
 		var unheard []string
@@ -69,41 +79,45 @@ func TestOneNodeAloneBringsData(t *testing.T) {
 	fresh := broken().Policy.Fresh
 	for _, c := range []struct {
 		name string
-		but  func(v *View, l *LeaseState, unheard *[]string)
-		want Role
+		but  func(v *state.View, l *LeaseState, unheard *[]string)
+		want state.Role
 		why  string
 	}{
-		{"moved in, and the others are empty", func(*View, *LeaseState, *[]string) {}, RolePrimary, "no other node"},
-		{"moved in with its replica, whose server runs", func(v *View, _ *LeaseState, _ *[]string) {
-			change(*v, "db2", func(n *NodeView) { n.NoData, n.Reachable = false, true })
-		}, RolePrimary, "no other node"},
-		{"all have data of the image", func(v *View, _ *LeaseState, _ *[]string) {
+		{"moved in, and the others are empty", func(*state.View, *LeaseState, *[]string) {}, state.RolePrimary, "no other node"},
+		{"moved in with its replica, whose server runs", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
+		}, state.RolePrimary, "no other node"},
+		{"all have data of the image", func(v *state.View, _ *LeaseState, _ *[]string) {
 			for _, name := range []string{"db2", "db3"} {
-				change(*v, name, func(n *NodeView) { n.NoData = false })
+				change(*v, name, func(n *state.NodeView) { n.NoData = false })
 			}
-		}, RoleUnknown, "db2, db3 may have data, too"},
-		{"one other has data", func(v *View, _ *LeaseState, _ *[]string) { change(*v, "db3", func(n *NodeView) { n.NoData = false }) }, RoleUnknown, "-delete"},
-		{"one is silent", func(v *View, _ *LeaseState, _ *[]string) { change(*v, "db3", func(n *NodeView) { n.Alive = false }) }, RoleUnknown, "db3 not yet"},
-		{"one machine of three is lost, and the state of all", func(v *View, l *LeaseState, u *[]string) {
+		}, state.RoleUnknown, "db2, db3 may have data, too"},
+		{"one other has data", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
+		}, state.RoleUnknown, "-delete"},
+		{"one is silent", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
+		}, state.RoleUnknown, "db3 not yet"},
+		{"one machine of three is lost, and the state of all", func(v *state.View, l *LeaseState, u *[]string) {
 			delete(v.Nodes, "db3")
 			*l, *u = LeaseState{}, []string{"db3:7373"}
-		}, RoleUnknown, "db3:7373 not yet; where one is lost for good: take it out of RESILVER_CLUSTER_JOIN"},
-		{"the same, once it was taken out of that list", func(v *View, l *LeaseState, _ *[]string) {
+		}, state.RoleUnknown, "db3:7373 not yet; where one is lost for good: take it out of RESILVER_CLUSTER_JOIN"},
+		{"the same, once it was taken out of that list", func(v *state.View, l *LeaseState, _ *[]string) {
 			delete(v.Nodes, "db3")
 			l.Members = l.Members[:2]
-		}, RolePrimary, "no other node"},
-		{"a member was not heard yet", func(v *View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, RoleUnknown, "`resilver node remove db3`"},
-		{"no group", func(_ *View, l *LeaseState, _ *[]string) { l.Quorum = false }, RoleUnknown, "form their group"},
-		{"there is a primary", func(v *View, _ *LeaseState, _ *[]string) {
-			change(*v, "db2", func(n *NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
-		}, RoleReplica, "db2 accepts writes"},
-		{"there was another primary", func(v *View, _ *LeaseState, _ *[]string) { v.Primary = &PrimaryRecord{Node: "db3"} }, RoleReplica, "db3"},
-		{"it was the primary, and state_dir is lost", func(v *View, l *LeaseState, _ *[]string) {
-			v.Primary, l.Quorum = &PrimaryRecord{Node: "db1"}, false
-		}, RolePrimary, "was the primary"},
+		}, state.RolePrimary, "no other node"},
+		{"a member was not heard yet", func(v *state.View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "`resilver node remove db3`"},
+		{"no group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "form their group"},
+		{"there is a primary", func(v *state.View, _ *LeaseState, _ *[]string) {
+			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
+		}, state.RoleReplica, "db2 accepts writes"},
+		{"there was another primary", func(v *state.View, _ *LeaseState, _ *[]string) { v.Primary = &state.PrimaryRecord{Node: "db3"} }, state.RoleReplica, "db3"},
+		{"it was the primary, and state_dir is lost", func(v *state.View, l *LeaseState, _ *[]string) {
+			v.Primary, l.Quorum = &state.PrimaryRecord{Node: "db1"}, false
+		}, state.RolePrimary, "was the primary"},
 	} {
 		v, l := newCluster()
-		change(v, "db1", func(n *NodeView) { n.NoData = false })
+		change(v, "db1", func(n *state.NodeView) { n.NoData = false })
 		var unheard []string
 		c.but(&v, &l, &unheard)
 		if got := AdoptionOf(v, l, unheard, fresh); got.As != c.want || !strings.Contains(got.Why, c.why) {

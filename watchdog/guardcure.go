@@ -5,6 +5,8 @@ import (
 	"path"
 	"regexp"
 	"strings"
+
+	"resilver/watchdog/state"
 )
 
 // CureOf says what ends a guard's refusal, in words for a terminal: those of the
@@ -20,7 +22,7 @@ func CureOf(id string) string {
 }
 
 // passes says when a refusal ends by itself.
-func passes(at Stamp) string {
+func passes(at state.Stamp) string {
 	if at.IsZero() {
 		return "passes by itself"
 	}

@@ -6,13 +6,15 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // guards collects the verdicts of one decision.
 type guards struct {
 	in      Input
 	now     time.Time
-	ownRole RoleVerdict
+	ownRole state.RoleVerdict
 	out     []Guard
 }
 
@@ -85,17 +87,17 @@ func (g *guards) mild() {
 // known: this node is a replica.
 func (g *guards) known() {
 	s := g.ownRole
-	if s.Role == RoleUnknown {
+	if s.Role == state.RoleUnknown {
 		way, self := CureOf("role-known"), g.in.View.Nodes[g.in.View.Self]
-		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.primaryServes(fresh) && !g.in.View.Primary.Names(self) {
-			way = g.in.View.closingBeside(self, fresh)
+		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.PrimaryServes(fresh) && !g.in.View.Primary.Names(self) {
+			way = g.in.View.ClosingBeside(self, fresh)
 		}
 		g.unknown("role-known", s.Why).Cure = way
 		g.unknown("not-primary", s.Why).Cure = way
 		return
 	}
 	g.pass("role-known", string(s.Role))
-	g.add("not-primary", s.Role == RoleReplica, string(s.Role), "this node is the primary: "+s.Why)
+	g.add("not-primary", s.Role == state.RoleReplica, string(s.Role), "this node is the primary: "+s.Why)
 }
 
 func (g *guards) paused() {
@@ -112,7 +114,7 @@ func (g *guards) paused() {
 
 func (g *guards) role() {
 	g.known()
-	if g.in.Drill || g.ownRole.Role == RolePrimary {
+	if g.in.Drill || g.ownRole.Role == state.RolePrimary {
 		return // the server stays up
 	}
 	attached := g.attached()
@@ -127,9 +129,9 @@ func (g *guards) role() {
 
 // attached names who replicates from this node, by what either side says.
 func (g *guards) attached() []string {
-	out := followersOf(g.in.View, g.in.View.Nodes[g.in.View.Self])
+	out := state.Followers(g.in.View, g.in.View.Self)
 	if g.in.Facts != nil {
-		out = append(out, stillAttached(g.in.View, g.in.Facts.Self, g.in.Policy.Fresh)...)
+		out = append(out, state.StillAttached(g.in.View, g.in.Facts.Self, g.in.Policy.Fresh)...)
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
@@ -139,12 +141,12 @@ func (g *guards) fault() {
 	s, down := g.in.State, g.in.Facts != nil && g.in.Facts.Down != nil
 	class := cmp.Or(string(s.Cause().Class), "not diagnosed yet")
 	why := "a rebuild does not cure " + cmp.Or(s.Cause().Words(), class)
-	if s.Fault().ID == ReasonErrant {
+	if s.Fault().ID == state.Errant {
 		why = noneErrant
 	}
 	lost := down && !g.in.Facts.known() // whether it is dead is not known, and `resilver rebuild` refuses, too
 	way := s.MachineWay()
-	if !lost && (down || s.Is(Dead)) && way == "" {
+	if !lost && (down || s.Is(state.Dead)) && way == "" {
 		why = "automatic rebuild is disabled for a server that is down; run `resilver rebuild`"
 	}
 	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.Underway) || g.in.Manual || g.in.Wiped != nil, class, why)
@@ -158,13 +160,13 @@ func (g *guards) fault() {
 		g.milder(fixable, f.Milder)
 	}
 	lasted := time.Duration(0)
-	if !s.Since.IsZero() && s.Turn.Rung != RungNone {
+	if !s.Since.IsZero() && s.Turn.Rung != state.RungNone {
 		lasted = g.now.Sub(s.Since.Time)
 	}
 	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may still clear by itself")
 	long.Want = seconds(g.in.Policy.BrokenFor)
 	if long.Verdict != Pass {
-		long.Cure = passes(StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
+		long.Cure = passes(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
 	}
 	others := systemic(g.in, g.now)
 	g.add("not-systemic", len(others) == 0 || g.in.already(), orNone(others), "other replicas diverged too, so the cause is upstream: "+strings.Join(others, ", "))
@@ -199,7 +201,7 @@ func (g *guards) server() {
 		g.add(id, false, d.words(), d.words()+", and its manager cannot tell a crash from a deliberate stop; run `resilver rebuild`")
 	default:
 		if dead := g.add(id, d.Dead.Text == "", d.words(), d.words()+": "+d.Dead.Text); dead.Verdict != Pass {
-			dead.Cure = cmp.Or(g.in.State.MachineWay(), TroubleDown.WayOut())
+			dead.Cure = cmp.Or(g.in.State.MachineWay(), state.TroubleDown.WayOut())
 		}
 		seen = ", as last seen"
 	}
@@ -231,7 +233,7 @@ func (d *Down) words() string {
 	if d.Since.IsZero() {
 		return "mysqld does not answer"
 	}
-	return "mysqld does not answer, last seen " + StampOf(d.Since).String()
+	return "mysqld does not answer, last seen " + state.StampOf(d.Since).String()
 }
 
 func (g *guards) cluster() {
@@ -256,7 +258,7 @@ func (g *guards) lease() {
 		held := "free"
 		if l.Lease != nil && l.Lease.ID != g.in.Holding {
 			held = fmt.Sprintf("held by %s since %s", l.Lease.Holder, l.Lease.Since)
-			if Drill(l.Lease.Trigger) {
+			if state.Drill(l.Lease.Trigger) {
 				held += ", for a " + l.Lease.Trigger
 			}
 		}
@@ -274,8 +276,8 @@ func (g *guards) keepServing() {
 
 // serving names the other nodes that are healthy and in service.
 func (g *guards) serving() []string {
-	return g.in.View.which(func(name string, _ NodeView) bool {
-		return name != g.in.View.Self && g.in.View.StateOf(name, g.ownRole.Primary, g.in.Policy.Fresh).May(Count) == Yes
+	return g.in.View.Which(func(name string, _ state.NodeView) bool {
+		return name != g.in.View.Self && g.in.View.StateOf(name, g.ownRole.Primary, g.in.Policy.Fresh).May(state.Count) == state.Yes
 	})
 }
 
@@ -287,8 +289,6 @@ func orText(s string) string {
 	}
 	return s
 }
-
-func seconds(d time.Duration) string { return d.Round(time.Second).String() }
 
 func guardIDs(gs []Guard) string {
 	ids := ""
@@ -304,3 +304,5 @@ func firstReason(gs []Guard) string {
 	}
 	return ""
 }
+
+func seconds(d time.Duration) string { return d.Round(time.Second).String() }

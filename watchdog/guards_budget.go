@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"resilver/config/size"
+	"resilver/watchdog/state"
 )
 
 // bounds: how often, and how much, may be copied.
@@ -44,7 +45,7 @@ func (g *guards) budgets() {
 }
 
 // until says when the refusal of an overridable guard passes by itself.
-func (g *Guard) until(at Stamp) {
+func (g *Guard) until(at state.Stamp) {
 	if g.Verdict != Pass && !at.IsZero() {
 		g.Cure = fmt.Sprintf("%s; `resilver rebuild --override %s` begins at once", passes(at), g.ID)
 	}

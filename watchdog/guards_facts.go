@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 func (g *guards) donors(cs []Candidate) {
@@ -57,7 +58,7 @@ func (g *guards) retention(cs []Candidate) {
 
 // WrongDonor says why the donor that the operator chose can never be one,
 // whatever its state; empty where it can, or where none was chosen.
-func WrongDonor(v View, from string) string {
+func WrongDonor(v state.View, from string) string {
 	_, known := v.Nodes[from]
 	switch {
 	case from == "":
@@ -104,8 +105,8 @@ func (g *guards) primaryAlive() {
 	switch f := g.in.Facts; {
 	case f.PrimaryErr != "":
 		g.unknown(id, f.PrimaryErr)
-	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(ReasonHalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
-		g.put(id, Fail, string(ReasonHalfRepaired), fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.ownRole.Primary, f.Primary.Diagnosis.Detail)).
+	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(state.HalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
+		g.put(id, Fail, string(state.HalfRepaired), fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.ownRole.Primary, f.Primary.Diagnosis.Detail)).
 			Cure = HalfRepairedPrimary(g.ownRole.Primary)
 	case f.Primary != nil:
 		o := f.Primary.Observation
@@ -121,11 +122,11 @@ func (g *guards) errant() {
 	const id = "errant"
 	f := g.in.Facts
 	set := f.errant()
-	if g.in.State.Chief().ID == ReasonOtherHistory && f.Errant.Open() == "" {
+	if g.in.State.Chief().ID == state.OtherHistory && f.Errant.Open() == "" {
 		g.pass(id, orText(set)+", given up by an operator")
 		return
 	}
-	if g.in.State.Has(ReasonAhead) && !g.in.Manual && f.Errant.Text != "" && !writtenBy(f.Errant.Text, f.Self.ServerUUID) {
+	if g.in.State.Has(state.Ahead) && !g.in.Manual && f.Errant.Text != "" && !state.WrittenBy(f.Errant.Text, f.Self.ServerUUID) {
 		g.add(id, false, set, "this node has what its source lacks, and did not write it itself: the source may have lost it: "+set).
 			Cure = fmt.Sprintf("`resilver rejoin` keeps it in an archive, and has this node follow %s without it; or promote this node", g.ownRole.Primary)
 		return
@@ -179,20 +180,11 @@ func (g *guards) versions() {
 	}
 	if unproven := g.in.wantsProof(); unproven != "" {
 		guard := g.add("versions", false, value, unproven+": no drill has passed here")
-		if guard.Cure = ProvesHow; g.in.State.Is(NeedsCopy) { // a drill wants a replica that replicates
+		if guard.Cure = ProvesHow; g.in.State.Is(state.NeedsCopy) { // a drill wants a replica that replicates
 			guard.Cure = "`resilver rebuild --follow` heals it now, and later faults then heal by themselves"
 		}
 		return
 	}
 	guard := g.add("versions", g.in.method() != "", value, strings.Join(why, "; "))
 	guard.Want = cmp.Or(g.in.Method, guard.Want)
-}
-
-func nodeByUUID(v View, uuid string) string {
-	for _, name := range names(v) {
-		if v.Nodes[name].ServerUUID == uuid {
-			return name
-		}
-	}
-	return "a server with uuid " + uuid
 }

@@ -5,15 +5,16 @@ import (
 	"fmt"
 
 	"resilver/config/quote"
+	"resilver/watchdog/state"
 )
 
 // Loss is history that went backwards: the primary lacks what a primary once
 // had, and this node may hold it still.
 type Loss struct {
-	Primary string `json:"primary"` // its node
-	What    string `json:"what"`
-	GTIDs   string `json:"gtids"` // what is lost there, the first of them; empty: its numbers are given again
-	Since   Stamp  `json:"since"`
+	Primary string      `json:"primary"` // its node
+	What    string      `json:"what"`
+	GTIDs   string      `json:"gtids"` // what is lost there, the first of them; empty: its numbers are given again
+	Since   state.Stamp `json:"since"`
 	// Settled is the operator's decision that another node's data count; empty
 	// before it.
 	Settled string `json:"settled"`
@@ -21,9 +22,9 @@ type Loss struct {
 
 // Accepted is an operator's decision, after a loss, that the data of a node count.
 type Accepted struct {
-	Node string `json:"node"`
-	By   string `json:"by"`
-	At   Stamp  `json:"at"`
+	Node string      `json:"node"`
+	By   string      `json:"by"`
+	At   state.Stamp `json:"at"`
 }
 
 func (a *Accepted) String() string {
@@ -33,16 +34,16 @@ func (a *Accepted) String() string {
 // Doubt words what follows from a loss. Until an operator has decided nothing is
 // rebuilt: these data may be the only copy of what the primary lost. now is the
 // present primary, empty where that is not known.
-func (l *Loss) Doubt(now string) *Doubt {
+func (l *Loss) Doubt(now string) *state.Doubt {
 	what := l.What
 	if l.GTIDs != "" {
 		what += ", and lacks " + l.GTIDs
 	}
 	if l.Settled != "" {
-		return &Doubt{ID: ReasonOtherHistory, Since: l.Since,
+		return &state.Doubt{ID: state.OtherHistory, Since: l.Since,
 			Detail: fmt.Sprintf("%s; %s: this node is rebuilt", what, l.Settled)}
 	}
-	return &Doubt{ID: ReasonHistoryLost, Since: l.Since,
+	return &state.Doubt{ID: state.HistoryLost, Since: l.Since,
 		Detail: what + "; nothing is rebuilt until an operator says which data count",
 		WayOut: fmt.Sprintf("`resilver accept %s` rebuilds the others from it; to keep another node's data, promote that node first and accept it", quote.Shell(cmp.Or(now, l.Primary)))}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/state"
 )
 
 // Phase of a lease. A critical lease does not expire.
@@ -57,15 +58,15 @@ type Budget struct {
 
 // Request asks for the lease. Repeating it with the same ID returns the same grant.
 type Request struct {
-	ID       string   `json:"id"` // the rebuild's id
-	Donor    string   `json:"donor"`
-	Method   string   `json:"method"`
-	Trigger  string   `json:"trigger"`
-	By       string   `json:"by"`
-	Cause    Cause    `json:"cause"`
-	Budget   Budget   `json:"budget"`
-	Joins    bool     `json:"joins,omitempty"`    // see Record
-	Override []string `json:"override,omitempty"` // by the operator: budget-node, budget-cluster, cooldown, breaker
+	ID       string      `json:"id"` // the rebuild's id
+	Donor    string      `json:"donor"`
+	Method   string      `json:"method"`
+	Trigger  string      `json:"trigger"`
+	By       string      `json:"by"`
+	Cause    state.Cause `json:"cause"`
+	Budget   Budget      `json:"budget"`
+	Joins    bool        `json:"joins,omitempty"`    // see Record
+	Override []string    `json:"override,omitempty"` // by the operator: budget-node, budget-cluster, cooldown, breaker
 }
 
 // Holding is the lease as raft holds it.
@@ -78,15 +79,15 @@ type Holding struct {
 	Phase   Phase         `json:"phase"`
 	Renewed uint64        `json:"renewed"` // raft index of the last acquire, renew or phase change
 	TTL     time.Duration `json:"ttl"`
-	Since   Stamp         `json:"since"`
+	Since   state.Stamp   `json:"since"`
 }
 
 // Pause stops new rebuilds, of the cluster or of one node.
 type Pause struct {
-	By     string `json:"by"`
-	Reason string `json:"reason"`
-	Until  Stamp  `json:"until"` // absent: until resume
-	Node   string `json:"node"`  // empty: the whole cluster
+	By     string      `json:"by"`
+	Reason string      `json:"reason"`
+	Until  state.Stamp `json:"until"` // absent: until resume
+	Node   string      `json:"node"`  // empty: the whole cluster
 }
 
 // Same says that both are one pause, whatever their ends. Who asks does not tell them
@@ -107,9 +108,9 @@ func (p *Pause) Cure() string {
 
 // Breaker stops all rebuilds until an operator's ack.
 type Breaker struct {
-	Open   bool   `json:"open"`
-	Reason string `json:"reason"`
-	Since  Stamp  `json:"since"`
+	Open   bool        `json:"open"`
+	Reason string      `json:"reason"`
+	Since  state.Stamp `json:"since"`
 }
 
 // MaxSkew is how far clocks may differ and still be taken as they are.
@@ -123,12 +124,12 @@ type LeaseState struct {
 	Quorum    bool   // a leader is known
 	Leader    string // node name, empty: none known
 	IsLeader  bool
-	Refused   string // why the others let this node in no more; empty: they do
-	Heard     Stamp  // when a leader was last heard of, by this node's clock; absent: never
+	Refused   string      // why the others let this node in no more; empty: they do
+	Heard     state.Stamp // when a leader was last heard of, by this node's clock; absent: never
 	Lease     *Holding
 	// Lapsed is when Lease must have expired, by this node's own count, where no
 	// leader is known that could say so; else absent.
-	Lapsed   Stamp
+	Lapsed   state.Stamp
 	Pauses   []Pause // the one that ends last first
 	Breaker  Breaker
 	History  []Record  // newest first, bounded
@@ -136,7 +137,7 @@ type LeaseState struct {
 	Accepted *Accepted // the last decision after a Loss, nil for none
 	// Primary is the server that the group holds for the primary, nil before it has one;
 	// Former are the ids of all servers that were that before.
-	Primary *PrimaryRecord
+	Primary *state.PrimaryRecord
 	Former  []string
 	// Awaited are the members that keep the group from going by the rules of this release.
 	Awaited   []string
@@ -193,16 +194,16 @@ type Leases interface {
 	Accept(ctx context.Context, node, by string) error
 	// Appoint has the group hold a server for the primary, and not those of the ids beside it,
 	// which accept writes, too.
-	Appoint(ctx context.Context, p PrimaryRecord, beside []string) error
+	Appoint(ctx context.Context, p state.PrimaryRecord, beside []string) error
 	// Confirm returns nil once this node's copy holds all that the group had agreed on
 	// when it was asked.
 	Confirm(ctx context.Context) error
 }
 
 // Group is what of it says what a node is.
-func (l LeaseState) Group(node string) Group {
+func (l LeaseState) Group(node string) state.Group {
 	own := func(r Record) bool { return r.Node == node && r.Rebuilds() }
-	g := Group{Quorum: l.Quorum, Primary: l.Primary, Former: l.Former}
+	g := state.Group{Quorum: l.Quorum, Primary: l.Primary, Former: l.Former}
 	g.CameHome = slices.ContainsFunc(l.History, func(r Record) bool {
 		return own(r) && r.Outcome == Healed && r.Cause.State().WasPrimary()
 	})

@@ -6,26 +6,27 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"resilver/config"
+	"resilver/watchdog/state"
 	"sync"
 	"time"
 )
 
 // Prober looks at this node's mysqld.
 type Prober interface {
-	Observe(ctx context.Context) Observation
+	Observe(ctx context.Context) state.Observation
 }
 
 // Gatherer asks servers and disks what a rebuild's guards must know: package
 // healing/survey.
 type Gatherer interface {
-	Gather(ctx context.Context, v View, w Wish) Facts
+	Gather(ctx context.Context, v state.View, w Wish) Facts
 }
 
 // Order is a rebuild that was decided on.
 type Order struct {
 	Trigger  string // auto | manual | drill | backup | rollback
 	By       string
-	Cause    Cause
+	Cause    state.Cause
 	Decision Decision
 	Primary  string
 	Into     string // of a backup: the directory that it is left in
@@ -38,7 +39,7 @@ type Healer interface {
 	// is granted, or with the reason why not: a *Refusal for a definite no.
 	Begin(ctx context.Context, o Order) (Record, error)
 	// Progress is the rebuild under way, nil for none.
-	Progress() *Progress
+	Progress() *state.Progress
 	// Last is the last rebuild of this process; the zero Record before the first.
 	Last() Record
 	// LeftClosed is the id of the rebuild that failed and left the server on
@@ -56,7 +57,7 @@ type LoopOptions struct {
 	Interval  time.Duration // between probes
 	Timeout   time.Duration // of one probe
 	Policy    func() Policy // what holds now, as Limits
-	Limits    func() Limits
+	Limits    func() state.Limits
 	Prober    Prober
 	Cluster   Cluster
 	Leases    Leases
@@ -76,22 +77,22 @@ type LoopOptions struct {
 	// Remembered is the last observation of an earlier process in which the
 	// server answered; Remember is called with each such one, and must not
 	// wait for anything.
-	Remembered Observation
+	Remembered state.Observation
 	// Began is when this machine was started, or the container that it is; zero: not known.
 	Began    time.Time
-	Remember func(Observation, Role)
-	Observed func(Observation, State, Decision) // for metrics; may be nil
+	Remember func(state.Observation, state.Role)
+	Observed func(state.Observation, state.State, Decision) // for metrics; may be nil
 	// Doubts are what was found in this node's data; Log names its newest binary log. Both may
 	// be nil.
-	Doubts func() []Doubt
+	Doubts func() []state.Doubt
 	Log    func() string
 	// Held says that the applier stands for a moment because this sidecar repairs rows; it may
 	// be nil.
 	Held func() bool
 	// Purges is what a primary tells of its binary logs (Report.Purges); it may be nil.
-	Purges func() map[string]Stamp
+	Purges func() map[string]state.Stamp
 	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.
-	RowsProven func() Stamp
+	RowsProven func() state.Stamp
 	// NoData says that there is no server's data here yet; it may be nil.
 	NoData func() bool
 	// Close closes the server to writers, and ends the sessions of those who could write; it
@@ -108,26 +109,26 @@ type Loop struct {
 
 	mu            sync.Mutex
 	confirmations confirmations
-	memory        Memory
-	obs           Observation
-	state         State
-	diag          Diagnosis   // state in words
-	lastSeen      Observation // the last one in which the server answered,
-	lastState     State       // and what it was then
+	memory        state.Memory
+	obs           state.Observation
+	state         state.State
+	diag          state.Diagnosis   // state in words
+	lastSeen      state.Observation // the last one in which the server answered,
+	lastState     state.State       // and what it was then
 	decision      Decision
 	proven        Proven
 	warned        string // of a series that is not proven, once given
-	seenEnd       Stamp
+	seenEnd       state.Stamp
 	attempting    bool
 	notBefore     time.Time
 	givenUp       int    // rebuilds in a row that ended cancelled
 	gaveUp        string // why the last of them did
 	cures         Cures
-	purged        Stamp     // when the primary's logs that this node needs are purged
-	waiting       time.Time // since when a donor has to be waited for; zero: none has
+	purged        state.Stamp // when the primary's logs that this node needs are purged
+	waiting       time.Time   // since when a donor has to be waited for; zero: none has
 	former        former
-	upstream      Condition // a fault whose cause is upstream, by all that servers say,
-	asked         time.Time // and when they said so
+	upstream      state.Condition // a fault whose cause is upstream, by all that servers say,
+	asked         time.Time       // and when they said so
 }
 
 // NewLoop checks the options.
@@ -145,10 +146,10 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 	}
 	remembered := o.Remembered
 	remembered.StartedAt = time.Time{} // it may have been started anew since
-	l := &Loop{o: o, memory: MemoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}
-	l.state = State{Role: RoleUnknown}.With(Condition{ID: NotLookedAt})
+	l := &Loop{o: o, memory: state.MemoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}
+	l.state = state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotLookedAt})
 	if l.lastState = l.state; remembered.Reachable {
-		l.lastState = Shown(remembered)
+		l.lastState = state.Shown(remembered)
 	}
 	return l, nil
 }
@@ -205,9 +206,9 @@ func (l *Loop) noData() bool { return l.o.NoData != nil && l.o.NoData() }
 func (l *Loop) held() bool { return l.o.Held != nil && l.o.Held() }
 
 // looks is all that is known beside a look at the server, but for what the loop itself remembers.
-func (l *Loop) looks(obs Observation) Looks {
+func (l *Loop) looks(obs state.Observation) state.Looks {
 	p := l.o.Policy()
-	in := Looks{Own: obs, View: l.o.Cluster.View(), Group: l.o.Leases.State().Group(l.o.Node), Booted: l.o.Began, Limits: l.o.Limits()}
+	in := state.Looks{Own: obs, View: l.o.Cluster.View(), Group: l.o.Leases.State().Group(l.o.Node), Booted: l.o.Began, Limits: l.o.Limits()}
 	in.Fresh, in.Follows, in.FollowsAfter = p.Fresh, p.Follow == config.FollowAuto && !p.Observes(), p.BrokenFor
 	if l.o.Doubts != nil {
 		in.Doubts = l.o.Doubts()
@@ -221,7 +222,7 @@ func (l *Loop) looks(obs Observation) Looks {
 }
 
 // assess turns an observation into the present state.
-func (l *Loop) assess(obs Observation, now time.Time) {
+func (l *Loop) assess(obs state.Observation, now time.Time) {
 	last := l.o.Healer.Last()
 	ended := last.Outcome != "" && last.Ended != l.seenEnd // which is written here alone
 	var proven Proven
@@ -236,7 +237,7 @@ func (l *Loop) assess(obs Observation, now time.Time) {
 		l.after(last, now)
 	}
 	in.Last = l.lastSeen
-	l.state, l.memory = Assess(l.memory, in, now)
+	l.state, l.memory = state.Assess(l.memory, in, now)
 	if obs.Source() != nil && l.state.Lag.Known {
 		obs.Sources[0].Lag = l.state.Lag
 	}
@@ -249,12 +250,12 @@ func (l *Loop) assess(obs Observation, now time.Time) {
 }
 
 // lookAgain is the state by a look of this moment, right before something is done. Nothing is kept of it.
-func (l *Loop) lookAgain(ctx context.Context) (Observation, State) {
+func (l *Loop) lookAgain(ctx context.Context) (state.Observation, state.State) {
 	in := l.looks(l.o.Prober.Observe(ctx))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	in.Last = l.lastSeen
-	s, _ := Assess(l.memory, in, time.Now())
+	s, _ := state.Assess(l.memory, in, time.Now())
 	return in.Own, s
 }
 
@@ -279,12 +280,12 @@ func (l *Loop) decideCheaply(now time.Time) Decision {
 	d := Decide(in, now)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !d.Rung.weighed() {
+	if !d.Rung.Weighed() {
 		l.waiting = time.Time{}
 	}
 	// What was weighed with all facts says more, for as long as this look
 	// would not stop before asking for them.
-	if !l.attempting && (!d.Rung.weighed() || !l.decision.Weighed || len(cheap(d.Guards)) > 0) {
+	if !l.attempting && (!d.Rung.Weighed() || !l.decision.Weighed || len(cheap(d.Guards)) > 0) {
 		if in.Upstream { // which the servers have named, and this look does not
 			d.Unlogged = l.decision.Unlogged
 		}
@@ -303,14 +304,14 @@ func (l *Loop) input() Input {
 }
 
 // Seen is the present observation, diagnosis and last decision.
-func (l *Loop) Seen() (Observation, Diagnosis, Decision) {
+func (l *Loop) Seen() (state.Observation, state.Diagnosis, Decision) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.obs, l.diag, l.decision
 }
 
 // State is what this node is, as of the last pass.
-func (l *Loop) State() State {
+func (l *Loop) State() state.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // cure tries the cure whose turn it is, where that needs no copy.
 func (l *Loop) cure(ctx context.Context, d Decision) {
 	s, view := l.State(), l.o.Cluster.View()
-	source, _ := sourceOf(view, view.Nodes[l.o.Node])
-	err := l.o.Curer.Cure(ctx, s, source.Node)
+	err := l.o.Curer.Cure(ctx, s, view.Nodes[state.SourceName(view, l.o.Node)].Node)
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -30,8 +31,8 @@ func (l *Loop) cure(ctx context.Context, d Decision) {
 
 // patience is the pause before the next look for the cause of a fault. A login that is
 // refused may lock the account, so that it is tried more rarely.
-func patience(s State, now time.Time) time.Duration {
-	if !s.Fault().Is(OfLogin) {
+func patience(s state.State, now time.Time) time.Duration {
+	if !s.Fault().Is(state.OfLogin) {
 		return firstPause
 	}
 	return max(time.Minute, min(now.Sub(s.Since.Time), longestPause))

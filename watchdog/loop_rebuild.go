@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // due says that an attempt may begin: every cheap guard passes, no attempt is
@@ -12,7 +14,7 @@ import (
 func (l *Loop) due(d Decision, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !d.Rung.weighed() && !(d.Rung.Mild() && d.WouldAct) || l.attempting || !d.Rung.Mild() && now.Before(l.notBefore) || l.o.Healer.Progress() != nil {
+	if !d.Rung.Weighed() && !(d.Rung.Mild() && d.WouldAct) || l.attempting || !d.Rung.Mild() && now.Before(l.notBefore) || l.o.Healer.Progress() != nil {
 		return false
 	}
 	if len(cheap(d.Guards)) > 0 {
@@ -31,8 +33,8 @@ func cheap(gs []Guard) []Guard {
 func (l *Loop) attempt(ctx context.Context) {
 	d, order := l.Weigh(ctx, Wish{})
 	begun := false
-	order.Trigger, order.By = TriggerAuto, "resilver"
-	if d.WouldAct && d.Rung == RungFollow {
+	order.Trigger, order.By = state.TriggerAuto, "resilver"
+	if d.WouldAct && d.Rung == state.RungFollow {
 		if l.joinsStill(ctx) {
 			if err := l.Follow(ctx, order); err != nil {
 				l.o.Logger.Warn("the primary is not followed yet", "primary", order.Primary, "error", err)
@@ -75,7 +77,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	}
 	if w.mildly() && !w.Rows { // mostly nothing is copied
 		w.Rows = true
-		if d, order := l.Weigh(ctx, w); d.Rung == RungFollow || d.Rewinds {
+		if d, order := l.Weigh(ctx, w); d.Rung == state.RungFollow || d.Rewinds {
 			return d, order
 		}
 		w.Rows = false

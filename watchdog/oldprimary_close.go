@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // closeLooks in a row must find a former primary before it is closed, and closeLimit is how
@@ -28,7 +29,7 @@ type former struct {
 // the loop; each look begins it anew where it did not succeed.
 func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	progress := l.o.Healer.Progress()
-	returned := l.State().Is(Closes) && (progress == nil || progress.Drill())
+	returned := l.State().Is(state.Closes) && (progress == nil || progress.Drill())
 	closes := l.o.Close != nil && l.o.Policy().FormerPrimary == config.FormerClose && !l.o.Policy().Observes()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +66,7 @@ func (l *Loop) closeNow(ctx context.Context) error {
 		return fmt.Errorf("ask the group who the primary is: %w", err)
 	}
 	obs, s := l.lookAgain(ctx)
-	primary := s.Find(Closes).Node
+	primary := s.Find(state.Closes).Node
 	if primary == "" {
 		return nil
 	}

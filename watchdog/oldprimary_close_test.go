@@ -8,39 +8,40 @@ import (
 	"testing"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // formerLoop is the collaborators of a loop beside a former primary.
 type formerLoop struct {
 	Healer
 	Leases
-	view    View
+	view    state.View
 	lease   LeaseState
-	obs     Observation
+	obs     state.Observation
 	confirm error
-	copying *Progress
+	copying *state.Progress
 	close   func() error
 	closed  int
 }
 
-func (f *formerLoop) Progress() *Progress                 { return f.copying }
-func (f *formerLoop) Last() Record                        { return Record{} }
-func (f *formerLoop) LeftClosed(string) string            { return "" }
-func (f *formerLoop) Wiped() *Wiped                       { return nil }
-func (f *formerLoop) State() LeaseState                   { return f.lease }
-func (f *formerLoop) Confirm(context.Context) error       { return f.confirm }
-func (f *formerLoop) View() View                          { return f.view }
-func (f *formerLoop) Publish(Report)                      {}
-func (f *formerLoop) Observe(context.Context) Observation { return f.obs }
+func (f *formerLoop) Progress() *state.Progress                 { return f.copying }
+func (f *formerLoop) Last() Record                              { return Record{} }
+func (f *formerLoop) LeftClosed(string) string                  { return "" }
+func (f *formerLoop) Wiped() *Wiped                             { return nil }
+func (f *formerLoop) State() LeaseState                         { return f.lease }
+func (f *formerLoop) Confirm(context.Context) error             { return f.confirm }
+func (f *formerLoop) View() state.View                          { return f.view }
+func (f *formerLoop) Publish(state.Report)                      {}
+func (f *formerLoop) Observe(context.Context) state.Observation { return f.obs }
 
 func (f *formerLoop) loop(p Policy) *Loop {
 	p.Fresh = broken().Policy.Fresh
-	return &Loop{o: LoopOptions{Node: "db1", Policy: fixed(p), Limits: fixed(Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
+	return &Loop{o: LoopOptions{Node: "db1", Policy: fixed(p), Limits: fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
 		Close: func(context.Context, bool) error { f.closed++; return f.close() }}}
 }
 
 // look is one look of the loop, and the end of what it began.
-func (f *formerLoop) look(t *testing.T, l *Loop) Diagnosis {
+func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
 	l.assess(f.obs, now)
@@ -60,7 +61,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		"observe":          {func(_ *formerLoop, p *Policy) { p.Mode = config.ModeObserve }, 0},
 		"not confirmed":    {func(f *formerLoop, _ *Policy) { f.confirm = ErrNoQuorum }, 0},
 		"it cannot be yet": {func(f *formerLoop, _ *Policy) { f.close = func() error { return errors.New("locked") } }, 2},
-		"a rebuild has it": {func(f *formerLoop, _ *Policy) { f.copying = &Progress{} }, 0},
+		"a rebuild has it": {func(f *formerLoop, _ *Policy) { f.copying = &state.Progress{} }, 0},
 		"being promoted":   {func(f *formerLoop, _ *Policy) { f.obs.Opened = true }, 0},
 	} {
 		f := &formerLoop{}
@@ -77,7 +78,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		if f.closed != c.want {
 			t.Errorf("%s: closed %d times, want %d", name, f.closed, c.want)
 		}
-		if says := d.Reason == ReasonFormerPrimary && d.Plain != "" && d.WayOut != ""; says == f.obs.Opened {
+		if says := d.Reason == state.FormerPrimary && d.Plain != "" && d.WayOut != ""; says == f.obs.Opened {
 			t.Errorf("%s: it says %+v", name, d)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // answers gives each Answer below v.
@@ -35,11 +37,11 @@ func answers(v reflect.Value, a Answer) {
 // nothing that a server, a tool or an operator has said, whatever the fault is.
 func TestPlainQuotesNobody(t *testing.T) {
 	const said = "Duplicate entry 'bob -> `rm -rf /`' for key"
-	quotes := func(o Outlook) bool {
+	quotes := func(o state.Outlook) bool {
 		return strings.Contains(o.Plain+o.Cure, "bob") || strings.Contains(o.Cure, "rm -rf")
 	}
 	told := 0
-	look := func(what string, in Input, obs Observation) {
+	look := func(what string, in Input, obs state.Observation) {
 		t.Helper()
 		seen := once(obs)
 		in.State = seen.State
@@ -58,19 +60,19 @@ func TestPlainQuotesNobody(t *testing.T) {
 			}
 		}
 	}
-	for _, e := range ErrorTexts() {
-		for _, flavor := range []string{mysql, mariadb} {
+	for _, e := range state.ErrorTexts() {
+		for _, flavor := range []string{"mysql", "mariadb"} {
 			in, obs := broken(), replicaObservation()
 			obs.Flavor = flavor
-			failed := ThreadStatus{Running: ThreadStopped, Errno: e.Errno, Message: e.Text + said, State: said}
-			if obs.Sources[0].Applier = failed; e.Thread == string(receiver) {
+			failed := state.ThreadStatus{Running: state.ThreadStopped, Errno: e.Errno, Message: e.Text + said, State: said}
+			if obs.Sources[0].Applier = failed; e.Thread == "receiver" {
 				obs.Sources[0].Receiver = failed
 			}
 			look(string(e.Reason), in, obs)
 		}
 	}
-	for _, trouble := range []Trouble{TroubleDown, TroubleHung, TroubleDenied, TroubleFull, TroubleOther} {
-		look(string(trouble), broken(), Observation{Err: said, Trouble: trouble})
+	for _, trouble := range []state.Trouble{state.TroubleDown, state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
+		look(string(trouble), broken(), state.Observation{Err: said, Trouble: trouble})
 	}
 	for _, a := range []Answer{{Asked: true, Text: said}, {Asked: true, Err: said}} {
 		in := broken()

@@ -4,24 +4,26 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // line is an outlook as a terminal shows it.
-func (o Outlook) line() string { return strings.TrimSuffix(o.Detail+" -> "+o.Cure, " -> ") }
+func line(o state.Outlook) string { return strings.TrimSuffix(o.Detail+" -> "+o.Cure, " -> ") }
 
 // worded is a diagnosis of a state, with that detail.
-func worded(s State, detail string) Diagnosis {
+func worded(s state.State, detail string) state.Diagnosis {
 	c := s.Cause()
-	return Diagnosis{Class: c.Class, Reason: c.Reason, Detail: detail, Since: s.Since, Turn: s.Turn}
+	return state.Diagnosis{Class: c.Class, Reason: c.Reason, Detail: detail, Since: s.Since, Turn: s.Turn}
 }
 
 // TestOutlook: `status` says in one line why a node that is not well is not being
 // rebuilt, and what ends that.
 func TestOutlook(t *testing.T) {
 	var detail, way string
-	is := func(in *Input, id ID, words string) { in.State, detail = inState(id), words }
-	dies := func(in *Input, last Observation) {
-		d, _ := assess(Memory{}, Looks{Own: seen(down), Last: last}, now)
+	is := func(in *Input, id state.ID, words string) { in.State, detail = inState(id), words }
+	dies := func(in *Input, last state.Observation) {
+		d, _ := assess(state.Memory{}, state.Looks{Own: seen(down), Last: last}, now)
 		in.State, detail, way = d.State, "refused", d.WayOut
 	}
 	for _, c := range []struct {
@@ -31,42 +33,42 @@ func TestOutlook(t *testing.T) {
 	}{
 		{"nothing in the way", func(*Input) {}, "it is rebuilt in a moment"},
 		{"healthy", func(in *Input) { is(in, "", "both threads run") }, ""},
-		{"lagging", func(in *Input) { is(in, ReasonLag, "behind") }, "behind"},
-		{"too early", func(in *Input) { in.State.Since = StampOf(now) }, "it is rebuilt at " + StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
+		{"lagging", func(in *Input) { is(in, state.Behind, "behind") }, "behind"},
+		{"too early", func(in *Input) { in.State.Since = state.StampOf(now) }, "it is rebuilt at " + state.StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
 		{"too early, and a guard", func(in *Input) {
-			in.State.Since, in.Lease.Breaker = StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
+			in.State.Since, in.Lease.Breaker = state.StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
 		}, "not rebuilt: breaker: "},
 		{"a guard", func(in *Input) { in.Lease.Breaker = Breaker{Open: true, Reason: "db3 failed"} }, "not rebuilt: breaker: "},
 		{"its way out", func(in *Input) { in.Lease.Breaker = Breaker{Open: true, Reason: "db3 failed"} }, " -> read `resilver history`, then `resilver ack`"},
 		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "(and 1 more, see `resilver plan` there)"},
 		{"no copy cures it", func(in *Input) {
-			is(in, ReasonThreadsStopped, "both threads are stopped without an error")
+			is(in, state.ThreadsStopped, "both threads are stopped without an error")
 		}, "both threads are stopped without an error -> `START REPLICA` lets it go on"},
 		{"it recovers", func(in *Input) {
-			is(in, ReasonRecovering, "threads run again")
+			is(in, state.Recovering, "threads run again")
 		}, "threads run again -> passes by itself"},
 		{"a dead primary", func(in *Input) {
 			in.View.Self = "db1"
-			is(in, ReasonServerDown, "connection refused")
+			is(in, state.ServerDown, "connection refused")
 		}, "connection refused; this is the primary, which is never rebuilt -> mend it"},
 		{"a closed primary", func(in *Input) {
 			in.View.Self = "db1"
-			is(in, ReasonNoSource, "read-only")
+			is(in, state.NoSource, "read-only")
 		}, "this is the primary, which is never rebuilt -> `SET GLOBAL read_only=OFF` there"},
 		{"a former primary, by an older record", func(in *Input) {
-			is(in, ReasonFormerPrimary, "closed")
-			in.View.Self, in.State.Turn, way = "db1", Turn{Rung: RungWait}, "join"
+			is(in, state.FormerPrimary, "closed")
+			in.View.Self, in.State.Turn, way = "db1", state.Turn{Rung: state.RungWait}, "join"
 		}, "closed -> join"},
 		{"a dead former primary", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
-			dies(in, Observation{Reachable: true})
+			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
+			dies(in, state.Observation{Reachable: true})
 		}, "refused -> start mysqld; where it does not come up, initialise an empty server"},
 		{"a dead replica", func(in *Input) {
 			dies(in, replicaObservation())
 		}, "refused -> start mysqld; where it does not come up, `resilver rebuild`"},
 		{"no room", func(in *Input) {
-			is(in, ReasonResource, "disk full")
-			in.State.Turn = Turn{Rung: RungWait}
+			is(in, state.Resource, "disk full")
+			in.State.Turn = state.Turn{Rung: state.RungWait}
 		}, "disk full -> free some room"},
 	} {
 		in := broken()
@@ -74,7 +76,7 @@ func TestOutlook(t *testing.T) {
 		c.spoil(&in)
 		diag := worded(in.State, detail)
 		diag.WayOut = way
-		got := outlook(in.State, diag, Decide(in, now), in.Policy.BrokenFor).line()
+		got := line(outlook(in.State, diag, Decide(in, now), in.Policy.BrokenFor))
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
@@ -84,9 +86,9 @@ func TestOutlook(t *testing.T) {
 // TestOutlookOfWhatIsTriedAgain: the threads are started again, and somebody has to mend the
 // cause all the same, unless a copy follows.
 func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
-	for reason, want := range map[ID]string{
-		ReasonAccessDenied: "mend the replication account at the source", ReasonStalled: "see what the source's error log says",
-		ReasonInterrupted: "", ReasonRelayLog: "",
+	for reason, want := range map[state.ID]string{
+		state.AccessDenied: "mend the replication account at the source", state.Stalled: "see what the source's error log says",
+		state.Interrupted: "", state.RelayLog: "",
 	} {
 		in := broken()
 		in.State = inState(reason)
@@ -101,8 +103,8 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 // TestOutlookWhileACureIsTried: the decision is still that of the fault, and says nothing
 // of threads that run again.
 func TestOutlookWhileACureIsTried(t *testing.T) {
-	s := inState(ReasonRecovering)
-	if got := outlook(s, worded(s, "threads run again"), Decision{Rung: RungRefetch}, time.Minute).line(); got != "threads run again -> passes by itself" {
+	s := inState(state.Recovering)
+	if got := line(outlook(s, worded(s, "threads run again"), Decision{Rung: state.RungRefetch}, time.Minute)); got != "threads run again -> passes by itself" {
 		t.Error(got)
 	}
 }
@@ -111,7 +113,7 @@ func TestOutlookWhileACureIsTried(t *testing.T) {
 // mending by hand before anything was decided.
 func TestOutlookBeforeTheFirstDecision(t *testing.T) {
 	s := broken().State
-	if got := outlook(s, worded(s, "a row is missing"), Decision{Rung: RungNone}, time.Minute).line(); got != "a row is missing" {
+	if got := line(outlook(s, worded(s, "a row is missing"), Decision{Rung: state.RungNone}, time.Minute)); got != "a row is missing" {
 		t.Error(got)
 	}
 }
@@ -136,7 +138,7 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 		}
 	}
 	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, diag: worded(broken().State, ""), decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
-	if got, want := l.outlook(now).line(), "it is tried again at "+StampOf(l.notBefore).String()+": the last rebuild was given up: a session is in the way"; got != want {
+	if got, want := line(l.outlook(now)), "it is tried again at "+state.StampOf(l.notBefore).String()+": the last rebuild was given up: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

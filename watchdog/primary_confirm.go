@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // confirmations is since which start of mysqld the group has said who the primary is.
@@ -14,13 +16,8 @@ type confirmations struct {
 	asks    bool
 }
 
-const (
-	// confirmWithin is for slow disks, too: the answer is in the log of a majority.
-	confirmWithin = 10 * time.Second
-	// startsApart is what two looks at one server may tell of its start, which they count
-	// in whole seconds.
-	startsApart = 2 * time.Second
-)
+// confirmWithin is for slow disks, too: the answer is in the log of a majority.
+const confirmWithin = 10 * time.Second
 
 // confirm asks the group once after each start of mysqld, whoever is the primary: a replica
 // that is promoted then takes writes at once. Load balancers do not wait for the answer.
@@ -64,19 +61,19 @@ func (l *Loop) started() time.Time {
 
 func (l *Loop) confirmed() bool {
 	if started := l.started(); !started.IsZero() {
-		return l.confirmations.started.Sub(started).Abs() <= startsApart
+		return state.SameStart(l.confirmations.started, started)
 	}
 	return l.confirmations.once
 }
 
 // outdated are the conditions in which the record does not count for who wants to write, though it
 // names this node.
-func (l *Loop) outdated(v View, group LeaseState) []Condition {
+func (l *Loop) outdated(v state.View, group LeaseState) []state.Condition {
 	switch {
 	case group.Refused != "":
-		return []Condition{{ID: Removed}}
+		return []state.Condition{{ID: state.Removed}}
 	case !l.confirmed():
-		return []Condition{{ID: Unconfirmed}}
+		return []state.Condition{{ID: state.Unconfirmed}}
 	}
 	return l.memory.CameBack(v, l.obs.At, l.o.Policy().Fresh)
 }

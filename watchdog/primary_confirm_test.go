@@ -5,11 +5,13 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // primaryLoop is the loop of db1, the group's primary.
 func primaryLoop() (*formerLoop, *Loop) {
-	f := &formerLoop{view: agreed(), obs: Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}}
+	f := &formerLoop{view: agreed(), obs: state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}}
 	f.view.Self = "db1"
 	return f, f.loop(Policy{})
 }
@@ -42,15 +44,15 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 		t.Errorf("and mysqld is started: %q", no)
 	}
 	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Limits: l.o.Limits,
-		Gatherer: struct{ Gatherer }{}, Curer: struct{ Curer }{}, Confirmed: now, Remembered: Observation{At: now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}})
+		Gatherer: struct{ Gatherer }{}, Curer: struct{ Curer }{}, Confirmed: now, Remembered: state.Observation{At: now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.obs = Observation{Trouble: TroubleFull}
+	f.obs = state.Observation{Trouble: state.TroubleFull}
 	if no := f.answers(t, again); !strings.Contains(no, "no majority") {
 		t.Errorf("a full server, whose start nobody can tell: %q", no)
 	}
-	f.obs = Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}
+	f.obs = state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}
 	if no := f.answers(t, again); no != "" {
 		t.Errorf("only the sidecar was started: %s", no)
 	}
@@ -74,7 +76,7 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 		want string
 	}{
 		"another was opened":             {func(*formerLoop) {}, "db2"},
-		"one had been open for long":     {func(f *formerLoop) { change(f.view, "db2", func(n *NodeView) { n.Open = 1e6 }) }, ""},
+		"one had been open for long":     {func(f *formerLoop) { change(f.view, "db2", func(n *state.NodeView) { n.Open = 1e6 }) }, ""},
 		"none was":                       {func(f *formerLoop) { f.view = agreed() }, ""},
 		"it never stopped":               {func(f *formerLoop) { f.obs.StartedAt = now }, ""},
 		"it came back long ago":          {func(f *formerLoop) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
@@ -82,12 +84,31 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 	} {
 		f, l := primaryLoop()
 		f.answers(t, l)
-		l.assess(Observation{At: time.Now(), Trouble: TroubleDown}, now)
+		l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDown}, now)
 		f.obs.StartedAt = time.Now().Add(5 * time.Second)
 		promote(f.view, "db2")
-		change(f.view, "db2", func(n *NodeView) { n.Open = 1e-9 })
+		change(f.view, "db2", func(n *state.NodeView) { n.Open = 1e-9 })
 		if c.but(f); !strings.Contains(f.answers(t, l), c.want) || c.want == "" && f.answers(t, l) != "" {
 			t.Errorf("%s: %q, want %q", name, f.answers(t, l), c.want)
+		}
+	}
+}
+
+// TestPromotionOutlivesTheSidecar: one that was started again since the server was closed.
+func TestPromotionOutlivesTheSidecar(t *testing.T) {
+	for _, closed := range []bool{true, false} {
+		f, old := primaryLoop()
+		f.lease.Former = []string{"uuid-db1"}
+		promote(f.view, "db2")
+		f.view.Primary = &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.o.Logger, Policy: old.o.Policy, Limits: old.o.Limits,
+			Gatherer: struct{ Gatherer }{}, Curer: struct{ Curer }{}, Remembered: state.Observation{At: now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.obs.Opened = true
+		if l.assess(f.obs, now); l.Report().Promoted != closed {
+			t.Errorf("closed when it was last seen: %t, promoted: %t", closed, !closed)
 		}
 	}
 }

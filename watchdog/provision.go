@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"resilver/watchdog/state"
 )
 
 // Provision are the facts for a rebuild that makes a replica of an empty node.
@@ -60,7 +62,7 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 // all roles for unknown; the others are therefore judged without this node. Any
 // sign that this node is in use counts, by server or by address, in reports
 // however old.
-func primaryBeside(v View, p Policy) (primary, why string) {
+func primaryBeside(v state.View, p Policy) (primary, why string) {
 	self, ok := v.Nodes[v.Self]
 	if !ok || !self.Fresh(p.Fresh) {
 		return "", "no fresh report of this node itself"
@@ -68,8 +70,8 @@ func primaryBeside(v View, p Policy) (primary, why string) {
 	if self.Channels > 0 {
 		return "", "by its own report this node has a source, " + self.SourceAddress
 	}
-	rest := View{Nodes: map[string]NodeView{}}
-	for _, name := range names(v) {
+	rest := state.View{Nodes: map[string]state.NodeView{}}
+	for _, name := range v.Names() {
 		n := v.Nodes[name]
 		switch {
 		case name == v.Self:
@@ -85,10 +87,10 @@ func primaryBeside(v View, p Policy) (primary, why string) {
 }
 
 // onlyPrimary is the one node that is the writable primary of all these.
-func onlyPrimary(rest View, p Policy) (primary, why string) {
+func onlyPrimary(rest state.View, p Policy) (primary, why string) {
 	var found, doubts []string
-	for _, name := range names(rest) {
-		if s := RoleOf(rest, name, p.Fresh); s.Role == RolePrimary {
+	for _, name := range rest.Names() {
+		if s := state.RoleOf(rest, name, p.Fresh); s.Role == state.RolePrimary {
 			found = append(found, name)
 		} else {
 			doubts = append(doubts, name+": "+s.Why)
@@ -109,12 +111,12 @@ func onlyPrimary(rest View, p Policy) (primary, why string) {
 
 // established says that the primary is certain: a live node follows it, or all
 // nodes are alive and none follows another (a new cluster).
-func established(rest View, primary NodeView, p Policy) bool {
+func established(rest state.View, primary state.NodeView, p Policy) bool {
 	present := func(name string) bool { n := rest.Nodes[name]; return n.Fresh(p.Fresh) }
-	if slices.ContainsFunc(followersOf(rest, primary), present) {
+	if slices.ContainsFunc(state.Followers(rest, primary.Node), present) {
 		return true
 	}
-	return !slices.ContainsFunc(names(rest), func(name string) bool {
+	return !slices.ContainsFunc(rest.Names(), func(name string) bool {
 		return !present(name) || rest.Nodes[name].Channels > 0
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // provisioning is db2 with an empty server and no source, open to writers as a
@@ -20,9 +21,9 @@ func provisioning() Input {
 	self.Executed, self.Sources, self.ServerUUID = "", nil, "uuid-db2"
 	self.ReadOnly, self.SuperReadOnly = false, false
 	in.Facts.Errant, in.Facts.Local = none, Local{}
-	change(in.View, "db2", func(n *NodeView) {
+	change(in.View, "db2", func(n *state.NodeView) {
 		n.Channels, n.SourceAddress, n.SourceUUID, n.Writable = 0, "", "", true
-		n.Health, n.Class, n.Reason = HealthHealthy, ClassHealthy, ""
+		n.Health, n.Class, n.Reason = state.HealthHealthy, state.ClassHealthy, ""
 	})
 	return in
 }
@@ -31,9 +32,9 @@ func provisioning() Input {
 // override that there is given, and without; words are of the guard's reason.
 func TestProvisionGuard(t *testing.T) {
 	text := func(s string) Answer { return Answer{Asked: true, Text: s} }
-	old := func(n *NodeView) { n.Age = time.Hour }
-	alone := func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" }
-	writable := func(n *NodeView) { alone(n); n.Writable = true }
+	old := func(n *state.NodeView) { n.Age = time.Hour }
+	alone := func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" }
+	writable := func(n *state.NodeView) { alone(n); n.Writable = true }
 	for _, c := range []struct {
 		name  string
 		spoil func(*Input)
@@ -41,7 +42,7 @@ func TestProvisionGuard(t *testing.T) {
 		words string
 	}{
 		{"as it is", func(*Input) {}, "", ""},
-		{"read-only", func(in *Input) { change(in.View, "db2", func(n *NodeView) { n.Writable = false }) }, "", ""},
+		{"read-only", func(in *Input) { change(in.View, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", ""},
 		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "", ""},
 		{"a policy's", func(in *Input) { in.Manual = false }, "provision", "that an operator asks for"},
 		{"a drill's", func(in *Input) { in.Drill = true }, "provision role-known not-primary", "that an operator asks for"},
@@ -55,20 +56,20 @@ func TestProvisionGuard(t *testing.T) {
 			in.Facts.Self.Sources = append(replicaObservation().Sources, replicaObservation().Sources...)
 		}, "provision", "it replicates from"},
 		{"a replica, by gossip", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Channels, n.SourceAddress = 1, "10.0.0.1:3306" })
+			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress = 1, "10.0.0.1:3306" })
 		}, "provision", "has a source"},
 		{"a member of a group", func(in *Input) { in.Facts.Self.GroupMember = true }, "asynchronous", ""},
 		{"followed", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-db9"} }, "provision", "other servers replicate from it"},
 		{"followed, by server", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "elsewhere:3306" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "elsewhere:3306" })
 		}, "provision", "db3 is configured to replicate from this node"},
 		{"followed, by address of a server that is gone", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-gone", "10.0.0.2:3306" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-gone", "10.0.0.2:3306" })
 		}, "provision", "db3 is configured to replicate from this node"},
 		{"followed, by an old report", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID, n.Age, n.Alive = "uuid-db2", time.Hour, false })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.Age, n.Alive = "uuid-db2", time.Hour, false })
 		}, "provision donor", "db3 is configured to replicate from this node"},
-		{"same server_uuid as another", func(in *Input) { change(in.View, "db3", func(n *NodeView) { n.ServerUUID = "uuid-db2" }) }, "provision", "db3 has the same server_uuid, uuid-db2"},
+		{"same server_uuid as another", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { n.ServerUUID = "uuid-db2" }) }, "provision", "db3 has the same server_uuid, uuid-db2"},
 
 		{"not empty", func(in *Input) { in.Facts.Provision.UserObjects = text("table shop.orders (InnoDB)") }, "provision", "shop.orders"},
 		{"perhaps not empty", func(in *Input) { in.Facts.Provision.UserObjects = Answer{Err: "no answer"} }, "provision", "no answer"},
@@ -80,35 +81,35 @@ func TestProvisionGuard(t *testing.T) {
 		}, "provision", "uuid-db2:1"},
 
 		{"it is the primary", func(in *Input) {
-			change(in.View, "db1", func(n *NodeView) {
+			change(in.View, "db1", func(n *state.NodeView) {
 				n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = false, 1, "uuid-db2", "10.0.0.2:3306"
 			})
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
 		}, "provision", "is configured to replicate from this node"},
 		{"silent itself", func(in *Input) { change(in.View, "db2", old) }, "provision", "no fresh report of this node"},
 		{"the primary is silent", func(in *Input) { change(in.View, "db1", old) }, "provision", "0 other nodes"},
 		{"the primary is gone", func(in *Input) { delete(in.View.Nodes, "db1") }, "provision", "0 other nodes"},
-		{"the primary is closed", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Writable = false }) }, "provision", "not writable"},
-		{"the primary does not answer its sidecar", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Reachable = false }) }, "provision", "is not writable"},
+		{"the primary is closed", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Writable = false }) }, "provision", "not writable"},
+		{"the primary does not answer its sidecar", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Reachable = false }) }, "provision", "is not writable"},
 		{"the primary has a source", func(in *Input) {
-			change(in.View, "db1", func(n *NodeView) { n.Channels, n.SourceAddress = 1, "10.9.9.9:3306" })
+			change(in.View, "db1", func(n *state.NodeView) { n.Channels, n.SourceAddress = 1, "10.9.9.9:3306" })
 		}, "provision", "a source of its own"},
 		{"two primaries", func(in *Input) { change(in.View, "db3", writable) }, "provision", "several nodes are writable: db1, db3"},
 		{"two are followed", func(in *Input) {
-			change(in.View, "db4", func(n *NodeView) {
+			change(in.View, "db4", func(n *state.NodeView) {
 				*n = in.View.Nodes["db3"]
 				n.Node, n.ServerUUID, n.SQLAddress, n.SourceUUID, n.SourceAddress = "db4", "uuid-db4", "10.0.0.4:3306", "uuid-db5", "10.0.0.5:3306"
 			})
-			change(in.View, "db5", func(n *NodeView) {
+			change(in.View, "db5", func(n *state.NodeView) {
 				*n = in.View.Nodes["db3"]
 				n.Node, n.ServerUUID, n.SQLAddress = "db5", "uuid-db5", "10.0.0.5:3306"
 				alone(n)
 			})
 		}, "provision", "2 other nodes are known to be the primary"},
-		{"no node follows it, and another is silent", func(in *Input) { change(in.View, "db3", func(n *NodeView) { alone(n); old(n) }) }, "provision donor", "no replica of db1 is known"},
+		{"no node follows it, and another is silent", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { alone(n); old(n) }) }, "provision donor", "no replica of db1 is known"},
 		{"a stranger, the primary is silent", func(in *Input) {
 			change(in.View, "db1", old)
-			change(in.View, "db4", func(n *NodeView) {
+			change(in.View, "db4", func(n *state.NodeView) {
 				*n = in.View.Nodes["db3"]
 				n.Node, n.ServerUUID, n.SQLAddress = "db4", "uuid-db4", "10.0.0.4:3306"
 				writable(n)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/state"
 )
 
 // Result is how a rebuild ended.
@@ -32,26 +33,10 @@ func NewID(now time.Time) string {
 // WayOn says where more is told of a rebuild that came to nothing.
 func (r *Record) WayOn() string { return "`resilver history " + quote.Shell(r.ID) + "` has its steps" }
 
-// Cause is why a rebuild was begun.
-type Cause struct {
-	Class  Class `json:"class"`
-	Reason ID    `json:"reason"`
-	// GTID is the transaction the replica failed at, where there is one: the
-	// same error at the same GTID after a rebuild opens the breaker.
-	GTID string `json:"gtid,omitempty"`
-	// Since is when the fault began.
-	Since Stamp `json:"since"`
-}
-
-// Same says that two causes are the same fault, whenever each began.
-func (c Cause) Same(o Cause) bool {
-	return c.Class == o.Class && c.Reason == o.Reason && c.GTID == o.GTID
-}
-
 // StepTime is how long a step took.
 type StepTime struct {
-	Name    Step    `json:"name"`
-	Seconds float64 `json:"seconds"`
+	Name    state.Step `json:"name"`
+	Seconds float64    `json:"seconds"`
 }
 
 // Archive is where what existed only on a node is kept, beside its old datadir.
@@ -94,22 +79,22 @@ func (o *OnlyHere) String() string {
 // Record is one rebuild as history keeps it. Started is the grant, Ended the
 // release; Outcome is empty while it runs.
 type Record struct {
-	ID            string     `json:"id"`
-	Node          string     `json:"node"`
-	Trigger       string     `json:"trigger"` // auto | manual | drill | backup | rollback
-	By            string     `json:"by"`
-	Cause         Cause      `json:"cause"`
-	Donor         string     `json:"donor"`
-	Method        string     `json:"method"`
-	Token         uint64     `json:"token"`
-	Started       Stamp      `json:"started"`
-	Ended         Stamp      `json:"ended"`
-	Outcome       Result     `json:"outcome"`
-	Error         string     `json:"error"`
-	Bytes         int64      `json:"bytes"`
-	OutageSeconds *float64   `json:"outage_seconds"`
-	Steps         []StepTime `json:"steps"`
-	Guards        []Guard    `json:"guards"`
+	ID            string      `json:"id"`
+	Node          string      `json:"node"`
+	Trigger       string      `json:"trigger"` // auto | manual | drill | backup | rollback
+	By            string      `json:"by"`
+	Cause         state.Cause `json:"cause"`
+	Donor         string      `json:"donor"`
+	Method        string      `json:"method"`
+	Token         uint64      `json:"token"`
+	Started       state.Stamp `json:"started"`
+	Ended         state.Stamp `json:"ended"`
+	Outcome       Result      `json:"outcome"`
+	Error         string      `json:"error"`
+	Bytes         int64       `json:"bytes"`
+	OutageSeconds *float64    `json:"outage_seconds"`
+	Steps         []StepTime  `json:"steps"`
+	Guards        []Guard     `json:"guards"`
 	// Joins says that an empty server was made a replica, which is no attempt at healing.
 	Joins bool `json:"joins,omitempty"`
 	// Backup is the directory that a backup was left in.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // refusal spoils one thing in what broken is; exactly the wanted guards must fail.
@@ -23,65 +24,63 @@ func refusals() []refusal {
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"another node paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade", Node: "db3"}} }, ""},
 		{"primary", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.Writable, n.Channels = true, 0 })
-			change(in.View, "db1", func(n *NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID = "uuid-db2" })
+			change(in.View, "db2", func(n *state.NodeView) { n.Writable, n.Channels = true, 0 })
+			change(in.View, "db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
 		}, "not-primary"},
-		{"two writable", func(in *Input) { change(in.View, "db3", func(n *NodeView) { n.Writable = true }) }, "role-known not-primary"},
-		{"primary silent", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Minute }) }, "role-known not-primary"},
+		{"two writable", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { n.Writable = true }) }, "role-known not-primary"},
+		{"primary silent", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }, "role-known not-primary"},
 		{"source outside", func(in *Input) {
-			change(in.View, "db2", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "", "10.9.9.9:3306" })
+			change(in.View, "db2", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "", "10.9.9.9:3306" })
 		}, "role-known not-primary"},
 		{"silent third node", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Alive = false })
+			change(in.View, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, ""},
 		{"replica attached", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-x"} }, "no-replicas-attached"},
-		{"configuration", func(in *Input) { in.State = inState(ReasonConfiguration) }, "fixable-by-rebuild"},
+		{"configuration", func(in *Input) { in.State = inState(state.Configuration) }, "fixable-by-rebuild"},
 		{"a copy for nothing", func(in *Input) { in.Facts.Milder = AnswerOf("a temporary table", nil) }, "fixable-by-rebuild"},
 		{"perhaps for nothing", func(in *Input) { in.Facts.Milder = AnswerOf("", errors.New("no answer")) }, "fixable-by-rebuild"},
-		{"just broken", func(in *Input) { in.State.Since = StampOf(now.Add(-time.Second)) }, "broken-long-enough"},
+		{"just broken", func(in *Input) { in.State.Since = state.StampOf(now.Add(-time.Second)) }, "broken-long-enough"},
 		{"systemic", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-time.Minute)) })
 		}, "not-systemic"},
 		{"systemic at the same transaction, long ago", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) {
-				n.Class, n.Since, n.FaultGTID = ClassDivergent, StampOf(now.Add(-24*time.Hour)), "uuid-db1:101"
+			change(in.View, "db3", func(n *state.NodeView) {
+				n.Class, n.Since, n.FaultGTID = state.ClassDivergent, state.StampOf(now.Add(-24*time.Hour)), "uuid-db1:101"
 			})
 		}, "not-systemic"},
 		{"systemic by its own answer, before gossip says so", func(in *Input) {
-			state := *in.Facts.Donors[1].State
-			state.Diagnosis = Diagnosis{Class: ClassDivergent, Since: StampOf(now.Add(-time.Second))}
-			in.Facts.Donors[1].State = &state
+			in.Facts.Donors[1].State.Diagnosis = state.Diagnosis{Class: state.ClassDivergent, Since: state.StampOf(now.Add(-time.Second))}
 		}, "not-systemic"},
 		{"systemic by history", func(in *Input) {
-			in.Lease.History = []Record{{Node: "db3", Cause: Cause{Class: ClassDivergent}, Started: StampOf(now.Add(-time.Minute))}}
+			in.Lease.History = []Record{{Node: "db3", Cause: state.Cause{Class: state.ClassDivergent}, Started: state.StampOf(now.Add(-time.Minute))}}
 		}, "not-systemic"},
 		{"systemic, by transactions that no replica can get", func(in *Input) { // as after a dump was restored at the primary
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-time.Minute)) })
 			in.Facts.Unlogged = AnswerOf("uuid-x:1-7", nil) // only the replicas may have what it has replaced
 		}, "not-systemic"},
 		{"systemic, and whether it lacks such is not known", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-time.Minute)) })
 			in.Facts.Unlogged = AnswerOf("", errors.New("no answer"))
 		}, "not-systemic"},
 		{"systemic, by rows that are as the primary's already", func(in *Input) { // as after a lost one was brought back there
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-time.Minute)) })
 			in.Facts.Self.Sources[0].AutoPosition = true
-			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = inState(ReasonDuplicateKey), true, AnswerOf("", nil)
+			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = inState(state.DuplicateKey), true, AnswerOf("", nil)
 		}, ""},
 		{"systemic, by such rows, which cannot be repaired", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
-			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = inState(ReasonDuplicateKey), true, AnswerOf("a trigger", nil)
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-time.Minute)) })
+			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = inState(state.DuplicateKey), true, AnswerOf("a trigger", nil)
 		}, "not-systemic"},
 		{"systemic, by other rows", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-time.Minute)) })
-			in.State = inState(ReasonDuplicateKey)
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-time.Minute)) })
+			in.State = inState(state.DuplicateKey)
 		}, "not-systemic"},
 		{"purged twice is no system", func(in *Input) {
-			in.State = inState(ReasonPurged)
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassPurged, StampOf(now) })
+			in.State = inState(state.Purged)
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassPurged, state.StampOf(now) })
 		}, ""},
-		{"two channels", func(in *Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, SourceStatus{}) }, "single-source"},
+		{"two channels", func(in *Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, state.SourceStatus{}) }, "single-source"},
 		{"group member", func(in *Input) { in.Facts.Self.GroupMember = true }, "asynchronous"},
 		{"delayed", func(in *Input) { in.Facts.Self.Sources[0].Delay = time.Hour }, "not-delayed"},
 		{"filters", func(in *Input) { in.Facts.Self.Sources[0].Filters = "do-db=a" }, "same-filters"},
@@ -90,22 +89,22 @@ func refusals() []refusal {
 		{"breaker", func(in *Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"no other node left", func(in *Input) {
 			in.Policy.KeepServing = 2
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Reason = ClassLagging, ReasonLag })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Behind })
 		}, "keep-serving"},
 		{"node budget", func(in *Input) {
 			in.Lease.Attempts = attemptsOf(
-				Record{Node: "db2", Started: StampOf(now.Add(-3 * time.Hour)), Ended: StampOf(now.Add(-2 * time.Hour)), Outcome: Healed},
-				Record{Node: "db2", Started: StampOf(now.Add(-5 * time.Hour)), Ended: StampOf(now.Add(-4 * time.Hour)), Outcome: Cancelled},
+				Record{Node: "db2", Started: state.StampOf(now.Add(-3 * time.Hour)), Ended: state.StampOf(now.Add(-2 * time.Hour)), Outcome: Healed},
+				Record{Node: "db2", Started: state.StampOf(now.Add(-5 * time.Hour)), Ended: state.StampOf(now.Add(-4 * time.Hour)), Outcome: Cancelled},
 			)
 		}, "budget-node"},
 		{"cluster budget", func(in *Input) {
-			in.Lease.Attempts = attemptsOf(slices.Repeat([]Record{{Node: "db3", Started: StampOf(now.Add(-time.Minute))}}, 3)...)
+			in.Lease.Attempts = attemptsOf(slices.Repeat([]Record{{Node: "db3", Started: state.StampOf(now.Add(-time.Minute))}}, 3)...)
 		}, "budget-cluster"},
 		{"given back", func(in *Input) {
-			in.Lease.Attempts = attemptsOf(slices.Repeat([]Record{{Node: "db2", Untouched: true, Outcome: Cancelled, Started: StampOf(now), Ended: StampOf(now)}}, 5)...)
+			in.Lease.Attempts = attemptsOf(slices.Repeat([]Record{{Node: "db2", Untouched: true, Outcome: Cancelled, Started: state.StampOf(now), Ended: state.StampOf(now)}}, 5)...)
 		}, ""},
 		{"cooldown", func(in *Input) {
-			in.Lease.Attempts = attemptsOf(Record{Node: "db2", Outcome: Healed, Started: StampOf(now.Add(-9 * time.Minute)), Ended: StampOf(now.Add(-8 * time.Minute))})
+			in.Lease.Attempts = attemptsOf(Record{Node: "db2", Outcome: Healed, Started: state.StampOf(now.Add(-9 * time.Minute)), Ended: state.StampOf(now.Add(-8 * time.Minute))})
 		}, "cooldown"},
 		{"size", func(in *Input) { in.Policy.MaxBytes, in.Facts.DataBytes = 1, 2 }, "size"},
 		{"errant", func(in *Input) { in.Facts.Errant.Text = "uuid-db2:1" }, "errant"},
@@ -145,44 +144,46 @@ func refusals() []refusal {
 		{"never asked", func(in *Input) { in.Facts.Closed = Answer{} }, "starts-read-only"},
 		{"a drained node does not serve", func(in *Input) {
 			in.Policy.KeepServing = 2
-			change(in.View, "db3", func(n *NodeView) { n.Offline = true })
+			change(in.View, "db3", func(n *state.NodeView) { n.Offline = true })
 		}, "keep-serving"},
 		{"systemic does not pass with time", func(in *Input) {
-			in.State.Conditions[0].Since = StampOf(now.Add(-3 * time.Hour))
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-3*time.Hour+time.Minute)) })
+			in.State.Conditions[0].Since = state.StampOf(now.Add(-3 * time.Hour))
+			change(in.View, "db3", func(n *state.NodeView) {
+				n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-3*time.Hour+time.Minute))
+			})
 		}, "not-systemic"},
 		{"an old divergence of another node", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.Class, n.Since = ClassDivergent, StampOf(now.Add(-3*time.Hour)) })
+			change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(now.Add(-3*time.Hour)) })
 		}, ""},
 		{"no method", func(in *Input) { in.Facts.Methods = nil }, "versions"},
 		{"a wished method that does not fit", func(in *Input) { in.Method = "mariabackup" }, "versions"},
 		{"primary says no", func(in *Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive"},
-		{"primary may lack rows that are here", func(in *Input) { in.Facts.Primary.Diagnosis.Reason = ReasonHalfRepaired }, "primary-alive"},
+		{"primary may lack rows that are here", func(in *Input) { in.Facts.Primary.Diagnosis.Reason = state.HalfRepaired }, "primary-alive"},
 		{"primary does not answer", func(in *Input) { in.Facts.PrimaryErr = "timeout" }, "donor primary-alive"},
 		{"last acknowledging replica", func(in *Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = SemiSync{On: true, Clients: 1, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
 		}, "semi-sync"},
 		{"the last one, to which nobody listens any more", func(in *Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = SemiSync{On: true, Lapsed: true, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Lapsed: true, Wants: 1}
 		}, ""},
 		{"configured to acknowledge, and broken", func(in *Input) {
-			in.Facts.Primary.Observation.SemiSync = SemiSync{On: true, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Wants: 1}
 		}, ""},
 		{"dead, and an operator asked", func(in *Input) { dead(in); in.Manual = true }, ""},
 		{"dead, by policy", dead, "fixable-by-rebuild"},
 		{"dead by policy, its class still the one of a moment ago", func(in *Input) {
 			dead(in)
-			in.State = inState(ReasonRowMissing)
+			in.State = inState(state.RowMissing)
 		}, "fixable-by-rebuild"},
 		{"died under the copy", func(in *Input) {
 			dead(in)
-			in.State, in.Underway = inState(ReasonRowMissing), true
+			in.State, in.Underway = inState(state.RowMissing), true
 		}, ""},
 		{"died under the copy, or was stopped on purpose", func(in *Input) {
 			dead(in)
-			in.State, in.Underway, in.Facts.Down.Untold = inState(ReasonRowMissing), true, true
+			in.State, in.Underway, in.Facts.Down.Untold = inState(state.RowMissing), true, true
 		}, "server"},
 		{"dead, and its manager cannot tell why, but an operator asked", func(in *Input) {
 			dead(in)
@@ -204,23 +205,23 @@ func refusals() []refusal {
 		}, "errant"},
 		{"dead with two channels", func(in *Input) {
 			dead(in)
-			in.Manual, in.Facts.Self.Sources = true, append(in.Facts.Self.Sources, SourceStatus{})
+			in.Manual, in.Facts.Self.Sources = true, append(in.Facts.Self.Sources, state.SourceStatus{})
 		}, "single-source"},
 		{"dead, last seen as the primary", func(in *Input) {
 			dead(in)
 			in.Manual = true
-			change(in.View, "db2", func(n *NodeView) { n.Channels = 0 })
-			change(in.View, "db1", func(n *NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID = "uuid-db2" })
+			change(in.View, "db2", func(n *state.NodeView) { n.Channels = 0 })
+			change(in.View, "db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
 		}, "not-primary"},
 		{"dead, last seen as the primary, and another promoted", func(in *Input) {
 			dead(in)
 			in.Manual = true
-			change(in.View, "db2", func(n *NodeView) { n.Channels = 0 })
+			change(in.View, "db2", func(n *state.NodeView) { n.Channels = 0 })
 		}, "role-known not-primary"},
 		{"dead, and nothing is known of it", func(in *Input) {
 			in.Manual, in.Facts.Down = true, &Down{Dead: Answer{Err: "no earlier look"}}
-			change(in.View, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID, n.ServerUUID = 0, "", "", "" })
+			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID, n.ServerUUID = 0, "", "", "" })
 		}, "role-known not-primary server"},
 		{"donor is itself", func(in *Input) { in.From = "db2" }, "donor"},
 		{"donor unknown", func(in *Input) { in.From = "db9" }, "donor"},

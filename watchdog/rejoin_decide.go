@@ -3,28 +3,9 @@ package watchdog
 import (
 	"fmt"
 	"slices"
-	"time"
-)
 
-// joining is the role of a node that is to follow the primary on record.
-func (v View) joining(s RoleVerdict, fresh time.Duration) RoleVerdict {
-	n := v.Nodes[v.Self]
-	switch {
-	case s.Role == RolePrimary:
-		return s
-	case v.Primary == nil:
-		return RoleVerdict{RoleUnknown, "", "the group has not agreed on a primary yet: " + s.Why}
-	case !n.Fresh(fresh) || !n.Reachable:
-		return RoleVerdict{RoleUnknown, "", "no fresh report of this node itself"}
-	case v.Primary.Names(n):
-		return RoleVerdict{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
-	case n.Writable:
-		return RoleVerdict{RoleUnknown, "", "it accepts writes, but the primary is " + v.Primary.Node}
-	case !v.primaryServes(fresh):
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("the primary %s does not answer, or accepts no writes", v.Primary.Node)}
-	}
-	return RoleVerdict{RoleReplica, v.Primary.Node, fmt.Sprintf("it is to follow %s, the group's primary since %s", v.Primary.Node, v.Primary.Since)}
-}
+	"resilver/watchdog/state"
+)
 
 // Rejoining are the facts of a node that is to follow the primary.
 type Rejoining struct {
@@ -37,11 +18,11 @@ type Rejoining struct {
 func (w Wish) mildly() bool { return w.Rejoin && (!w.Manual || w.Archive) }
 
 // wayBack is how this node comes to follow the primary: it simply does, or it is rebuilt.
-func (in Input) wayBack() Rung {
+func (in Input) wayBack() state.Rung {
 	if f := in.Facts; f != nil && f.Errant.Open() == "" && (f.Errant.Text != "" || f.Strays.GTIDs != "" || f.Rejoin.Lacks.Text != "" || f.Rejoin.Crash.Text != "") {
-		return RungRebuild
+		return state.RungRebuild
 	}
-	return RungFollow
+	return state.RungFollow
 }
 
 // rewinds says whether the rebuild copies nothing, but takes back what only this node has, and
@@ -66,7 +47,7 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 	case j.Undo.Text != "":
 		return false, "its own transactions cannot be taken back: " + j.Undo.Text
 	case last >= 0 && in.Lease.History[last].Method == MethodRewind && in.Lease.History[last].Outcome != Healed && !in.Lease.History[last].Untouched:
-		return false, "its own transactions were not taken back: " + cut(in.Lease.History[last].Error)
+		return false, "its own transactions were not taken back: " + state.Short(in.Lease.History[last].Error)
 	}
 	return true, ""
 }
@@ -77,7 +58,7 @@ const withoutCopy = "where encryption forbids a copy, give this server the prima
 // follows are the guards of a node that simply follows the primary from now on.
 func (g *guards) follows() {
 	f := g.in.Facts
-	if f == nil || g.ownRole.Role == RoleUnknown { // of which nothing else can be said
+	if f == nil || g.ownRole.Role == state.RoleUnknown { // of which nothing else can be said
 		return
 	}
 	g.primaryAlive()

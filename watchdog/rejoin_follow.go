@@ -3,6 +3,8 @@ package watchdog
 import (
 	"context"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // joinsStill looks once more: somebody may have stopped replication, or opened the server.
@@ -18,7 +20,7 @@ func (l *Loop) Follow(ctx context.Context, o Order) error {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cures = l.cures.tried(l.o.Node, RungFollow, cause, err, now)
+	l.cures = l.cures.tried(l.o.Node, state.RungFollow, cause, err, now)
 	l.cures[0].Trigger, l.cures[0].By = o.Trigger, o.By
 	l.keepCures()
 	if err != nil {

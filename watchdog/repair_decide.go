@@ -1,12 +1,16 @@
 package watchdog
 
-import "slices"
+import (
+	"slices"
+
+	"resilver/watchdog/state"
+)
 
 // repairs says whether rows are repaired before anything is copied, and for a fault of
 // rows why not. An operator who asks for a rebuild gets a copy.
 func (in Input) repairs() (yes bool, whyNot string) {
 	f := in.Facts
-	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !in.State.Chief().Is(OfRows) || !f.Repair.Asked {
+	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !in.State.Chief().Is(state.OfRows) || !f.Repair.Asked {
 		return false, ""
 	}
 	source := f.Self.Source()

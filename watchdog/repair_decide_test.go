@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/state"
 )
 
 // TestRowsAreRepairedFirst: by an automatic rebuild alone, for a fault that lies in rows;
@@ -15,8 +17,8 @@ func TestRowsAreRepairedFirst(t *testing.T) {
 		why    string
 	}{
 		"a row is missing":                   {func(*Input) {}, true, ""},
-		"an older release has left rows out": {func(in *Input) { in.State = inState(ReasonHalfRepaired) }, false, ""},
-		"a table is missing":                 {func(in *Input) { in.State = inState(ReasonTableMissing) }, false, ""},
+		"an older release has left rows out": {func(in *Input) { in.State = inState(state.HalfRepaired) }, false, ""},
+		"a table is missing":                 {func(in *Input) { in.State = inState(state.TableMissing) }, false, ""},
 		"an operator asks":                   {func(in *Input) { in.Manual = true }, false, ""},
 		"never asked":                        {func(in *Input) { in.Facts.Repair = Answer{} }, false, ""},
 		"an old account":                     {func(in *Input) { in.Facts.Repair.Text = "it lacks INSERT" }, false, "it lacks INSERT"},

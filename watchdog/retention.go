@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // LogNeed is one look at what a replica that is not well needs of the primary's
@@ -14,7 +16,7 @@ type LogNeed struct {
 	At    time.Time
 	Until time.Time     // when the log that it must go on in is purged; zero: nothing threatens it
 	Kept  time.Duration // how long the primary keeps a log
-	Lag   Lag           // unknown: it stands still
+	Lag   state.Lag     // unknown: it stands still
 }
 
 // LostAt is when a replica will no longer find what it lacks in the primary's logs,
@@ -44,24 +46,24 @@ func LostAt(first, last LogNeed) time.Time {
 const mostPurges = 6
 
 // Soonest are those of at that come first, as a report tells them; nil for none.
-func Soonest(at map[string]time.Time) map[string]Stamp {
-	var out map[string]Stamp
+func Soonest(at map[string]time.Time) map[string]state.Stamp {
+	var out map[string]state.Stamp
 	nodes := slices.SortedFunc(maps.Keys(at), func(a, b string) int { return cmp.Or(at[a].Compare(at[b]), cmp.Compare(a, b)) })
 	for _, node := range nodes[:min(len(nodes), mostPurges)] {
 		if out == nil {
-			out = map[string]Stamp{}
+			out = map[string]state.Stamp{}
 		}
-		out[node] = StampOf(at[node].Truncate(time.Second))
+		out[node] = state.StampOf(at[node].Truncate(time.Second))
 	}
 	return out
 }
 
 // PurgedAt is when the logs that a node needs are purged, as its primary tells;
 // absent where nothing threatens them.
-func PurgedAt(v View, node string, fresh time.Duration) Stamp {
-	primary := v.Nodes[RoleOf(v, node, fresh).Primary]
+func PurgedAt(v state.View, node string, fresh time.Duration) state.Stamp {
+	primary := v.Nodes[state.RoleOf(v, node, fresh).Primary]
 	if !primary.Fresh(fresh) || primary.Node == node {
-		return Stamp{}
+		return state.Stamp{}
 	}
 	return primary.Purges[node]
 }
@@ -69,12 +71,12 @@ func PurgedAt(v View, node string, fresh time.Duration) Stamp {
 // purgeWords say what follows from that for a node in this state, with this source;
 // nothing where it has come to it already. A node that still receives has what it
 // lacks in its relay logs.
-func purgeWords(at Stamp, s State, src *SourceStatus, now time.Time) string {
+func purgeWords(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) string {
 	if at.IsZero() || s.Purged() {
 		return ""
 	}
 	what, then := "the primary's binary logs that it needs", "a whole copy is due"
-	if src != nil && src.Receiver.Running == ThreadRunning {
+	if src != nil && src.Receiver.Running == state.ThreadRunning {
 		what, then = "the primary's binary logs of what it has yet to apply", "if it must receive that anew, a whole copy is due"
 	}
 	switch left := at.Sub(now); {

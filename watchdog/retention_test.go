@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // TestLostAt: what a replica lacks is purged sooner than it can fetch it, or not, at
 // the rate at which it falls behind.
 func TestLostAt(t *testing.T) {
-	lag := func(d time.Duration) Lag { return Lag{Behind: d, Known: true} }
+	lag := func(d time.Duration) state.Lag { return state.Lag{Behind: d, Known: true} }
 	const month, still = 30 * 24 * time.Hour, time.Duration(-1)
 	for name, c := range map[string]struct {
 		left, kept  time.Duration
@@ -54,27 +56,27 @@ func TestLostAt(t *testing.T) {
 // TestPurgesAreTold: the primary's word reaches `status` and `plan` of the replica.
 func TestPurgesAreTold(t *testing.T) {
 	const needs, due = "the primary's binary logs that it needs ", ": a whole copy is due"
-	at := StampOf(now.Add(3*time.Hour + time.Minute))
+	at := state.StampOf(now.Add(3*time.Hour + time.Minute))
 	for name, c := range map[string]struct {
-		at   Stamp
-		is   ID
-		runs Thread
+		at   state.Stamp
+		is   state.ID
+		runs state.Thread
 		want string
 	}{
-		"in time":      {at, ReasonThreadsStopped, ThreadStopped, needs + "are purged at " + at.String() + ", in 3h" + due + " then"},
-		"late":         {StampOf(now.Add(-time.Second)), ReasonThreadsStopped, ThreadStopped, needs + "may be purged any moment" + due + " then"},
-		"too late":     {StampOf(time.Unix(0, 0)), ReasonThreadsStopped, ThreadStopped, needs + "are purged already" + due},
-		"known by now": {StampOf(time.Unix(0, 0)), ReasonPurged, ThreadStopped, ""},
-		"it still receives": {at, ReasonLag, ThreadRunning, "the primary's binary logs of what it has yet to apply are purged at " + at.String() +
+		"in time":      {at, state.ThreadsStopped, state.ThreadStopped, needs + "are purged at " + at.String() + ", in 3h" + due + " then"},
+		"late":         {state.StampOf(now.Add(-time.Second)), state.ThreadsStopped, state.ThreadStopped, needs + "may be purged any moment" + due + " then"},
+		"too late":     {state.StampOf(time.Unix(0, 0)), state.ThreadsStopped, state.ThreadStopped, needs + "are purged already" + due},
+		"known by now": {state.StampOf(time.Unix(0, 0)), state.Purged, state.ThreadStopped, ""},
+		"it still receives": {at, state.Behind, state.ThreadRunning, "the primary's binary logs of what it has yet to apply are purged at " + at.String() +
 			", in 3h: if it must receive that anew, a whole copy is due then"},
-		"nothing": {Stamp{}, ReasonThreadsStopped, ThreadStopped, ""},
+		"nothing": {state.Stamp{}, state.ThreadsStopped, state.ThreadStopped, ""},
 	} {
 		in := broken()
 		in.State = inState(c.is)
 		in.Facts.Self.Sources[0].Receiver.Running = c.runs
-		change(in.View, "db1", func(n *NodeView) {
+		change(in.View, "db1", func(n *state.NodeView) {
 			if !c.at.IsZero() {
-				n.Purges = map[string]Stamp{"db2": c.at, "db3": at}
+				n.Purges = map[string]state.Stamp{"db2": c.at, "db3": at}
 			}
 		})
 		if got := strings.Join(Decide(in, now).Warnings, "|"); got != c.want {
@@ -85,7 +87,7 @@ func TestPurgesAreTold(t *testing.T) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}
 	}
-	v := change(cluster(), "db1", func(n *NodeView) { n.Purges, n.Age = map[string]Stamp{"db2": at}, time.Minute })
+	v := change(cluster(), "db1", func(n *state.NodeView) { n.Purges, n.Age = map[string]state.Stamp{"db2": at}, time.Minute })
 	if got := PurgedAt(v, "db2", 5*time.Second); !got.IsZero() {
 		t.Errorf("an old word counts: %s", got)
 	}

@@ -4,23 +4,21 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
-// TriggerRollback is the way back to the datadir that this node's last rebuild set
-// aside; only an operator takes it.
-const TriggerRollback = "rollback"
-
 // Rollback says that the record is of a rollback.
-func (r *Record) Rollback() bool { return r.Trigger == TriggerRollback }
+func (r *Record) Rollback() bool { return r.Trigger == state.TriggerRollback }
 
 // Copies says that what this trigger begins is a rebuild: it takes a donor, is
 // charged on the budgets, and its failures count.
-func Copies(trigger string) bool { return !Drill(trigger) && trigger != TriggerRollback }
+func Copies(trigger string) bool { return !state.Drill(trigger) && trigger != state.TriggerRollback }
 
 // Aside is the quarantined datadir that a rollback would go back to.
 type Aside struct {
 	ID    string // of the rebuild that set it aside
-	Since Stamp
+	Since state.Stamp
 	// Fit is why it cannot be used again.
 	Fit Answer
 	// Purged is what the primary has purged of what it lacks; Behind is all
@@ -34,7 +32,7 @@ type Aside struct {
 // budgets, cooldown, breaker and the fault do not matter. All that the present
 // server has must reach the old one by replication.
 func decideRollback(in Input, now time.Time) Decision {
-	g := guards{in: in, now: now, ownRole: RoleOf(in.View, in.View.Self, in.Policy.Fresh)}
+	g := guards{in: in, now: now, ownRole: state.RoleOf(in.View, in.View.Self, in.Policy.Fresh)}
 	g.settings()
 	g.role()
 	g.lease()
@@ -46,7 +44,7 @@ func decideRollback(in Input, now time.Time) Decision {
 			g.rollback()
 		}
 	}
-	d := Decision{Rung: RungRollback, Weighed: in.Facts != nil, Guards: overridden(g.out, in.Override)}
+	d := Decision{Rung: state.RungRollback, Weighed: in.Facts != nil, Guards: overridden(g.out, in.Override)}
 	d.WouldAct = in.Facts != nil && len(Failing(d.Guards)) == 0
 	return d
 }

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // returning is db2 with an operator who wants its old datadir back.
 func returning() Input {
 	in := broken()
 	in.Manual, in.Rollback = true, true
-	in.Facts.Aside = Aside{ID: "r1", Since: StampOf(now), Fit: none, Purged: none, Behind: "uuid-db1:101"}
+	in.Facts.Aside = Aside{ID: "r1", Since: state.StampOf(now), Fit: none, Purged: none, Behind: "uuid-db1:101"}
 	return in
 }
 
@@ -36,11 +37,11 @@ func TestRollbackGuards(t *testing.T) {
 		{"no quorum", func(in *Input) { in.Lease.Quorum = false }, "lease"},
 		{"held", func(in *Input) { in.Lease.Lease = &Holding{ID: "other", Holder: "db3", Donor: "db1"} }, "lease"},
 		{"BACKUPING", func(in *Input) { in.Lease.Lease = &Holding{ID: "other", Holder: "db3", Donor: "db2"} }, "lease"},
-		{"no report", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
+		{"no report", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
 		{"followed", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "no-replicas-attached"},
 		{"too few serve", func(in *Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
 		{"down", func(in *Input) { in.Facts.Down = &Down{Dead: none} }, "server"},
-		{"two sources", func(in *Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, SourceStatus{}) }, "single-source"},
+		{"two sources", func(in *Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, state.SourceStatus{}) }, "single-source"},
 		{"group", func(in *Input) { in.Facts.Self.GroupMember = true }, "asynchronous"},
 		{"primary not asked", func(in *Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
 		{"errant", func(in *Input) { in.Facts.Errant = Answer{Asked: true, Text: "uuid-db2:1"} }, "errant"},
@@ -57,7 +58,7 @@ func TestRollbackGuards(t *testing.T) {
 		{"service", func(in *Input) { in.Facts.Service = Answer{Asked: true, Text: "masked"} }, "service"},
 		{"acknowledging", func(in *Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = SemiSync{On: true, Clients: 1, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
 		}, "semi-sync"},
 	} {
 		in := returning()

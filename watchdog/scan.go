@@ -3,17 +3,13 @@ package watchdog
 import (
 	"fmt"
 	"strings"
-)
 
-// TriggerScan is the repair of rows that a comparison with the primary has found. Nothing is
-// copied, and the server goes on serving. The lease machine, which has no rules of its own for
-// it, so that all releases judge alike, takes it for a rebuild that came to nothing: its charge
-// is given back, and it ends as Passed.
-const TriggerScan = "scan"
+	"resilver/watchdog/state"
+)
 
 // Result is how it ended, for people.
 func (r *Record) Result() Result {
-	if r.Trigger == TriggerScan && r.Outcome == Passed {
+	if r.Trigger == state.TriggerScan && r.Outcome == Passed {
 		return Healed
 	}
 	return r.Outcome
@@ -21,7 +17,7 @@ func (r *Record) Result() Result {
 
 // Rebuilds says that the record is of a rebuild or a rollback: what becomes of a node's data
 // then is not told by a drill, nor by rows that were repaired.
-func (r *Record) Rebuilds() bool { return !r.Drill() && r.Trigger != TriggerScan }
+func (r *Record) Rebuilds() bool { return !r.Drill() && r.Trigger != state.TriggerScan }
 
 // Scan is how far all rows of a replica were compared with the primary's.
 type Scan struct {
@@ -29,8 +25,8 @@ type Scan struct {
 	Off string `json:"off"`
 	// Proven is when the comparison began by which each table was found equal, the earliest
 	// of them: Oldest. Absent: some table was not compared yet.
-	Proven Stamp  `json:"proven"`
-	Oldest string `json:"oldest"`
+	Proven state.Stamp `json:"proven"`
+	Oldest string      `json:"oldest"`
 	// Overdue says that Oldest was not compared for longer than scan.every.
 	Overdue bool `json:"overdue"`
 	// Tables can be compared, Todo of them are to be, now; Bytes are what those hold, about,
@@ -57,7 +53,7 @@ type Scan struct {
 type TableDiffer struct {
 	TableName
 	RowsDiffer
-	Since Stamp `json:"since"`
+	Since state.Stamp `json:"since"`
 	// Also are other replicas that differ from the primary in the same rows.
 	Also []string `json:"also"`
 	Why  string   `json:"why"`  // they are not repaired by themselves; empty: they are about to be

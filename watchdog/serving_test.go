@@ -6,44 +6,46 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // TestServing: what a load balancer is told of a node in each state.
 func TestServing(t *testing.T) {
 	type asked struct {
-		Observation Observation
-		Doubts      []Doubt
-		Progress    *Progress
+		Observation state.Observation
+		Doubts      []state.Doubt
+		Progress    *state.Progress
 		since       time.Duration // it has been seen so
 		beside      bool          // another node accepts writes
 	}
-	serving := func(node string, change func(*asked)) Serving {
+	serving := func(node string, change func(*asked)) state.Serving {
 		a := asked{Observation: pairOf(node, nil).obs}
 		if change != nil {
 			change(&a)
 		}
-		l := pairOf(node, func(nodes map[string]NodeView) {
+		l := pairOf(node, func(nodes map[string]state.NodeView) {
 			if a.beside {
-				nodes["db3"] = NodeView{Alive: true, Heard: true, Report: Report{Node: "db3", Reachable: true, Writable: true}}
+				nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
 		l.o.Doubts, l.o.Healer = fixed(a.Doubts), &formerLoop{copying: a.Progress}
 		l.assess(a.Observation, time.Now().Add(-a.since))
 		return l.Serving()
 	}
-	replica := func(change func(*asked)) Serving { return serving("db2", change) }
-	primary := func(change func(*asked)) Serving { return serving("db1", change) }
-	step := func(trigger string, step Step, waits string) func(*asked) {
-		return func(s *asked) { s.Progress = &Progress{Trigger: trigger, Step: step, Waits: waits} }
+	replica := func(change func(*asked)) state.Serving { return serving("db2", change) }
+	primary := func(change func(*asked)) state.Serving { return serving("db1", change) }
+	step := func(trigger string, step state.Step, waits string) func(*asked) {
+		return func(s *asked) { s.Progress = &state.Progress{Trigger: trigger, Step: step, Waits: waits} }
 	}
 	away := func(since time.Duration) func(*asked) {
 		return func(s *asked) {
-			s.Observation.Sources[0].Receiver.Running, s.Observation.Sources[0].Lag, s.since = ThreadConnecting, Lag{}, since
+			s.Observation.Sources[0].Receiver.Running, s.Observation.Sources[0].Lag, s.since = state.ThreadConnecting, state.Lag{}, since
 		}
 	}
 	const yes = ""
 	for name, c := range map[string]struct {
-		s                Serving
+		s                state.Serving
 		replica, primary string // words of the refusal
 	}{
 		"a healthy replica":            {replica(nil), yes, "not the primary: replicates from db1"},
@@ -56,12 +58,12 @@ func TestServing(t *testing.T) {
 		"full":                         {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", "not the primary"},
 		"a full primary":               {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", yes},
 		"behind":                       {replica(func(s *asked) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind, allowed are 10s", "not the primary"},
-		"a lag that is not known":      {replica(func(s *asked) { s.Observation.Sources[0].Lag = Lag{} }), "not known", "not the primary"},
+		"a lag that is not known":      {replica(func(s *asked) { s.Observation.Sources[0].Lag = state.Lag{} }), "not known", "not the primary"},
 		"the source away for a moment": {replica(away(4 * time.Second)), yes, "not the primary"},
 		"the source away for long":     {replica(away(14 * time.Second)), "14s behind", "not the primary"},
 		"behind when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
-			s.Observation.Sources[0].Lag = Lag{Behind: time.Minute, Known: true}
+			s.Observation.Sources[0].Lag = state.Lag{Behind: time.Minute, Known: true}
 		}), "1m0s behind", "not the primary"},
 		"delayed when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
@@ -69,17 +71,17 @@ func TestServing(t *testing.T) {
 		}), "1h0m0s behind", "not the primary"},
 		"a receiver that gave up its source": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
-			s.Observation.Sources[0].Receiver = ThreadStatus{Running: ThreadStopped, Errno: 2003, Message: "error connecting to source"}
+			s.Observation.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 2003, Message: "error connecting to source"}
 		}), yes, "not the primary"},
-		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = ThreadStopped }), "does not run", "not the primary"},
-		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []Doubt{{ID: ReasonHalfRepaired}} }), "half repaired", "not the primary"},
-		"copying":                             {replica(step(TriggerAuto, StepStage, "")), yes, "not the primary"},
-		"about to be exchanged":               {replica(step(TriggerAuto, StepRehearse, "")), "exchanged", "exchanged"},
-		"a finished copy that waits":          {replica(step(TriggerManual, StepStop, "no quorum")), yes, "not the primary"},
-		"the new server, not yet verified":    {replica(step(TriggerAuto, StepVerify, "")), "exchanged", "exchanged"},
-		"going back":                          {replica(step(TriggerRollback, StepPreflight, "")), "exchanged", "exchanged"},
-		"wiped first":                         {replica(step(TriggerManual, StepWipe, "")), "exchanged", "exchanged"},
-		"a drill, which never touches anyone": {replica(step(TriggerDrill, StepRehearse, "")), yes, "not the primary"},
+		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "does not run", "not the primary"},
+		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Doubt{{ID: state.HalfRepaired}} }), "half repaired", "not the primary"},
+		"copying":                             {replica(step(state.TriggerAuto, state.StepStage, "")), yes, "not the primary"},
+		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepRehearse, "")), "exchanged", "exchanged"},
+		"a finished copy that waits":          {replica(step(state.TriggerManual, state.StepStop, "no quorum")), yes, "not the primary"},
+		"the new server, not yet verified":    {replica(step(state.TriggerAuto, state.StepVerify, "")), "exchanged", "exchanged"},
+		"going back":                          {replica(step(state.TriggerRollback, state.StepPreflight, "")), "exchanged", "exchanged"},
+		"wiped first":                         {replica(step(state.TriggerManual, state.StepWipe, "")), "exchanged", "exchanged"},
+		"a drill, which never touches anyone": {replica(step(state.TriggerDrill, state.StepRehearse, "")), yes, "not the primary"},
 	} {
 		for what, is := range map[string][2]string{"replica": {c.s.NotReplica(c.s.MaxLag), c.replica}, "primary": {c.s.NotPrimary(), c.primary}} {
 			if got, want := is[0], is[1]; (got == "") != (want == "") || !strings.Contains(got, want) {
@@ -93,16 +95,16 @@ func TestServing(t *testing.T) {
 // exchanged a moment later. A drill changes nothing.
 func TestNoCandidateInTheMiddleOfARebuild(t *testing.T) {
 	for name, c := range map[string]struct {
-		progress *Progress
-		reason   ID
+		progress *state.Progress
+		reason   state.ID
 		want     string
 	}{
 		"a healthy replica": {nil, "", ""},
-		"copying":           {&Progress{Trigger: TriggerAuto, Step: StepStage}, "", "being rebuilt: auto, step stage"},
-		"a finished copy":   {&Progress{Trigger: TriggerManual, Step: StepStop, Waits: "no quorum"}, "", "being rebuilt"},
-		"a repair":          {&Progress{Trigger: TriggerAuto, Step: StepRepair}, "", "being rebuilt"},
-		"half repaired":     {nil, ReasonHalfRepaired, "half repaired"},
-		"a drill":           {&Progress{Trigger: TriggerDrill, Step: StepStage}, "", ""},
+		"copying":           {&state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}, "", "being rebuilt: auto, step stage"},
+		"a finished copy":   {&state.Progress{Trigger: state.TriggerManual, Step: state.StepStop, Waits: "no quorum"}, "", "being rebuilt"},
+		"a repair":          {&state.Progress{Trigger: state.TriggerAuto, Step: state.StepRepair}, "", "being rebuilt"},
+		"half repaired":     {nil, state.HalfRepaired, "half repaired"},
+		"a drill":           {&state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}, "", ""},
 	} {
 		l := pairOf("db2", nil)
 		l.state, l.o.Healer = inState(c.reason), &formerLoop{copying: c.progress}
@@ -118,36 +120,44 @@ func TestNoCandidateInTheMiddleOfARebuild(t *testing.T) {
 func TestWhoIsBetter(t *testing.T) {
 	late := 11.0
 	for name, c := range map[string]struct {
-		change func(n *NodeView)
+		change func(n *state.NodeView)
 		better bool
 	}{
-		"it replicates":            {func(*NodeView) {}, true},
-		"an earlier release":       {func(n *NodeView) { n.Class, n.Reason = ClassTransient, ReasonSourceUnreachable }, true},
-		"its source is away":       {func(n *NodeView) { n.Class, n.Reason, n.Doubt = ClassTransient, ReasonConnecting, ReasonRowsUnproven }, true},
-		"a flaw behind that":       {func(n *NodeView) { n.Class, n.Reason, n.Doubt = ClassTransient, ReasonConnecting, ReasonObjectsMissing }, false},
-		"a flaw":                   {func(n *NodeView) { n.Reason = ReasonRowsDiffer }, false},
-		"a flaw of later releases": {func(n *NodeView) { n.Doubt = "of a later release" }, false},
-		"silent":                   {func(n *NodeView) { n.Age = time.Minute }, false},
-		"dead":                     {func(n *NodeView) { n.Reachable = false }, false},
-		"closed to clients":        {func(n *NodeView) { n.Offline = true }, false},
-		"without binary logs":      {func(n *NodeView) { n.Log = "" }, false},
-		"being rebuilt":            {func(n *NodeView) { n.Progress = &Progress{Trigger: TriggerAuto, Step: StepStage} }, false},
-		"a drill":                  {func(n *NodeView) { n.Progress = &Progress{Trigger: TriggerDrill, Step: StepStage} }, true},
-		"stopped":                  {func(n *NodeView) { n.Class, n.Reason = ClassStopped, ReasonThreadsStopped }, false},
-		"crowded":                  {func(n *NodeView) { n.Conditions = []Condition{{ID: Crowded}} }, false},
-		"stopped, and its source is away": {func(n *NodeView) {
-			n.Class, n.Reason, n.Conditions = ClassTransient, ReasonConnecting, []Condition{{ID: ReasonConnecting}, {ID: ReasonApplierStopped}, {ID: Standstill}}
+		"it replicates":      {func(*state.NodeView) {}, true},
+		"an earlier release": {func(n *state.NodeView) { n.Class, n.Reason = state.ClassTransient, state.SourceUnreachable }, true},
+		"its source is away": {func(n *state.NodeView) {
+			n.Class, n.Reason, n.Doubt = state.ClassTransient, state.Connecting, state.RowsUnproven
+		}, true},
+		"a flaw behind that": {func(n *state.NodeView) {
+			n.Class, n.Reason, n.Doubt = state.ClassTransient, state.Connecting, state.ObjectsMissing
 		}, false},
-		"late":          {func(n *NodeView) { n.Class, n.Reason, n.LagSeconds = ClassLagging, ReasonLag, &late }, false},
-		"of no cluster": {func(n *NodeView) { n.SourceUUID = "elsewhere" }, false},
+		"a flaw":                   {func(n *state.NodeView) { n.Reason = state.RowsDiffer }, false},
+		"a flaw of later releases": {func(n *state.NodeView) { n.Doubt = "of a later release" }, false},
+		"silent":                   {func(n *state.NodeView) { n.Age = time.Minute }, false},
+		"dead":                     {func(n *state.NodeView) { n.Reachable = false }, false},
+		"closed to clients":        {func(n *state.NodeView) { n.Offline = true }, false},
+		"without binary logs":      {func(n *state.NodeView) { n.Log = "" }, false},
+		"being rebuilt": {func(n *state.NodeView) {
+			n.Progress = &state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}
+		}, false},
+		"a drill": {func(n *state.NodeView) {
+			n.Progress = &state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}
+		}, true},
+		"stopped": {func(n *state.NodeView) { n.Class, n.Reason = state.ClassStopped, state.ThreadsStopped }, false},
+		"crowded": {func(n *state.NodeView) { n.Conditions = []state.Condition{{ID: state.Crowded}} }, false},
+		"stopped, and its source is away": {func(n *state.NodeView) {
+			n.Class, n.Reason, n.Conditions = state.ClassTransient, state.Connecting, []state.Condition{{ID: state.Connecting}, {ID: state.ApplierStopped}, {ID: state.Standstill}}
+		}, false},
+		"late":          {func(n *state.NodeView) { n.Class, n.Reason, n.LagSeconds = state.ClassLagging, state.Behind, &late }, false},
+		"of no cluster": {func(n *state.NodeView) { n.SourceUUID = "elsewhere" }, false},
 	} {
-		l := pairOf("db2", func(nodes map[string]NodeView) {
-			n := NodeView{Alive: true, Heard: true, Report: Report{Node: "db3", ServerUUID: "three", Reachable: true, Class: ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
+		l := pairOf("db2", func(nodes map[string]state.NodeView) {
+			n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", ServerUUID: "three", Reachable: true, Class: state.ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
 			c.change(&n)
 			nodes["db3"] = n
 		})
-		l.o.Doubts = fixed([]Doubt{{ID: ReasonRowsDiffer}})
-		l.obs.Sources[0].Receiver = ThreadStatus{Running: ThreadConnecting} // the primary is dead
+		l.o.Doubts = fixed([]state.Doubt{{ID: state.RowsDiffer}})
+		l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting} // the primary is dead
 		l.assess(l.obs, time.Now())
 		s := l.Serving()
 		if got := s.NotCandidate(10 * time.Second); (got != "") != c.better || c.better && !strings.HasSuffix(got, ": make db3 the primary") {
@@ -160,7 +170,7 @@ func TestWhoIsBetter(t *testing.T) {
 // error may hold a row.
 func TestServingSaysNothingOfTheData(t *testing.T) {
 	l := pairOf("db2", nil)
-	l.obs.Sources[0].Applier = ThreadStatus{Running: ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
+	l.obs.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
 	l.assess(l.obs, time.Now())
 	s := l.Serving()
 	if got := s.NotReplica(time.Minute); got != "its replication does not run (duplicate-key)" {
@@ -169,18 +179,18 @@ func TestServingSaysNothingOfTheData(t *testing.T) {
 }
 
 // pairOf is db1, the primary, with its replica db2, and the loop of one of them.
-func pairOf(node string, change func(nodes map[string]NodeView)) *Loop {
-	nodes := map[string]NodeView{
-		"db1": {Alive: true, Heard: true, Report: Report{Node: "db1", SQLAddress: "db1:3306", ServerUUID: "one", Writable: true, Reachable: true}},
-		"db2": {Alive: true, Heard: true, Report: Report{Node: "db2", SQLAddress: "db2:3306", ServerUUID: "two", Reachable: true, Channels: 1, SourceUUID: "one"}},
+func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
+	nodes := map[string]state.NodeView{
+		"db1": {Alive: true, Heard: true, Report: state.Report{Node: "db1", SQLAddress: "db1:3306", ServerUUID: "one", Writable: true, Reachable: true}},
+		"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", SQLAddress: "db2:3306", ServerUUID: "two", Reachable: true, Channels: 1, SourceUUID: "one"}},
 	}
 	if change != nil {
 		change(nodes)
 	}
-	known := &formerLoop{view: View{Self: node, Nodes: nodes}}
-	l := &Loop{o: LoopOptions{Node: node, Policy: fixed(Policy{Fresh: 8 * time.Second}), Limits: fixed(Limits{MaxLag: 10 * time.Second}),
+	known := &formerLoop{view: state.View{Self: node, Nodes: nodes}}
+	l := &Loop{o: LoopOptions{Node: node, Policy: fixed(Policy{Fresh: 8 * time.Second}), Limits: fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
-	l.obs = seen(func(o *Observation) {
+	l.obs = seen(func(o *state.Observation) {
 		o.At = time.Now()
 		if node == "db1" {
 			o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false
@@ -194,26 +204,26 @@ func pairOf(node string, change func(nodes map[string]NodeView)) *Loop {
 // watchdog's own that is refused on all nodes at once, take no primary from its clients.
 func TestServingWithoutAnAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
-		trouble          Trouble
+		trouble          state.Trouble
 		since            time.Duration
 		primary, replica string
 	}{
-		"down":               {TroubleDown, time.Second, "does not answer", "does not answer"},
-		"slow":               {TroubleHung, time.Second, "", ""},
-		"hung":               {TroubleHung, 9 * time.Second, "not answered for 9s", "not answered for 9s"},
-		"denied":             {TroubleDenied, time.Second, "", ""},
-		"denied for an hour": {TroubleDenied, time.Hour, "", "how far it is behind is not known"},
-		"full":               {TroubleFull, time.Second, "", "no client gets in"},
-		"full for an hour":   {TroubleFull, time.Hour, "", "no client gets in"},
+		"down":               {state.TroubleDown, time.Second, "does not answer", "does not answer"},
+		"slow":               {state.TroubleHung, time.Second, "", ""},
+		"hung":               {state.TroubleHung, 9 * time.Second, "not answered for 9s", "not answered for 9s"},
+		"denied":             {state.TroubleDenied, time.Second, "", ""},
+		"denied for an hour": {state.TroubleDenied, time.Hour, "", "how far it is behind is not known"},
+		"full":               {state.TroubleFull, time.Second, "", "no client gets in"},
+		"full for an hour":   {state.TroubleFull, time.Hour, "", "no client gets in"},
 	} {
-		ask := func(node string) Serving {
-			l := pairOf(node, func(nodes map[string]NodeView) {
+		ask := func(node string) state.Serving {
+			l := pairOf(node, func(nodes map[string]state.NodeView) {
 				n := nodes[node]
 				n.Reachable, n.Writable = false, false
 				nodes[node] = n
 			})
 			l.lastSeen.At = time.Now().Add(-c.since)
-			l.assess(Observation{At: time.Now(), Trouble: c.trouble}, time.Now())
+			l.assess(state.Observation{At: time.Now(), Trouble: c.trouble}, time.Now())
 			return l.Serving()
 		}
 		primary, replica := ask("db1"), ask("db2")
@@ -228,13 +238,13 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 // TestServingAfterAFailoverUnseen: a primary that its watchdog cannot ask is none any
 // more once another node can be written to.
 func TestServingAfterAFailoverUnseen(t *testing.T) {
-	l := pairOf("db1", func(nodes map[string]NodeView) {
+	l := pairOf("db1", func(nodes map[string]state.NodeView) {
 		primary, replica := nodes["db1"], nodes["db2"]
 		primary.Reachable, primary.Writable = false, false
 		replica.Writable, replica.Channels, replica.SourceUUID = true, 0, ""
 		nodes["db1"], nodes["db2"] = primary, replica
 	})
-	l.assess(Observation{At: time.Now(), Trouble: TroubleDenied}, time.Now())
+	l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDenied}, time.Now())
 	s := l.Serving()
 	if got := s.NotPrimary(); !strings.Contains(got, "several nodes are writable: db1, db2") {
 		t.Error(got)
@@ -245,18 +255,18 @@ func TestServingAfterAFailoverUnseen(t *testing.T) {
 // from the primary, unless that replica may have been made the new one.
 func TestServingBesideAWritableReplica(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(n *NodeView, nodes map[string]NodeView)
+		change func(n *state.NodeView, nodes map[string]state.NodeView)
 		clear  bool
 	}{
-		"it replicates":    {func(*NodeView, map[string]NodeView) {}, true},
-		"it was stopped":   {func(n *NodeView, _ map[string]NodeView) { n.Halted = true }, false},
-		"it has no source": {func(n *NodeView, _ map[string]NodeView) { n.Channels, n.SourceUUID = 0, "" }, false},
-		"another follows it": {func(_ *NodeView, nodes map[string]NodeView) {
-			nodes["db3"] = NodeView{Alive: true, Heard: true, Report: Report{Node: "db3", Reachable: true, Channels: 1, SourceUUID: "two"}}
+		"it replicates":    {func(*state.NodeView, map[string]state.NodeView) {}, true},
+		"it was stopped":   {func(n *state.NodeView, _ map[string]state.NodeView) { n.Halted = true }, false},
+		"it has no source": {func(n *state.NodeView, _ map[string]state.NodeView) { n.Channels, n.SourceUUID = 0, "" }, false},
+		"another follows it": {func(_ *state.NodeView, nodes map[string]state.NodeView) {
+			nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Channels: 1, SourceUUID: "two"}}
 		}, false},
 	} {
 		for _, node := range []string{"db1", "db2"} {
-			s := pairOf(node, func(nodes map[string]NodeView) {
+			s := pairOf(node, func(nodes map[string]state.NodeView) {
 				n := nodes["db2"]
 				n.Writable = true
 				c.change(&n, nodes)
@@ -274,28 +284,28 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 // diagnosis says. Where the other replica has the same flaw, one of them has to do, unless an
 // operator has not said yet which data count, or has given these up.
 func TestNoCandidateThatLacksData(t *testing.T) {
-	filtered, delayed := func(s *SourceStatus) { s.Filters = "replicate-do-db=a" }, func(s *SourceStatus) { s.Delay = time.Hour }
+	filtered, delayed := func(s *state.SourceStatus) { s.Filters = "replicate-do-db=a" }, func(s *state.SourceStatus) { s.Delay = time.Hour }
 	for _, c := range []struct {
-		found  ID
-		source func(*SourceStatus)
+		found  state.ID
+		source func(*state.SourceStatus)
 		want   string // beside a better replica
 		alike  string // beside one with the same flaw
 	}{
 		{"", nil, "", ""},
-		{ReasonRowsSurplus, nil, "", ""},
-		{ReasonRowsUnproven, nil, "", ""},
-		{OwnTransactions, nil, "", ""},
-		{ReasonObjectsMissing, nil, "lacks tables, indexes or routines of the primary (objects-missing): make db3 the primary", ""},
-		{ReasonRowsDiffer, nil, "not the primary's (rows-differ): make db3 the primary", ""},
+		{state.RowsSurplus, nil, "", ""},
+		{state.RowsUnproven, nil, "", ""},
+		{state.OwnTransactions, nil, "", ""},
+		{state.ObjectsMissing, nil, "lacks tables, indexes or routines of the primary (objects-missing): make db3 the primary", ""},
+		{state.RowsDiffer, nil, "not the primary's (rows-differ): make db3 the primary", ""},
 		{"", filtered, "has replication filters, so its data are not whole (filtered): make db3 the primary", ""},
 		{"", delayed, "behind on purpose (delayed): make db3 the primary", ""},
-		{ReasonHistoryLost, filtered, "another history", "another history"},
-		{ReasonOtherHistory, nil, "given up", "given up"},
+		{state.HistoryLost, filtered, "another history", "another history"},
+		{state.OtherHistory, nil, "given up", "given up"},
 	} {
-		var nodes map[string]NodeView
-		l := pairOf("db2", func(known map[string]NodeView) { nodes = known })
+		var nodes map[string]state.NodeView
+		l := pairOf("db2", func(known map[string]state.NodeView) { nodes = known })
 		if c.found != "" {
-			l.o.Doubts = fixed([]Doubt{{ID: c.found, Detail: "secret"}})
+			l.o.Doubts = fixed([]state.Doubt{{ID: c.found, Detail: "secret"}})
 		}
 		l.o.Log = fixed("binlog.000001")
 		for _, away := range []bool{false, true} {
@@ -306,26 +316,26 @@ func TestNoCandidateThatLacksData(t *testing.T) {
 				c.source(&obs.Sources[0])
 			}
 			if away {
-				obs.Sources[0].Receiver = ThreadStatus{Running: ThreadConnecting}
+				obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting}
 			}
 			l.assess(obs, obs.At)
 			same := l.Report()
 			same.Node, same.ServerUUID = "db3", "three"
 			whole := same
-			whole.Class, whole.Reason, whole.Doubt, whole.Conditions = ClassHealthy, "", "", nil
+			whole.Class, whole.Reason, whole.Doubt, whole.Conditions = state.ClassHealthy, "", "", nil
 			earlier := same
 			earlier.Conditions = nil
 			for beside, other := range map[string]struct {
-				told Report
+				told state.Report
 				want string
 			}{"a whole one": {whole, c.want}, "one alike": {same, c.alike}, "one alike, of an earlier release": {earlier, c.alike}} {
-				nodes["db3"] = NodeView{Alive: true, Heard: true, Report: other.told}
+				nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: other.told}
 				s := l.Serving()
 				limit := 2 * time.Hour
 				if got := s.NotReplica(limit); got != "" {
 					t.Errorf("%+v, the primary away %t: clients are sent away: %s", c, away, got)
 				}
-				if !away && beside != "a whole one" && (c.found == ReasonObjectsMissing || c.found == ReasonRowsDiffer) {
+				if !away && beside != "a whole one" && (c.found == state.ObjectsMissing || c.found == state.RowsDiffer) {
 					other.want = "its source has that"
 				}
 				got := s.NotCandidate(limit)

@@ -1,5 +1,7 @@
 package watchdog
 
+import "resilver/watchdog/state"
+
 // Where the value of a key comes from.
 const (
 	FromDefault = "default"
@@ -13,12 +15,12 @@ const BeingExamined = "it is being examined"
 
 // Setting is a key of the configuration, as it holds at a node.
 type Setting struct {
-	Path  string `json:"path"`
-	Value string `json:"value"` // as in YAML
-	From  string `json:"from"`
-	Line  int    `json:"line,omitempty"` // of the node's file
-	By    string `json:"by,omitempty"`   // who has set it for all nodes
-	At    Stamp  `json:"at,omitzero"`
+	Path  string      `json:"path"`
+	Value string      `json:"value"` // as in YAML
+	From  string      `json:"from"`
+	Line  int         `json:"line,omitempty"` // of the node's file
+	By    string      `json:"by,omitempty"`   // who has set it for all nodes
+	At    state.Stamp `json:"at,omitzero"`
 	// Refused is why this node cannot have what was set for all nodes.
 	Refused string `json:"refused,omitempty"`
 }

@@ -5,12 +5,14 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 var simPolicy = defaultPolicy()
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
-	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: now, changed: now, next: now.Add(time.Hour), reports: map[string]NodeView{}, count: map[string]int{}}
+	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: now, changed: now, next: now.Add(time.Hour), reports: map[string]state.NodeView{}, count: map[string]int{}}
 	for i := range simNodes {
 		name := fmt.Sprintf("db%d", i+1)
 		n := &simServer{sim: s, name: name, started: now, Loop: Loop{o: LoopOptions{Node: name, MayDonate: true, Policy: fixed(simPolicy), Healer: &formerLoop{}}}}
@@ -47,8 +49,8 @@ func (s *simulation) fault() {
 	switch kind := s.rng.IntN(len(passing) + 4); kind {
 	case len(passing):
 		s.count["killed"]++
-		if !n.isPrimary() && !n.has(simDown) && n.applier.Running == ThreadRunning {
-			n.applier = ThreadStatus{Running: ThreadStopped, Errno: 1756, Message: "The replica coordinator and worker threads are stopped."}
+		if !n.isPrimary() && !n.has(simDown) && n.applier.Running == state.ThreadRunning {
+			n.applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1756, Message: "The replica coordinator and worker threads are stopped."}
 		}
 	case len(passing) + 1:
 		s.count["damaged"]++
@@ -63,8 +65,8 @@ func (s *simulation) fault() {
 		s.count[f.name]++
 		n.causes[f.cause]++
 		n.lockWait = s.between(time.Second, 500*time.Second)
-		if f.cause == simRefused && n.receiver.Running == ThreadRunning {
-			n.receiver.Running = ThreadConnecting // it is noticed by who connects anew
+		if f.cause == simRefused && n.receiver.Running == state.ThreadRunning {
+			n.receiver.Running = state.ThreadConnecting // it is noticed by who connects anew
 		}
 		lasts := s.between(f.short, f.long)
 		if s.rng.IntN(4) == 0 { // somebody looks after it
@@ -88,7 +90,7 @@ func (s *simulation) diverge(n *simServer) {
 		}
 	}
 	if !n.isPrimary() {
-		n.real = []ID{ReasonRowMissing, ReasonDuplicateKey, ReasonPurged}[s.rng.IntN(3)]
+		n.real = []state.ID{state.RowMissing, state.DuplicateKey, state.Purged}[s.rng.IntN(3)]
 		n.broke = s.now
 		s.count[string(n.real)]++
 	}
@@ -103,7 +105,7 @@ func (n *simServer) boot() {
 	n.causes[simStopped] = 0
 	n.stops++
 	if n.start(); n.damaged {
-		n.receiver, n.applier = ThreadStatus{Running: ThreadStopped}, ThreadStatus{Running: ThreadStopped}
+		n.receiver, n.applier = state.ThreadStatus{Running: state.ThreadStopped}, state.ThreadStatus{Running: state.ThreadStopped}
 	}
 }
 
@@ -113,9 +115,9 @@ func (n *simServer) stop() {
 		return
 	}
 	did, which := false, n.sim.rng.IntN(3)
-	for i, thread := range []*Thread{&n.receiver.Running, &n.applier.Running} {
-		if which != i && *thread != ThreadStopped {
-			*thread, did = ThreadStopped, true
+	for i, thread := range []*state.Thread{&n.receiver.Running, &n.applier.Running} {
+		if which != i && *thread != state.ThreadStopped {
+			*thread, did = state.ThreadStopped, true
 		}
 	}
 	if !did { // which leaves no trace
@@ -147,7 +149,7 @@ func (s *simulation) failover(n *simServer) {
 	s.primary = n
 	n.open, n.opened = true, true
 	s.written++
-	n.receiver.Running, n.applier.Running, n.stopped = ThreadStopped, ThreadStopped, true
+	n.receiver.Running, n.applier.Running, n.stopped = state.ThreadStopped, state.ThreadStopped, true
 	forget := func() {
 		if n.isPrimary() {
 			n.source = nil
@@ -179,20 +181,20 @@ func (n *simServer) follow(source *simServer) {
 }
 
 // mend does what healing/threads does.
-func (n *simServer) mend(r Rung, primary string) {
+func (n *simServer) mend(r state.Rung, primary string) {
 	s := n.sim
 	if n.isPrimary() || n.has(simStopped) || n.has(simDown) {
 		s.t.Errorf("%s: %s of %s, which is the primary (%t) or was stopped by an operator: %+v", s.now, r, n.name, n.isPrimary(), n.diag)
 	}
 	away := n.has(simCut) || n.source.has(simCut) || n.source.has(simDown)
-	if n.receiver.Running != ThreadRunning && (away || n.has(simRefused)) || r == RungRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
+	if n.receiver.Running != state.ThreadRunning && (away || n.has(simRefused)) || r == state.RungRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
 		n.memory.Postponed(n.state.Fault().ID, s.now.Add(patience(n.state, s.now)))
 		return
 	}
 	s.count[string(r)]++
 	s.changed = s.now
 	n.memory.Tried(r, s.now)
-	if r == RungRefetch {
+	if r == state.RungRefetch {
 		n.damaged = false
 	}
 	n.start()

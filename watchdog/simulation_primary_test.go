@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
-func (s *simulation) view(self string) View {
-	return View{Self: self, Nodes: s.reports, Primary: s.record}
+func (s *simulation) view(self string) state.View {
+	return state.View{Self: self, Nodes: s.reports, Primary: s.record}
 }
 
 // agree does what the group's leader does, and holds the record against the truth: it
@@ -17,7 +19,7 @@ func (s *simulation) agree() {
 	for _, n := range s.nodes {
 		members = append(members, n.name)
 	}
-	if next := NextPrimary(s.view(""), members, simPolicy.Fresh); next != nil {
+	if next := state.NextPrimary(s.view(""), members, simPolicy.Fresh); next != nil {
 		if s.write(next); next.Node != s.primary.name {
 			s.t.Errorf("%s: the group takes %s for the primary, which is %s:%s", s.now, next.Node, s.primary.name, s.picture())
 		}
@@ -27,7 +29,7 @@ func (s *simulation) agree() {
 		s.asked = s.primary
 		s.later(s.between(time.Minute, time.Hour), func() {
 			if s.asked = nil; s.unproven() {
-				s.write(&PrimaryRecord{Node: s.primary.name, Server: "uuid-" + s.primary.name})
+				s.write(&state.PrimaryRecord{Node: s.primary.name, Server: "uuid-" + s.primary.name})
 				s.count["accepted"]++
 			}
 		})
@@ -40,14 +42,14 @@ func (s *simulation) agree() {
 	case s.now.Sub(s.due) > 2*time.Second:
 		s.t.Errorf("%s: the group still takes %s for the primary, and %s was promoted:%s", s.now, s.record.Node, s.primary.name, s.picture())
 	}
-	if serving := s.view("").which(func(name string, n NodeView) bool {
-		return n.Writable && RoleOf(s.view(name), name, simPolicy.Fresh).Role == RolePrimary
+	if serving := s.view("").Which(func(name string, n state.NodeView) bool {
+		return n.Writable && state.RoleOf(s.view(name), name, simPolicy.Fresh).Role == state.RolePrimary
 	}); len(serving) > 1 {
 		s.t.Errorf("%s: writes go to %s", s.now, serving)
 	}
 }
 
-func (s *simulation) write(next *PrimaryRecord) {
+func (s *simulation) write(next *state.PrimaryRecord) {
 	if s.record != nil {
 		s.former = append(s.former, s.record.Server)
 	}
@@ -63,7 +65,7 @@ func (s *simulation) unproven() bool {
 
 // picture is what the reports say of who follows whom.
 func (s *simulation) picture() (out string) {
-	for _, name := range names(s.view("")) {
+	for _, name := range s.view("").Names() {
 		n := s.reports[name]
 		out += fmt.Sprintf("\n%s follows %q (halted %t), writable %t, opened %t, reachable %t, age %s", name, n.SourceAddress, n.Halted, n.Writable, n.Promoted, n.Reachable, n.Age)
 	}
@@ -86,12 +88,12 @@ func (s *simulation) followed() bool {
 		}
 	}
 	old := s.reports[s.record.Node]
-	there := old.Writable || old.unseen(simPolicy.Fresh)
+	there := old.Writable || old.Unseen(simPolicy.Fresh)
 	return seen(s.primary) && s.primary.opened && !s.rests() && followers > 0 && (left == 0 || !there)
 }
 
 // rests says that the primary looks like a replica that is looked after: its source is left
 // configured, and lives on, and no other server has come to follow it.
 func (s *simulation) rests() bool {
-	return s.record != nil && s.record.Node != s.primary.name && s.primary.source != nil && !s.reports[s.primary.name].Promoted && s.view("").primaryServes(simPolicy.Fresh)
+	return s.record != nil && s.record.Node != s.primary.name && s.primary.source != nil && !s.reports[s.primary.name].Promoted && s.view("").PrimaryServes(simPolicy.Fresh)
 }

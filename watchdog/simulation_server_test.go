@@ -3,6 +3,8 @@ package watchdog
 import (
 	"fmt"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // simCause is what keeps a modelled server from replicating until it is taken away.
@@ -34,14 +36,14 @@ type simServer struct {
 
 	causes   [simCauses]int // how many of each hold now
 	damaged  bool           // its relay logs are
-	real     ID             // the fault that only a copy cures: row-missing, duplicate-key, purged
+	real     state.ID       // the fault that only a copy cures: row-missing, duplicate-key, purged
 	broke    time.Time      // since when
 	source   *simServer     // nil: none is configured; a new primary may still have its old one
 	open     bool           // it accepts writes
 	opened   bool           // by a statement, and not since its start
 	started  time.Time
-	receiver ThreadStatus
-	applier  ThreadStatus
+	receiver state.ThreadStatus
+	applier  state.ThreadStatus
 	stops    int  // by operators, so that each ends its own
 	stopped  bool // since the server's start
 	attempts int
@@ -64,7 +66,7 @@ func (n *simServer) isPrimary() bool { return n.sim.primary == n }
 
 // well says that it does what it should.
 func (n *simServer) well() bool {
-	return !n.has(simDown) && (n.isPrimary() || n.receiver.Running == ThreadRunning && n.applier.Running == ThreadRunning)
+	return !n.has(simDown) && (n.isPrimary() || n.receiver.Running == state.ThreadRunning && n.applier.Running == state.ThreadRunning)
 }
 
 // hindered: something keeps it from replicating, or its sidecar from knowing enough.
@@ -91,7 +93,7 @@ func (n *simServer) hindered() bool {
 
 // start is START REPLICA: errors are forgotten, and the threads try anew.
 func (n *simServer) start() {
-	n.receiver, n.applier = ThreadStatus{Running: ThreadConnecting}, ThreadStatus{Running: ThreadRunning}
+	n.receiver, n.applier = state.ThreadStatus{Running: state.ThreadConnecting}, state.ThreadStatus{Running: state.ThreadRunning}
 	n.attempts, n.nextTry, n.lockedAt = 0, time.Time{}, time.Time{}
 }
 
@@ -105,10 +107,10 @@ func (n *simServer) run() (changed bool) {
 		return false
 	}
 	rx, ap := n.receiver.Running, n.applier.Running
-	if rx != ThreadStopped {
+	if rx != state.ThreadStopped {
 		n.receive()
 	}
-	if ap == ThreadRunning {
+	if ap == state.ThreadRunning {
 		n.apply()
 	}
 	return rx != n.receiver.Running || ap != n.applier.Running
@@ -116,19 +118,19 @@ func (n *simServer) run() (changed bool) {
 
 func (n *simServer) receive() {
 	now := n.sim.now
-	if n.receiver.Running == ThreadConnecting && now.Before(n.nextTry) {
+	if n.receiver.Running == state.ThreadConnecting && now.Before(n.nextTry) {
 		return
 	}
 	errno, why := 2003, "Can't connect to MySQL server on 'db1:3306' (111)"
 	switch {
 	case n.has(simCut) || n.source.has(simCut) || n.source.has(simDown):
-	case n.has(simRefused) && n.receiver.Running != ThreadRunning: // nobody is asked twice
+	case n.has(simRefused) && n.receiver.Running != state.ThreadRunning: // nobody is asked twice
 		errno, why = 1045, "Access denied for user 'repl'@'db2' (using password: YES)"
-	case n.real == ReasonPurged:
-		n.receiver = ThreadStatus{Running: ThreadStopped, Errno: 13114, Message: dump("Cannot replicate because the source purged required binary logs.")}
+	case n.real == state.Purged:
+		n.receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: dump("Cannot replicate because the source purged required binary logs.")}
 		return
 	default:
-		n.receiver, n.attempts = ThreadStatus{Running: ThreadRunning}, 0
+		n.receiver, n.attempts = state.ThreadStatus{Running: state.ThreadRunning}, 0
 		if n.has(simFull) {
 			n.receiver.State = "Waiting for disk space"
 			return
@@ -137,16 +139,16 @@ func (n *simServer) receive() {
 		return
 	}
 	n.attempts, n.nextTry = n.attempts+1, now.Add(simRetry)
-	n.receiver = ThreadStatus{Running: ThreadConnecting, Errno: errno, Message: fmt.Sprintf(
+	n.receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: errno, Message: fmt.Sprintf(
 		"Error connecting to source 'repl@db1:3306'. This was attempt %d/%d, with a delay of 60 seconds between attempts. Message: %s", n.attempts, simAttempts, why)}
 	if n.attempts == simAttempts {
-		n.receiver.Running = ThreadStopped
+		n.receiver.Running = state.ThreadStopped
 	}
 }
 
 func (n *simServer) apply() {
 	fails := func(errno int, message string) {
-		n.applier = ThreadStatus{Running: ThreadStopped, Errno: errno, Message: message, GTID: fmt.Sprintf("u:%d", n.executed+1)}
+		n.applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: errno, Message: message, GTID: fmt.Sprintf("u:%d", n.executed+1)}
 	}
 	if !n.has(simLock) {
 		n.lockedAt = time.Time{}
@@ -162,9 +164,9 @@ func (n *simServer) apply() {
 		if n.sim.now.Sub(n.lockedAt) >= n.lockWait {
 			fails(1205, worker("Lock wait timeout exceeded; try restarting transaction"))
 		}
-	case n.real == ReasonRowMissing:
+	case n.real == state.RowMissing:
 		fails(1032, worker("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032"))
-	case n.real == ReasonDuplicateKey:
+	case n.real == state.DuplicateKey:
 		fails(1062, worker("Could not execute Write_rows event on table t.a; Duplicate entry '1' for key 'a.PRIMARY', Error_code: 1062"))
 	default:
 		n.executed = n.received
@@ -172,38 +174,37 @@ func (n *simServer) apply() {
 }
 
 // observe is what a look at the server shows.
-func (n *simServer) observe() Observation {
+func (n *simServer) observe() state.Observation {
 	switch {
 	case n.has(simDown):
-		return Observation{Trouble: TroubleDown, Err: "connection refused"}
+		return state.Observation{Trouble: state.TroubleDown, Err: "connection refused"}
 	case n.has(simHung):
-		return Observation{Trouble: TroubleHung, Err: "no answer"}
+		return state.Observation{Trouble: state.TroubleHung, Err: "no answer"}
 	}
-	o := Observation{
-		Reachable: true, Flavor: mysql, Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: "uuid-" + n.name, StartedAt: n.started, StartsReplica: !n.stopped,
+	o := state.Observation{
+		Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: "uuid-" + n.name, StartedAt: n.started, StartsReplica: !n.stopped,
 		ReadOnly: !n.open, SuperReadOnly: !n.open, Opened: n.opened, Executed: fmt.Sprintf("u:1-%d", n.executed),
 	}
 	for _, other := range n.sim.nodes {
-		if other.source == n && !other.has(simDown) && other.receiver.Running == ThreadRunning {
+		if other.source == n && !other.has(simDown) && other.receiver.Running == state.ThreadRunning {
 			o.Attached = append(o.Attached, "uuid-"+other.name)
 		}
 	}
 	if n.source != nil {
-		o.Sources = []SourceStatus{{Host: n.source.name, Port: 3306, UUID: "uuid-" + n.source.name, AutoPosition: true, Receiver: n.receiver, Applier: n.applier}}
+		o.Sources = []state.SourceStatus{{Host: n.source.name, Port: 3306, UUID: "uuid-" + n.source.name, AutoPosition: true, Receiver: n.receiver, Applier: n.applier}}
 	}
 	return o
 }
 
 // report is what the others hear of it.
-func (n *simServer) report() NodeView {
-	v := NodeView{Alive: true, Heard: true}
+func (n *simServer) report() state.NodeView {
+	v := state.NodeView{Alive: true, Heard: true}
 	if n.has(simLate) {
 		v.Age = time.Minute
 	}
 	if n.obs = n.observe(); n.obs.Reachable {
 		n.lastSeen = n.obs
 	}
-	n.memory.promotion.follow(n.sim.view(n.name), n.sim.former, &n.obs, simPolicy.Fresh)
 	v.Report = n.Report()
 	return v
 }

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // step is what somebody does to a server, or what happens to it.
@@ -120,7 +122,7 @@ func (s *succession) sentences() (out []sentence) {
 		if !n.gone.IsZero() {
 			continue
 		}
-		if w := WritesOf(n.View(), n.State(), successionPolicy.Fresh); len(out) == 0 && w.Cure != "" {
+		if w := state.WritesOf(n.View(), n.State().Group(n.name), successionPolicy.Fresh); len(out) == 0 && w.Cure != "" {
 			out = append(out, sentence{w.Cure, strings.Fields(w.Reason)[0]})
 		}
 	}
@@ -175,10 +177,10 @@ func (s *succession) run(command string, n *heirServer) (did bool, instead strin
 	case strings.HasPrefix(command, "resilver accept --role-only"):
 		named := s.node(strings.Trim(words[3], ","))
 		v := s.view(s.nodes[0].name)
-		if named == nil || Appointable(v, named.name, successionPolicy.Fresh) != nil {
+		if named == nil || state.Appointable(v, named.name, successionPolicy.Fresh) != nil {
 			return false, ""
 		}
-		s.appoint(&PrimaryRecord{Node: named.name, Server: named.id, By: "ann"}, v.Beside(named.name, successionPolicy.Fresh))
+		s.appoint(&state.PrimaryRecord{Node: named.name, Server: named.id, By: "ann"}, v.Beside(named.name, successionPolicy.Fresh))
 	case command == "resilver rejoin":
 		return n.rejoin()
 	default:
@@ -193,7 +195,7 @@ func (n *heirServer) rejoin() (did bool, instead string) {
 	if !d.WouldAct {
 		return false, Failing(d.Guards)[0].Cure
 	}
-	if d.Rung == RungFollow {
+	if d.Rung == state.RungFollow {
 		return n.loop.Follow(n.t.Context(), order) == nil, ""
 	}
 	_, err := n.Begin(n.t.Context(), order)

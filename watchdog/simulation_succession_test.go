@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // succession is a group of servers whose primary changes, in modelled time. Each has the real
@@ -23,10 +24,10 @@ type succession struct {
 	nodes    []*heirServer
 	machines bool // who dies goes with its machine, and not mysqld alone
 	archives bool // policy.errant is archive
-	record   *PrimaryRecord
+	record   *state.PrimaryRecord
 	former   []string
 	history  []Record
-	reports  map[string]NodeView
+	reports  map[string]state.NodeView
 	told     map[string]time.Time
 	written  map[string]int // of each server_uuid, for clients that were sent there
 	archived map[string]int
@@ -54,7 +55,7 @@ type heirServer struct {
 	ahead    bool   // its receiver has stopped for what the source lacks
 	set      map[string]int
 	ended    Record
-	lastSeen Observation
+	lastSeen state.Observation
 }
 
 var successionPolicy = Policy{
@@ -65,7 +66,7 @@ var successionPolicy = Policy{
 
 // newSuccession has db1 as the primary.
 func newSuccession(nodes int, machines, archives bool) *succession {
-	s := &succession{machines: machines, archives: archives, reports: map[string]NodeView{}, told: map[string]time.Time{}, written: map[string]int{}, archived: map[string]int{}}
+	s := &succession{machines: machines, archives: archives, reports: map[string]state.NodeView{}, told: map[string]time.Time{}, written: map[string]int{}, archived: map[string]int{}}
 	for i := range nodes {
 		n := &heirServer{succession: s, name: fmt.Sprintf("db%d", i+1), starts: i == 0, open: i == 0, runs: true, started: time.Now().Add(-time.Hour), set: map[string]int{}}
 		if n.id = "uuid-" + n.name; i > 0 {
@@ -79,8 +80,8 @@ func newSuccession(nodes int, machines, archives bool) *succession {
 
 func (n *heirServer) sidecar() {
 	policy := successionPolicy.Archiving(n.archives)
-	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: fixed(policy), Limits: fixed(Limits{MaxLag: time.Minute, Stable: 3 * time.Second}),
-		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Curer: n, Remembered: n.lastSeen, Began: n.began, Remember: func(o Observation, _ Role) { n.lastSeen = o },
+	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: fixed(policy), Limits: fixed(state.Limits{MaxLag: time.Minute, Stable: 3 * time.Second}),
+		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Curer: n, Remembered: n.lastSeen, Began: n.began, Remember: func(o state.Observation, _ state.Role) { n.lastSeen = o },
 		Close: func(_ context.Context, opened bool) error {
 			if n.open = n.opened && !opened; n.open {
 				return errors.New("a statement has opened it")
@@ -111,7 +112,7 @@ func (s *succession) pass(ctx context.Context) {
 			}
 		}
 		v := s.view(leader)
-		if next := NextPrimary(v, members, successionPolicy.Fresh); next != nil && (v.Unheard(next, successionPolicy.Fresh) == "" || s.node(s.record.Node).down) {
+		if next := state.NextPrimary(v, members, successionPolicy.Fresh); next != nil && (v.Unheard(next, successionPolicy.Fresh) == "" || s.node(s.record.Node).down) {
 			s.replaces(next)
 			s.appoint(next, nil)
 		}
@@ -143,27 +144,27 @@ func (n *heirServer) write() { n.set[n.id]++ }
 
 // replaces: no primary makes place for another that has served all the while, and that a replica
 // follows.
-func (s *succession) replaces(next *PrimaryRecord) {
+func (s *succession) replaces(next *state.PrimaryRecord) {
 	if s.record == nil || next.Node == s.record.Node || s.wrong != "" {
 		return
 	}
 	was := s.node(s.record.Node)
 	for _, n := range s.nodes {
-		if n.source == was.name && n.runs && !n.down && n.gone.IsZero() && !was.down && was.open && time.Since(was.started) > justBack+successionPolicy.Fresh {
+		if n.source == was.name && n.runs && !n.down && n.gone.IsZero() && !was.down && was.open && time.Since(was.started) > time.Minute+successionPolicy.Fresh {
 			s.wrong = fmt.Sprintf("%s takes the place of %s, which serves, and which %s follows", next.Node, was.name, n.name)
 		}
 	}
 }
 
 // appoint is what the group's machine does with a record.
-func (s *succession) appoint(next *PrimaryRecord, beside []string) {
+func (s *succession) appoint(next *state.PrimaryRecord, beside []string) {
 	if s.record != nil {
 		s.former = append(s.former, s.record.Server)
 	}
 	s.former = append(s.former, beside...)
 	s.former = slices.DeleteFunc(s.former, func(id string) bool { return id == next.Server })
 	now := *next
-	if now.Since = StampOf(time.Now()); s.record != nil && s.record.Server == now.Server {
+	if now.Since = state.StampOf(time.Now()); s.record != nil && s.record.Server == now.Server {
 		now.Since = s.record.Since
 	}
 	s.record = &now
@@ -215,11 +216,11 @@ func setText(set map[string]int) string {
 
 // What a sidecar sees and hears.
 
-func (n *heirServer) Observe(context.Context) Observation {
+func (n *heirServer) Observe(context.Context) state.Observation {
 	if n.down {
-		return Observation{At: time.Now(), Trouble: TroubleDown, Err: "connection refused"}
+		return state.Observation{At: time.Now(), Trouble: state.TroubleDown, Err: "connection refused"}
 	}
-	o := Observation{At: time.Now(), Reachable: true, Flavor: mysql, Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: n.id, StartedAt: n.started, StartsReplica: true,
+	o := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: n.id, StartedAt: n.started, StartsReplica: true,
 		ReadOnly: !n.open, SuperReadOnly: !n.open, Opened: n.open && n.opened, LogBin: true, Executed: setText(n.set)}
 	for _, other := range n.nodes {
 		if other.source == n.name && other.runs && !other.down {
@@ -230,32 +231,32 @@ func (n *heirServer) Observe(context.Context) Observation {
 	if source == nil {
 		return o
 	}
-	src := SourceStatus{Host: source.name, Port: 3306, UUID: source.id, AutoPosition: true, Receiver: ThreadStatus{Running: ThreadRunning}, Applier: ThreadStatus{Running: ThreadRunning}, Lag: Lag{Known: true}}
+	src := state.SourceStatus{Host: source.name, Port: 3306, UUID: source.id, AutoPosition: true, Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}, Lag: state.Lag{Known: true}}
 	switch {
 	case n.ahead:
-		src.Receiver = ThreadStatus{Running: ThreadStopped, Errno: 13114, Message: dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID.")}
+		src.Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID.")}
 	case !n.runs:
-		src.Receiver.Running, src.Applier.Running = ThreadStopped, ThreadStopped
+		src.Receiver.Running, src.Applier.Running = state.ThreadStopped, state.ThreadStopped
 	case source.down:
-		src.Receiver = ThreadStatus{Running: ThreadConnecting, Errno: 2003, Message: "Error connecting to source. This was attempt 1/10, with a delay of 60 seconds between attempts."}
+		src.Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 2003, Message: "Error connecting to source. This was attempt 1/10, with a delay of 60 seconds between attempts."}
 	}
-	o.Sources = []SourceStatus{src}
+	o.Sources = []state.SourceStatus{src}
 	return o
 }
 
-func (s *succession) view(self string) View {
-	v := View{Self: self, Nodes: maps.Clone(s.reports), Primary: s.record}
+func (s *succession) view(self string) state.View {
+	v := state.View{Self: self, Nodes: maps.Clone(s.reports), Primary: s.record}
 	for name, n := range v.Nodes {
-		n.Age, n.Alive, n.Gone = time.Since(s.told[name]), s.node(name).gone.IsZero(), StampOf(s.node(name).gone)
+		n.Age, n.Alive, n.Gone = time.Since(s.told[name]), s.node(name).gone.IsZero(), state.StampOf(s.node(name).gone)
 		v.Nodes[name] = n
 	}
 	return v
 }
 
-func (n *heirServer) View() View { return n.view(n.name) }
+func (n *heirServer) View() state.View { return n.view(n.name) }
 
-func (n *heirServer) Publish(r Report) {
-	n.reports[n.name], n.told[n.name] = NodeView{Report: r, Heard: true}, time.Now()
+func (n *heirServer) Publish(r state.Report) {
+	n.reports[n.name], n.told[n.name] = state.NodeView{Report: r, Heard: true}, time.Now()
 }
 
 func (n *heirServer) State() LeaseState {
@@ -270,7 +271,7 @@ func (n *heirServer) Confirm(context.Context) error {
 }
 
 // Gather: all is well but for what only this node has.
-func (n *heirServer) Gather(_ context.Context, v View, w Wish) Facts {
+func (n *heirServer) Gather(_ context.Context, v state.View, w Wish) Facts {
 	f := *broken().Facts
 	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), none, nil
 	f.Rejoin = Rejoining{Lacks: none, Crash: none, Undo: none}
@@ -299,12 +300,12 @@ func (n *heirServer) answer() *PeerState {
 
 // What it does to its server.
 
-func (n *heirServer) Progress() *Progress      { return nil }
-func (n *heirServer) Last() Record             { return n.ended }
-func (n *heirServer) LeftClosed(string) string { return "" }
-func (n *heirServer) Wiped() *Wiped            { return nil }
+func (n *heirServer) Progress() *state.Progress { return nil }
+func (n *heirServer) Last() Record              { return n.ended }
+func (n *heirServer) LeftClosed(string) string  { return "" }
+func (n *heirServer) Wiped() *Wiped             { return nil }
 
-func (n *heirServer) Cure(context.Context, State, string) error {
+func (n *heirServer) Cure(context.Context, state.State, string) error {
 	n.runs = true
 	return nil
 }
@@ -328,7 +329,7 @@ func (n *heirServer) Begin(_ context.Context, o Order) (Record, error) {
 	}
 	n.lives++
 	n.id, n.set, n.source, n.runs, n.ahead = fmt.Sprintf("uuid-%s-%d", n.name, n.lives), maps.Clone(primary.set), o.Primary, true, false
-	n.ended = Record{ID: fmt.Sprintf("%s-%d", n.name, n.lives), Node: n.name, Cause: o.Cause, Outcome: Healed, Method: MethodRewind, Started: StampOf(time.Now()), Ended: StampOf(time.Now())}
+	n.ended = Record{ID: fmt.Sprintf("%s-%d", n.name, n.lives), Node: n.name, Cause: o.Cause, Outcome: Healed, Method: MethodRewind, Started: state.StampOf(time.Now()), Ended: state.StampOf(time.Now())}
 	n.history = append([]Record{n.ended}, n.history...)
 	return n.ended, nil
 }

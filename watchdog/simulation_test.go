@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 const (
@@ -28,11 +30,11 @@ type simulation struct {
 	changed time.Time // when something last did
 	nodes   []*simServer
 	primary *simServer
-	record  *PrimaryRecord // what the group holds
+	record  *state.PrimaryRecord // what the group holds
 	former  []string
 	asked   *simServer // the primary that an operator is about to name
 	due     time.Time  // since when it should name the primary, and does not
-	reports map[string]NodeView
+	reports map[string]state.NodeView
 	written int // transactions of the primary
 	events  []simEvent
 	next    time.Time // the next fault begins
@@ -61,7 +63,7 @@ func TestNothingIsRebuiltForNothing(t *testing.T) {
 		s.pass()
 	}
 	t.Logf("RESILVER_SEED=%d: %v", seed, s.count)
-	for _, want := range []string{"rebuilt", string(RungRestart), string(RungRefetch), "failover"} {
+	for _, want := range []string{"rebuilt", string(state.RungRestart), string(state.RungRefetch), "failover"} {
 		if s.count[want] < 20 {
 			t.Errorf("only %d times %s: the simulation shows little", s.count[want], want)
 		}
@@ -83,11 +85,11 @@ func (s *simulation) pass() {
 	s.agree()
 	quiet := true
 	for _, n := range s.nodes {
-		if !n.well() || n.has(simHung) || n.diag.Class != ClassHealthy || s.now.Sub(n.looked) >= simRare {
+		if !n.well() || n.has(simHung) || n.diag.Class != state.ClassHealthy || s.now.Sub(n.looked) >= simRare || s.now.Sub(s.changed) <= time.Second {
 			n.look()
 		}
 		n.judged()
-		quiet = quiet && n.well() && n.diag.Class == ClassHealthy
+		quiet = quiet && n.well() && n.diag.Class == state.ClassHealthy
 	}
 	switch {
 	case s.now.Sub(s.changed) < simAlert:
@@ -150,11 +152,11 @@ func (n *simServer) look() {
 	s := n.sim
 	n.looked = s.now
 	view := s.view(n.name)
-	ownRole := RoleOf(view, n.name, simPolicy.Fresh)
-	looks := Looks{Own: n.observe(), Last: n.lastSeen, View: view, Group: Group{Former: s.former}, Limits: Limits{Fresh: simPolicy.Fresh, MaxLag: 30 * time.Second, Stable: 10 * time.Second}}
-	n.state, n.memory = Assess(n.memory, looks, s.now)
-	n.diag = Diagnose(n.state, looks)
-	if r := n.diag.Rung; r == RungNone || r == RungWait {
+	ownRole := state.RoleOf(view, n.name, simPolicy.Fresh)
+	looks := state.Looks{Own: n.observe(), Last: n.lastSeen, View: view, Group: state.Group{Former: s.former}, Limits: state.Limits{Fresh: simPolicy.Fresh, MaxLag: 30 * time.Second, Stable: 10 * time.Second}}
+	n.state, n.memory = state.Assess(n.memory, looks, s.now)
+	n.diag = state.Diagnose(n.state, looks)
+	if r := n.diag.Rung; r == state.RungNone || r == state.RungWait {
 		return
 	}
 	in := Input{State: n.state, View: view, Lease: LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
@@ -163,7 +165,7 @@ func (n *simServer) look() {
 	switch {
 	case d.Rung.Mild() && d.WouldAct:
 		n.mend(d.Rung, ownRole.Primary)
-	case d.Rung == RungRebuild && len(Failing(d.Guards)) == 0:
+	case d.Rung == state.RungRebuild && len(Failing(d.Guards)) == 0:
 		in.Facts = n.facts()
 		if d = Decide(in, s.now); d.WouldAct {
 			n.rebuild()
@@ -175,7 +177,7 @@ func (n *simServer) look() {
 func (n *simServer) judged() {
 	s := n.sim
 	if n.well() {
-		if n.free = (time.Time{}); n.memory.replication.fault.IsZero() {
+		if n.free = (time.Time{}); n.state.Replicates() {
 			n.ill, n.slow = time.Time{}, false
 		}
 		return
@@ -192,7 +194,7 @@ func (n *simServer) judged() {
 		n.free, n.waited = s.now, false
 	}
 	limit := simSlack + simRare
-	if n.waited = n.waited || n.receiver.Running == ThreadConnecting; n.waited { // until it tries again by itself, no other fault shows
+	if n.waited = n.waited || n.receiver.Running == state.ThreadConnecting; n.waited { // until it tries again by itself, no other fault shows
 		limit += simRetry
 	}
 	if n.real != "" {

@@ -4,14 +4,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"resilver/watchdog/state"
 )
 
 // Wiped is a node whose data an operator had removed before there was a copy
 // (--wipe-first). It is rebuilt until it has data again, whatever its fault is.
 type Wiped struct {
-	Rebuild string `json:"rebuild"`
-	By      string `json:"by"`
-	Since   Stamp  `json:"since"`
+	Rebuild string      `json:"rebuild"`
+	By      string      `json:"by"`
+	Since   state.Stamp `json:"since"`
 }
 
 // Words are one line for the operator.
@@ -78,7 +80,7 @@ func (g *guards) unwipeable(f *Facts) string {
 		return g.in.Wiped.Words() + "; run `resilver rebuild` without --wipe-first"
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld does not answer, so what exists only here is not known"
-	case g.ownRole.Role != RoleReplica:
+	case g.ownRole.Role != state.RoleReplica:
 		return "this node is not known to be a replica: " + g.ownRole.Why
 	case f.Self.Writable():
 		return "this server is writable"
@@ -99,7 +101,7 @@ func (g *guards) reliedOn() (healthy, not []string) {
 	for _, d := range g.in.Facts.Donors {
 		why := "it did not answer: " + orText(d.Err)
 		if d.State != nil && d.Err == "" { // it must have all of the primary's now
-			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(Rely | Count)
+			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(state.Rely | state.Count)
 		}
 		switch {
 		case d.Node == g.in.View.Self:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/state"
 )
 
 // wiping is db2 with --wipe-first: its disk has no room for old data and copy.
@@ -16,7 +17,7 @@ func wiping() Input {
 	in.Facts.Free, in.Facts.Need = 5, 10
 	in.Facts.Wipe = Wipe{Bytes: 8, Flat: none, Login: none}
 	for i := range in.Facts.Donors {
-		in.Facts.Donors[i].State.Diagnosis.Class = ClassHealthy
+		in.Facts.Donors[i].State.Diagnosis.Class = state.ClassHealthy
 	}
 	return in
 }
@@ -37,11 +38,11 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"wiped already", func(in *Input) { in.Wiped = &Wiped{Rebuild: "r1"} }, "wipe-first"},
 		{"dead", dead, "wipe-first"},
 		{"down, and unknown", func(in *Input) { dead(in); in.Facts.Down.Dead = Answer{} }, "wipe-first server"},
-		{"no role", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Hour }) }, "wipe-first role-known not-primary"},
+		{"no role", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "wipe-first role-known not-primary"},
 		{"writable", func(in *Input) { in.Facts.Self.ReadOnly, in.Facts.Self.SuperReadOnly = false, false }, "wipe-first"},
 		{"followed", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "wipe-first"},
 		{"followed, by gossip", func(in *Input) {
-			change(in.View, "db3", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
+			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
 		}, "wipe-first"},
 		{"errant", func(in *Input) { in.Facts.Errant = text("uuid-db2:1") }, "wipe-first errant"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, "wipe-first errant"},
@@ -55,11 +56,11 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"layout unknown", func(in *Input) { in.Facts.Wipe.Flat = Answer{} }, "wipe-first"},
 		{"login refused", func(in *Input) { in.Facts.Wipe.Login = text("Access denied") }, "wipe-first"},
 		{"login not judged", func(in *Input) { in.Facts.Wipe.Login = Answer{Err: "out of reach"} }, "wipe-first"},
-		{"the other replica is broken", func(in *Input) { in.Facts.Donors[1].State.Diagnosis.Class = ClassDivergent }, "wipe-first"},
+		{"the other replica is broken", func(in *Input) { in.Facts.Donors[1].State.Diagnosis.Class = state.ClassDivergent }, "wipe-first"},
 		{"the other replica is offline", func(in *Input) { in.Facts.Donors[1].State.Observation.OfflineMode = true }, "wipe-first"},
 		{"the other replica does not answer", func(in *Input) { in.Facts.Donors[1] = DonorFacts{Node: "db3", Err: "no answer"} }, "wipe-first"},
 		{"the primary does not answer", func(in *Input) { in.Facts.Donors[0] = DonorFacts{Node: "db1", Err: "no answer"} }, "wipe-first"},
-		{"the primary is not healthy", func(in *Input) { in.Facts.Donors[0].State.Diagnosis.Class = ClassUnknown }, "wipe-first"},
+		{"the primary is not healthy", func(in *Input) { in.Facts.Donors[0].State.Diagnosis.Class = state.ClassUnknown }, "wipe-first"},
 		{"no donor was asked", func(in *Input) { in.Facts.Donors = nil }, "wipe-first donor retention"},
 		{"no room even then", func(in *Input) { in.Facts.Wipe.Bytes = 4 }, "disk-space"},
 		{"no room elsewhere", func(in *Input) { in.Facts.SpaceAt = " in /redo" }, "disk-space"},
@@ -101,20 +102,24 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 	}{
 		{"whole", func(*PeerState) {}, ""},
 		{"it lacks a table", func(s *PeerState) {
-			s.Diagnosis.Reason, s.Contents.Lacks = ReasonObjectsMissing, []string{"it does not have all that db1 has: table shop.orders"}
+			s.Diagnosis.Reason, s.Contents.Lacks = state.ObjectsMissing, []string{"it does not have all that db1 has: table shop.orders"}
 		}, "db3: it lacks tables"},
-		{"rows differ", func(s *PeerState) { s.Diagnosis.Reason = ReasonRowsDiffer }, "db3: it has rows that are not the primary's (rows-differ)"},
-		{"rows are compared", func(s *PeerState) { s.Diagnosis.Reason = ReasonRowsUnproven }, "db3: it has tables that are still being compared"},
-		{"it follows another server", func(s *PeerState) { s.Diagnosis.Reason = ReasonOtherSource }, "db3: it replicates from another server"},
+		{"rows differ", func(s *PeerState) { s.Diagnosis.Reason = state.RowsDiffer }, "db3: it has rows that are not the primary's (rows-differ)"},
+		{"rows are compared", func(s *PeerState) { s.Diagnosis.Reason = state.RowsUnproven }, "db3: it has tables that are still being compared"},
+		{"it follows another server", func(s *PeerState) { s.Diagnosis.Reason = state.OtherSource }, "db3: it replicates from another server"},
 		{"a reason of a later release", func(s *PeerState) { s.Diagnosis.Reason = "brand-new" }, "does not know (brand-new)"},
-		{"another history", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = ClassDivergent, ReasonOtherHistory }, "given up"},
-		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = ClassLagging, ReasonLag }, "db3: it is behind"},
+		{"another history", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassDivergent, state.OtherHistory }, "given up"},
+		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Behind }, "db3: it is behind"},
 		{"filtered", func(s *PeerState) {
-			s.Observation.Sources = []SourceStatus{s.Observation.Sources[0]}
+			s.Observation.Sources = []state.SourceStatus{s.Observation.Sources[0]}
 			s.Observation.Sources[0].Filters = "replicate-do-db=a"
 		}, "db3: it has replication filters"},
-		{"being rebuilt", func(s *PeerState) { s.Report.Progress = &Progress{Trigger: TriggerManual, Step: StepStage} }, "db3: it is being rebuilt"},
-		{"in a drill", func(s *PeerState) { s.Report.Progress = &Progress{Trigger: TriggerDrill, Step: StepStage} }, ""},
+		{"being rebuilt", func(s *PeerState) {
+			s.Report.Progress = &state.Progress{Trigger: state.TriggerManual, Step: state.StepStage}
+		}, "db3: it is being rebuilt"},
+		{"in a drill", func(s *PeerState) {
+			s.Report.Progress = &state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}
+		}, ""},
 	} {
 		in := wiping()
 		c.spoil(in.Facts.Donors[1].State)
@@ -143,7 +148,7 @@ func TestWipedIsRebuilt(t *testing.T) {
 		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
 		{"paused", func(in *Input) { in.Lease.Pauses = []Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"no room", func(in *Input) { in.Facts.Free = 0 }, "disk-space"},
-		{"no role", func(in *Input) { change(in.View, "db1", func(n *NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
+		{"no role", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
 		{"no donor", func(in *Input) { in.Facts.Donors = nil }, "donor retention"},
 	} {
 		in := broken()

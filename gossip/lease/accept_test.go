@@ -3,7 +3,7 @@ package lease
 import (
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestAccept: the last decision is kept, also through a snapshot, and nothing
@@ -23,6 +23,6 @@ func TestAccept(t *testing.T) {
 	}
 	s.Accepted = nil
 	w.s = s
-	a := w.drill("db2", "d", watchdog.TriggerDrill)
+	a := w.drill("db2", "d", state.TriggerDrill)
 	w.want(codeOK, a)
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // drift is the bound that is assumed on how far two nodes' clocks run apart
@@ -46,7 +47,7 @@ const tickEvery = watchdog.MaxSkew / 2
 
 // advance takes the time of a command. Where the leader's clock has stepped, what runs
 // out by time steps with it, so that as much of it is left as before.
-func (s *state) advance(c command) {
+func (s *ledger) advance(c command) {
 	switch {
 	case c.Skew == nil || s.Edition < knowsSkew:
 	case s.Skew == nil || c.Anew: // by the rules before, the largest time stayed, also a wrong one
@@ -62,7 +63,7 @@ func (s *state) advance(c command) {
 
 // shift moves the state to a clock that is step ahead of its own and says now, both in
 // milliseconds. It writes to nothing that a copy of the state shares.
-func (s *state) shift(step, now int64) {
+func (s *ledger) shift(step, now int64) {
 	if step == 0 {
 		return
 	}
@@ -76,7 +77,7 @@ func (s *state) shift(step, now int64) {
 }
 
 // retime changes the times from which budgets and cooldowns count.
-func (s *state) retime(to func(at int64) int64) {
+func (s *ledger) retime(to func(at int64) int64) {
 	s.Charges, s.Nodes = slices.Clone(s.Charges), maps.Clone(s.Nodes)
 	for i, c := range s.Charges {
 		s.Charges[i].At = to(c.At)
@@ -91,7 +92,7 @@ func (s *state) retime(to func(at int64) int64) {
 
 // redate moves the records that lie in the future: donors and drills are left alone for a
 // while after them. The others say when something was, and stay.
-func (s *state) redate(step, now int64) {
+func (s *ledger) redate(step, now int64) {
 	s.History = slices.Clone(s.History)
 	for i, r := range s.History {
 		if max(r.Started.UnixMilli(), r.Ended.UnixMilli()) > now {
@@ -100,15 +101,15 @@ func (s *state) redate(step, now int64) {
 	}
 }
 
-func shifted(at watchdog.Stamp, step int64) watchdog.Stamp {
+func shifted(at state.Stamp, step int64) state.Stamp {
 	if at.IsZero() {
 		return at
 	}
-	return watchdog.StampOf(time.UnixMilli(at.UnixMilli() + step))
+	return state.StampOf(time.UnixMilli(at.UnixMilli() + step))
 }
 
 // timed says that a pause, a budget or a cooldown may still have to run out.
-func (s *state) timed() bool {
+func (s *ledger) timed() bool {
 	last := int64(0)
 	for _, c := range s.Charges {
 		last = max(last, c.At)
@@ -198,4 +199,4 @@ func (n *Node) tellTime(ctx context.Context, inst *instance) {
 }
 
 // tick does nothing that not every command does.
-func (*state) tick(uint64, command) answer { return answer{Code: codeOK} }
+func (*ledger) tick(uint64, command) answer { return answer{Code: codeOK} }

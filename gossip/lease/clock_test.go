@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const day = 24 * time.Hour
@@ -77,7 +78,7 @@ func (g clocks) pause(at, node, reason string, d time.Duration) {
 	g.t.Helper()
 	p := watchdog.Pause{By: "root", Reason: reason, Node: node}
 	if d != 0 {
-		p.Until = watchdog.StampOf(g.now(at).Add(d))
+		p.Until = state.StampOf(g.now(at).Add(d))
 	}
 	if err := g.node(at).Pause(g.t.Context(), p); err != nil {
 		g.t.Fatal(err)

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // near says that a stamp is at most so far from a time.
-func near(s watchdog.Stamp, at time.Time, d time.Duration) bool {
+func near(s state.Stamp, at time.Time, d time.Duration) bool {
 	return !s.IsZero() && s.Sub(at).Abs() <= d
 }
 

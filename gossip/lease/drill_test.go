@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func (w *world) drill(node, id string, trigger string) answer {
@@ -19,7 +20,7 @@ func (w *world) drill(node, id string, trigger string) answer {
 // whatever outcome charge no budget, begin no cooldown and open no breaker; and
 // they are granted whatever the budgets say.
 func TestDrillsCostNothing(t *testing.T) {
-	for _, trigger := range []string{watchdog.TriggerDrill, watchdog.TriggerBackup} {
+	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
 		w := newWorld(t)
 		for i, outcome := range []watchdog.Result{watchdog.Failed, watchdog.Failed, watchdog.Failed, watchdog.Failed, watchdog.RolledBack, watchdog.Cancelled, watchdog.Healed} {
 			a := w.drill("db2", fmt.Sprint("d", i), trigger)
@@ -32,7 +33,7 @@ func TestDrillsCostNothing(t *testing.T) {
 		if w.s.Breaker.Open || len(w.s.Charges) != 0 || w.s.Nodes["db2"] != (watchdog.NodeAttempts{}) {
 			t.Fatalf("%s: breaker %+v, charges %+v, node %+v", trigger, w.s.Breaker, w.s.Charges, w.s.Nodes["db2"])
 		}
-		w.want(codeOK, w.drill("db2", "r", watchdog.TriggerAuto)) // within a budget of one, without cooldown
+		w.want(codeOK, w.drill("db2", "r", state.TriggerAuto)) // within a budget of one, without cooldown
 	}
 }
 
@@ -44,7 +45,7 @@ func TestDrillAfterFailures(t *testing.T) {
 		w.rebuild("db2", fmt.Sprint("r", i), false, watchdog.Record{Outcome: watchdog.Failed})
 	}
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
-	a := w.drill("db2", "d", watchdog.TriggerDrill)
+	a := w.drill("db2", "d", state.TriggerDrill)
 	w.want(codeOK, a)
 	w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.Failed}))
 	if w.s.Breaker.Open {
@@ -56,7 +57,7 @@ func TestDrillAfterFailures(t *testing.T) {
 // under it.
 func TestDrillNeverEntersCritical(t *testing.T) {
 	w := newWorld(t)
-	a := w.drill("db2", "d", watchdog.TriggerDrill)
+	a := w.drill("db2", "d", state.TriggerDrill)
 	w.want(codeOK, a)
 	w.want(codeStale, w.do(command{Op: opEnter, Node: "db2", Token: a.Lease.Token}))
 	if w.s.Lease.Phase != watchdog.PhaseCopying {
@@ -65,8 +66,8 @@ func TestDrillNeverEntersCritical(t *testing.T) {
 	w.wantGuard("lease", w.acquire("db3", request("r")))
 	w.do(command{Op: opPause, Pause: &watchdog.Pause{By: "ann", Reason: "x"}})
 	w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.Passed}))
-	if got := w.s.History[0]; got.Outcome != watchdog.Passed || got.Trigger != watchdog.TriggerDrill {
+	if got := w.s.History[0]; got.Outcome != watchdog.Passed || got.Trigger != state.TriggerDrill {
 		t.Errorf("the record is %+v", got)
 	}
-	w.wantGuard("paused", w.drill("db2", "e", watchdog.TriggerDrill))
+	w.wantGuard("paused", w.drill("db2", "e", state.TriggerDrill))
 }

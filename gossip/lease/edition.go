@@ -34,7 +34,7 @@ const (
 
 // amended changes the rules by which the machine goes, never back, and begins to change
 // the gossip key where that had to wait.
-func (s *state) amended(_ uint64, c command) answer {
+func (s *ledger) amended(_ uint64, c command) answer {
 	if c.Edition >= knowsRemovals {
 		s.Removed = merged(s.Removed, c.Removed) // copies may have been of an older release
 		for i, r := range s.Removed {

@@ -13,12 +13,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // world drives a state by commands, with a wall clock of its own.
 type world struct {
 	t     *testing.T
-	s     *state
+	s     *ledger
 	index uint64
 	now   time.Time
 	req   int
@@ -43,7 +44,7 @@ func (w *world) do(c command) answer {
 func request(id string) *watchdog.Request {
 	return &watchdog.Request{
 		ID: id, Donor: "db1", Trigger: "auto", Method: "clone",
-		Cause:  watchdog.Cause{Class: watchdog.ClassDivergent, Reason: "row-missing"},
+		Cause:  state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
 		Budget: watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100},
 	}
 }
@@ -235,7 +236,7 @@ func TestUnknownCommandsAreAnswered(t *testing.T) {
 
 func TestSnapshotRoundTrip(t *testing.T) {
 	w := newWorld(t)
-	w.rebuild("db2", "1", true, watchdog.Record{Outcome: watchdog.RolledBack, Steps: []watchdog.StepTime{{Name: watchdog.StepStage, Seconds: 1}}})
+	w.rebuild("db2", "1", true, watchdog.Record{Outcome: watchdog.RolledBack, Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 1}}})
 	w.pause("db3", time.Hour)
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
 	w.grant("db2", "2")
@@ -286,7 +287,7 @@ func TestRepairsOfRowsPushNothingOut(t *testing.T) {
 	w := newWorld(t)
 	w.rebuild("db2", "copy", true, watchdog.Record{Outcome: watchdog.Failed})
 	for i := range 200 {
-		w.s.History = slices.Insert(w.s.History, 0, watchdog.Record{ID: fmt.Sprint(i), Trigger: watchdog.TriggerScan})
+		w.s.History = slices.Insert(w.s.History, 0, watchdog.Record{ID: fmt.Sprint(i), Trigger: state.TriggerScan})
 		w.s.forget()
 	}
 	if n := len(w.s.History); n != maxScans+1 || w.s.History[n-1].ID != "copy" || w.s.History[0].ID != "199" {
@@ -301,7 +302,7 @@ func TestRepairsOfRowsCostNothing(t *testing.T) {
 	w.rebuild("db2", "copy", true, watchdog.Record{Outcome: watchdog.Healed})
 	before, _ := json.Marshal(w.s.Attempts)
 	for i, outcome := range []watchdog.Result{watchdog.Passed, watchdog.Cancelled} {
-		req := &watchdog.Request{ID: fmt.Sprint(i), Donor: "db1", Trigger: watchdog.TriggerScan, Budget: watchdog.Budget{NodePerDay: 1 << 30, ClusterPerHour: 1 << 30}}
+		req := &watchdog.Request{ID: fmt.Sprint(i), Donor: "db1", Trigger: state.TriggerScan, Budget: watchdog.Budget{NodePerDay: 1 << 30, ClusterPerHour: 1 << 30}}
 		a := w.acquire("db2", req)
 		w.want(codeOK, a)
 		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: outcome, Untouched: true}))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // failuresInRow of one node open the breaker.
@@ -14,7 +15,7 @@ const failuresInRow = 3
 // acquire grants the lease, or says which guard refuses it. A repeat by the
 // rebuild's id returns the same grant, renewed: its asker counts its deadline
 // anew.
-func (s *state) acquire(index uint64, c command) answer {
+func (s *ledger) acquire(index uint64, c command) answer {
 	req := c.Request
 	if req == nil || req.ID == "" || c.Node == "" || c.TTL <= 0 {
 		return invalid("incomplete acquire")
@@ -37,7 +38,7 @@ func (s *state) acquire(index uint64, c command) answer {
 }
 
 // refusal is the first guard that says no, nil where none does.
-func (s *state) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
+func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 	no := func(guard, format string, args ...any) *watchdog.Refusal {
 		return &watchdog.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 	}
@@ -52,16 +53,16 @@ func (s *state) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
 	case slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && !again(r, node) }):
 		return no("lease", "rebuild %s has already ended", req.ID)
-	case (req.Donor == "" || req.Donor == node) && req.Trigger != watchdog.TriggerRollback:
+	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
 		return no("donor", "the donor must be another node")
 	}
 	if p := s.pauseOf(node); p != nil {
 		return no("paused", "by %s: %s", p.By, p.Reason)
 	}
-	if req.Trigger == watchdog.TriggerRollback {
+	if req.Trigger == state.TriggerRollback {
 		return nil // it copies nothing, and only an operator asks for it
 	}
-	drill := watchdog.Drill(req.Trigger)
+	drill := state.Drill(req.Trigger)
 	if !over("breaker") {
 		if !drill && s.sameAgain(node, req.Cause) {
 			with := req.Cause.Words()
@@ -93,7 +94,7 @@ func again(r watchdog.Record, node string) bool {
 }
 
 // pauseOf is the pause in force for the node.
-func (s *state) pauseOf(node string) *watchdog.Pause {
+func (s *ledger) pauseOf(node string) *watchdog.Pause {
 	for i, p := range s.Pauses {
 		if (p.Node == "" || p.Node == node) && (p.Until.IsZero() || p.Until.UnixMilli() > s.Clock) {
 			return &s.Pauses[i]
@@ -104,13 +105,13 @@ func (s *state) pauseOf(node string) *watchdog.Pause {
 
 // sameAgain says that the node's last rebuild healed the very error, at the
 // very transaction, that it has again.
-func (s *state) sameAgain(node string, cause watchdog.Cause) bool {
+func (s *ledger) sameAgain(node string, cause state.Cause) bool {
 	healed := s.Nodes[node].Healed
 	return cause.GTID != "" && healed != nil && healed.Same(cause)
 }
 
 // open opens the breaker; the first reason stays.
-func (s *state) open(reason string) {
+func (s *ledger) open(reason string) {
 	if s.Breaker.Open {
 		return
 	}
@@ -118,10 +119,10 @@ func (s *state) open(reason string) {
 }
 
 // joins says that an empty server is to become a replica.
-func (s *state) joins(req *watchdog.Request) bool { return req.Joins && s.Edition >= knowsConfig }
+func (s *ledger) joins(req *watchdog.Request) bool { return req.Joins && s.Edition >= knowsConfig }
 
 // begin charges the budgets, where it is an attempt at healing, and starts the record.
-func (s *state) begin(node string, req *watchdog.Request) {
+func (s *ledger) begin(node string, req *watchdog.Request) {
 	rec := watchdog.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: s.joins(req),
 		Donor: req.Donor, Method: req.Method, Token: s.Lease.Token, Started: s.Lease.Since}
 	s.Charge(watchdog.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
@@ -137,13 +138,13 @@ func (s *state) begin(node string, req *watchdog.Request) {
 
 // forget drops the oldest records. Repairs of rows may be many, and push no rebuild out: what
 // became of those is asked for later.
-func (s *state) forget() {
+func (s *ledger) forget() {
 	scans := 0
 	s.History = slices.DeleteFunc(s.History, func(r watchdog.Record) bool {
-		if r.Trigger == watchdog.TriggerScan {
+		if r.Trigger == state.TriggerScan {
 			scans++
 		}
-		return r.Trigger == watchdog.TriggerScan && scans > maxScans
+		return r.Trigger == state.TriggerScan && scans > maxScans
 	})
 	if len(s.History) > maxHistory {
 		s.History = slices.Delete(s.History, maxHistory, len(s.History))
@@ -152,7 +153,7 @@ func (s *state) forget() {
 
 // end closes the lease in force with what its holder, or the machine, says of
 // it.
-func (s *state) end(rec watchdog.Record) {
+func (s *ledger) end(rec watchdog.Record) {
 	g := s.Lease
 	s.Lease = nil
 	rec = s.amend(g.Token, rec)
@@ -163,7 +164,7 @@ func (s *state) end(rec watchdog.Record) {
 
 // amend completes rec by what the grant fixed, and puts it in the place of
 // the record that the grant began.
-func (s *state) amend(token uint64, rec watchdog.Record) watchdog.Record {
+func (s *ledger) amend(token uint64, rec watchdog.Record) watchdog.Record {
 	i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.Token == token })
 	if i < 0 {
 		return rec

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -30,7 +31,7 @@ func (n *Node) Acquire(ctx context.Context, req watchdog.Request) (watchdog.Leas
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
 	}
-	if (req.Donor == "" || req.Donor == n.opts.Name) && req.Trigger != watchdog.TriggerRollback {
+	if (req.Donor == "" || req.Donor == n.opts.Name) && req.Trigger != state.TriggerRollback {
 		return nil, &watchdog.Refusal{Guard: "donor", Reason: "the donor must be another node"}
 	}
 	if h := n.holding(req.ID); h != nil && h.usable() {
@@ -199,7 +200,7 @@ func (n *Node) State() watchdog.LeaseState {
 		last, heard := n.last, n.heard
 		n.mu.Unlock()
 		v := last.view(n.opts.wall())
-		v.Heard = watchdog.StampOf(heard)
+		v.Heard = state.StampOf(heard)
 		return v
 	}
 	v := inst.machine.view(n.opts.wall())
@@ -211,12 +212,12 @@ func (n *Node) State() watchdog.LeaseState {
 	v.IsLeader = inst.raft.State() == raft.Leader
 	v.Quorum = leader != "" && (!v.IsLeader || inst.leads.Load() == inst.raft.CurrentTerm())
 	if v.Quorum {
-		v.Lapsed = watchdog.Stamp{} // what the leader has not ended is in force
+		v.Lapsed = state.Stamp{} // what the leader has not ended is in force
 	}
-	v.Heard = watchdog.StampOf(inst.heard())
+	v.Heard = state.StampOf(inst.heard())
 	v.Applied = inst.raft.AppliedIndex()
 	if o := inst.outcast.Load(); o != nil { // its leader, or itself, leads nobody that counts
-		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = o.why, watchdog.StampOf(o.since), "", false, false
+		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = o.why, state.StampOf(o.since), "", false, false
 	}
 	// Until a leader is heard this copy of the log may merely not have been read so far.
 	if v.Quorum {
@@ -290,7 +291,7 @@ func (n *Node) operate(ctx context.Context, action string, c command) error {
 	defer cancel()
 	if rules := needs[c.Op]; rules > 0 {
 		if who := n.awaits(rules); len(who) > 0 && c.Op != opRemove { // which is how one ends the waiting
-			return fmt.Errorf("%s: not yet: %s", action, watchdog.AwaitedText(who))
+			return fmt.Errorf("%s: not yet: %s", action, state.AwaitedText(who))
 		}
 		if err := n.letNewerLead(ctx, rules); err != nil {
 			return fmt.Errorf("%s: %w", action, err)

@@ -89,7 +89,7 @@ func (n *Node) finishFounding(ctx context.Context, inst *instance) error {
 
 // lose is remove for a node that was lost with a majority. That may have granted leases
 // which this copy never saw: none is granted until they have expired.
-func (s *state) lose(index uint64, c command) answer {
+func (s *ledger) lose(index uint64, c command) answer {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // machine drives the state by raft's log. Besides the state it keeps what is
@@ -20,7 +21,7 @@ import (
 // clock, and the configuration's index.
 type machine struct {
 	mu          sync.Mutex
-	state       *state
+	state       *ledger
 	key         renewal
 	heardAt     time.Time
 	clockAt     time.Time // when the state's Clock was last set here
@@ -218,7 +219,7 @@ func (m *machine) view(now time.Time) watchdog.LeaseState {
 		v.Lease = new(s.Lease.Holding)
 		span := expirySpan(s.Lease.TTL)
 		if s.Lease.Phase == watchdog.PhaseCopying && time.Since(m.heardAt) > span {
-			v.Lapsed = watchdog.StampOf(m.heardAt.Add(span))
+			v.Lapsed = state.StampOf(m.heardAt.Add(span))
 		}
 	}
 	for _, p := range s.Pauses {

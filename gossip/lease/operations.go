@@ -7,17 +7,18 @@ import (
 	"slices"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // operations are what a command can ask for; index is its place in the raft log.
-var operations = map[op]func(s *state, index uint64, c command) answer{
-	opInit: (*state).init, opAcquire: (*state).acquire, opRenew: (*state).renew, opEnter: (*state).enter,
-	opRelease: (*state).release, opAdopt: (*state).adopt, opExpire: (*state).expire, opOverdue: (*state).overdue,
-	opPause: (*state).pause, opResume: (*state).resume, opAck: (*state).ack, opAccept: (*state).accept, opAmend: (*state).amended, opRemove: (*state).remove,
-	opPrimary: (*state).appoint, opLose: (*state).lose, opConfigure: (*state).configure, opTick: (*state).tick,
+var operations = map[op]func(s *ledger, index uint64, c command) answer{
+	opInit: (*ledger).init, opAcquire: (*ledger).acquire, opRenew: (*ledger).renew, opEnter: (*ledger).enter,
+	opRelease: (*ledger).release, opAdopt: (*ledger).adopt, opExpire: (*ledger).expire, opOverdue: (*ledger).overdue,
+	opPause: (*ledger).pause, opResume: (*ledger).resume, opAck: (*ledger).ack, opAccept: (*ledger).accept, opAmend: (*ledger).amended, opRemove: (*ledger).remove,
+	opPrimary: (*ledger).appoint, opLose: (*ledger).lose, opConfigure: (*ledger).configure, opTick: (*ledger).tick,
 }
 
-func (s *state) renew(index uint64, c command) answer {
+func (s *ledger) renew(index uint64, c command) answer {
 	if !s.holds(c) {
 		return answer{Code: codeStale}
 	}
@@ -25,8 +26,8 @@ func (s *state) renew(index uint64, c command) answer {
 	return s.granted()
 }
 
-func (s *state) enter(index uint64, c command) answer {
-	if !s.holds(c) || watchdog.Drill(s.Lease.Trigger) { // a drill never gets that far
+func (s *ledger) enter(index uint64, c command) answer {
+	if !s.holds(c) || state.Drill(s.Lease.Trigger) { // a drill never gets that far
 		return answer{Code: codeStale}
 	}
 	if s.Lease.Phase != watchdog.PhaseCritical {
@@ -38,7 +39,7 @@ func (s *state) enter(index uint64, c command) answer {
 // release ends the lease with its record. A late release, of a lease that
 // expired or that an ack ended, completes the record that was made of it,
 // and changes nothing else.
-func (s *state) release(_ uint64, c command) answer {
+func (s *ledger) release(_ uint64, c command) answer {
 	if c.Record == nil {
 		return invalid("release without a record")
 	}
@@ -53,14 +54,14 @@ func (s *state) release(_ uint64, c command) answer {
 	}
 	s.end(*c.Record)
 	rec := c.Record
-	if watchdog.Drill(trigger) {
+	if state.Drill(trigger) {
 		return answer{Code: codeOK}
 	}
 	switch {
-	case trigger == watchdog.TriggerRollback && rec.Outcome == watchdog.RolledBack:
+	case trigger == state.TriggerRollback && rec.Outcome == watchdog.RolledBack:
 		// Else the next rebuild would undo the rollback at once.
 		s.open(fmt.Sprintf("%s was rolled back by an operator: %s", node, cut(rec.Error)))
-	case trigger == watchdog.TriggerRollback && rec.Outcome == watchdog.Failed && critical:
+	case trigger == state.TriggerRollback && rec.Outcome == watchdog.Failed && critical:
 		s.open(fmt.Sprintf("the rollback of %s failed: %s", node, cut(rec.Error)))
 	case rec.Outcome == watchdog.RolledBack:
 		s.open(fmt.Sprintf("the rebuild of %s was rolled back: %s", node, cut(rec.Error)))
@@ -73,7 +74,7 @@ func (s *state) release(_ uint64, c command) answer {
 
 // complete has the holder of a lease that ended without it tell how its rebuild
 // went.
-func (s *state) complete(c command) {
+func (s *ledger) complete(c command) {
 	unheard := func(r watchdog.Record) bool {
 		return r.Token == c.Token && r.Node == c.Node && len(r.Steps) == 0 &&
 			(r.Outcome == watchdog.Failed || r.Outcome == watchdog.Cancelled && r.Error == lost)
@@ -90,14 +91,14 @@ func (s *state) complete(c command) {
 	}
 }
 
-func (s *state) openAfterFailures(node string) {
+func (s *ledger) openAfterFailures(node string) {
 	if n := s.Nodes[node].Fails; n >= failuresInRow && s.lastFailed(node) {
 		s.open(fmt.Sprintf("%d rebuilds of %s failed in a row", n, node))
 	}
 }
 
 // lastFailed says that the newest ended record of the node is a failure.
-func (s *state) lastFailed(node string) bool {
+func (s *ledger) lastFailed(node string) bool {
 	for _, r := range s.History {
 		if r.Node == node && r.Outcome != "" && r.Attempt() {
 			return r.Outcome == watchdog.Failed || r.Outcome == watchdog.RolledBack
@@ -108,7 +109,7 @@ func (s *state) lastFailed(node string) bool {
 
 // adopt is asked by a sidecar of an earlier release that starts and finds a rebuild in its
 // journal: it takes up a critical lease, and releases one that was still copying.
-func (s *state) adopt(index uint64, c command) answer {
+func (s *ledger) adopt(index uint64, c command) answer {
 	if !s.holds(c) || s.Lease.ID != c.ID {
 		return answer{Code: codeStale}
 	}
@@ -129,7 +130,7 @@ const (
 
 // expire ends a lease that was not renewed since the leader saw Renewed; without a token,
 // those that were granted before the group was formed anew.
-func (s *state) expire(_ uint64, c command) answer {
+func (s *ledger) expire(_ uint64, c command) answer {
 	g := s.Lease
 	if c.Token == 0 && s.Founded != 0 && s.Founded == c.Renewed {
 		s.Founded = 0
@@ -143,7 +144,7 @@ func (s *state) expire(_ uint64, c command) answer {
 		rec = watchdog.Record{Outcome: watchdog.Cancelled, Error: lost}
 	}
 	s.end(rec)
-	if !watchdog.Drill(g.Trigger) {
+	if !state.Drill(g.Trigger) {
 		s.openAfterFailures(g.Holder)
 	}
 	return answer{Code: codeOK}
@@ -151,7 +152,7 @@ func (s *state) expire(_ uint64, c command) answer {
 
 // overdue opens the breaker over a lease that is critical for too long. The
 // lease stays until an operator has looked at the node.
-func (s *state) overdue(_ uint64, c command) answer {
+func (s *ledger) overdue(_ uint64, c command) answer {
 	g := s.Lease
 	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != watchdog.PhaseCritical {
 		return answer{Code: codeStale}
@@ -165,7 +166,7 @@ func overdue(g *grant) string {
 	return fmt.Sprintf("%s has not left its critical phase: rebuild %s", g.Holder, g.ID)
 }
 
-func (s *state) pause(_ uint64, c command) answer {
+func (s *ledger) pause(_ uint64, c command) answer {
 	if c.Pause == nil {
 		return invalid("pause without its text")
 	}
@@ -202,7 +203,7 @@ func longestFirst(a, b watchdog.Pause) int {
 	return cmp.Compare(end(b), end(a))
 }
 
-func (s *state) resume(_ uint64, c command) answer {
+func (s *ledger) resume(_ uint64, c command) answer {
 	s.Pauses = slices.DeleteFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Node == cut(c.ID) })
 	return answer{Code: codeOK}
 }
@@ -210,7 +211,7 @@ func (s *state) resume(_ uint64, c command) answer {
 // ack closes the breaker, forgets which errors came back, and ends a critical
 // lease that is overdue. One that is not overdue may have a living holder
 // between stop and verify: it stays.
-func (s *state) ack(_ uint64, c command) answer {
+func (s *ledger) ack(_ uint64, c command) answer {
 	s.Breaker = watchdog.Breaker{}
 	for name, l := range s.Nodes {
 		l.Healed = nil
@@ -223,7 +224,7 @@ func (s *state) ack(_ uint64, c command) answer {
 }
 
 // accept keeps the operator's decision whose data count.
-func (s *state) accept(_ uint64, c command) answer {
+func (s *ledger) accept(_ uint64, c command) answer {
 	if c.ID == "" {
 		return invalid("accept without a node")
 	}

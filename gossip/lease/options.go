@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Member is one node as gossip knows it: a hint, never authority.
@@ -50,7 +50,7 @@ type Options struct {
 
 	// NextPrimary is asked by the leader, over and over, with the names of all members:
 	// the server that takes the recorded primary's place, nil for no change; may be nil.
-	NextPrimary func(members []string) *watchdog.PrimaryRecord
+	NextPrimary func(members []string) *state.PrimaryRecord
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/healing/retry"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 )
 
 // Primary is the server that the group holds for the primary, as far as this node knows.
-func (n *Node) Primary() *watchdog.PrimaryRecord {
+func (n *Node) Primary() *state.PrimaryRecord {
 	p := n.primary.Load()
 	if p == nil {
 		return nil
@@ -102,7 +102,7 @@ func (n *Node) movePrimary(ctx context.Context, inst *instance) {
 }
 
 // Appoint implements watchdog.Leases.
-func (n *Node) Appoint(ctx context.Context, p watchdog.PrimaryRecord, beside []string) error {
+func (n *Node) Appoint(ctx context.Context, p state.PrimaryRecord, beside []string) error {
 	if p.By == "" {
 		return errors.New("appoint a primary: nobody says so")
 	}

@@ -3,7 +3,7 @@ package lease
 import (
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // maxFormer bounds how many servers are remembered that once were the primary.
@@ -11,7 +11,7 @@ const maxFormer = 32
 
 // primacy is the group's record of its primary.
 type primacy struct {
-	watchdog.PrimaryRecord
+	state.PrimaryRecord
 	Former []string `json:"former,omitempty"` // ids of the servers that were it before, the last one last
 	// Index is its place in the log, by which records are told apart and ordered.
 	Index uint64 `json:"index"`
@@ -27,7 +27,7 @@ func (p *primacy) place() uint64 {
 
 // appoint records another primary. What a leader found by itself counts only after the
 // record that it saw: it may have been deposed meanwhile. An operator's word always counts.
-func (s *state) appoint(index uint64, c command) answer {
+func (s *ledger) appoint(index uint64, c command) answer {
 	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
 		return invalid("no server that is the primary")
 	}

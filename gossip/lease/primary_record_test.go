@@ -13,13 +13,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // found is the command of a leader that saw the record was, and that another node is the
 // primary now.
 func found(node string, was uint64) command {
-	return command{Op: opPrimary, Was: was, Primary: &primacy{PrimaryRecord: watchdog.PrimaryRecord{Node: node, Server: "id-" + node}}}
+	return command{Op: opPrimary, Was: was, Primary: &primacy{PrimaryRecord: state.PrimaryRecord{Node: node, Server: "id-" + node}}}
 }
 
 // TestRecordOfThePrimary: it follows on the record that its proposer saw, or on an
@@ -37,7 +37,7 @@ func TestRecordOfThePrimary(t *testing.T) {
 	w.want(codeStale, w.do(found("db3", 0))) // of a leader that was deposed before the first record
 	w.want(codeOK, w.do(found("db2", first)))
 	w.want(codeStale, w.do(found("db3", first)))
-	w.want(codeInvalid, w.do(command{Op: opPrimary, Primary: &primacy{PrimaryRecord: watchdog.PrimaryRecord{Node: "db3"}}}))
+	w.want(codeInvalid, w.do(command{Op: opPrimary, Primary: &primacy{PrimaryRecord: state.PrimaryRecord{Node: "db3"}}}))
 	if p := w.s.Primary; p.Node != "db2" || !p.Since.Equal(w.now) || !slices.Equal(p.Former, []string{"id-db1"}) {
 		t.Errorf("record %+v", p)
 	}
@@ -124,12 +124,12 @@ func (p *promoting) in(g *group) {
 			if before != nil {
 				before(o)
 			}
-			o.NextPrimary = func([]string) *watchdog.PrimaryRecord {
+			o.NextPrimary = func([]string) *state.PrimaryRecord {
 				next := p.now.Load()
 				if was := g.node(name); next == nil || was == nil || was.Primary() != nil && was.Primary().Node == *next {
 					return nil
 				}
-				return &watchdog.PrimaryRecord{Node: *next, Server: "id-" + *next}
+				return &state.PrimaryRecord{Node: *next, Server: "id-" + *next}
 			}
 		}
 	}
@@ -212,7 +212,7 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		if !awaited() || g.node("db1").Primary() != nil {
 			t.Errorf("awaited %v, primary %v", g.node("db2").State().Awaited, g.node("db1").Primary())
 		}
-		err := g.node("db1").Appoint(t.Context(), watchdog.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
+		err := g.node("db1").Appoint(t.Context(), state.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
 		if err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("appointed: %v", err)
 		}
@@ -255,7 +255,7 @@ func TestAppointAndConfirm(t *testing.T) {
 		g.agreed(edition)
 		lead := g.leader()
 		by := g.other(lead)
-		if err := g.node(by).Appoint(t.Context(), watchdog.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
+		if err := g.node(by).Appoint(t.Context(), state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := g.node(g.other(lead, by)).Confirm(t.Context()); err != nil {
@@ -332,7 +332,7 @@ func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 		next := g.other(old)
 		appoint := func(node, by string) {
 			t.Helper()
-			if err := g.node(by).Appoint(t.Context(), watchdog.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
+			if err := g.node(by).Appoint(t.Context(), state.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"resilver/config"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestMachineInvariants drives the machine by random commands and repeats, and
@@ -55,7 +56,7 @@ func TestMachineInvariants(t *testing.T) {
 	})
 }
 
-func checkStep(t *rapid.T, s *state, c command, a answer, held bool, before grant, last uint64) {
+func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before grant, last uint64) {
 	if s.LastToken < last {
 		t.Fatalf("token went from %d to %d", last, s.LastToken)
 	}
@@ -90,7 +91,7 @@ func checkStep(t *rapid.T, s *state, c command, a answer, held bool, before gran
 }
 
 // drawCommand prefers commands that fit the present lease.
-func drawCommand(t *rapid.T, s *state, i int, budget watchdog.Budget) command {
+func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
 	nodes := []string{"db1", "db2", "db3"}
 	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnter, opRelease, opRelease,
 		opAdopt, opExpire, opOverdue, opPause, opResume, opAck, opAccept, opAmend, "nonsense"}
@@ -119,7 +120,7 @@ func drawCommand(t *rapid.T, s *state, i int, budget watchdog.Budget) command {
 	case opAmend:
 		c.Edition = edition
 	case opPause:
-		c.Pause = &watchdog.Pause{By: "x", Until: watchdog.StampOf(time.UnixMilli(s.Clock + 60_000))}
+		c.Pause = &watchdog.Pause{By: "x", Until: state.StampOf(time.UnixMilli(s.Clock + 60_000))}
 	}
 	return c
 }
@@ -147,7 +148,7 @@ func TestGuardsAndMachineAgree(t *testing.T) {
 				if r := s.refusal(node, &watchdog.Request{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
 					machine = r.Guard
 				}
-				d := watchdog.Decide(watchdog.Input{View: watchdog.View{Self: node}, Lease: m.view(now), Policy: watchdog.Policy{Policy: config.Policy{
+				d := watchdog.Decide(watchdog.Input{View: state.View{Self: node}, Lease: m.view(now), Policy: watchdog.Policy{Policy: config.Policy{
 					Budget: config.Budget{NodePerDay: budget.NodePerDay, ClusterPerHour: budget.ClusterPerHour}, Cooldown: budget.Cooldown}}}, now)
 				for _, g := range watchdog.Failing(d.Guards) {
 					if guard == "" && slices.Contains([]string{"budget-node", "budget-cluster", "cooldown"}, g.ID) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestRefusals(t *testing.T) {
@@ -75,7 +76,7 @@ func TestRefusals(t *testing.T) {
 func (w *world) pause(node string, d time.Duration) {
 	p := &watchdog.Pause{By: "ann", Reason: "work", Node: node}
 	if d != 0 {
-		p.Until = watchdog.StampOf(w.now.Add(d))
+		p.Until = state.StampOf(w.now.Add(d))
 	}
 	w.want(codeOK, w.do(command{Op: opPause, Pause: p}))
 }

@@ -12,6 +12,7 @@ import (
 
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -60,7 +61,7 @@ func latest(known []removal, few int) []removal {
 
 // remove takes a node's name off the group; the leader takes its raft server off.
 // Copies of the release before do without this.
-func (s *state) remove(index uint64, c command) answer {
+func (s *ledger) remove(index uint64, c command) answer {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}
@@ -73,11 +74,11 @@ func (s *state) remove(index uint64, c command) answer {
 }
 
 // takeOff notes the removal.
-func (s *state) takeOff(index uint64, c command) {
+func (s *ledger) takeOff(index uint64, c command) {
 	r := c.Removed[0]
 	// By the leader's clock as it is now: by the rules before knowsSkew s.Clock never goes
 	// back, and certificates would not count until that time where a clock was once ahead.
-	r.Node, r.By, r.Address, r.At = cut(r.Node), cut(r.By), cut(r.Address), watchdog.StampOf(time.UnixMilli(c.At))
+	r.Node, r.By, r.Address, r.At = cut(r.Node), cut(r.By), cut(r.Address), state.StampOf(time.UnixMilli(c.At))
 	r.Index, r.KeyFrom = index, 0
 	s.Removed = merged(s.Removed, []removal{r})
 }
@@ -144,7 +145,7 @@ func (n *Node) Refuse(node string, issued time.Time) error {
 	for _, r := range latest(n.removed.all(), 0) {
 		if r.Node == node && issued.Before(r.At.Truncate(time.Second)) {
 			return fmt.Errorf("%s %w at %s, by %s, and its certificate is from before, %s by the clock where it was made: `resilver setup --cluster %s --add %s=ADDRESS` makes a new one",
-				node, watchdog.ErrRemoved, r.At, r.By, watchdog.StampOf(issued), n.opts.Cluster, node)
+				node, watchdog.ErrRemoved, r.At, r.By, state.StampOf(issued), n.opts.Cluster, node)
 		}
 	}
 	return nil

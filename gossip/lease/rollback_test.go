@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func (w *world) rollback(node, id string) answer {
-	return w.acquire(node, &watchdog.Request{ID: id, Trigger: watchdog.TriggerRollback, By: "ann",
+	return w.acquire(node, &watchdog.Request{ID: id, Trigger: state.TriggerRollback, By: "ann",
 		Budget: watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}})
 }
 
@@ -18,8 +19,8 @@ func (w *world) rollback(node, id string) answer {
 // ack, and then the fault that is back may be healed again.
 func TestRollbackLease(t *testing.T) {
 	w := newWorld(t)
-	w.wantGuard("donor", w.acquire("db2", &watchdog.Request{ID: "none", Trigger: watchdog.TriggerManual}))
-	cause := watchdog.Cause{Class: watchdog.ClassDivergent, Reason: "row-missing", GTID: "u:7"}
+	w.wantGuard("donor", w.acquire("db2", &watchdog.Request{ID: "none", Trigger: state.TriggerManual}))
+	cause := state.Cause{Class: state.ClassDivergent, Reason: "row-missing", GTID: "u:7"}
 	req := request("r")
 	req.Cause = cause
 	a := w.acquire("db2", req)
@@ -37,7 +38,7 @@ func TestRollbackLease(t *testing.T) {
 		w.wantGuard("lease", w.acquire("db3", request("other")))
 		w.want(codeOK, w.do(command{Op: opEnter, Node: "db2", Token: a.Lease.Token}))
 		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.RolledBack}))
-		if !w.s.Breaker.Open || w.s.History[0].Trigger != watchdog.TriggerRollback {
+		if !w.s.Breaker.Open || w.s.History[0].Trigger != state.TriggerRollback {
 			t.Fatalf("%d: breaker %+v after %+v", i, w.s.Breaker, w.s.History[0])
 		}
 	}

@@ -6,14 +6,14 @@ import (
 	"maps"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Setting is the value of a key of the configuration that holds for all nodes.
 type Setting struct {
-	Value string         `json:"value"` // as in YAML
-	By    string         `json:"by"`
-	At    watchdog.Stamp `json:"at"`
+	Value string      `json:"value"` // as in YAML
+	By    string      `json:"by"`
+	At    state.Stamp `json:"at"`
 }
 
 // shared are all of them. What they mean is not for this package.
@@ -35,7 +35,7 @@ func (c *shared) place() uint64 {
 const maxKeys = 256
 
 // configure sets some keys for all nodes, and takes others back.
-func (s *state) configure(index uint64, c command) answer {
+func (s *ledger) configure(index uint64, c command) answer {
 	// A copy that was of an older release may have lost what this is to follow.
 	if s.Edition < knowsConfig || c.Was != s.Config.place() {
 		return answer{Code: codeStale}

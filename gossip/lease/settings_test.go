@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // setTo is a change of one key; an empty value takes it back.
@@ -160,7 +161,7 @@ func TestJoiningIsNoHealing(t *testing.T) {
 	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition}))
 	for i := range 9 {
 		node := fmt.Sprint("db", 4+i)
-		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &watchdog.Request{ID: node, Donor: "db1", Trigger: watchdog.TriggerManual, Joins: true, Budget: watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
+		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &watchdog.Request{ID: node, Donor: "db1", Trigger: state.TriggerManual, Joins: true, Budget: watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
 		w.want(codeOK, a)
 		outcome := watchdog.Healed
 		if i%2 > 0 {

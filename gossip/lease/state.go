@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Bounds of what the machine keeps.
@@ -21,9 +22,9 @@ const (
 // snapshotVersion is the version of the state's JSON form.
 const snapshotVersion = 1
 
-// state is the machine: everything the cluster agrees on. It changes by apply
+// ledger is the machine: everything the cluster agrees on. It changes by apply
 // alone, which is pure: no clock, no configuration, no I/O.
-type state struct {
+type ledger struct {
 	Version   int              `json:"version"`
 	ClusterID string           `json:"cluster_id"`
 	LastToken uint64           `json:"last_token"`
@@ -57,12 +58,12 @@ type seen struct {
 	Answer answer `json:"answer"`
 }
 
-func newState() *state {
-	return &state{Version: snapshotVersion, Attempts: watchdog.Attempts{Nodes: map[string]watchdog.NodeAttempts{}}}
+func newState() *ledger {
+	return &ledger{Version: snapshotVersion, Attempts: watchdog.Attempts{Nodes: map[string]watchdog.NodeAttempts{}}}
 }
 
 // apply runs one committed command. index is its place in the raft log.
-func (s *state) apply(index uint64, c command) answer {
+func (s *ledger) apply(index uint64, c command) answer {
 	if c.V != commandVersion {
 		return invalid(fmt.Sprintf("unknown command version %d", c.V))
 	}
@@ -88,7 +89,7 @@ func (s *state) apply(index uint64, c command) answer {
 }
 
 // init gives the cluster its id; the first one stays.
-func (s *state) init(_ uint64, c command) answer {
+func (s *ledger) init(_ uint64, c command) answer {
 	if c.ID == "" {
 		return invalid("empty cluster id")
 	}
@@ -99,23 +100,23 @@ func (s *state) init(_ uint64, c command) answer {
 }
 
 // stamp is the machine's time.
-func (s *state) stamp() watchdog.Stamp { return watchdog.StampOf(time.UnixMilli(s.Clock)) }
+func (s *ledger) stamp() state.Stamp { return state.StampOf(time.UnixMilli(s.Clock)) }
 
 // holds says whether c's node holds the lease in force by c's token.
-func (s *state) holds(c command) bool {
+func (s *ledger) holds(c command) bool {
 	return s.Lease != nil && c.Token != 0 && s.Lease.Token == c.Token && s.Lease.Holder == c.Node
 }
 
 // granted answers with a copy of the lease in force.
-func (s *state) granted() answer {
+func (s *ledger) granted() answer {
 	return answer{Code: codeOK, Lease: new(s.Lease.Holding)}
 }
 
-func (s *state) encode() ([]byte, error) { return json.Marshal(s) }
+func (s *ledger) encode() ([]byte, error) { return json.Marshal(s) }
 
 // decodeState reads a snapshot, and refuses one it does not understand.
-func decodeState(b []byte) (*state, error) {
-	s := &state{}
+func decodeState(b []byte) (*ledger, error) {
+	s := &ledger{}
 	if err := json.Unmarshal(b, s); err != nil {
 		return nil, fmt.Errorf("read lease snapshot: %w", err)
 	}

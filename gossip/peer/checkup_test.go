@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestCheckup: a node answers another that checks the way to it, and one of an
@@ -19,7 +20,7 @@ func TestCheckup(t *testing.T) {
 	ctx := within(t)
 	h := refuse()
 	h.Checkup = func(_ context.Context, caller string) (watchdog.Checkup, error) {
-		return watchdog.Checkup{Time: watchdog.StampOf(time.Now()), Release: "asked by " + caller}, nil
+		return watchdog.Checkup{Time: state.StampOf(time.Now()), Release: "asked by " + caller}, nil
 	}
 	handle(t, b, h)
 	if got, err := a.Client().Checkup(ctx, "db2"); err != nil || got.Release != "asked by db1" {

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // net/http lingers half a second over a connection that it ends by itself.
@@ -58,11 +59,11 @@ func (c *cluster) options(node string) Options {
 }
 
 // died is of db8 alone.
-func died(node string) watchdog.Stamp {
+func died(node string) state.Stamp {
 	if node != "db8" {
-		return watchdog.Stamp{}
+		return state.Stamp{}
 	}
-	return watchdog.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
+	return state.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
 }
 
 func (c *cluster) known() map[string]string {
@@ -119,7 +120,7 @@ func refuse() Handlers {
 		Objects:      func(context.Context) ([]string, error) { return nil, no },
 		Structure:    func(context.Context) (watchdog.Structure, error) { return watchdog.Structure{}, no },
 		GTIDSubtract: func(context.Context, string, string) (string, error) { return "", no },
-		GTIDBeyond:   func(context.Context, string, uint32, watchdog.Observation) (string, error) { return "", no },
+		GTIDBeyond:   func(context.Context, string, uint32, state.Observation) (string, error) { return "", no },
 		Lease:        func(context.Context, string, []byte) ([]byte, error) { return nil, no },
 		Checkup:      func(context.Context, string) (watchdog.Checkup, error) { return watchdog.Checkup{}, no },
 		Tunnel:       func(context.Context, TunnelRequest) (Serve, error) { return nil, no },
@@ -147,11 +148,11 @@ func TestAPI(t *testing.T) {
 	}
 	h := refuse()
 	h.State = func(_ context.Context, caller string) (watchdog.PeerState, error) {
-		return watchdog.PeerState{Report: watchdog.Report{Node: "db2", Reason: watchdog.ID("asked by " + caller)}}, nil
+		return watchdog.PeerState{Report: state.Report{Node: "db2", Reason: state.ID("asked by " + caller)}}, nil
 	}
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
 	h.GTIDSubtract = func(_ context.Context, a, b string) (string, error) { return a + "-" + b, nil }
-	h.GTIDBeyond = func(_ context.Context, set string, id uint32, primary watchdog.Observation) (string, error) {
+	h.GTIDBeyond = func(_ context.Context, set string, id uint32, primary state.Observation) (string, error) {
 		return fmt.Sprint(set, id, primary.Executed, primary.Replicated, primary.ServerID), nil
 	}
 	h.Lease = func(_ context.Context, caller string, body []byte) ([]byte, error) {
@@ -181,7 +182,7 @@ func TestAPI(t *testing.T) {
 	if got, err := a.Client().GTIDSubtract(ctx, "db2", long, "b"); err != nil || got != long+"-b" {
 		t.Errorf("subtract: %d bytes, %v", len(got), err)
 	}
-	primary := watchdog.Observation{Executed: "e", Replicated: "r", ServerID: 5}
+	primary := state.Observation{Executed: "e", Replicated: "r", ServerID: 5}
 	if got, err := a.Client().GTIDBeyond(ctx, "db2", "s", 7, primary); err != nil || got != "s7er5" {
 		t.Errorf("beyond: %q, %v", got, err)
 	}

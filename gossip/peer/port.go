@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/gossip/connlimit"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // The protocols of the port, as ALPN names them.
@@ -53,7 +53,7 @@ type Options struct {
 	Nodes func() map[string]string
 	// Gone is since when a node that was known is not alive, absent for one that
 	// never was; for errors alone, and may be nil.
-	Gone func(node string) watchdog.Stamp
+	Gone func(node string) state.Stamp
 	// Streaming is called when a tunnel or a backup's stream begins, at either
 	// end, and what it returns when that ends; may be nil.
 	Streaming func() (end func())

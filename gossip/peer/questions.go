@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // answering makes the answer to one question: bytes as they are, all else as JSON.
@@ -42,7 +43,7 @@ var routes = map[string]answering{
 		return computed{&result}, err
 	}),
 	"POST /v1/gtid-beyond": reading(func(ctx context.Context, h *Handlers, caller string, q comparison) (any, error) {
-		result, err := h.GTIDBeyond(ctx, q.Set, q.ServerID, watchdog.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
+		result, err := h.GTIDBeyond(ctx, q.Set, q.ServerID, state.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
 		return computed{&result}, err
 	}),
 	"POST /v1/checksums": reading(func(ctx context.Context, h *Handlers, caller string, q watchdog.ChecksumOrder) (any, error) {
@@ -185,7 +186,7 @@ func (c *Client) GTIDSubtract(ctx context.Context, node, a, b string) (string, e
 }
 
 // GTIDBeyond asks the named node's server for the errant rule (watchdog.Peers).
-func (c *Client) GTIDBeyond(ctx context.Context, node, set string, id uint32, primary watchdog.Observation) (string, error) {
+func (c *Client) GTIDBeyond(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error) {
 	return c.compute(ctx, node, "/v1/gtid-beyond", "to compare with the primary's GTID set",
 		comparison{Set: set, ServerID: id, Executed: primary.Executed, Replicated: primary.Replicated, PrimaryID: primary.ServerID})
 }

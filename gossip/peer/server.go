@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Limits of the peer API.
@@ -34,7 +35,7 @@ type Handlers struct {
 	GTIDSubtract func(ctx context.Context, a, b string) (string, error)
 	// GTIDBeyond is the errant rule, see watchdog.Peers; of primary only the
 	// sets and the server_id are given.
-	GTIDBeyond func(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error)
+	GTIDBeyond func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	Lease      func(ctx context.Context, caller string, body []byte) ([]byte, error)
 	Checkup    func(ctx context.Context, caller string) (watchdog.Checkup, error)
 	// Login tries the replication account at the caller's server; nil: there is no call for that.

@@ -13,8 +13,8 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Between two passes: while something is to be done, and while nothing is.
@@ -173,7 +173,7 @@ func (k *Keeper) keep(ctx context.Context, state *State) []error {
 }
 
 // ready returns the server's sources, or why it is waited for.
-func (k *Keeper) ready(ctx context.Context) ([]watchdog.SourceStatus, error) {
+func (k *Keeper) ready(ctx context.Context) ([]state.SourceStatus, error) {
 	if err := k.noRebuild(); err != nil {
 		return nil, err
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"resilver/healing/statedir"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -32,9 +32,9 @@ type source struct {
 
 // keepSource gives a replica the wanted password. Its connection outlasts a change of the account,
 // so it goes on until the source is known to take the new one.
-func (k *Keeper) keepSource(ctx context.Context, sources []watchdog.SourceStatus, accountRight bool) error {
+func (k *Keeper) keepSource(ctx context.Context, sources []state.SourceStatus, accountRight bool) error {
 	s := &k.work.source
-	i := slices.IndexFunc(sources, func(src watchdog.SourceStatus) bool { return src.User == k.o.User })
+	i := slices.IndexFunc(sources, func(src state.SourceStatus) bool { return src.User == k.o.User })
 	if i < 0 || k.o.Primary() && sources[i].Halted() { // what a primary has left of its time as a replica
 		*s = source{}
 		return nil
@@ -53,7 +53,7 @@ func (k *Keeper) keepSource(ctx context.Context, sources []watchdog.SourceStatus
 		return fmt.Errorf("read what this replica has stored for its source: %w", err)
 	}
 	if c.Password != k.work.want.Replication {
-		receiver := watchdog.SourceStatus{Receiver: src.Receiver}
+		receiver := state.SourceStatus{Receiver: src.Receiver}
 		switch {
 		case receiver.StoppedByOperator(time.Since(s.failing)):
 			err = waiting("an operator has stopped its receiver")
@@ -73,7 +73,7 @@ func (k *Keeper) keepSource(ctx context.Context, sources []watchdog.SourceStatus
 	return nil
 }
 
-func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src watchdog.SourceStatus) error {
+func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src state.SourceStatus) error {
 	c.Password = k.work.want.Replication
 	if err := replica.TryLogin(ctx, c); err != nil && !errors.Is(err, replica.ErrUntried) {
 		return err
@@ -81,7 +81,7 @@ func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src watchdog
 	if err := k.mayChange(ctx); err != nil {
 		return err
 	}
-	_ = statedir.Store(k.stoppedPath(), src.Applier.Running != watchdog.ThreadStopped || src.Applier.Errno != 0) // a full disk holds nothing up
+	_ = statedir.Store(k.stoppedPath(), src.Applier.Running != state.ThreadStopped || src.Applier.Errno != 0) // a full disk holds nothing up
 	if err := errors.Join(k.o.Server.SetSourcePassword(ctx, c), statedir.Remove(k.stoppedPath())); err != nil {
 		return err
 	}
@@ -94,13 +94,13 @@ func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src watchdog
 func (k *Keeper) stoppedPath() string { return filepath.Join(k.o.StateDir, "threads-stopped.json") }
 
 // startStopped starts what an earlier process has stopped: that would count as an operator's stop.
-func (k *Keeper) startStopped(ctx context.Context, sources []watchdog.SourceStatus) error {
+func (k *Keeper) startStopped(ctx context.Context, sources []state.SourceStatus) error {
 	var applier bool
 	there, err := statedir.Load(k.stoppedPath(), &applier)
 	if err == nil && !there {
 		return nil
 	}
-	if err == nil && len(sources) == 1 && sources[0].Receiver.Running == watchdog.ThreadStopped {
+	if err == nil && len(sources) == 1 && sources[0].Receiver.Running == state.ThreadStopped {
 		start := k.o.Server.Reconnect
 		if applier {
 			start = k.o.Server.StartApplier

@@ -12,15 +12,16 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 )
 
 // Trail is where a server's transactions can be found.
 type Trail struct {
 	Datadir string
-	Paths   map[string]string    // the variables that name places on disk
-	Self    watchdog.Observation // with all that it has executed
-	Primary watchdog.Observation
-	Then    watchdog.Observation // the primary when they were found: it may have written past their numbers since
+	Paths   map[string]string // the variables that name places on disk
+	Self    state.Observation // with all that it has executed
+	Primary state.Observation
+	Then    state.Observation // the primary when they were found: it may have written past their numbers since
 	Sets    gtids.Sets
 	// Objects lists what was made by SQL here, and ObjectsThere by its names what the primary
 	// has. Of these AtPrimary says which are in MEMORY.
@@ -183,7 +184,7 @@ func (t *Trail) without(ctx context.Context, set string, list []binlog.Transacti
 // Reissued refuses to archive a set whose numbers the rebuilt server, with a
 // copy that has executed copied, could give to other transactions. On MySQL
 // nothing is refused: it gets another server_uuid, see replica.Reissuable.
-func Reissued(set, copied string, self watchdog.Observation) error {
+func Reissued(set, copied string, self state.Observation) error {
 	again, err := replica.Reissuable(set, copied, self)
 	if err == nil && again != "" && self.Flavor == "mariadb" {
 		err = &ImpossibleError{fmt.Sprintf("a rebuilt server would number its own transactions by %s once more, as the primary has not numbered as far", again)}

@@ -15,7 +15,7 @@ import (
 	"resilver/healing/binlog"
 	"resilver/healing/datadir"
 	"resilver/healing/gtids"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Keep writes them as logs that the engine's tool replays, and the manifest
@@ -50,8 +50,8 @@ func (f *Found) Keep(ctx context.Context, dir datadir.Archive, m Manifest) (Mani
 }
 
 // Save writes the manifest anew, of that server.
-func (m Manifest) Save(dir datadir.Archive, self watchdog.Observation) (Manifest, error) {
-	m.Version, m.Time = 1, watchdog.StampOf(time.Now())
+func (m Manifest) Save(dir datadir.Archive, self state.Observation) (Manifest, error) {
+	m.Version, m.Time = 1, state.StampOf(time.Now())
 	m.Flavor, m.ServerVersion, m.ServerUUID, m.ServerID = self.Flavor, self.Version, self.ServerUUID, self.ServerID
 	m.Files, m.Replay = append([]File{}, m.Files...), replayed(m)
 	text, err := json.MarshalIndent(m, "", "  ")

@@ -3,24 +3,24 @@ package archive
 import (
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Manifest says what an archive holds.
 type Manifest struct {
-	Version       int            `json:"version"`
-	Rebuild       string         `json:"rebuild"`
-	Node          string         `json:"node"`
-	Flavor        string         `json:"flavor"`
-	ServerVersion string         `json:"server_version"`
-	ServerUUID    string         `json:"server_uuid"`
-	ServerID      uint32         `json:"server_id"`
-	Time          watchdog.Stamp `json:"time"`
-	GTIDs         string         `json:"gtids"`
-	Transactions  int            `json:"transactions"`
-	Bytes         int64          `json:"bytes"`
-	Files         []File         `json:"files"` // in the order in which they are replayed
-	Replay        []string       `json:"replay"`
+	Version       int         `json:"version"`
+	Rebuild       string      `json:"rebuild"`
+	Node          string      `json:"node"`
+	Flavor        string      `json:"flavor"`
+	ServerVersion string      `json:"server_version"`
+	ServerUUID    string      `json:"server_uuid"`
+	ServerID      uint32      `json:"server_id"`
+	Time          state.Stamp `json:"time"`
+	GTIDs         string      `json:"gtids"`
+	Transactions  int         `json:"transactions"`
+	Bytes         int64       `json:"bytes"`
+	Files         []File      `json:"files"` // in the order in which they are replayed
+	Replay        []string    `json:"replay"`
 	// Objects were made by SQL on this node alone; how is in objects.sql. Their
 	// rows are in the old datadir.
 	Objects []string `json:"objects,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"resilver/healing/service"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Finish makes the datadir fit to be started on, right before mysqld starts
@@ -63,7 +64,7 @@ func unfinished(j *journal.Journal) (bool, error) {
 		return false, nil
 	case moved, next == journal.FinishSwap, next == journal.GoBack && !j.Back:
 		return true, nil
-	case next == journal.GoBack, next == journal.GoForward && j.At(watchdog.StepStart):
+	case next == journal.GoBack, next == journal.GoForward && j.At(state.StepStart):
 		// What is left is to take the marker off.
 		marked, _, err := datadir.Marked(j.Live.Path)
 		return marked, err
@@ -100,7 +101,7 @@ func (b *boot) finish() error {
 		err = b.swap()
 	case next == journal.GoBack:
 		err = b.note(func(j *journal.Journal) { j.Back = true })
-	case next != journal.GoForward || !b.j.At(watchdog.StepStart):
+	case next != journal.GoForward || !b.j.At(state.StepStart):
 		return nil
 	}
 	if err != nil {
@@ -125,8 +126,8 @@ func (b *boot) swap() error {
 		return err
 	}
 	defer locks.Release() //nolint:errcheck // they end with the process
-	if !b.j.At(watchdog.StepSwap) {
-		if err := b.note(func(j *journal.Journal) { j.Step, j.Done = watchdog.StepSwap, false }); err != nil {
+	if !b.j.At(state.StepSwap) {
+		if err := b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepSwap, false }); err != nil {
 			return err
 		}
 	}
@@ -134,12 +135,12 @@ func (b *boot) swap() error {
 		return err
 	}
 	if !b.j.Done {
-		took := watchdog.StepTime{Name: watchdog.StepSwap, Seconds: time.Since(began).Seconds()}
+		took := watchdog.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
 		if err := b.note(func(j *journal.Journal) { j.Done, j.Record.Steps = true, append(j.Record.Steps, took) }); err != nil {
 			return err
 		}
 	}
-	return b.note(func(j *journal.Journal) { j.Step, j.Done = watchdog.StepStart, false })
+	return b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepStart, false })
 }
 
 // open takes the marker off the datadir that is to be started on: the new one

@@ -14,6 +14,7 @@ import (
 	"resilver/healing/service"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestFinish: whatever the machine was doing when it went away, finish leaves
@@ -23,30 +24,30 @@ func TestFinish(t *testing.T) {
 	swap := func(h journaltest.Half) error { _, err := datadir.Exchange(h.J.Live, h.J.Staged); return err }
 	cases := []struct {
 		name    string
-		step    watchdog.Step
+		step    state.Step
 		done    bool
 		prepare []func(journaltest.Half) error
 		back    bool
 		outcome watchdog.Result
 
 		live     string
-		wantStep watchdog.Step
+		wantStep state.Step
 		wantBack bool
 	}{
-		{name: "copying", step: watchdog.StepStage, live: "old", wantStep: watchdog.StepStage},
-		{name: "rehearsed", step: watchdog.StepRehearse, done: true, live: "old", wantStep: watchdog.StepRehearse},
-		{name: "closing", step: watchdog.StepStop, live: "old", wantStep: watchdog.StepStop, wantBack: true},
-		{name: "closed", step: watchdog.StepStop, prepare: []func(journaltest.Half) error{mark}, live: "old", wantStep: watchdog.StepStop, wantBack: true},
-		{name: "stopped", step: watchdog.StepStop, done: true, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: watchdog.StepStart},
-		{name: "swap begun", step: watchdog.StepSwap, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: watchdog.StepStart},
-		{name: "exchanged", step: watchdog.StepSwap, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: watchdog.StepStart},
-		{name: "swap done", step: watchdog.StepSwap, done: true, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: watchdog.StepStart},
-		{name: "starting", step: watchdog.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, live: "new", wantStep: watchdog.StepStart},
-		{name: "started", step: watchdog.StepStart, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: watchdog.StepStart},
-		{name: "attaching", step: watchdog.StepAttach, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: watchdog.StepAttach},
-		{name: "going back, exchanged back", step: watchdog.StepStart, prepare: []func(journaltest.Half) error{mark}, back: true, live: "old", wantStep: watchdog.StepStart, wantBack: true},
-		{name: "going back, not exchanged back", step: watchdog.StepStart, prepare: []func(journaltest.Half) error{swap}, back: true, live: "new", wantStep: watchdog.StepStart, wantBack: true},
-		{name: "ended", step: watchdog.StepSwap, outcome: watchdog.RolledBack, live: "old", wantStep: watchdog.StepSwap},
+		{name: "copying", step: state.StepStage, live: "old", wantStep: state.StepStage},
+		{name: "rehearsed", step: state.StepRehearse, done: true, live: "old", wantStep: state.StepRehearse},
+		{name: "closing", step: state.StepStop, live: "old", wantStep: state.StepStop, wantBack: true},
+		{name: "closed", step: state.StepStop, prepare: []func(journaltest.Half) error{mark}, live: "old", wantStep: state.StepStop, wantBack: true},
+		{name: "stopped", step: state.StepStop, done: true, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: state.StepStart},
+		{name: "swap begun", step: state.StepSwap, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: state.StepStart},
+		{name: "exchanged", step: state.StepSwap, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: state.StepStart},
+		{name: "swap done", step: state.StepSwap, done: true, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: state.StepStart},
+		{name: "starting", step: state.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, live: "new", wantStep: state.StepStart},
+		{name: "started", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: state.StepStart},
+		{name: "attaching", step: state.StepAttach, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: state.StepAttach},
+		{name: "going back, exchanged back", step: state.StepStart, prepare: []func(journaltest.Half) error{mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
+		{name: "going back, not exchanged back", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
+		{name: "ended", step: state.StepSwap, outcome: watchdog.RolledBack, live: "old", wantStep: state.StepSwap},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -77,7 +78,7 @@ func TestFinish(t *testing.T) {
 // TestFinishFollowsTheDevice: after a reboot the device of the file system can
 // have another number.
 func TestFinishFollowsTheDevice(t *testing.T) {
-	for _, step := range []watchdog.Step{watchdog.StepStage, watchdog.StepSwap, watchdog.StepVerify} {
+	for _, step := range []state.Step{state.StepStage, state.StepSwap, state.StepVerify} {
 		h := journaltest.New(t, step, false)
 		dev := h.J.Live.Dev
 		h.J.Live.Dev, h.J.Was.Dev, h.J.Staged.Dev = dev+1, dev+1, dev+1
@@ -86,12 +87,12 @@ func TestFinishFollowsTheDevice(t *testing.T) {
 		if j := h.Load(t); j.Live.Dev != dev || j.Staged.Dev != dev || j.Was.Dev != dev {
 			t.Errorf("%s: the journal has devices %d and %d, want %d", step, j.Live.Dev, j.Staged.Dev, dev)
 		}
-		if want := map[bool]string{true: "new", false: "old"}[step == watchdog.StepSwap]; h.Live(t) != want {
+		if want := map[bool]string{true: "new", false: "old"}[step == state.StepSwap]; h.Live(t) != want {
 			t.Errorf("%s: the %s data are live", step, h.Live(t))
 		}
 	}
 	// Other directories are not taken for ours, whatever the device.
-	h := journaltest.New(t, watchdog.StepSwap, false)
+	h := journaltest.New(t, state.StepSwap, false)
 	h.J.Live.Dev++
 	h.J.Staged.Dev++
 	h.J.Staged.Ino += 1 << 40
@@ -106,7 +107,7 @@ func TestFinishFollowsTheDevice(t *testing.T) {
 
 // TestFinishLeavesItToTheSidecar: both never act at once.
 func TestFinishLeavesItToTheSidecar(t *testing.T) {
-	h := journaltest.New(t, watchdog.StepSwap, false)
+	h := journaltest.New(t, state.StepSwap, false)
 	h.Save(t)
 	unlock, err := statedir.Lock(h.State, 0)
 	h.Do(t, err)
@@ -117,10 +118,10 @@ func TestFinishLeavesItToTheSidecar(t *testing.T) {
 		t.Errorf("finish beside a sidecar: %v, the %s data are live", err, h.Live(t))
 	}
 	// Nothing to do is fine beside a sidecar: it is the one that starts mysqld.
-	h.J.Step = watchdog.StepAttach
+	h.J.Step = state.StepAttach
 	h.Save(t)
 	h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
-	h.J.Step = watchdog.StepSwap
+	h.J.Step = state.StepSwap
 	h.Save(t)
 	h.Do(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
 	if h.Live(t) != "new" {
@@ -132,7 +133,7 @@ func TestFinishLeavesItToTheSidecar(t *testing.T) {
 // guard, keeps finish from touching them.
 func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 	for _, which := range []int{0, 1} {
-		h := journaltest.New(t, watchdog.StepStop, true)
+		h := journaltest.New(t, state.StepStop, true)
 		h.Save(t)
 		unlock, err := datadir.LockSystemTablespace([]string{h.J.Live.Path, h.J.Staged.Path}[which])
 		h.Do(t, err)
@@ -147,7 +148,7 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 // TestStartGuardHolds: while a rebuild goes back, only the manager's hold
 // keeps mysqld from starting on the data that are being exchanged.
 func TestStartGuardHolds(t *testing.T) {
-	h := journaltest.New(t, watchdog.StepStart, false)
+	h := journaltest.New(t, state.StepStart, false)
 	h.J.Back = true
 	h.Save(t)
 	hold := service.HoldPath(h.State)
@@ -164,20 +165,20 @@ func TestStartGuardHolds(t *testing.T) {
 // not understand its journal.
 func TestFinishRollback(t *testing.T) {
 	for _, c := range []struct {
-		step watchdog.Step
+		step state.Step
 		done bool
 		want string
 	}{
-		{watchdog.StepPreflight, true, "old"},
-		{watchdog.StepStop, false, "old"},
-		{watchdog.StepStop, true, "new"},
-		{watchdog.StepSwap, false, "new"},
+		{state.StepPreflight, true, "old"},
+		{state.StepStop, false, "old"},
+		{state.StepStop, true, "new"},
+		{state.StepSwap, false, "new"},
 	} {
 		h := journaltest.New(t, c.step, c.done)
 		shelf := filepath.Join(filepath.Dir(h.J.Staged.Path), "old")
 		h.Do(t, os.Mkdir(shelf, 0o700), os.Rename(h.J.Staged.Path, filepath.Join(shelf, "r0")))
 		h.J.Staged.Path = filepath.Join(shelf, "r0")
-		h.J.Old, h.J.Then, h.J.Record.Trigger = "r0", &datadir.Served{}, watchdog.TriggerRollback
+		h.J.Old, h.J.Then, h.J.Record.Trigger = "r0", &datadir.Served{}, state.TriggerRollback
 		h.Save(t)
 		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
 		if got := h.Live(t); got != c.want {

@@ -10,7 +10,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/healing/journal/journaltest"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 var swapPoints = map[string]string{
@@ -108,7 +108,7 @@ func TestJournalVersions(t *testing.T) {
 	if v := h.Load(t).Version; v != 2 {
 		t.Errorf("version %d with directories elsewhere", v)
 	}
-	flat := journaltest.New(t, watchdog.StepSwap, false)
+	flat := journaltest.New(t, state.StepSwap, false)
 	flat.Save(t)
 	if v := flat.Load(t).Version; v != 1 {
 		t.Errorf("version %d of a flat layout", v)

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestStartGuardOfAnUnreadableJournal: what is not known is no.
@@ -36,16 +37,16 @@ func TestStartGuard(t *testing.T) {
 	}{
 		{"no rebuild", nil, false, true},
 		{"no rebuild, but marked", nil, true, false},
-		{"staging", &journal.Journal{Step: watchdog.StepStage}, false, true},
-		{"rehearsed", &journal.Journal{Step: watchdog.StepRehearse, Done: true}, false, true},
-		{"stopping", &journal.Journal{Step: watchdog.StepStop}, false, false},
-		{"stopped", &journal.Journal{Step: watchdog.StepStop, Done: true}, false, false},
-		{"swapping", &journal.Journal{Step: watchdog.StepSwap}, false, false},
-		{"swapped", &journal.Journal{Step: watchdog.StepSwap, Done: true}, false, false},
-		{"starting", &journal.Journal{Step: watchdog.StepStart}, false, true},
-		{"starting, still marked", &journal.Journal{Step: watchdog.StepStart}, true, false},
-		{"stop undone", &journal.Journal{Step: watchdog.StepStop, Back: true}, false, true},
-		{"ended", &journal.Journal{Step: watchdog.StepStop, Record: watchdog.Record{Outcome: watchdog.Cancelled}}, false, true},
+		{"staging", &journal.Journal{Step: state.StepStage}, false, true},
+		{"rehearsed", &journal.Journal{Step: state.StepRehearse, Done: true}, false, true},
+		{"stopping", &journal.Journal{Step: state.StepStop}, false, false},
+		{"stopped", &journal.Journal{Step: state.StepStop, Done: true}, false, false},
+		{"swapping", &journal.Journal{Step: state.StepSwap}, false, false},
+		{"swapped", &journal.Journal{Step: state.StepSwap, Done: true}, false, false},
+		{"starting", &journal.Journal{Step: state.StepStart}, false, true},
+		{"starting, still marked", &journal.Journal{Step: state.StepStart}, true, false},
+		{"stop undone", &journal.Journal{Step: state.StepStop, Back: true}, false, true},
+		{"ended", &journal.Journal{Step: state.StepStop, Record: watchdog.Record{Outcome: watchdog.Cancelled}}, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			state, live := t.TempDir(), t.TempDir()

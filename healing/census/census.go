@@ -14,6 +14,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Options is what a Census needs.
@@ -26,7 +27,7 @@ type Options struct {
 	Server  *replica.Server
 	Cluster watchdog.Cluster
 	Peers   watchdog.Peers
-	Seen    func() watchdog.Observation // the last look at this node's server
+	Seen    func() state.Observation // the last look at this node's server
 	Logger  *slog.Logger
 }
 
@@ -40,7 +41,7 @@ type Census struct {
 	missing []string
 	data    string // that lack it
 	primary string
-	since   watchdog.Stamp
+	since   state.Stamp
 }
 
 // New checks the options.
@@ -86,13 +87,13 @@ func (c *Census) Run(ctx context.Context) error {
 func (c *Census) look(ctx context.Context) error {
 	obs := c.o.Seen()
 	src := obs.Source()
-	role := watchdog.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.Fresh)
+	role := state.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.Fresh)
 	switch {
-	case role.Role == watchdog.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
+	case role.Role == state.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
 		c.found("", "", nil) // no node is there to measure it by, or it lacks things on purpose
 		return nil
-	case role.Role != watchdog.RoleReplica, src == nil,
-		src.Receiver.Running != watchdog.ThreadRunning, src.Applier.Running != watchdog.ThreadRunning:
+	case role.Role != state.RoleReplica, src == nil,
+		src.Receiver.Running != state.ThreadRunning, src.Applier.Running != state.ThreadRunning:
 		return nil // it cannot be told now, and what was found stands
 	}
 	data := c.o.Data()
@@ -104,7 +105,7 @@ func (c *Census) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l := Look{Sets: c.o.Server, Patience: lookPatience, Primary: primary, There: c.o.Server.Structure, Observe: func(ctx context.Context) (watchdog.Observation, error) {
+	l := Look{Sets: c.o.Server, Patience: lookPatience, Primary: primary, There: c.o.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
 		obs := c.o.Server.Observe(ctx)
 		if !obs.Reachable {
 			return obs, errors.New(obs.Err)
@@ -123,14 +124,14 @@ func (c *Census) found(data, primary string, missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(missing) > 0 && len(c.missing) == 0 {
-		c.since = watchdog.StampOf(time.Now())
+		c.since = state.StampOf(time.Now())
 		c.o.Logger.Warn("this node does not have all that the primary has", "primary", primary, "missing", watchdog.Few(missing))
 	}
 	c.missing, c.data, c.primary = missing, data, primary
 }
 
 // Doubt is what the last look found missing, nil for nothing.
-func (c *Census) Doubt() *watchdog.Doubt {
+func (c *Census) Doubt() *state.Doubt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.missing) == 0 || c.data != c.o.Data() {
@@ -141,7 +142,7 @@ func (c *Census) Doubt() *watchdog.Doubt {
 	if !slices.ContainsFunc(c.missing, holdsRows) {
 		cure = "make it here with SET sql_log_bin = 0, or `resilver rebuild`"
 	}
-	return &watchdog.Doubt{ID: watchdog.ReasonObjectsMissing, Since: c.since, WayOut: cure + " (verify.primary_only, where that is on purpose)",
+	return &state.Doubt{ID: state.ObjectsMissing, Since: c.since, WayOut: cure + " (verify.primary_only, where that is on purpose)",
 		Detail: fmt.Sprintf("it does not have all that %s has: %s", c.primary, watchdog.Few(c.missing))}
 }
 

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/gtids"
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Look holds a running replica against the primary.
@@ -17,7 +18,7 @@ type Look struct {
 	Patience time.Duration // for the replica to have what the primary had
 	Primary  func(context.Context) (watchdog.Structure, error)
 	There    func(context.Context) (watchdog.Structure, error)
-	Observe  func(context.Context) (watchdog.Observation, error) // the replica
+	Observe  func(context.Context) (state.Observation, error) // the replica
 }
 
 // A lack is believed once so many looks in a row, with pauses, have found the

@@ -9,12 +9,13 @@ import (
 
 	"resilver/healing/gtids"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // upToDate lacks nothing that anybody has executed.
 type upToDate struct{ gtids.Sets }
 
-func (upToDate) GTIDBeyond(context.Context, string, uint32, watchdog.Observation) (string, error) {
+func (upToDate) GTIDBeyond(context.Context, string, uint32, state.Observation) (string, error) {
 	return "", nil
 }
 
@@ -52,7 +53,7 @@ func TestOnlyALackThatLastsCounts(t *testing.T) {
 					look++
 					return is(c.lacks(look - 1)...), nil
 				},
-				Observe: func(context.Context) (watchdog.Observation, error) { return watchdog.Observation{Executed: "x"}, nil }}
+				Observe: func(context.Context) (state.Observation, error) { return state.Observation{Executed: "x"}, nil }}
 			got, err := l.Missing(t.Context(), is())
 			if err != nil || !slices.Equal(got, c.want) {
 				t.Errorf("%s: %q, %v, want %q", c.name, got, err, c.want)

@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // StraysOptions is what Strays needs.
@@ -18,10 +19,10 @@ type StraysOptions struct {
 	Fresh   time.Duration
 	Data    func() string // tells this node's data from those that a rebuild brings
 	Cluster watchdog.Cluster
-	Seen    func() watchdog.Observation // the last look at this node's server
-	Joins   func() string               // the primary that it is to follow, and does not yet; empty: none
+	Seen    func() state.Observation // the last look at this node's server
+	Joins   func() string            // the primary that it is to follow, and does not yet; empty: none
 	// Find is what this node has and its primary lacks, and what was known of that.
-	Find   func(ctx context.Context, v watchdog.View, known watchdog.Strays) (watchdog.Strays, error)
+	Find   func(ctx context.Context, v state.View, known watchdog.Strays) (watchdog.Strays, error)
 	Logger *slog.Logger
 }
 
@@ -36,7 +37,7 @@ type Strays struct {
 	mu    sync.Mutex
 	found watchdog.Strays
 	at    place
-	since watchdog.Stamp
+	since state.Stamp
 }
 
 // place is whom a server follows, and with which data.
@@ -67,15 +68,15 @@ func (s *Strays) Run(ctx context.Context) error {
 
 func (s *Strays) look(ctx context.Context) error {
 	view, obs := s.o.Cluster.View(), s.o.Seen()
-	role, src := watchdog.RoleOf(view, s.o.Node, s.o.Fresh), obs.Source()
-	if role.Role == watchdog.RolePrimary {
+	role, src := state.RoleOf(view, s.o.Node, s.o.Fresh), obs.Source()
+	if role.Role == state.RolePrimary {
 		s.tell(place{}, watchdog.Strays{})
 		s.looked = place{}
 		return nil
 	}
 	at := place{s.o.Data(), "", s.o.Joins()}
 	if at.primary == "" {
-		if role.Role != watchdog.RoleReplica || src == nil || src.Receiver.Running != watchdog.ThreadRunning || src.Applier.Running != watchdog.ThreadRunning {
+		if role.Role != state.RoleReplica || src == nil || src.Receiver.Running != state.ThreadRunning || src.Applier.Running != state.ThreadRunning {
 			return nil // it cannot be told now, and what was found stands
 		}
 		at.source, at.primary = src.UUID+" "+src.Address(), role.Primary
@@ -106,7 +107,7 @@ func (s *Strays) tell(at place, found watchdog.Strays) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if found.GTIDs != s.found.GTIDs {
-		s.since = watchdog.StampOf(time.Now())
+		s.since = state.StampOf(time.Now())
 	}
 	if found.GTIDs != s.found.GTIDs && found.Doubt(at.primary, s.since) != nil {
 		s.o.Logger.Warn("this node has transactions that the primary lacks", "primary", at.primary, "gtids", found.GTIDs, "what", found.What)
@@ -118,7 +119,7 @@ func (s *Strays) tell(at place, found watchdog.Strays) {
 func (s *Strays) Forget() { s.tell(place{}, watchdog.Strays{}) }
 
 // Doubt is what the last look found, nil for nothing, or nothing with data.
-func (s *Strays) Doubt() *watchdog.Doubt {
+func (s *Strays) Doubt() *state.Doubt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.at.data != s.o.Data() {

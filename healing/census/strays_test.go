@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // follower is db2's view of a cluster whose primary changes.
@@ -19,12 +20,12 @@ type follower struct {
 	primary string
 }
 
-func (f *follower) View() watchdog.View {
+func (f *follower) View() state.View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	v := watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{}}
+	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: name, ServerUUID: name, Reachable: true, Writable: name == f.primary}}
+		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, ServerUUID: name, Reachable: true, Writable: name == f.primary}}
 		if !n.Writable {
 			n.Channels, n.SourceUUID = 1, f.primary
 		}
@@ -40,14 +41,14 @@ func TestStraysAreLookedForRarely(t *testing.T) {
 		cluster, looks := &follower{primary: "db1"}, 0
 		var has watchdog.Strays
 		var fails error
-		running := watchdog.ThreadStatus{Running: watchdog.ThreadRunning}
+		running := state.ThreadStatus{Running: state.ThreadRunning}
 		s, err := NewStrays(StraysOptions{Node: "db2", Every: func() time.Duration { return time.Hour }, Fresh: time.Minute, Data: func() string { return "d" }, Joins: func() string { return "" }, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
-			Seen: func() watchdog.Observation {
+			Seen: func() state.Observation {
 				cluster.mu.Lock()
 				defer cluster.mu.Unlock()
-				return watchdog.Observation{Sources: []watchdog.SourceStatus{{UUID: cluster.primary, Receiver: running, Applier: running}}}
+				return state.Observation{Sources: []state.SourceStatus{{UUID: cluster.primary, Receiver: running, Applier: running}}}
 			},
-			Find: func(context.Context, watchdog.View, watchdog.Strays) (watchdog.Strays, error) {
+			Find: func(context.Context, state.View, watchdog.Strays) (watchdog.Strays, error) {
 				cluster.mu.Lock()
 				defer cluster.mu.Unlock()
 				looks++

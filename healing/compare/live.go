@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/retry"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // ErrRebuilt means that the server's data are about to be others.
@@ -16,7 +16,7 @@ var ErrRebuilt = errors.New("this node is being rebuilt")
 // Live is a replica that is compared while it serves, and its applier runs.
 type Live struct {
 	Server interface {
-		Observe(ctx context.Context) watchdog.Observation
+		Observe(ctx context.Context) state.Observation
 		GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	}
 	Idle  func() bool // it is not being rebuilt

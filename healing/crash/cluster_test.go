@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -17,14 +18,14 @@ const awayFor = time.Minute
 func (w *world) rejoined() bool { return !w.moved.IsZero() && w.now.Sub(w.moved) > 2*awayFor }
 
 // leads is the server that the group has on record.
-func (w *world) leads() *watchdog.PrimaryRecord {
+func (w *world) leads() *state.PrimaryRecord {
 	switch {
 	case w.promoted:
-		return &watchdog.PrimaryRecord{Node: "db2", Server: w.id}
+		return &state.PrimaryRecord{Node: "db2", Server: w.id}
 	case !w.moved.IsZero():
-		return &watchdog.PrimaryRecord{Node: "db3", Server: "u3"}
+		return &state.PrimaryRecord{Node: "db3", Server: "u3"}
 	}
-	return &watchdog.PrimaryRecord{Node: "db1", Server: "u1"}
+	return &state.PrimaryRecord{Node: "db1", Server: "u1"}
 }
 
 // repoint is what a failover tool does to the replicas that it reaches.
@@ -49,11 +50,11 @@ func (w *world) source(name string) string {
 	return "db1"
 }
 
-func (w *world) View() watchdog.View {
-	v := watchdog.View{Self: "db2", Primary: w.leads(), Nodes: map[string]watchdog.NodeView{}}
+func (w *world) View() state.View {
+	v := state.View{Self: "db2", Primary: w.leads(), Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
 		r := watchdogtest.Server(name, w.source(name), allSet).Report
-		r.Time = watchdog.StampOf(w.now)
+		r.Time = state.StampOf(w.now)
 		switch name {
 		case "db1":
 			r.Writable = r.Writable && !w.promoted
@@ -62,10 +63,10 @@ func (w *world) View() watchdog.View {
 				r.Writable, r.Executed = !w.server.open.ReadOnly, w.server.executed
 			}
 			if !w.sound {
-				r.Health, r.Class = watchdog.HealthBroken, watchdog.ClassDivergent
+				r.Health, r.Class = state.HealthBroken, state.ClassDivergent
 			}
 		}
-		v.Nodes[name] = watchdog.NodeView{Alive: name == "db2" || !w.alone() && !w.away(name), Heard: true, Report: r}
+		v.Nodes[name] = state.NodeView{Alive: name == "db2" || !w.alone() && !w.away(name), Heard: true, Report: r}
 	}
 	return v
 }
@@ -109,7 +110,7 @@ func (w *world) Acquire(req watchdog.Request) (uint64, error) {
 		return 0, &watchdog.Refusal{Guard: "lease", Reason: "held"}
 	}
 	w.token++
-	w.lease = &watchdog.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Since: watchdog.StampOf(w.now)}
+	w.lease = &watchdog.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Since: state.StampOf(w.now)}
 	return w.token, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -20,10 +21,10 @@ import (
 
 type server struct{ *pipe }
 
-func (s server) Observe(context.Context) watchdog.Observation {
-	obs, err := ask[watchdog.Observation](s.pipe, "Observe")
+func (s server) Observe(context.Context) state.Observation {
+	obs, err := ask[state.Observation](s.pipe, "Observe")
 	if obs.At = time.Now(); err != nil {
-		obs.Err, obs.Trouble = err.Error(), watchdog.TroubleDown
+		obs.Err, obs.Trouble = err.Error(), state.TroubleDown
 	}
 	return obs
 }
@@ -73,7 +74,7 @@ func (s server) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 func (s server) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return ask[string](s.pipe, "GTIDUnion", a, b)
 }
-func (s server) GTIDBeyond(_ context.Context, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (s server) GTIDBeyond(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return ask[string](s.pipe, "GTIDSubtract", set, primary.Executed)
 }
 
@@ -141,11 +142,11 @@ func (copier) Prepare(context.Context, method.Job) error { return nil }
 
 type cluster struct{ *pipe }
 
-func (c cluster) View() watchdog.View {
-	v, _ := ask[watchdog.View](c.pipe, "View")
+func (c cluster) View() state.View {
+	v, _ := ask[state.View](c.pipe, "View")
 	return v
 }
-func (cluster) Publish(watchdog.Report) {}
+func (cluster) Publish(state.Report) {}
 
 type peers struct{ *pipe }
 
@@ -159,7 +160,7 @@ func (peers) Structure(context.Context, string) (watchdog.Structure, error) {
 func (peers) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
 	return watchdogtest.Subtract(a, b), nil
 }
-func (peers) GTIDBeyond(_ context.Context, _, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (peers) GTIDBeyond(_ context.Context, _, set string, _ uint32, primary state.Observation) (string, error) {
 	return watchdogtest.Subtract(set, primary.Executed), nil
 }
 

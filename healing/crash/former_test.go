@@ -20,6 +20,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -203,7 +204,7 @@ func (s server) Refetch(context.Context, string, func(context.Context) error) er
 func curerOf(p *pipe, o *survey.Options) *threads.Curer {
 	return &threads.Curer{Server: server{p}, Peers: o.Peers, Complete: o.WithPassword, StateDir: o.StateDir, Logger: o.Logger,
 		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, Reopen: o.Reopen,
-		Hidden: func(ctx context.Context, own string, primary watchdog.Observation) (string, error) {
+		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
 			return o.Hidden(ctx, o.Server, own, primary)
 		},
 		Source: func(ctx context.Context, primary *watchdog.PeerState) (replica.SourceConfig, error) {
@@ -224,8 +225,8 @@ func (p *pipe) follows() bool {
 func (p *pipe) rejoin() error {
 	ctx := context.Background()
 	view, group := cluster{p}.View(), leases{pipe: p}.State()
-	looks := watchdog.Looks{Own: server{p}.Observe(ctx), View: view, Group: group.Group(view.Self), Limits: watchdog.Limits{Fresh: policy.Fresh, Follows: true}}
-	is, _ := watchdog.Assess(watchdog.Memory{}, looks, time.Now())
+	looks := state.Looks{Own: server{p}.Observe(ctx), View: view, Group: group.Group(view.Self), Limits: state.Limits{Fresh: policy.Fresh, Follows: true}}
+	is, _ := state.Assess(state.Memory{}, looks, time.Now())
 	primary := is.Turn.Follows
 	if primary == "" {
 		return nil
@@ -239,10 +240,10 @@ func (p *pipe) rejoin() error {
 	case !d.WouldAct:
 		fmt.Fprintf(os.Stderr, "refused: %+v\n", watchdog.Failing(d.Guards))
 		return nil
-	case d.Rung == watchdog.RungFollow:
+	case d.Rung == state.RungFollow:
 		err = p.curer.Follow(ctx, primary)
 	default:
-		_, err = p.healer.Begin(ctx, watchdog.Order{Trigger: watchdog.TriggerAuto, By: "resilver", Cause: is.Cause(), Decision: d, Wish: wish, Primary: primary})
+		_, err = p.healer.Begin(ctx, watchdog.Order{Trigger: state.TriggerAuto, By: "resilver", Cause: is.Cause(), Decision: d, Wish: wish, Primary: primary})
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "not begun:", err)

@@ -13,6 +13,7 @@ import (
 
 	"resilver/healing/boot"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // judge looks at what is left once the sidecar has nothing more to do.
@@ -80,8 +81,8 @@ func (w *world) judge(c cell) {
 
 // success is the outcome of what came to its end, by its trigger.
 var success = map[string]watchdog.Result{
-	watchdog.TriggerAuto: watchdog.Healed, watchdog.TriggerManual: watchdog.Healed,
-	watchdog.TriggerDrill: watchdog.Passed, watchdog.TriggerRollback: watchdog.RolledBack,
+	state.TriggerAuto: watchdog.Healed, state.TriggerManual: watchdog.Healed,
+	state.TriggerDrill: watchdog.Passed, state.TriggerRollback: watchdog.RolledBack,
 }
 
 // serving is what one more resume must leave as it is, beside the files.

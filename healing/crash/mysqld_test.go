@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/healing/statedir"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -174,7 +174,7 @@ func (m *daemon) keep() error {
 
 // The questions of healing.Server.
 
-func (m *daemon) Observe() watchdog.Observation {
+func (m *daemon) Observe() state.Observation {
 	source := ""
 	if m.source != nil {
 		source = m.source.Host
@@ -184,17 +184,17 @@ func (m *daemon) Observe() watchdog.Observation {
 	obs.ReadOnly, obs.SuperReadOnly, obs.OfflineMode, obs.Opened = m.open.ReadOnly, m.open.SuperReadOnly, m.open.OfflineMode, !m.open.ReadOnly
 	if src := obs.Source(); src != nil {
 		if src.Port, src.User = m.source.Port, m.source.User; !m.open.ReceiverRunning {
-			src.Receiver.Running = watchdog.ThreadStopped
+			src.Receiver.Running = state.ThreadStopped
 		}
 		if m.w.mute {
-			src.Receiver.Running = watchdog.ThreadConnecting
+			src.Receiver.Running = state.ThreadConnecting
 		}
 		if m.data == old && !m.w.sound {
 			switch {
 			case m.applierStuck():
-				src.Applier = watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: 1062, GTID: changes1}
+				src.Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, GTID: changes1}
 			case !m.applies:
-				src.Applier = watchdog.ThreadStatus{Running: watchdog.ThreadStopped}
+				src.Applier = state.ThreadStatus{Running: state.ThreadStopped}
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"resilver/healing/repair"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -154,7 +155,7 @@ func (w *world) judgeRepair(data string) {
 	if len(w.history) == 0 || data != old || w.former || w.history[0].Outcome != watchdog.Healed {
 		return
 	}
-	if d := repair.Doubt(w.live); w.server.rows() != equal || d == nil || d.ID != watchdog.ReasonRowsUnproven || !w.server.applies {
+	if d := repair.Doubt(w.live); w.server.rows() != equal || d == nil || d.ID != state.RowsUnproven || !w.server.applies {
 		w.wrong("it is healed, and %s, in doubt: %v, applies: %t", w.server.rows(), d, w.server.applies)
 	}
 	if replaced := filepath.Join(w.live+".resilver", datadir.NameRepairs, w.history[0].ID+".sql"); w.history[0].Repaired.File == replaced {

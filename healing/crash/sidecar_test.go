@@ -26,6 +26,7 @@ import (
 	"resilver/healing/threads"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // TestSidecar is the process of a sidecar, which a world starts; by itself it is
@@ -50,21 +51,21 @@ func TestSidecar(t *testing.T) {
 }
 
 // sidecar goes on with what was left, and then with its order.
-func sidecar(state, order string) error {
-	if _, err := statedir.Lock(state, 0); err != nil {
+func sidecar(stateDir, order string) error {
+	if _, err := statedir.Lock(stateDir, 0); err != nil {
 		return err
 	}
 	p := &pipe{enc: json.NewEncoder(os.Stdout), dec: json.NewDecoder(os.Stdin)}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	known, err := mysqld.NewKeeper(mysqld.KeeperOptions{StateDir: state, Server: server{p}, Machine: machine{p}, Socket: "none", Pause: time.Minute, Logger: log})
+	known, err := mysqld.NewKeeper(mysqld.KeeperOptions{StateDir: stateDir, Server: server{p}, Machine: machine{p}, Socket: "none", Pause: time.Minute, Logger: log})
 	if err != nil {
 		return err
 	}
 	none := func(int64) int64 { return 0 }
 	facts := survey.Options{
-		Instance: mysqld.Instance{StateDir: state, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
+		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
 		Node:     "db2", Policy: func() watchdog.Policy { return policy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
-		Accounts: func(watchdog.Observation) []string { return nil },
+		Accounts: func(state.Observation) []string { return nil },
 		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New("x") },
 		Account: func(context.Context, string) (watchdog.Account, error) { return watchdog.Account{}, nil },
 	}
@@ -113,11 +114,11 @@ var policy = watchdog.Policy{
 
 // orders are what a sidecar is started for.
 var orders = map[string]watchdog.Order{
-	"rebuild":  {Trigger: watchdog.TriggerAuto, Cause: watchdog.Cause{Class: watchdog.ClassDivergent, GTID: changes1}, Decision: byClone},
-	"repair":   {Trigger: watchdog.TriggerAuto, Cause: watchdog.Cause{Class: watchdog.ClassDivergent, GTID: changes1}, Decision: watchdog.Decision{Donor: "db3", Method: "clone", Repairs: true}},
-	"wipe":     {Trigger: watchdog.TriggerManual, By: "ann", Decision: byClone, Wish: watchdog.Wish{Manual: true, WipeFirst: true}},
-	"drill":    {Trigger: watchdog.TriggerDrill, Cause: watchdog.Cause{Class: watchdog.ClassHealthy}, Decision: byClone, Wish: watchdog.Wish{Drill: true}},
-	"rollback": {Trigger: watchdog.TriggerRollback, By: "ann", Wish: watchdog.Wish{Manual: true, Rollback: true}},
+	"rebuild":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
+	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: watchdog.Decision{Donor: "db3", Method: "clone", Repairs: true}},
+	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, Wish: watchdog.Wish{Manual: true, WipeFirst: true}},
+	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, Wish: watchdog.Wish{Drill: true}},
+	"rollback": {Trigger: state.TriggerRollback, By: "ann", Wish: watchdog.Wish{Manual: true, Rollback: true}},
 }
 
 var byClone = watchdog.Decision{Donor: "db3", Method: "clone"}
@@ -181,7 +182,7 @@ func (p *pipe) idle() {
 // look is what the watchdog does now and then.
 func (p *pipe) look() {
 	if obs := (server{p}).Observe(context.Background()); obs.Reachable {
-		p.known.Seen(obs, watchdog.RoleReplica)
+		p.known.Seen(obs, state.RoleReplica)
 	}
 	time.Sleep(retryEvery / 2) // while it is written down
 }

@@ -15,6 +15,7 @@ import (
 	"resilver/healing/tool"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // CloneAccount is the account that CLONE copies through; it is known by the
@@ -81,7 +82,7 @@ func (m *Mysqld) Live(ctx context.Context) (Live, error) {
 	return m.live(ctx, obs)
 }
 
-func (m *Mysqld) live(ctx context.Context, obs watchdog.Observation) (Live, error) {
+func (m *Mysqld) live(ctx context.Context, obs state.Observation) (Live, error) {
 	paths, err := m.SQL.Paths(ctx)
 	if err != nil {
 		return Live{}, err
@@ -99,7 +100,7 @@ func (m *Mysqld) live(ctx context.Context, obs watchdog.Observation) (Live, erro
 	return Live{
 		Flavor: obs.Flavor, VersionNumber: obs.VersionNumber, Socket: m.Socket, Args: program.Args,
 		UID: p.UID, GID: p.GID, Replica: len(obs.Sources) > 0, Bytes: m.Bytes(),
-		Applying: src != nil && src.Applier.Running == watchdog.ThreadRunning,
+		Applying: src != nil && src.Applier.Running == state.ThreadRunning,
 	}, nil
 }
 
@@ -110,7 +111,7 @@ func (m *Mysqld) StartApplier(ctx context.Context) error {
 	if !obs.Reachable {
 		return errors.New(obs.Err)
 	}
-	if src := obs.Source(); src == nil || src.Applier.Running == watchdog.ThreadRunning || src.Applier.Errno != 0 {
+	if src := obs.Source(); src == nil || src.Applier.Running == state.ThreadRunning || src.Applier.Errno != 0 {
 		return nil
 	}
 	return m.SQL.StartReplica(ctx)
@@ -119,7 +120,7 @@ func (m *Mysqld) StartApplier(ctx context.Context) error {
 // Lacks says why the server, as just observed, cannot be copied from: rights of
 // the account, or a tool, or option files that spoil a backup. Whether the tool's
 // version fits is asked when a backup is to be made.
-func (m *Mysqld) Lacks(ctx context.Context, obs watchdog.Observation) []string {
+func (m *Mysqld) Lacks(ctx context.Context, obs state.Observation) []string {
 	lacks, err := m.SQL.MissingForDonor(ctx, Account(obs))
 	if err != nil {
 		lacks = append(lacks, "whether it can be cloned is not known: "+err.Error())
@@ -145,7 +146,7 @@ func toolFor(ctx context.Context, tools *tool.Finder, live Live) error {
 
 // Account is the account that a server is copied through: on MariaDB it has the
 // name of the system user that the tool runs as, the datadir's owner.
-func Account(obs watchdog.Observation) string {
+func Account(obs state.Observation) string {
 	if obs.Flavor != "mariadb" {
 		return CloneAccount
 	}

@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Claim is what a server holds, by its server_id, and what of that the primary
@@ -20,13 +21,13 @@ type Claim struct {
 
 // errantRule is GTIDBeyond of a server.
 type errantRule interface {
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error)
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 }
 
 // Beyond finds what of each claim the primary does not have, even after the
 // primary was read again for up to patience: a difference that passes was only
 // a race between two reads. All are confirmed at once, by the same reads.
-func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary watchdog.Observation, patience time.Duration, again func(context.Context) (watchdog.PeerState, error)) {
+func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary state.Observation, patience time.Duration, again func(context.Context) (watchdog.PeerState, error)) {
 	deadline := time.Now().Add(patience)
 	for _, c := range claims {
 		c.Diff = c.Set

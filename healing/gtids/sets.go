@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Sets is GTID set arithmetic by a server.
@@ -13,7 +14,7 @@ type Sets interface {
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	// GTIDBeyond is the errant rule: what of set, held by the server with that
 	// id, the primary does not have.
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error)
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 }
 
 // By is the arithmetic of another node's server, for one that is dead here.
@@ -37,13 +38,13 @@ func (p byPeer) GTIDUnion(ctx context.Context, a, b string) (string, error) {
 	return p.peers.GTIDSubtract(ctx, p.node, a+b, "")
 }
 
-func (p byPeer) GTIDBeyond(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error) {
+func (p byPeer) GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error) {
 	return p.peers.GTIDBeyond(ctx, p.node, set, id, primary)
 }
 
 // Held is all that a server holds: what it has executed, and what its relay
 // logs still carry.
-func Held(ctx context.Context, sets Sets, obs watchdog.Observation) (string, error) {
+func Held(ctx context.Context, sets Sets, obs state.Observation) (string, error) {
 	all := obs.Executed
 	for _, src := range obs.Sources {
 		var err error

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // letters compares sets of letters; it stands for a server's arithmetic.
@@ -24,7 +25,7 @@ func (letters) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 
 func (letters) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
 
-func (l letters) GTIDBeyond(ctx context.Context, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (l letters) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return l.GTIDSubtract(ctx, set, primary.Executed)
 }
 
@@ -39,11 +40,11 @@ func TestDifferencesAreConfirmedAtOnce(t *testing.T) {
 		reads := 0
 		again := func(context.Context) (watchdog.PeerState, error) {
 			reads++
-			return watchdog.PeerState{Observation: watchdog.Observation{Executed: "abc"}}, nil
+			return watchdog.PeerState{Observation: state.Observation{Executed: "abc"}}, nil
 		}
 		claims := []*Claim{{Set: "ab"}, {Set: "abcx"}, {Set: "abc"}, {Set: "axy"}, {Set: "?"}}
 		began := time.Now()
-		Beyond(t.Context(), letters{}, claims, watchdog.Observation{Executed: "ab"}, patience, again)
+		Beyond(t.Context(), letters{}, claims, state.Observation{Executed: "ab"}, patience, again)
 		if took := time.Since(began); took < patience || took > patience+time.Second {
 			t.Errorf("it took %s, want %s once", took, patience)
 		}
@@ -58,7 +59,7 @@ func TestDifferencesAreConfirmedAtOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		short := []*Claim{{Set: "ab"}, {Set: "ax"}}
-		Beyond(ctx, letters{}, short, watchdog.Observation{Executed: "ab"}, patience, again)
+		Beyond(ctx, letters{}, short, state.Observation{Executed: "ab"}, patience, again)
 		if short[0].Err != nil || !errors.Is(short[1].Err, context.DeadlineExceeded) {
 			t.Errorf("cut short: %v and %v", short[0].Err, short[1].Err)
 		}

@@ -12,7 +12,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/statedir"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // The versions of the file: one grows when an older sidecar could misread it.
@@ -46,13 +46,13 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 	if j.WipeFirst || j.Bare {
 		j.Version = versionWiped
 	}
-	if j.At(watchdog.StepRepair) || j.EndedIn == watchdog.StepRepair {
+	if j.At(state.StepRepair) || j.EndedIn == state.StepRepair {
 		j.Version = versionRepair
 	}
 	if j.Rejoin {
 		j.Version = versionRejoin
 	}
-	j.Time = watchdog.StampOf(now)
+	j.Time = state.StampOf(now)
 	b, err := json.MarshalIndent(j, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write the journal: %w", err)

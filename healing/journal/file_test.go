@@ -13,11 +13,12 @@ import (
 	"resilver/healing/datadir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 func TestJournalSurvives(t *testing.T) {
 	dir := t.TempDir()
-	j := Journal{Token: 7, ClusterID: "c", Step: watchdog.StepSwap, Record: watchdog.Record{ID: "r1"},
+	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Record: watchdog.Record{ID: "r1"},
 		Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}, Closed: &replica.Openness{ReadOnly: true}}
 	if err := j.Save(dir, time.Now()); err != nil {
 		t.Fatal(err)
@@ -26,7 +27,7 @@ func TestJournalSurvives(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Token != 7 || got.Step != watchdog.StepSwap || got.Record.ID != "r1" || got.Live != j.Live || !got.Closed.ReadOnly {
+	if got.Token != 7 || got.Step != state.StepSwap || got.Record.ID != "r1" || got.Live != j.Live || !got.Closed.ReadOnly {
 		t.Errorf("read back %+v", got)
 	}
 	if err := Remove(dir); err != nil {
@@ -39,8 +40,8 @@ func TestJournalSurvives(t *testing.T) {
 
 // TestOlderSidecarsRefuseARepair: they would not know that the live data are in doubt.
 func TestOlderSidecarsRefuseARepair(t *testing.T) {
-	for step, version := range map[watchdog.Step]int{watchdog.StepPreflight: versionFlat, watchdog.StepRepair: versionRepair, watchdog.StepStage: versionFlat} {
-		for _, j := range []Journal{{Step: step}, {Step: watchdog.StepSettle, EndedIn: step}} {
+	for step, version := range map[state.Step]int{state.StepPreflight: versionFlat, state.StepRepair: versionRepair, state.StepStage: versionFlat} {
+		for _, j := range []Journal{{Step: step}, {Step: state.StepSettle, EndedIn: step}} {
 			if err := j.Save(t.TempDir(), time.Now()); err != nil || j.Version != version {
 				t.Errorf("%s, %s: version %d, %v, want %d", j.Step, step, j.Version, err, version)
 			}

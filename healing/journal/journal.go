@@ -9,12 +9,13 @@ import (
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // WithDonor says that the journal stands in a step in which the donor can be at
 // fault.
 func (j *Journal) WithDonor() bool {
-	return j.At(watchdog.StepPreflight, watchdog.StepStage, watchdog.StepPrepare, watchdog.StepRehearse)
+	return j.At(state.StepPreflight, state.StepStage, state.StepPrepare, state.StepRehearse)
 }
 
 // RebuiltUUID is the server_uuid of the rebuilt server.
@@ -29,13 +30,13 @@ func (j *Journal) RebuiltUUID() string {
 // synced before and after each step, so that a sidecar that died anywhere
 // finds the way on. It holds no secret.
 type Journal struct {
-	Version   int            `json:"version"`
-	ClusterID string         `json:"cluster_id"`
-	Token     uint64         `json:"token"`
-	Step      watchdog.Step  `json:"step"`
-	Done      bool           `json:"done"`  // the step has ended; the next has not begun
-	EndedIn   watchdog.Step  `json:"stood"` // in settle: the step that the rebuild ended in
-	Time      watchdog.Stamp `json:"time"`
+	Version   int         `json:"version"`
+	ClusterID string      `json:"cluster_id"`
+	Token     uint64      `json:"token"`
+	Step      state.Step  `json:"step"`
+	Done      bool        `json:"done"`  // the step has ended; the next has not begun
+	EndedIn   state.Step  `json:"stood"` // in settle: the step that the rebuild ended in
+	Time      state.Stamp `json:"time"`
 	// Record is the rebuild as history will keep it. Its outcome is set once
 	// it is known; from then on only the release is left to do.
 	Record watchdog.Record `json:"record"`
@@ -92,8 +93,8 @@ type Journal struct {
 	// Dead says that mysqld was dead when stop began, or does not come up any
 	// more: there is nothing to close or to end, and on the way back nothing
 	// to wait for.
-	Dead bool           `json:"dead"`
-	Away watchdog.Stamp `json:"away"` // when clients were no longer served
+	Dead bool        `json:"dead"`
+	Away state.Stamp `json:"away"` // when clients were no longer served
 	// Waits says that stop has begun, and the live server is still left alone: the
 	// copy waits until it may be closed.
 	Waits bool `json:"waits,omitempty"`
@@ -119,7 +120,7 @@ func (j *Journal) Served() {
 }
 
 // At says whether the journal stands in step, begun or done.
-func (j *Journal) At(steps ...watchdog.Step) bool {
+func (j *Journal) At(steps ...state.Step) bool {
 	for _, s := range steps {
 		if j.Step == s {
 			return true
@@ -163,7 +164,7 @@ func (j *Journal) Incoming() string {
 
 // SourceAddress is that of the source that the replica had.
 func (j *Journal) SourceAddress() string {
-	src := watchdog.SourceStatus{Host: j.Source.Host, Port: j.Source.Port}
+	src := state.SourceStatus{Host: j.Source.Host, Port: j.Source.Port}
 	return src.Address()
 }
 

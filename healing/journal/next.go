@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"resilver/healing/datadir"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Next is what is left to do of a rebuild whose process, or machine, went away.
@@ -25,8 +25,8 @@ const (
 // beforeStop says that the journal stands in a step in which the live server is
 // left alone.
 func (j *Journal) beforeStop() bool {
-	steps := watchdog.Steps() // without wipe, which is as far back
-	return slices.Index(steps, j.Step) < slices.Index(steps, watchdog.StepStop)
+	steps := state.Steps() // without wipe, which is as far back
+	return slices.Index(steps, j.Step) < slices.Index(steps, state.StepStop)
 }
 
 // next tells it from the journal and from what lies in the datadir's place:
@@ -37,17 +37,17 @@ func (j *Journal) next(wiped datadir.State) Next {
 		return Nothing
 	case j.Record.Outcome != "":
 		return Settle
-	case j.At(watchdog.StepWipe) && !j.Done && wiped == datadir.Done:
+	case j.At(state.StepWipe) && !j.Done && wiped == datadir.Done:
 		return AwaitCopy
 	case j.Rewind != nil && j.Rewind.Begun:
 		return GoForward
 	case j.Waits && !j.Done && !j.Back:
 		return DropCopy
-	case j.Back, j.At(watchdog.StepWipe, watchdog.StepStop) && !j.Done:
+	case j.Back, j.At(state.StepWipe, state.StepStop) && !j.Done:
 		return GoBack
 	case j.Record.Drill(), j.beforeStop():
 		return DropCopy
-	case j.At(watchdog.StepStop, watchdog.StepSwap):
+	case j.At(state.StepStop, state.StepSwap):
 		return FinishSwap
 	}
 	return GoForward
@@ -57,7 +57,7 @@ func (j *Journal) next(wiped datadir.State) Next {
 // fail, as long as its device has another number after a reboot.
 func (j *Journal) Next() (Next, error) {
 	wiped := datadir.NotYet
-	if j != nil && j.At(watchdog.StepWipe) && !j.Done && !j.Back && j.Record.Outcome == "" {
+	if j != nil && j.At(state.StepWipe) && !j.Done && !j.Back && j.Record.Outcome == "" {
 		var err error
 		if wiped, err = j.Wiped(); err != nil {
 			return "", err

@@ -5,6 +5,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestNext: every place where a process can die has its answer, and mysqld may
@@ -23,27 +24,27 @@ func TestNext(t *testing.T) {
 	}{
 		{"no rebuild", nil, datadir.NotYet, Nothing, yes},
 		{"before the first step", &Journal{}, datadir.NotYet, DropCopy, yes},
-		{"copying", &Journal{Step: watchdog.StepStage}, datadir.NotYet, DropCopy, yes},
-		{"repairing", &Journal{Step: watchdog.StepRepair}, datadir.NotYet, DropCopy, yes},
-		{"rehearsed", &Journal{Step: watchdog.StepRehearse, Done: true}, datadir.NotYet, DropCopy, yes},
-		{"stopping", &Journal{Step: watchdog.StepStop}, datadir.NotYet, GoBack, no},
-		{"waiting to stop", &Journal{Step: watchdog.StepStop, Waits: true}, datadir.NotYet, DropCopy, yes},
-		{"stopped", &Journal{Step: watchdog.StepStop, Done: true}, datadir.NotYet, FinishSwap, no},
-		{"swapping", &Journal{Step: watchdog.StepSwap}, datadir.NotYet, FinishSwap, no},
-		{"swapped", &Journal{Step: watchdog.StepSwap, Done: true}, datadir.NotYet, FinishSwap, no},
-		{"starting", &Journal{Step: watchdog.StepStart}, datadir.NotYet, GoForward, yes},
-		{"verifying", &Journal{Step: watchdog.StepVerify}, datadir.NotYet, GoForward, yes},
-		{"going back from stop", &Journal{Step: watchdog.StepStop, Back: true}, datadir.NotYet, GoBack, yes},
-		{"going back from start", &Journal{Step: watchdog.StepStart, Back: true}, datadir.NotYet, GoBack, yes},
-		{"ended", &Journal{Step: watchdog.StepSettle, Record: watchdog.Record{Outcome: watchdog.Failed}}, datadir.NotYet, Settle, yes},
-		{"a drill's copy", &Journal{Step: watchdog.StepKeep, Record: watchdog.Record{Trigger: watchdog.TriggerBackup}}, datadir.NotYet, DropCopy, yes},
-		{"a rollback begins", &Journal{Step: watchdog.StepPreflight, Record: watchdog.Record{Trigger: watchdog.TriggerRollback}}, datadir.NotYet, DropCopy, yes},
-		{"wiping", &Journal{Step: watchdog.StepWipe, WipeFirst: true}, datadir.NotYet, GoBack, no},
-		{"wiped, not noted", &Journal{Step: watchdog.StepWipe, WipeFirst: true}, datadir.Done, AwaitCopy, no},
-		{"wiped", &Journal{Step: watchdog.StepWipe, WipeFirst: true, Bare: true, Done: true}, datadir.Done, DropCopy, no},
-		{"copying to a node without data", &Journal{Step: watchdog.StepStage, Bare: true}, datadir.Done, DropCopy, no},
-		{"back to no data", &Journal{Step: watchdog.StepStart, Bare: true, Back: true}, datadir.Done, GoBack, no},
-		{"new data where there were none", &Journal{Step: watchdog.StepStart, Bare: true}, datadir.Done, GoForward, yes},
+		{"copying", &Journal{Step: state.StepStage}, datadir.NotYet, DropCopy, yes},
+		{"repairing", &Journal{Step: state.StepRepair}, datadir.NotYet, DropCopy, yes},
+		{"rehearsed", &Journal{Step: state.StepRehearse, Done: true}, datadir.NotYet, DropCopy, yes},
+		{"stopping", &Journal{Step: state.StepStop}, datadir.NotYet, GoBack, no},
+		{"waiting to stop", &Journal{Step: state.StepStop, Waits: true}, datadir.NotYet, DropCopy, yes},
+		{"stopped", &Journal{Step: state.StepStop, Done: true}, datadir.NotYet, FinishSwap, no},
+		{"swapping", &Journal{Step: state.StepSwap}, datadir.NotYet, FinishSwap, no},
+		{"swapped", &Journal{Step: state.StepSwap, Done: true}, datadir.NotYet, FinishSwap, no},
+		{"starting", &Journal{Step: state.StepStart}, datadir.NotYet, GoForward, yes},
+		{"verifying", &Journal{Step: state.StepVerify}, datadir.NotYet, GoForward, yes},
+		{"going back from stop", &Journal{Step: state.StepStop, Back: true}, datadir.NotYet, GoBack, yes},
+		{"going back from start", &Journal{Step: state.StepStart, Back: true}, datadir.NotYet, GoBack, yes},
+		{"ended", &Journal{Step: state.StepSettle, Record: watchdog.Record{Outcome: watchdog.Failed}}, datadir.NotYet, Settle, yes},
+		{"a drill's copy", &Journal{Step: state.StepKeep, Record: watchdog.Record{Trigger: state.TriggerBackup}}, datadir.NotYet, DropCopy, yes},
+		{"a rollback begins", &Journal{Step: state.StepPreflight, Record: watchdog.Record{Trigger: state.TriggerRollback}}, datadir.NotYet, DropCopy, yes},
+		{"wiping", &Journal{Step: state.StepWipe, WipeFirst: true}, datadir.NotYet, GoBack, no},
+		{"wiped, not noted", &Journal{Step: state.StepWipe, WipeFirst: true}, datadir.Done, AwaitCopy, no},
+		{"wiped", &Journal{Step: state.StepWipe, WipeFirst: true, Bare: true, Done: true}, datadir.Done, DropCopy, no},
+		{"copying to a node without data", &Journal{Step: state.StepStage, Bare: true}, datadir.Done, DropCopy, no},
+		{"back to no data", &Journal{Step: state.StepStart, Bare: true, Back: true}, datadir.Done, GoBack, no},
+		{"new data where there were none", &Journal{Step: state.StepStart, Bare: true}, datadir.Done, GoForward, yes},
 	} {
 		next := c.j.next(c.wiped)
 		if next != c.want {
@@ -64,7 +65,7 @@ func TestNextAfterAReboot(t *testing.T) {
 		t.Fatal(err)
 	}
 	live.Dev++
-	j := Journal{Step: watchdog.StepWipe, WipeFirst: true, Live: live, Placeholder: datadir.Ref{Path: dir, Dev: live.Dev, Ino: 1}}
+	j := Journal{Step: state.StepWipe, WipeFirst: true, Live: live, Placeholder: datadir.Ref{Path: dir, Dev: live.Dev, Ino: 1}}
 	if next, err := j.Next(); err == nil {
 		t.Errorf("%q is next, although it is not known what is live", next)
 	}

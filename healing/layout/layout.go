@@ -10,7 +10,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/service"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // role is a kind of the server's files that may lie outside the datadir.
@@ -199,7 +199,7 @@ func sameDir(a, b string) bool {
 }
 
 // ChannelOf is the channel that the server replicates through.
-func ChannelOf(obs watchdog.Observation) string {
+func ChannelOf(obs state.Observation) string {
 	if src := obs.Source(); src != nil {
 		return src.Channel
 	}

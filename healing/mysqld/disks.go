@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -63,13 +63,13 @@ type disks struct {
 // found is one directory's file system.
 type found struct {
 	id   string
-	disk watchdog.Disk
+	disk state.Disk
 	bad  bool
 }
 
 // unfit are the file systems that the server cannot write to, or that do not answer. One
 // that is not there tells nothing.
-func (d *disks) unfit(places []place) []watchdog.Disk {
+func (d *disks) unfit(places []place) []state.Disk {
 	got := make([]found, len(places))
 	var all sync.WaitGroup
 	for i, p := range places {
@@ -78,12 +78,12 @@ func (d *disks) unfit(places []place) []watchdog.Disk {
 			var open time.Duration
 			got[i], open = ask.ask(time.Now().Add(-silentAfter), patience, func() found { return lookAt(p.path) })
 			if open >= silentAfter {
-				got[i] = found{id: p.path, bad: true, disk: watchdog.Disk{Path: p.path, Silent: true}}
+				got[i] = found{id: p.path, bad: true, disk: state.Disk{Path: p.path, Silent: true}}
 			}
 		})
 	}
 	all.Wait()
-	var out []watchdog.Disk
+	var out []state.Disk
 	at := map[string]int{}
 	for i, f := range got {
 		if !f.bad {
@@ -121,7 +121,7 @@ func lookAt(path string) found {
 		return found{}
 	}
 	unit := int64(fs.Frsize)
-	d := watchdog.Disk{Path: path, Free: int64(fs.Bavail) * unit, Size: int64(fs.Blocks) * unit}
+	d := state.Disk{Path: path, Free: int64(fs.Bavail) * unit, Size: int64(fs.Blocks) * unit}
 	full := d.Free < min(scarce, d.Size/100)
 	d.NoInodes = !full && fs.Files > 0 && fs.Ffree == 0
 	d.ReadOnly = st.Mask&unix.STATX_MNT_ID != 0 && readOnly(st.Mnt_id)

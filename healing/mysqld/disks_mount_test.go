@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestUnfitFileSystems looks at a real one: with room, full, without an inode and
@@ -44,7 +44,7 @@ func TestUnfitFileSystems(t *testing.T) {
 	}
 	must(os.Mkdir(relay, 0o755))
 	var d disks
-	look := func() []watchdog.Disk {
+	look := func() []state.Disk {
 		d = disks{} // an answer counts for a moment
 		return d.unfit([]place{{dir, "the data"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
 	}

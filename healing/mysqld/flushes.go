@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Flushes is what a server does at a commit, so that a crash does not lose it.
@@ -19,8 +19,8 @@ type Flushes struct {
 
 // Run is a run of the server that is over.
 type Run struct {
-	Seen    watchdog.Stamp `json:"seen"` // when it last answered
-	Flushes *Flushes       `json:"flushes"`
+	Seen    state.Stamp `json:"seen"` // when it last answered
+	Flushes *Flushes    `json:"flushes"`
 }
 
 func flushesOf(ctx context.Context, s Server) (*Flushes, error) {

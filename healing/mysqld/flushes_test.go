@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestWhatACrashMayCost: what was written and not synced is lost with the machine alone, and
@@ -12,7 +12,7 @@ import (
 func TestWhatACrashMayCost(t *testing.T) {
 	safe, mariaDefault, never := &Flushes{1, 1}, &Flushes{0, 1}, &Flushes{1, 0}
 	again := time.Now().Add(-time.Second)
-	up, down := watchdog.StampOf(time.Now()), watchdog.StampOf(bootedAt().Add(-time.Minute))
+	up, down := state.StampOf(time.Now()), state.StampOf(bootedAt().Add(-time.Minute))
 	for name, c := range map[string]struct {
 		last Last
 		lost bool
@@ -24,7 +24,7 @@ func TestWhatACrashMayCost(t *testing.T) {
 		"nothing is known":                      {Last{}, true},
 		"by what it does now":                   {Last{Flushes: safe}, false},
 		"set otherwise since":                   {Last{Flushes: safe, Before: &Run{down, mariaDefault}}, true},
-		"the crash was an earlier one":          {Last{Flushes: mariaDefault, Before: &Run{up, mariaDefault}, Observation: watchdog.Observation{StartedAt: again.Add(time.Hour)}}, true},
+		"the crash was an earlier one":          {Last{Flushes: mariaDefault, Before: &Run{up, mariaDefault}, Observation: state.Observation{StartedAt: again.Add(time.Hour)}}, true},
 	} {
 		if c.last.Observation.StartedAt.IsZero() {
 			c.last.Observation.StartedAt = again

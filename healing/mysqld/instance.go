@@ -5,7 +5,7 @@ import (
 	"log/slog"
 
 	"resilver/healing/service"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Instance is this node's server, running or dead.
@@ -20,13 +20,13 @@ type Instance struct {
 }
 
 // Identify finds the live server's process beyond doubt.
-func (m *Instance) Identify(ctx context.Context, obs watchdog.Observation, pidFile string, paths map[string]string) (*service.Process, error) {
+func (m *Instance) Identify(ctx context.Context, obs state.Observation, pidFile string, paths map[string]string) (*service.Process, error) {
 	return m.Machine.Find(ctx, service.Identify{Datadir: obs.Datadir, Home: service.HomeOf(obs.Datadir, paths), Socket: m.Socket, PIDFile: pidFile})
 }
 
 // Find identifies the live server's process, with the pid file that the server
 // names.
-func (m *Instance) Find(ctx context.Context, obs watchdog.Observation) (*service.Process, error) {
+func (m *Instance) Find(ctx context.Context, obs state.Observation) (*service.Process, error) {
 	paths, err := m.Server.Paths(ctx)
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (m *Instance) Find(ctx context.Context, obs watchdog.Observation) (*service
 }
 
 // Arguments are the options on the live server's command line.
-func (m *Instance) Arguments(ctx context.Context, obs watchdog.Observation) ([]string, error) {
+func (m *Instance) Arguments(ctx context.Context, obs state.Observation) ([]string, error) {
 	p, err := m.Find(ctx, obs)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (m *Instance) Arguments(ctx context.Context, obs watchdog.Observation) ([]s
 }
 
 // PID is the live server's process number.
-func (m *Instance) PID(ctx context.Context, obs watchdog.Observation) (int, error) {
+func (m *Instance) PID(ctx context.Context, obs state.Observation) (int, error) {
 	p, err := m.Find(ctx, obs)
 	if err != nil {
 		return 0, err

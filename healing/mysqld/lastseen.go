@@ -13,6 +13,7 @@ import (
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Enough says what of a dead server is not known.
@@ -47,7 +48,7 @@ func (l *Last) Unfit() string {
 	switch {
 	case o.Writable():
 		return "it was writable when it was last seen: was it the primary?"
-	case l.Role == watchdog.RolePrimary:
+	case l.Role == state.RolePrimary:
 		return "it was the primary when it was last seen"
 	case o.Source() != nil && !l.sourceIsCurrent():
 		return "its source configuration had changed when it was last seen, and was not read anew"
@@ -71,12 +72,12 @@ type Last struct {
 	Inode   uint64 `json:"inode"` // of the datadir
 	// Observation is the last one. Its sets are a lower bound: the server went
 	// on after it, and its logs tell how far.
-	Observation watchdog.Observation `json:"observation"`
-	Role        watchdog.Role        `json:"role"`
+	Observation state.Observation `json:"observation"`
+	Role        state.Role        `json:"role"`
 	// ReadOnlySince is since when every look found the server read-only, with
 	// no longer pause between two of them than a few probes; absent: it was
 	// writable at the last one.
-	ReadOnlySince watchdog.Stamp `json:"read_only_since"`
+	ReadOnlySince state.Stamp `json:"read_only_since"`
 
 	// Read more rarely than the observation; absent where that did not succeed.
 	Paths   map[string]string     `json:"paths"`   // variables that name places on disk
@@ -94,14 +95,14 @@ type Last struct {
 	// Extensions are what schema mysql says of it alone, without what is secret; absent
 	// where the account may not read it, and in files of older versions.
 	Extensions replica.Extensions `json:"own,omitempty"`
-	ReadAt     watchdog.Stamp     `json:"read_at"` // when these were read; absent: never
+	ReadAt     state.Stamp        `json:"read_at"` // when these were read; absent: never
 	// Flushes is how this run flushes, and Before the run before it; nil: not known.
 	Flushes *Flushes `json:"flushes,omitempty"`
 	Before  *Run     `json:"before,omitempty"`
 	// Scattered are tablespaces at paths of their own, a slow question; nil
 	// where they were never read.
-	Scattered   []string       `json:"scattered"`
-	ScatteredAt watchdog.Stamp `json:"scattered_at"`
+	Scattered   []string    `json:"scattered"`
+	ScatteredAt state.Stamp `json:"scattered_at"`
 
 	Bare bool `json:"-"` // it was wiped, and holds nothing
 }
@@ -128,18 +129,18 @@ func LoadLast(stateDir string) (Last, error) {
 
 // seen takes a look at the server in; pause is the longest between two looks
 // that still counts as without interruption.
-func (l *Last) seen(obs watchdog.Observation, role watchdog.Role, inode uint64, pause time.Duration) {
+func (l *Last) seen(obs state.Observation, role state.Role, inode uint64, pause time.Duration) {
 	switch {
 	case !obs.ReadOnly:
-		l.ReadOnlySince = watchdog.Stamp{}
+		l.ReadOnlySince = state.Stamp{}
 	case l.ReadOnlySince.IsZero() || obs.At.Sub(l.Observation.At) > pause:
-		l.ReadOnlySince = watchdog.StampOf(obs.At)
+		l.ReadOnlySince = state.StampOf(obs.At)
 	}
 	if obs.ServerUUID == l.Observation.ServerUUID && obs.StartedAt.Sub(l.Observation.StartedAt).Abs() < startPrecision {
 		obs.StartedAt = l.Observation.StartedAt
 	} else { // another start of the server, or another server
-		l.ReadAt, l.ScatteredAt = watchdog.Stamp{}, watchdog.Stamp{}
-		l.Before = &Run{watchdog.StampOf(l.Observation.At), l.Flushes}
+		l.ReadAt, l.ScatteredAt = state.Stamp{}, state.Stamp{}
+		l.Before = &Run{state.StampOf(l.Observation.At), l.Flushes}
 		if l.Flushes = nil; obs.ServerUUID != l.Observation.ServerUUID {
 			l.Before = nil
 		}
@@ -155,13 +156,13 @@ const startPrecision = 3 * time.Second
 // moves with every transaction and every look.
 func (l Last) steady() string {
 	o := &l.Observation
-	o.At, o.Executed, o.Purged, o.Replicated, o.SemiSync, o.Bytes = time.Time{}, "", "", "", watchdog.SemiSync{}, 0
-	sources := make([]watchdog.SourceStatus, len(o.Sources))
+	o.At, o.Executed, o.Purged, o.Replicated, o.SemiSync, o.Bytes = time.Time{}, "", "", "", state.SemiSync{}, 0
+	sources := make([]state.SourceStatus, len(o.Sources))
 	for i, src := range o.Sources {
-		sources[i] = watchdog.SourceStatus{Channel: src.Channel, Host: src.Host, Port: src.Port, User: src.User, UUID: src.UUID,
+		sources[i] = state.SourceStatus{Channel: src.Channel, Host: src.Host, Port: src.Port, User: src.User, UUID: src.UUID,
 			Delay: src.Delay, AutoPosition: src.AutoPosition, Filters: src.Filters}
 	}
-	o.Sources, l.ReadAt = sources, watchdog.Stamp{}
+	o.Sources, l.ReadAt = sources, state.Stamp{}
 	return text(l)
 }
 

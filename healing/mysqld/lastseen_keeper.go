@@ -9,8 +9,8 @@ import (
 
 	"resilver/config/secret"
 	"resilver/healing/service"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // How often things are read and written. Sets move with every transaction, so
@@ -67,7 +67,7 @@ func NewKeeper(o KeeperOptions) (*Keeper, error) {
 
 // Seen takes in an observation in which the server answered. It does
 // not wait.
-func (k *Keeper) Seen(obs watchdog.Observation, role watchdog.Role) {
+func (k *Keeper) Seen(obs state.Observation, role state.Role) {
 	inode := uint64(0)
 	if ref, err := refOfLive(obs.Datadir); err == nil {
 		inode = ref.Ino
@@ -195,8 +195,8 @@ func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
 		if out.Scattered, err = k.o.Server.Scattered(ctx); err != nil {
 			return out, err
 		}
-		out.Scattered, out.ScatteredAt = append([]string{}, out.Scattered...), watchdog.StampOf(time.Now())
+		out.Scattered, out.ScatteredAt = append([]string{}, out.Scattered...), state.StampOf(time.Now())
 	}
-	out.Paths, out.Program, out.Opens, out.ReadAt = paths, program, opens, watchdog.StampOf(time.Now())
+	out.Paths, out.Program, out.Opens, out.ReadAt = paths, program, opens, state.StampOf(time.Now())
 	return out, nil
 }

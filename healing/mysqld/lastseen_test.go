@@ -10,16 +10,16 @@ import (
 
 	"resilver/config/secret"
 	"resilver/healing/gtids"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 var looked = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 
-func replicaSeen(at time.Time) watchdog.Observation {
-	return watchdog.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: looked.Add(-time.Hour),
+func replicaSeen(at time.Time) state.Observation {
+	return state.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: looked.Add(-time.Hour),
 		ReadOnly: true, LogBin: true, LogUpdates: true, Executed: "u:1",
-		Sources: []watchdog.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: "s:1"}}}
+		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: "s:1"}}}
 }
 
 func TestReadOnlyWithoutInterruption(t *testing.T) {
@@ -30,7 +30,7 @@ func TestReadOnlyWithoutInterruption(t *testing.T) {
 		at = at.Add(after)
 		obs := replicaSeen(at)
 		obs.ReadOnly = !writable
-		l.seen(obs, watchdog.RoleReplica, 1, pause)
+		l.seen(obs, state.RoleReplica, 1, pause)
 	}
 	since := func(want time.Time) {
 		t.Helper()
@@ -62,26 +62,26 @@ func TestReadOnlyWithoutInterruption(t *testing.T) {
 // else that a rebuild rests on is written as soon as it changes.
 func TestWhatIsWrittenDown(t *testing.T) {
 	var was Last
-	was.seen(replicaSeen(looked), watchdog.RoleReplica, 1, time.Minute)
+	was.seen(replicaSeen(looked), state.RoleReplica, 1, time.Minute)
 	for name, c := range map[string]struct {
-		change       func(*watchdog.Observation)
+		change       func(*state.Observation)
 		steady, sets bool // it is another
 	}{
-		"time":       {func(*watchdog.Observation) {}, false, false},
-		"executed":   {func(o *watchdog.Observation) { o.Executed = "u:1-2" }, false, true},
-		"received":   {func(o *watchdog.Observation) { o.Sources[0].Retrieved = "s:1-2" }, false, true},
-		"start read": {func(o *watchdog.Observation) { o.StartedAt = o.StartedAt.Add(time.Second) }, false, false},
-		"started":    {func(o *watchdog.Observation) { o.StartedAt = o.StartedAt.Add(time.Minute) }, true, false},
-		"promoted":   {func(o *watchdog.Observation) { o.Sources = nil }, true, true},
-		"opened":     {func(o *watchdog.Observation) { o.ReadOnly = false }, true, false},
-		"repointed":  {func(o *watchdog.Observation) { o.Sources[0].Host = "10.0.0.2" }, true, false},
-		"delayed":    {func(o *watchdog.Observation) { o.Sources[0].Delay = time.Hour }, true, false},
-		"filtered":   {func(o *watchdog.Observation) { o.Sources[0].Filters = "db=a" }, true, false},
-		"grouped":    {func(o *watchdog.Observation) { o.GroupMember = true }, true, false},
+		"time":       {func(*state.Observation) {}, false, false},
+		"executed":   {func(o *state.Observation) { o.Executed = "u:1-2" }, false, true},
+		"received":   {func(o *state.Observation) { o.Sources[0].Retrieved = "s:1-2" }, false, true},
+		"start read": {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Second) }, false, false},
+		"started":    {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Minute) }, true, false},
+		"promoted":   {func(o *state.Observation) { o.Sources = nil }, true, true},
+		"opened":     {func(o *state.Observation) { o.ReadOnly = false }, true, false},
+		"repointed":  {func(o *state.Observation) { o.Sources[0].Host = "10.0.0.2" }, true, false},
+		"delayed":    {func(o *state.Observation) { o.Sources[0].Delay = time.Hour }, true, false},
+		"filtered":   {func(o *state.Observation) { o.Sources[0].Filters = "db=a" }, true, false},
+		"grouped":    {func(o *state.Observation) { o.GroupMember = true }, true, false},
 	} {
 		now, obs := was, replicaSeen(looked.Add(time.Second))
 		c.change(&obs)
-		now.seen(obs, watchdog.RoleReplica, 1, time.Minute)
+		now.seen(obs, state.RoleReplica, 1, time.Minute)
 		if (now.steady() != was.steady()) != c.steady || (now.sets() != was.sets()) != c.sets {
 			t.Errorf("%s: steady %t, sets %t", name, now.steady() != was.steady(), now.sets() != was.sets())
 		}
@@ -90,8 +90,8 @@ func TestWhatIsWrittenDown(t *testing.T) {
 
 func TestInvariant13LastHoldsNoSecret(t *testing.T) {
 	dir := t.TempDir()
-	l := Last{Datadir: "/d", Source: &replica.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: watchdog.StampOf(looked)}
-	l.seen(replicaSeen(looked), watchdog.RoleReplica, 7, time.Minute)
+	l := Last{Datadir: "/d", Source: &replica.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: state.StampOf(looked)}
+	l.seen(replicaSeen(looked), state.RoleReplica, 7, time.Minute)
 	if err := l.Save(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -127,16 +127,16 @@ func TestAtRest(t *testing.T) {
 	}{
 		"all is in its logs": {func(*testing.T, *Last) {}, ""},
 		"no binary log, never opened": {func(_ *testing.T, l *Last) {
-			l.Observation.LogBin, l.ReadOnlySince = false, watchdog.StampOf(looked.Add(-time.Hour))
+			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Hour))
 		}, ""},
 		"no binary log": {func(_ *testing.T, l *Last) { l.Observation.LogBin = false }, "no binary log"},
 		"no binary log, opened lately": {func(_ *testing.T, l *Last) {
-			l.Observation.LogBin, l.ReadOnlySince = false, watchdog.StampOf(looked.Add(-time.Second))
+			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Second))
 		}, "no binary log"},
 		"only its own writes are logged": {func(_ *testing.T, l *Last) { l.Observation.LogUpdates = false }, "no binary log"},
 		"binary log lost": {func(t *testing.T, l *Last) {
 			t.Helper()
-			l.ReadOnlySince = watchdog.StampOf(looked.Add(-time.Hour))
+			l.ReadOnlySince = state.StampOf(looked.Add(-time.Hour))
 			if err := os.Remove(filepath.Join(l.Datadir, "binlog.000002")); err != nil {
 				t.Fatal(err)
 			}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"os"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // OtherNetwork: the server reaches its source from another network than this
 // process, or may do so, and may be let in where we are not. Of a dead one it
 // was seen while it ran.
-func (m *Instance) OtherNetwork(ctx context.Context, self watchdog.Observation, dead bool) bool {
+func (m *Instance) OtherNetwork(ctx context.Context, self state.Observation, dead bool) bool {
 	if dead {
 		last, err := m.Last()
 		return err != nil || !last.OurNetwork

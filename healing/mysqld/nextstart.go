@@ -6,12 +6,12 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/private"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // ReadOnlyAtStart says what has the live server come up read-only the next time: lines of
 // option files, as FILE:LINE, or other places that hold options; empty for nothing.
-func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs watchdog.Observation) ([]string, error) {
+func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
 	p, err := m.Find(ctx, obs)
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/private"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -22,12 +22,12 @@ const (
 type Prober struct {
 	of      Instance
 	disks   disks
-	manager glance[*watchdog.Managed]
+	manager glance[*state.Managed]
 
 	mu   sync.Mutex
 	well time.Time // when the server last answered
 	// Around is what was last seen of a primary's disks, and looked when.
-	around *watchdog.Surroundings
+	around *state.Surroundings
 	looked time.Time
 }
 
@@ -35,7 +35,7 @@ type Prober struct {
 func NewProber(of Instance) *Prober { return &Prober{of: of} }
 
 // Observe is the server's own, with its surroundings where these may tell more.
-func (p *Prober) Observe(ctx context.Context) watchdog.Observation {
+func (p *Prober) Observe(ctx context.Context) state.Observation {
 	obs := p.of.Server.Observe(ctx)
 	p.mu.Lock()
 	if obs.Reachable {
@@ -51,35 +51,35 @@ func (p *Prober) Observe(ctx context.Context) watchdog.Observation {
 		return obs
 	}
 	last, _ := p.of.Known.Last() // nothing known: no place to look at
-	obs.Around = &watchdog.Surroundings{Disks: p.disks.unfit(placesOf(&last))}
-	if obs.Trouble == watchdog.TroubleDown {
+	obs.Around = &state.Surroundings{Disks: p.disks.unfit(placesOf(&last))}
+	if obs.Trouble == state.TroubleDown {
 		// The probe's own time may be over, and a manager that hangs must not take the loop's.
 		ctx := context.WithoutCancel(ctx)
-		obs.Around.Manager, _ = p.manager.ask(well, managerEvery, func() *watchdog.Managed { return p.managed(ctx, &last) })
+		obs.Around.Manager, _ = p.manager.ask(well, managerEvery, func() *state.Managed { return p.managed(ctx, &last) })
 	}
 	return obs
 }
 
 // primary looks at the disks of a primary now and then: nothing else shows that they are full.
-func (p *Prober) primary() *watchdog.Surroundings {
+func (p *Prober) primary() *state.Surroundings {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.looked) >= primaryEvery {
 		last, _ := p.of.Known.Last()
-		p.around, p.looked = &watchdog.Surroundings{Disks: p.disks.unfit(placesOf(&last))}, time.Now()
+		p.around, p.looked = &state.Surroundings{Disks: p.disks.unfit(placesOf(&last))}, time.Now()
 	}
 	return p.around
 }
 
 // managed asks the manager of a dead server; nil where it does not answer.
-func (p *Prober) managed(ctx context.Context, last *Last) *watchdog.Managed {
+func (p *Prober) managed(ctx context.Context, last *Last) *state.Managed {
 	ctx, cancel := context.WithTimeout(ctx, managerLimit)
 	defer cancel()
 	st, err := p.of.Service.Status(ctx)
 	if err != nil {
 		return nil
 	}
-	m := &watchdog.Managed{PID: st.PID, Held: st.Held, Refused: st.Refused, OutOfMemory: st.OutOfMemory, Deaths: st.Deaths, LastExit: st.LastExit}
+	m := &state.Managed{PID: st.PID, Held: st.Held, Refused: st.Refused, OutOfMemory: st.OutOfMemory, Deaths: st.Deaths, LastExit: st.LastExit}
 	if tells, ok := p.of.Service.(tellsWork); ok && !st.Running {
 		if at, why, err := tells.Person(ctx); err == nil && at {
 			m.Left = why

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
-type seen watchdog.Observation
+type seen state.Observation
 
-func (s seen) Last() (Last, error) { return Last{Observation: watchdog.Observation(s)}, nil }
+func (s seen) Last() (Last, error) { return Last{Observation: state.Observation(s)}, nil }
 
 // TestProve: what was shown is kept for its series, with the first that has shown it; a
 // file that cannot be read proves nothing.

@@ -8,12 +8,13 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 )
 
 // Server is what a rebuild asks of the live server.
 type Server interface {
 	gtids.Sets
-	Observe(ctx context.Context) watchdog.Observation
+	Observe(ctx context.Context) state.Observation
 	Paths(ctx context.Context) (map[string]string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	Scattered(ctx context.Context) ([]string, error)

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/gtids"
 	"resilver/healing/journal"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // onlyHereError are transactions that the swap would lose.
@@ -20,12 +21,12 @@ func (e *onlyHereError) Error() string {
 
 // givesUp says that an operator has accepted another node's data: what only this
 // one has is kept with its old datadir, and nowhere else.
-func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.State().Has(watchdog.ReasonOtherHistory) }
+func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.State().Has(state.OtherHistory) }
 
 // archives says that what only this node has is archived.
 func (r *Rebuild) archives() bool { return r.o.Policy().Archives() || r.j.Archives }
 
-func (r *Rebuild) trailOf(self watchdog.Observation, primary watchdog.PeerState, sets gtids.Sets) archive.Trail {
+func (r *Rebuild) trailOf(self state.Observation, primary watchdog.PeerState, sets gtids.Sets) archive.Trail {
 	return archive.Trail{Datadir: r.j.Live.Path, Paths: r.paths,
 		Self: self, Primary: primary.Observation, Then: r.o.WhenFound(primary.Observation), Sets: sets,
 		Objects: r.o.Server.Objects, AtPrimary: primary.Contents,

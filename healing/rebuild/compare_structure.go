@@ -13,6 +13,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // A copy must have every schema, table, index and routine that the primary has.
@@ -74,7 +75,7 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 		Sets: r.sets(), Patience: guardPatience + r.o.Policy().Donor.MaxLag,
 		Primary: func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, primary) },
 		There:   func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, donor) },
-		Observe: func(ctx context.Context) (watchdog.Observation, error) {
+		Observe: func(ctx context.Context) (state.Observation, error) {
 			state, err := survey.AskState(ctx, r.o.Peers, donor)
 			return state.Observation, err
 		},

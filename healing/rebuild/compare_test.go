@@ -10,6 +10,7 @@ import (
 
 	"resilver/healing/compare"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestTrapR48IdentityWhileCompared: for as long as it replicates the copy is
@@ -84,7 +85,7 @@ func TestExcludedTablesOfACopy(t *testing.T) {
 // 10.11).
 func TestTableOfTheFault(t *testing.T) {
 	r := Rebuild{}
-	r.facts.Self.Sources = []watchdog.SourceStatus{{Applier: watchdog.ThreadStatus{
+	r.facts.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{
 		Message: "Could not execute Update_rows event on table lab.faults; Can't find record in 'faults', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND"}}}
 	for table, want := range map[watchdog.TableName]bool{{Schema: "lab", Table: "faults"}: true, {Schema: "lab", Table: "fault"}: false, {Schema: "b", Table: "faults"}: false} {
 		if r.named(table) != want {

@@ -10,17 +10,17 @@ import (
 
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestClockOfAStepStandsStill: while a copy is compared the deadline of its
 // rehearsal stands still, and what was left of it holds for all that comes after.
 func TestClockOfAStepStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, Stepped: func(watchdog.Step, time.Duration) {}}}
+		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}}}
 		for _, compared := range []time.Duration{0, 10 * time.Hour} {
 			began := time.Now()
-			err := r.step(t.Context(), step{watchdog.StepRehearse, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
+			err := r.step(t.Context(), step{state.StepRehearse, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
 				time.Sleep(20 * time.Minute)
 				r.clock.pause()
 				time.Sleep(compared)

@@ -14,6 +14,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/healing/transfer"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // donorSays answers for the donor.
@@ -28,10 +29,10 @@ func (d donorSays) State(context.Context, string) (watchdog.PeerState, error) { 
 // TestWhatPassesAtTheDonor: it costs no budget, is no failure, of a drill neither,
 // and the donor is left alone for a short while only.
 func TestWhatPassesAtTheDonor(t *testing.T) {
-	well := donorSays{state: watchdog.PeerState{Observation: watchdog.Observation{Reachable: true}}}
+	well := donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true}}}
 	full, down := well, well
 	full.state.Observation.Connections, full.state.Observation.MaxConnections = 151, 151
-	down.state.Observation = watchdog.Observation{Err: "connection refused"}
+	down.state.Observation = state.Observation{Err: "connection refused"}
 	tool := &transfer.DonorError{Text: "mariadb-backup: exit status 1: Zu viele Verbindungen"}
 	_, unopened := opened(nil, errors.New("db3 answered: dial mysqld for a tunnel: connection refused"))
 	_, toolless := opened(nil, fmt.Errorf("db3 answered: %w: xtrabackup is not there", watchdog.ErrNoDonor))
@@ -57,16 +58,16 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 		{"a stream that is damaged", transfer.ErrTorn, well, false, watchdog.Failed},
 		{"a lease that is gone", stale, down, false, watchdog.Failed},
 	} {
-		for _, trigger := range []string{watchdog.TriggerAuto, watchdog.TriggerDrill} {
+		for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
 			r := &Rebuild{bytes: 300, o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
-				j: journal.Journal{Step: watchdog.StepStage, Record: watchdog.Record{Donor: "db3", Trigger: trigger}}}
+				j: journal.Journal{Step: state.StepStage, Record: watchdog.Record{Donor: "db3", Trigger: trigger}}}
 			err := fmt.Errorf("copy from the donor: %w", c.err)
 			if away := r.donorAway(t.Context(), &err); away != c.passes || !errors.Is(err, c.err) {
 				t.Errorf("%s: passes %t: %v", c.name, away, err)
 			}
 			r.conclude(err)
 			ends := c.ends
-			if trigger == watchdog.TriggerDrill && !c.passes {
+			if trigger == state.TriggerDrill && !c.passes {
 				ends = watchdog.Failed
 			}
 			if rec := r.j.Record; rec.Outcome != ends || rec.DonorPasses != c.passes || c.passes && (!rec.Untouched || rec.DonorFault == "") {

@@ -13,11 +13,12 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestDrillNeverGoesLive: a drill has no way past rehearse.
 func TestDrillNeverGoesLive(t *testing.T) {
-	for _, trigger := range []string{watchdog.TriggerDrill, watchdog.TriggerBackup} {
+	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
 		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, ctx: context.Background(), log: slog.New(slog.DiscardHandler)}
 		r.j.Record.Trigger = trigger
 		if err := r.commit(); !errors.Is(err, errNeverLive) || r.past {
@@ -27,7 +28,7 @@ func TestDrillNeverGoesLive(t *testing.T) {
 		if m.critical != nil {
 			t.Errorf("%s: its copy may go live", trigger)
 		}
-		if kept := indexOf(m.copying, watchdog.StepKeep) >= 0; kept != (trigger == watchdog.TriggerBackup) {
+		if kept := indexOf(m.copying, state.StepKeep) >= 0; kept != (trigger == state.TriggerBackup) {
 			t.Errorf("%s: the copy is kept: %t", trigger, kept)
 		}
 		r.conclude(nil)
@@ -40,21 +41,21 @@ func TestDrillNeverGoesLive(t *testing.T) {
 // seen is a cluster whose view changes.
 type seen struct {
 	watchdog.Cluster
-	view func() watchdog.View
+	view func() state.View
 }
 
-func (s seen) View() watchdog.View { return s.view() }
+func (s seen) View() state.View { return s.view() }
 
 // TestDrillGivesWay: a replica that needs the lease ends a drill; a look that
 // went wrong for a moment does not.
 func TestDrillGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var class atomic.Value
-		class.Store(watchdog.ClassHealthy)
-		view := func() watchdog.View {
-			return watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{
-				"db2": {Report: watchdog.Report{Node: "db2", Class: watchdog.ClassHealthy, Reachable: true}, Alive: true},
-				"db3": {Report: watchdog.Report{Node: "db3", Class: class.Load().(watchdog.Class)}, Alive: true},
+		class.Store(state.ClassHealthy)
+		view := func() state.View {
+			return state.View{Self: "db2", Nodes: map[string]state.NodeView{
+				"db2": {Report: state.Report{Node: "db2", Class: state.ClassHealthy, Reachable: true}, Alive: true},
+				"db3": {Report: state.Report{Node: "db3", Class: class.Load().(state.Class)}, Alive: true},
 			}}
 		}
 		r := &Rebuild{o: &Options{Options: survey.Options{Policy: anyPolicy}, Cluster: seen{view: view}}, log: slog.New(slog.DiscardHandler)}
@@ -62,14 +63,14 @@ func TestDrillGivesWay(t *testing.T) {
 		go r.giveWay(ctx, cancel)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
 		wait(time.Hour)
-		class.Store(watchdog.ClassDivergent)
+		class.Store(state.ClassDivergent)
 		wait(wayPatience - time.Second)
-		class.Store(watchdog.ClassHealthy)
+		class.Store(state.ClassHealthy)
 		wait(time.Hour)
 		if ctx.Err() != nil {
 			t.Fatalf("it gave way: %v", context.Cause(ctx))
 		}
-		class.Store(watchdog.ClassPurged)
+		class.Store(state.ClassPurged)
 		wait(wayPatience + 3*time.Second)
 		if err := context.Cause(ctx); !errors.Is(err, errCancelled) || !strings.Contains(err.Error(), "db3 is purged") {
 			t.Errorf("it goes on beside a replica that needs the lease: %v", err)

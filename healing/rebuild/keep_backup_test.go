@@ -15,7 +15,7 @@ import (
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestUntidyBackupHoldsNothingUp: whatever is wrong with the directory for
@@ -84,7 +84,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		"in the staging area":     {journal.Journal{Into: datadir.Ref{Path: place.Root}}, " is in "},
 	} {
 		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: place, log: slog.New(slog.DiscardHandler), j: c.j}
-		r.j.Record.Trigger = watchdog.TriggerBackup
+		r.j.Record.Trigger = state.TriggerBackup
 		err := r.keepable()
 		if c.want == "" {
 			if err != nil {

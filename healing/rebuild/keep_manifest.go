@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/healing/datadir"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Manifest says what a backup is: manifest.json, beside data/.
@@ -24,7 +24,7 @@ type Manifest struct {
 	Flavor        string         `json:"flavor"`
 	ServerVersion string         `json:"server_version"`
 	Executed      string         `json:"gtid_executed"`
-	Taken         watchdog.Stamp `json:"taken"` // when the copy had been rehearsed
+	Taken         state.Stamp    `json:"taken"` // when the copy had been rehearsed
 	Bytes         int64          `json:"bytes"`
 	FileCount     int            `json:"file_count"`
 	FilesSHA256   string         `json:"files_sha256"` // of the lines that sha256sum -c reads
@@ -39,7 +39,7 @@ func (r *Rebuild) manifest(files []datadir.File) ([]byte, error) {
 		Version: manifestVersion, ID: r.j.Record.ID, Cluster: r.o.ClusterName, Node: r.o.Node,
 		Donor: r.j.Record.Donor, DonorUUID: r.donor.ServerUUID,
 		Method: r.j.Record.Method, Flavor: r.donor.Flavor, ServerVersion: r.donor.Version,
-		Executed: r.j.Executed, Taken: watchdog.StampOf(time.Now()), FileCount: len(files), Files: files,
+		Executed: r.j.Executed, Taken: state.StampOf(time.Now()), FileCount: len(files), Files: files,
 		Restore: []string{
 			"Check it: jq -r '.files[] | .sha256 + \"  \" + .path' manifest.json | (cd data && sha256sum -c --quiet)",
 			"With mysqld stopped, copy the contents of data/ into an empty datadir that belongs to mysqld's user (cp -a data/. DATADIR; chown -R).",

@@ -17,6 +17,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // grant is a lease that a test ends, and that keeps the record it was given.
@@ -79,14 +80,14 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
 		endless{name: "first", begun: func() { lose(watchdog.ErrLeaseLost) }},
 		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
-	}}, Failpoint: func(string) {}, Stepped: func(watchdog.Step, time.Duration) {}, Copied: func(int64) {}}
+	}}, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Copied: func(int64) {}}
 	r := &Rebuild{o: o, place: place}
 	r.j.Record = watchdog.Record{ID: "r1", Node: "db2", Method: "first"}
 	r.j.Live, r.j.Was = place.Live.Ref, place.Live
 	r.Bind(t.Context())
 	r.hold(grant{ctx: ctx, with: &recorded})
-	err := r.steps(r.ctx, from(heal().copying, watchdog.StepStage))
-	if !errors.Is(err, watchdog.ErrLeaseLost) || !r.j.At(watchdog.StepStage) || r.j.Done {
+	err := r.steps(r.ctx, from(heal().copying, state.StepStage))
+	if !errors.Is(err, watchdog.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
 		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.j.Step, r.j.Done, err, watchdog.ErrLeaseLost)
 	}
 	if _, err := os.Stat(place.Path(datadir.NameNew)); err != nil {

@@ -13,22 +13,23 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // movedReplica is db3, as the view has it and as it answers.
 type movedReplica struct {
 	watchdog.Cluster
 	watchdog.Peers
-	answer watchdog.Observation
+	answer state.Observation
 	err    error
 	leads  bool // the group has it on record as the primary
 }
 
-func (m movedReplica) View() watchdog.View {
-	n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
-	view := watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{"db3": n}}
+func (m movedReplica) View() state.View {
+	n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
+	view := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db3": n}}
 	if m.leads {
-		view.Primary = &watchdog.PrimaryRecord{Node: "db3", Server: "u3"}
+		view.Primary = &state.PrimaryRecord{Node: "db3", Server: "u3"}
 	}
 	return view
 }
@@ -40,10 +41,10 @@ func (m movedReplica) State(context.Context, string) (watchdog.PeerState, error)
 // TestOnlyItsOwnAnswerExcusesAReplica: right before the server is stopped a report is not
 // enough, however fresh.
 func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
-	at := func(uuid, source string) watchdog.Observation {
-		return watchdog.Observation{Reachable: true, ServerUUID: uuid, Executed: "u1:1", Sources: []watchdog.SourceStatus{{UUID: source, Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}}}}
+	at := func(uuid, source string) state.Observation {
+		return state.Observation{Reachable: true, ServerUUID: uuid, Executed: "u1:1", Sources: []state.SourceStatus{{UUID: source, Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}}
 	}
-	alone := watchdog.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1"}
+	alone := state.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1"}
 	for name, c := range map[string]struct {
 		there    movedReplica
 		attached string
@@ -60,7 +61,7 @@ func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
 		"its mysqld is not there": {movedReplica{}, "u3", false},
 	} {
 		r := &Rebuild{o: &Options{Options: survey.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
-		obs := r.withoutLeft(t.Context(), watchdog.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
+		obs := r.withoutLeft(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
 		if left := !slices.Contains(obs.Attached, c.attached); left != c.left {
 			t.Errorf("%s: left %t", name, left)
 		}
@@ -70,8 +71,8 @@ func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
 // listing is a server without a source that lists a replica.
 type listing struct{ mysqld.Server }
 
-func (listing) Observe(context.Context) watchdog.Observation {
-	return watchdog.Observation{Reachable: true, ServerUUID: "u2", ReadOnly: true, Attached: []string{"u3"}}
+func (listing) Observe(context.Context) state.Observation {
+	return state.Observation{Reachable: true, ServerUUID: "u2", ReadOnly: true, Attached: []string{"u3"}}
 }
 
 func (listing) SourceConfig(context.Context) (replica.SourceConfig, error) {
@@ -82,7 +83,7 @@ func (listing) SourceConfig(context.Context) (replica.SourceConfig, error) {
 func TestAReplicaThatHasLeftHoldsUpNobody(t *testing.T) {
 	for _, left := range []bool{true, false} {
 		source := map[bool]string{true: "u1", false: "u2"}[left]
-		there := movedReplica{answer: watchdog.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1", Sources: []watchdog.SourceStatus{{UUID: source, Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}}}}}
+		there := movedReplica{answer: state.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1", Sources: []state.SourceStatus{{UUID: source, Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}}}
 		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{Server: listing{}}, Node: "db2", Policy: anyPolicy, Peers: there}, Cluster: there}, j: journal.Journal{Provision: true, UUID: "u2"}}
 		synctest.Test(t, func(t *testing.T) {
 			err := r.unchanged(t.Context()) // what is wrong with the primary comes later

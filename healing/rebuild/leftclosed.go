@@ -9,11 +9,12 @@ import (
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // keepClosed writes the note where there is something to note.
 func (r *Rebuild) keepClosed(context.Context) error {
-	if r.j.Record.Outcome != watchdog.Failed || !slices.Contains([]watchdog.Step{watchdog.StepRewind, watchdog.StepAttach, watchdog.StepVerify}, r.j.EndedIn) ||
+	if r.j.Record.Outcome != watchdog.Failed || !slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, r.j.EndedIn) ||
 		r.j.Rewind != nil && r.j.Persisted == nil { // it was never closed
 		return nil
 	}

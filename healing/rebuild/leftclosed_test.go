@@ -9,6 +9,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // A copy that an earlier rebuild left closed is opened as the server was
@@ -17,7 +18,7 @@ func TestOpenAs(t *testing.T) {
 	on := "ON"
 	closed := replica.Persisted{"offline_mode": &on}
 	free := replica.Persisted{"offline_mode": nil}
-	failed := journal.Journal{Step: watchdog.StepSettle, EndedIn: watchdog.StepVerify, Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free,
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free,
 		Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Closed: &replica.Openness{}}
 	for name, test := range map[string]struct {
 		ino       uint64

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // step is one step of a rebuild, with its deadline; 0: it has a rule of progress
 // of its own. `rebuild.deadlines` changes those of the twelve.
 type step struct {
-	name     watchdog.Step
+	name     state.Step
 	deadline time.Duration
 	run      func(*Rebuild, context.Context) error
 }
@@ -42,7 +43,7 @@ type mode struct {
 // mode is that of this rebuild, by what it was asked for.
 func (r *Rebuild) mode() mode {
 	switch {
-	case r.j.Record.Trigger == watchdog.TriggerBackup:
+	case r.j.Record.Trigger == state.TriggerBackup:
 		return backup()
 	case r.j.Record.Drill():
 		return drill()
@@ -58,7 +59,7 @@ func (r *Rebuild) mode() mode {
 	m := heal()
 	m.alone = r.j.Alone
 	if r.repairs {
-		m.copying = slices.Insert(m.copying, 1, step{watchdog.StepRepair, 0, (*Rebuild).repair})
+		m.copying = slices.Insert(m.copying, 1, step{state.StepRepair, 0, (*Rebuild).repair})
 	}
 	return m
 }
@@ -67,19 +68,19 @@ func (r *Rebuild) mode() mode {
 func heal() mode {
 	return mode{
 		copying: []step{
-			{watchdog.StepPreflight, 3 * time.Minute, (*Rebuild).preflight},
-			{watchdog.StepQuarantine, 10 * time.Minute, (*Rebuild).makeRoomAndSave},
-			{watchdog.StepStage, 0, (*Rebuild).stage},
-			{watchdog.StepPrepare, time.Hour, (*Rebuild).prepare},
-			{watchdog.StepOwn, 30 * time.Minute, (*Rebuild).own},
-			{watchdog.StepRehearse, 30 * time.Minute, (*Rebuild).rehearse},
+			{state.StepPreflight, 3 * time.Minute, (*Rebuild).preflight},
+			{state.StepQuarantine, 10 * time.Minute, (*Rebuild).makeRoomAndSave},
+			{state.StepStage, 0, (*Rebuild).stage},
+			{state.StepPrepare, time.Hour, (*Rebuild).prepare},
+			{state.StepOwn, 30 * time.Minute, (*Rebuild).own},
+			{state.StepRehearse, 30 * time.Minute, (*Rebuild).rehearse},
 		},
 		critical: []step{
-			{watchdog.StepStop, 30 * time.Minute, (*Rebuild).stop},
-			{watchdog.StepSwap, 0, (*Rebuild).swap},
-			{watchdog.StepStart, 10 * time.Minute, (*Rebuild).start},
-			{watchdog.StepAttach, 10 * time.Minute, (*Rebuild).attach},
-			{watchdog.StepVerify, 0, (*Rebuild).verify},
+			{state.StepStop, 30 * time.Minute, (*Rebuild).stop},
+			{state.StepSwap, 0, (*Rebuild).swap},
+			{state.StepStart, 10 * time.Minute, (*Rebuild).start},
+			{state.StepAttach, 10 * time.Minute, (*Rebuild).attach},
+			{state.StepVerify, 0, (*Rebuild).verify},
 		},
 		attaches: true, archives: true, again: watchdog.AskedBeforeStop,
 	}
@@ -97,9 +98,9 @@ func provision() mode {
 func rewind(alone bool) mode {
 	m := heal()
 	m.alone = alone
-	m.copying = m.copying[:indexOf(m.copying, watchdog.StepStage)]
-	m.copying[indexOf(m.copying, watchdog.StepQuarantine)].run = (*Rebuild).archiveBeforeRewind
-	m.critical = append([]step{{watchdog.StepRewind, time.Hour, (*Rebuild).rewind}}, from(m.critical, watchdog.StepAttach)...)
+	m.copying = m.copying[:indexOf(m.copying, state.StepStage)]
+	m.copying[indexOf(m.copying, state.StepQuarantine)].run = (*Rebuild).archiveBeforeRewind
+	m.critical = append([]step{{state.StepRewind, time.Hour, (*Rebuild).rewind}}, from(m.critical, state.StepAttach)...)
 	return m
 }
 
@@ -111,7 +112,7 @@ func rewind(alone bool) mode {
 // rebuild of it goes on.
 func wipeFirst() mode {
 	m := heal()
-	m.copying = slices.Insert(m.copying, indexOf(m.copying, watchdog.StepStage), step{watchdog.StepWipe, 10 * time.Minute, (*Rebuild).wipe})
+	m.copying = slices.Insert(m.copying, indexOf(m.copying, state.StepStage), step{state.StepWipe, 10 * time.Minute, (*Rebuild).wipe})
 	m.archives, m.again = false, func(string) bool { return true }
 	m.closed = []string{"wipe-first", "donor", "disk-space"}
 	return m
@@ -121,7 +122,7 @@ func wipeFirst() mode {
 func drill() mode {
 	m := heal()
 	m.critical = nil
-	m.copying[indexOf(m.copying, watchdog.StepQuarantine)].run = (*Rebuild).makeRoom // what the live server has stays where it is
+	m.copying[indexOf(m.copying, state.StepQuarantine)].run = (*Rebuild).makeRoom // what the live server has stays where it is
 	return m
 }
 
@@ -129,8 +130,8 @@ func drill() mode {
 func backup() mode {
 	m := drill()
 	m.flat = true
-	m.copying[indexOf(m.copying, watchdog.StepQuarantine)].run = (*Rebuild).makeRoomForBackup
-	m.copying = append(m.copying, step{watchdog.StepKeep, 24 * time.Hour, (*Rebuild).keep})
+	m.copying[indexOf(m.copying, state.StepQuarantine)].run = (*Rebuild).makeRoomForBackup
+	m.copying = append(m.copying, step{state.StepKeep, 24 * time.Hour, (*Rebuild).keep})
 	return m
 }
 
@@ -144,8 +145,8 @@ func rollback() mode {
 	m := heal()
 	m.copying = m.copying[:1]
 	m.copying[0].run = (*Rebuild).preflightBack
-	m.critical = m.critical[:indexOf(m.critical, watchdog.StepAttach)] // it has its own source
-	m.critical[indexOf(m.critical, watchdog.StepStart)].run = (*Rebuild).startOld
+	m.critical = m.critical[:indexOf(m.critical, state.StepAttach)] // it has its own source
+	m.critical[indexOf(m.critical, state.StepStart)].run = (*Rebuild).startOld
 	m.attaches, m.archives, m.again = false, false, func(id string) bool { return id != "paused" }
 	return m
 }
@@ -153,12 +154,12 @@ func rollback() mode {
 // live says that the copy is to serve.
 func (m mode) live() bool { return len(m.critical) > 0 }
 
-func indexOf(steps []step, name watchdog.Step) int {
+func indexOf(steps []step, name state.Step) int {
 	return slices.IndexFunc(steps, func(s step) bool { return s.name == name })
 }
 
 // from are the steps from the named one on.
-func from(steps []step, name watchdog.Step) []step { return steps[indexOf(steps, name):] }
+func from(steps []step, name state.Step) []step { return steps[indexOf(steps, name):] }
 
 // wiping says that there are data that this rebuild has still to remove.
 func (r *Rebuild) wiping() bool { return r.j.WipeFirst && !r.j.Bare }

@@ -14,6 +14,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // trio is a cluster of three: db1 is the primary, db2 this node, db3 the donor.
@@ -24,21 +25,21 @@ type trio struct {
 	parted    atomic.Bool // the way between db1 and this node is cut, and no other
 	moved     atomic.Bool // db3 is the primary now, and db1 is dead
 	back      atomic.Bool // and db1 is back, and accepts writes
-	record    atomic.Pointer[watchdog.PrimaryRecord]
+	record    atomic.Pointer[state.PrimaryRecord]
 	phase     watchdog.Phase // of the lease in force
-	class     watchdog.Class // of db3
+	class     state.Class    // of db3
 	refuses   atomic.Pointer[watchdog.Refusal]
 	grants    int
 	released  []watchdog.Record
 	lease     context.CancelCauseFunc
 }
 
-func (n *trio) View() watchdog.View {
-	node := func(name string, alive, writable bool, class watchdog.Class) watchdog.NodeView {
-		return watchdog.NodeView{Alive: alive, Heard: true, Report: watchdog.Report{Node: name, Writable: writable, Class: class}}
+func (n *trio) View() state.View {
+	node := func(name string, alive, writable bool, class state.Class) state.NodeView {
+		return state.NodeView{Alive: alive, Heard: true, Report: state.Report{Node: name, Writable: writable, Class: class}}
 	}
-	return watchdog.View{Self: "db2", Primary: n.record.Load(), Nodes: map[string]watchdog.NodeView{
-		"db1": node("db1", !n.cut.Load() && (!n.moved.Load() || n.back.Load()), true, watchdog.ClassHealthy), "db2": node("db2", true, false, watchdog.ClassDivergent), "db3": node("db3", !n.cut.Load() && !n.dead.Load(), n.moved.Load(), n.class),
+	return state.View{Self: "db2", Primary: n.record.Load(), Nodes: map[string]state.NodeView{
+		"db1": node("db1", !n.cut.Load() && (!n.moved.Load() || n.back.Load()), true, state.ClassHealthy), "db2": node("db2", true, false, state.ClassDivergent), "db3": node("db3", !n.cut.Load() && !n.dead.Load(), n.moved.Load(), n.class),
 	}}
 }
 
@@ -56,7 +57,7 @@ func (p primary) State(_ context.Context, node string) (watchdog.PeerState, erro
 	if p.cut.Load() || p.parted.Load() || node == "db1" && p.moved.Load() && !p.back.Load() {
 		return watchdog.PeerState{}, errors.New("i/o timeout")
 	}
-	return watchdog.PeerState{Report: watchdog.Report{Node: node}, Observation: watchdog.Observation{Reachable: true, Executed: "a:1-9", Purged: "a:1-5"}}, nil
+	return watchdog.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: "a:1-9", Purged: "a:1-5"}}, nil
 }
 
 func (p primary) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
@@ -151,7 +152,7 @@ func waits(r *Rebuild) string { return r.Progress().Waits + " -> " + r.Progress(
 // the lease, it gets it, and the copy goes on when it is free again.
 func TestWaitingCopyLendsTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &trio{class: watchdog.ClassPurged}
+		n := &trio{class: state.ClassPurged}
 		r := copied(t, n)
 		var back atomic.Bool
 		time.AfterFunc(10*time.Minute, func() {
@@ -180,7 +181,7 @@ func TestWaitingCopyLendsTheLease(t *testing.T) {
 // others, this node alone can tell that it is out of reach. Meanwhile no lease is taken.
 func TestACopyOutlastsAPartedPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &trio{class: watchdog.ClassPurged}
+		n := &trio{class: state.ClassPurged}
 		n.parted.Store(true)
 		r := copied(t, n)
 		r.j.Executed = "a:1-5"

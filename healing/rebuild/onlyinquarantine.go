@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // looseGuards are those that keep data from being lost with a swap; where an
@@ -26,7 +27,7 @@ func (r *Rebuild) existsOnlyThere() string {
 		return "transactions that the primary lacked"
 	case f.Local.Err != "" || len(f.Local.Objects) > 0:
 		return "objects made there alone: " + cmp.Or(f.Local.Err, watchdog.Few(f.Local.Objects))
-	case cause.ID != "" && !cause.Is(watchdog.Lacking):
+	case cause.ID != "" && !cause.Is(state.Lacking):
 		return "rows or objects of its own, as its fault was " + string(r.j.Record.Cause.Reason)
 	}
 	for _, id := range looseGuards {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestWhatExistsOnlyInTheOldDatadir: where anything speaks for that, or was not
@@ -16,10 +17,10 @@ func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
 		want string
 	}{
 		"a row was missing":    {func(*Rebuild) {}, ""},
-		"purged":               {func(r *Rebuild) { r.j.Record.Cause.Reason = watchdog.ReasonPurged }, ""},
-		"a row too many":       {func(r *Rebuild) { r.j.Record.Cause.Reason = watchdog.ReasonDuplicateKey }, "duplicate-key"},
-		"history lost":         {func(r *Rebuild) { r.j.Record.Cause.Reason = watchdog.ReasonHistoryLost }, "history-lost"},
-		"given up":             {func(r *Rebuild) { r.j.Record.Cause.Reason = watchdog.ReasonOtherHistory }, "given up"},
+		"purged":               {func(r *Rebuild) { r.j.Record.Cause.Reason = state.Purged }, ""},
+		"a row too many":       {func(r *Rebuild) { r.j.Record.Cause.Reason = state.DuplicateKey }, "duplicate-key"},
+		"history lost":         {func(r *Rebuild) { r.j.Record.Cause.Reason = state.HistoryLost }, "history-lost"},
+		"given up":             {func(r *Rebuild) { r.j.Record.Cause.Reason = state.OtherHistory }, "given up"},
 		"errant":               {func(r *Rebuild) { r.facts.Errant.Text = "b:1" }, "transactions"},
 		"errant not known":     {func(r *Rebuild) { r.facts.Errant = watchdog.Answer{} }, "transactions"},
 		"archived in stop":     {func(r *Rebuild) { r.j.Record.Archive = &watchdog.Archive{} }, "transactions"},
@@ -28,11 +29,11 @@ func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
 		"objects never asked":  {func(r *Rebuild) { r.facts.Local = watchdog.Local{} }, "not looked for"},
 		"filters overridden":   {func(r *Rebuild) { r.j.Override = []string{"budget-node", "same-filters"} }, "same-filters"},
 		"a budget overridden":  {func(r *Rebuild) { r.j.Override = []string{"budget-node"} }, ""},
-		"a rollback":           {func(r *Rebuild) { r.j.Record.Trigger = watchdog.TriggerRollback }, "not looked for"},
+		"a rollback":           {func(r *Rebuild) { r.j.Record.Trigger = state.TriggerRollback }, "not looked for"},
 		"nothing known at all": {func(r *Rebuild) { r.facts = watchdog.Facts{} }, "not looked for"},
 	} {
 		r := &Rebuild{facts: watchdog.Facts{Errant: asked, Local: watchdog.Local{Asked: true}}}
-		r.j.Record.Trigger, r.j.Record.Cause.Reason = watchdog.TriggerAuto, watchdog.ReasonRowMissing
+		r.j.Record.Trigger, r.j.Record.Cause.Reason = state.TriggerAuto, state.RowMissing
 		c.do(r)
 		if got := r.existsOnlyThere(); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)

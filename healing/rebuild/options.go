@@ -8,6 +8,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Options is what a healer needs.
@@ -26,17 +27,17 @@ type Options struct {
 	// compared.
 	Checksums func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
 
-	Shutdown     bool                            // end the old server cleanly rather than kill it
-	NewUUID      bool                            // the rebuilt server gets another server_uuid
-	Deadlines    map[watchdog.Step]time.Duration // over the built-in ones
-	StallTimeout time.Duration                   // a copy without a byte for so long is given up
-	VerifyStall  time.Duration                   // a replica without progress for so long is not verified
-	PrimaryOnly  []string                        // schemas and tables that no copy need have
-	Checksum     string                          // how much of a copy is compared with the primary: ChecksumOff, ChecksumSample or ChecksumFull
-	Exclude      []string                        // tables that are not: watchdog.TableName.ExcludedBy
-	Sample       time.Duration                   // how long ChecksumSample looks into other tables than that of the fault
-	MaxLag       time.Duration                   // a comparison waits while a replica is further behind
-	MaxRows      int                             // that may be repaired in place of a copy; 0: none
+	Shutdown     bool                         // end the old server cleanly rather than kill it
+	NewUUID      bool                         // the rebuilt server gets another server_uuid
+	Deadlines    map[state.Step]time.Duration // over the built-in ones
+	StallTimeout time.Duration                // a copy without a byte for so long is given up
+	VerifyStall  time.Duration                // a replica without progress for so long is not verified
+	PrimaryOnly  []string                     // schemas and tables that no copy need have
+	Checksum     string                       // how much of a copy is compared with the primary: ChecksumOff, ChecksumSample or ChecksumFull
+	Exclude      []string                     // tables that are not: watchdog.TableName.ExcludedBy
+	Sample       time.Duration                // how long ChecksumSample looks into other tables than that of the fault
+	MaxLag       time.Duration                // a comparison waits while a replica is further behind
+	MaxRows      int                          // that may be repaired in place of a copy; 0: none
 	// KeepRows writes down the rows that comparisons have found here alone, nil for none;
 	// answers says whether the server does, and room whether there is some for so many bytes. It
 	// may be nil.
@@ -49,8 +50,8 @@ type Options struct {
 	KeepFree func(total int64) int64 // and only with so many bytes free on a file system of that size
 	Well     func() bool             // this node is healthy now; nil: the newest old datadir always stays
 
-	Failpoint func(point string)                 // for crash tests; nil: none
-	Stepped   func(watchdog.Step, time.Duration) // for metrics
-	Copied    func(n int64)                      // for metrics: n bytes more of a copy
-	Ended     func(watchdog.Record)              // for metrics
+	Failpoint func(point string)              // for crash tests; nil: none
+	Stepped   func(state.Step, time.Duration) // for metrics
+	Copied    func(n int64)                   // for metrics: n bytes more of a copy
+	Ended     func(watchdog.Record)           // for metrics
 }

@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/journal"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // finish records how the rebuild ended, cleans up behind it and releases the
@@ -26,7 +27,7 @@ func (r *Rebuild) conclude(err error) {
 	note := r.note(func(j *journal.Journal) {
 		rec := &j.Record
 		rec.Bytes = max(rec.Bytes, r.bytes)
-		rec.Ended = watchdog.StampOf(time.Now())
+		rec.Ended = state.StampOf(time.Now())
 		rec.Outcome = outcomeOf(err)
 		cut := r.lostTouch(err)
 		if j.WithDonor() && !cut {
@@ -63,9 +64,9 @@ func (r *Rebuild) conclude(err error) {
 				rec.Error += "; what only this node had may be taken back, and is in the archive: mend the cause, then `resilver ack` and `resilver rejoin`"
 			case errors.Is(err, errTaken):
 				rec.Error += "; it is left as it is: where that is right, `resilver ack` lets rebuilds begin again"
-			case j.At(watchdog.StepAttach):
+			case j.At(state.StepAttach):
 				rec.Error += "; the new copy stays, " + closedTo(j) + " and without a source: give it one by hand, then `resilver ack` and `resilver rebuild`"
-			case j.At(watchdog.StepVerify):
+			case j.At(state.StepVerify):
 				rec.Error += "; the new copy stays, " + closedTo(j) + ": mend the cause, then `resilver ack` and `resilver rebuild`"
 			}
 		}
@@ -75,7 +76,7 @@ func (r *Rebuild) conclude(err error) {
 		// ended it; so is one whose sidecar died, or one that dies each time would never
 		// meet its budget.
 		rec.Untouched = rec.Outcome == watchdog.Cancelled && !errors.Is(err, errDied) &&
-			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", watchdog.StepPreflight, watchdog.StepRepair, watchdog.StepQuarantine))
+			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
 	})
 	if note != nil {
 		r.log.Error("journal not written", "error", note)
@@ -93,7 +94,7 @@ func (r *Rebuild) lostTouch(err error) bool {
 	if err == nil || r.past || errors.Is(err, errCancelled) || errors.Is(err, errDied) || errors.Is(err, ErrStopping) {
 		return false
 	}
-	return errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrNoQuorum) || r.j.At(watchdog.StepStage) && r.cutLately()
+	return errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrNoQuorum) || r.j.At(state.StepStage) && r.cutLately()
 }
 
 // closedTo says whom a closed server keeps out: MariaDB has no offline_mode, and

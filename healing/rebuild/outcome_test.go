@@ -14,6 +14,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // remembered is all that is known of a server.
@@ -24,7 +25,7 @@ func (r remembered) Last() (mysqld.Last, error) { return r.is, nil }
 // lone is the view of a node that sees nobody.
 type lone struct{ watchdog.Cluster }
 
-func (lone) View() watchdog.View { return watchdog.View{Self: "db1"} }
+func (lone) View() state.View { return state.View{Self: "db1"} }
 
 // unasked is a lease machine that knows nothing.
 type unasked struct{ watchdog.Leases }
@@ -54,19 +55,19 @@ func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
 // died never.
 func TestWhatIsCharged(t *testing.T) {
 	for _, c := range []struct {
-		step      watchdog.Step
+		step      state.Step
 		err       error
 		untouched bool
 	}{
 		{"", errCancelled, true},
-		{watchdog.StepPreflight, errCancelled, true},
-		{watchdog.StepQuarantine, ErrStopping, true},
-		{watchdog.StepRepair, errCancelled, true},
-		{watchdog.StepStage, errCancelled, false},
-		{watchdog.StepStage, fmt.Errorf("the copy broke off (%w)", ErrTold), true},
-		{watchdog.StepStage, ErrStopping, false}, // for a fault of its own
-		{watchdog.StepStage, fmt.Errorf("%w: %w", errCancelled, errChanged), true},
-		{watchdog.StepPreflight, errDied, false},
+		{state.StepPreflight, errCancelled, true},
+		{state.StepQuarantine, ErrStopping, true},
+		{state.StepRepair, errCancelled, true},
+		{state.StepStage, errCancelled, false},
+		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrTold), true},
+		{state.StepStage, ErrStopping, false}, // for a fault of its own
+		{state.StepStage, fmt.Errorf("%w: %w", errCancelled, errChanged), true},
+		{state.StepPreflight, errDied, false},
 		{"", errors.New("something else"), false},
 	} {
 		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: c.step}}

@@ -11,22 +11,23 @@ import (
 	"resilver/healing/retry"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // ownRole is this node's role, and the primary that it is judged by. Between stop and
 // verify the node has none: then presentPrimary finds the primary.
-func (r *Rebuild) ownRole() watchdog.RoleVerdict {
+func (r *Rebuild) ownRole() state.RoleVerdict {
 	return watchdog.OwnRoleOf(r.o.Cluster.View(), r.wish(), r.o.Policy())
 }
 
 // leaders names the nodes that are the primary now, without the empty one that is to be
 // provisioned, which may accept writes.
-func (r *Rebuild) leaders(view watchdog.View) []string {
+func (r *Rebuild) leaders(view state.View) []string {
 	return slices.DeleteFunc(view.Leaders(r.o.Policy().Fresh), func(name string) bool { return name == r.o.Node && r.j.Provision })
 }
 
 // knownPrimary is the node that is the primary, or was the last one to be it.
-func (r *Rebuild) knownPrimary(view watchdog.View) string {
+func (r *Rebuild) knownPrimary(view state.View) string {
 	if view.Primary != nil {
 		return view.Primary.Node
 	}
@@ -138,11 +139,11 @@ func (r *Rebuild) samePrimary(ctx context.Context) error {
 func (r *Rebuild) belowPrimary() error {
 	s, empty := r.ownRole(), r.mode().empty
 	switch {
-	case !empty && s.Role == watchdog.RolePrimary:
+	case !empty && s.Role == state.RolePrimary:
 		return fmt.Errorf("%w: this node is the primary: %s", errChanged, s.Why)
-	case !empty && s.Role != watchdog.RoleReplica:
+	case !empty && s.Role != state.RoleReplica:
 		return fmt.Errorf("its role is unknown: %s", s.Why)
-	case !empty && len(watchdog.Followers(r.o.Cluster.View(), r.o.Node)) > 0 && !r.overridden("no-replicas-attached"):
+	case !empty && len(state.Followers(r.o.Cluster.View(), r.o.Node)) > 0 && !r.overridden("no-replicas-attached"):
 		return fmt.Errorf("%w: other nodes are configured to follow this one", errChanged)
 	case s.Primary == "":
 		return fmt.Errorf("what it is to follow is not known: %s", s.Why)

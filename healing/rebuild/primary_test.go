@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
-func recorded(node string) *watchdog.PrimaryRecord { return &watchdog.PrimaryRecord{Node: node} }
+func recorded(node string) *state.PrimaryRecord { return &state.PrimaryRecord{Node: node} }
 
 // TestWhatEndsWithItsPrimary: a copy, or a repair, ends where another server has become the
 // primary, and goes on while the primary is merely away.

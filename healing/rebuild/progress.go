@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // SoFar is the record as it stands.
@@ -15,19 +16,19 @@ func (r *Rebuild) SoFar() watchdog.Record {
 	rec := r.j.Record
 	rec.Bytes = max(rec.Bytes, r.bytes)
 	rec.Steps, rec.Guards = slices.Clone(rec.Steps), slices.Clone(rec.Guards)
-	rec.Outcome, rec.Ended = "", watchdog.Stamp{} // known to all once it is released
+	rec.Outcome, rec.Ended = "", state.Stamp{} // known to all once it is released
 	return rec
 }
 
 // Progress is what status shows.
-func (r *Rebuild) Progress() *watchdog.Progress {
+func (r *Rebuild) Progress() *state.Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p := &watchdog.Progress{
+	p := &state.Progress{
 		ID: r.j.Record.ID, Trigger: r.j.Record.Trigger, Step: r.j.Step, Method: r.j.Record.Method, Donor: r.j.Record.Donor,
 		Bytes: r.bytes, BytesTotal: r.total, Waits: r.waits, Cure: r.cure,
 	}
-	if r.j.Step == watchdog.StepStage {
+	if r.j.Step == state.StepStage {
 		if still := r.rate.still(time.Now()); still >= meterWindow {
 			p.Waits, p.Cure = fmt.Sprintf("no byte from %s for %s", p.Donor, still.Round(time.Second)), ""
 		}

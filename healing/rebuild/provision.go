@@ -7,6 +7,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // sourceNow is the source configuration that attach will begin from.
@@ -26,7 +27,7 @@ func (r *Rebuild) sourceNow(ctx context.Context, facts watchdog.Facts) (replica.
 // stillAlone is what unchanged is for a server that is no replica: still the
 // same, still without a source, and not followed. Whether one to be provisioned holds
 // anything is asked by its guard.
-func (r *Rebuild) stillAlone(ctx context.Context, obs watchdog.Observation) error {
+func (r *Rebuild) stillAlone(ctx context.Context, obs state.Observation) error {
 	switch {
 	case obs.ServerUUID != r.j.UUID:
 		return errors.New("another server answers on its socket")

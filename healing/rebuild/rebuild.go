@@ -20,6 +20,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Rebuild is one run through the twelve steps.
@@ -52,7 +53,7 @@ type Rebuild struct {
 	staged     method.Copy          // with what was reported of it
 	brought    []string             // what the copy was given of the live datadir
 	paths      map[string]string    // the live server's variables that name places on disk
-	donor      watchdog.Observation
+	donor      state.Observation
 	after      string              // what the donor had executed after the copy; empty: it has not said yet
 	donated    string              // what the donor had executed after the copy, where the copy's position leaves out what it wrote itself
 	facts      watchdog.Facts      // that preflight went by
@@ -78,7 +79,7 @@ type Rebuild struct {
 
 // New is what an order asks for.
 func New(o *Options, s *survey.Survey, order watchdog.Order) (*Rebuild, error) {
-	if (order.WipeFirst || order.Provision) && order.Trigger != watchdog.TriggerManual || order.WipeFirst && order.Provision {
+	if (order.WipeFirst || order.Provision) && order.Trigger != state.TriggerManual || order.WipeFirst && order.Provision {
 		return nil, errors.New("only an operator's rebuild may wipe first, or else provision")
 	}
 	r := &Rebuild{o: o, survey: s, manual: order.Manual, from: order.From, only: order.Method, repairs: order.Decision.Repairs}
@@ -146,7 +147,7 @@ func (r *Rebuild) hold(lease watchdog.Lease) {
 	r.j.Token, r.j.ClusterID = lease.Token(), lease.ClusterID()
 	r.j.Record.Token = lease.Token()
 	if r.j.Record.Started.IsZero() {
-		r.j.Record.Started = watchdog.StampOf(time.Now())
+		r.j.Record.Started = state.StampOf(time.Now())
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // guardPatience is how long guards that are unknown under the lease are asked
@@ -34,7 +35,7 @@ func (r *Rebuild) guards(ctx context.Context, matters func(watchdog.Guard) bool)
 			continue
 		}
 		switch {
-		case r.j.Rejoin && d.Rung == watchdog.RungFollow:
+		case r.j.Rejoin && d.Rung == state.RungFollow:
 			return facts, fmt.Errorf("%w: it can simply follow %s now", errCancelled, r.ownRole().Primary)
 		case r.j.Rewind != nil && !d.Rewinds:
 			return facts, fmt.Errorf("%w: %s", errCopies, watchdog.Few(d.Warnings))
@@ -59,15 +60,15 @@ func (r *Rebuild) guards(ctx context.Context, matters func(watchdog.Guard) bool)
 
 // input is what Decide is asked under the lease: only the reserved donor
 // counts, and the cause is the one that the lease was granted for.
-func (r *Rebuild) input(view watchdog.View, facts *watchdog.Facts) watchdog.Input {
+func (r *Rebuild) input(view state.View, facts *watchdog.Facts) watchdog.Input {
 	in := watchdog.Input{
 		View: view, Lease: r.o.Leases.State(), Policy: r.o.Policy(), Facts: facts, Wiped: r.o.Wiped(),
 		Wish:     r.wish(),
 		Holding:  r.j.Record.ID,
-		Underway: !r.j.At(watchdog.StepPreflight),
+		Underway: !r.j.At(state.StepPreflight),
 	}
 	in.State = r.j.Record.Cause.State()
-	in.State.Turn.Rung = watchdog.RungRebuild
+	in.State.Turn.Rung = state.RungRebuild
 	in.Policy = in.Policy.Archiving(r.j.Archives)
 	if r.j.Rejoin && r.j.Rewind == nil { // a copy has been decided on
 		in.Facts.Rejoin.Undo = watchdog.AnswerOf("a copy is made", nil)
@@ -76,7 +77,7 @@ func (r *Rebuild) input(view watchdog.View, facts *watchdog.Facts) watchdog.Inpu
 		in.Facts.Repair = watchdog.Answer{} // what needs a copy is refused without room for one
 	}
 	if r.j.Rejoin {
-		in.State.Turn.Rung = watchdog.RungFollow
+		in.State.Turn.Rung = state.RungFollow
 	}
 	if in.Lease.Lease != nil && in.Lease.Lease.ID == r.j.Record.ID {
 		in.Lease.Lease = nil // the donor is BACKUPING for us

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // link is the way from the new server to its source, while that is verified.
@@ -29,7 +29,7 @@ func newLink(cut bool) *link {
 
 // cutOff says that the primary is out of reach. Once it is back, the receiver is had
 // connect anew: it may have given up, or hang in a connection that is dead.
-func (r *Rebuild) cutOff(ctx context.Context, l *link, obs watchdog.Observation) bool {
+func (r *Rebuild) cutOff(ctx context.Context, l *link, obs state.Observation) bool {
 	if time.Since(l.looked) < lookPace {
 		return l.cut
 	}
@@ -40,7 +40,7 @@ func (r *Rebuild) cutOff(ctx context.Context, l *link, obs watchdog.Observation)
 		r.waitFor("the primary: "+err.Error(), "")
 		return true
 	}
-	if l.cut || watchdog.Disconnected(obs) && time.Since(l.anew) >= l.pace {
+	if l.cut || state.Disconnected(obs) && time.Since(l.anew) >= l.pace {
 		l.anew, l.pace = time.Now(), min(2*l.pace, anewPaceMax)
 		r.log.Info("the receiver connects anew")
 		if err := r.o.Server.Reconnect(ctx); err != nil {

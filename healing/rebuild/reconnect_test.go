@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/healing/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // receives is a new server whose receiver needs so long to log in at its source.
@@ -25,12 +25,12 @@ func (s *receives) Reconnect(context.Context) error {
 	return nil
 }
 
-func (s *receives) state() watchdog.Observation {
-	is := watchdog.ThreadConnecting
+func (s *receives) state() state.Observation {
+	is := state.ThreadConnecting
 	if time.Since(s.began) >= s.login {
-		is = watchdog.ThreadRunning
+		is = state.ThreadRunning
 	}
-	return watchdog.Observation{Reachable: true, Sources: []watchdog.SourceStatus{{Receiver: watchdog.ThreadStatus{Running: is}}}}
+	return state.Observation{Reachable: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: is}}}}
 }
 
 // TestReceiverGetsTimeToLogIn: one that is started again and again never gets through,
@@ -46,7 +46,7 @@ func TestReceiverGetsTimeToLogIn(t *testing.T) {
 			time.Sleep(time.Second)
 			r.cutOff(t.Context(), way, s.state())
 		}
-		if is := s.state().Sources[0].Receiver.Running; is != watchdog.ThreadRunning {
+		if is := s.state().Sources[0].Receiver.Running; is != state.ThreadRunning {
 			t.Errorf("after %d new starts its receiver is %s", s.anew, is)
 		}
 		before := s.anew
@@ -77,13 +77,13 @@ func (s *slow) Reconnect(context.Context) error {
 	return nil
 }
 
-func (s *slow) Observe(context.Context) watchdog.Observation {
+func (s *slow) Observe(context.Context) state.Observation {
 	executed := 0
 	if !s.since.IsZero() {
 		executed = int(time.Since(s.since).Seconds())
 	}
-	runs := watchdog.ThreadStatus{Running: watchdog.ThreadRunning}
-	return watchdog.Observation{Reachable: true, ReadOnly: true, Executed: fmt.Sprint("s:", executed), Sources: []watchdog.SourceStatus{{Receiver: runs, Applier: runs}}}
+	runs := state.ThreadStatus{Running: state.ThreadRunning}
+	return state.Observation{Reachable: true, ReadOnly: true, Executed: fmt.Sprint("s:", executed), Sources: []state.SourceStatus{{Receiver: runs, Applier: runs}}}
 }
 
 func (s *slow) GTIDSubtract(context.Context, string, string) (string, error) { return "s:9", nil }

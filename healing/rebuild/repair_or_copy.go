@@ -12,6 +12,7 @@ import (
 	"resilver/healing/layout"
 	"resilver/healing/repair"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // repairFor is how long a repair may take before a copy follows; rebuild.deadlines has the
@@ -27,7 +28,7 @@ func (r *Rebuild) repair(ctx context.Context) error {
 		MaxRows: r.o.MaxRows, Stall: r.o.VerifyStall, Serve: r.serveRepaired, Failpoint: r.o.Failpoint, Logger: r.log,
 		Only: r.onlyAlready(),
 	})
-	began, limit := time.Now(), cmp.Or(r.o.Deadlines[watchdog.StepRepair], repairFor)
+	began, limit := time.Now(), cmp.Or(r.o.Deadlines[state.StepRepair], repairFor)
 	led, left := r.underPrimary(ctx)
 	defer left()
 	limited, end := context.WithTimeoutCause(led, limit, fmt.Errorf("%w %s", errOverdue, limit))
@@ -123,7 +124,7 @@ func (r *Rebuild) writable(ctx context.Context) bool {
 
 // halfRepaired says that the live data lack rows, whatever replication shows.
 func (r *Rebuild) halfRepaired() bool {
-	return r.j.Record.Cause.State().Has(watchdog.ReasonHalfRepaired)
+	return r.j.Record.Cause.State().Has(state.HalfRepaired)
 }
 
 // onlyAlready keeps a repair to transactions that come to rows which are here already, where

@@ -7,7 +7,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/healing/survey"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Left is what an earlier process of this sidecar left, nil for nothing:
@@ -31,7 +31,7 @@ func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 	if err != nil {
 		next = journal.GoBack // a wipe, which looks again until it can be told
 	}
-	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes, manual: j.Record.Trigger == watchdog.TriggerManual || j.Record.Rollback()}
+	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes, manual: j.Record.Trigger == state.TriggerManual || j.Record.Rollback()}
 	// Set before it is found: an operator would be told that it is given up.
 	r.past = next != journal.DropCopy && next != journal.AwaitCopy
 	return r, nil
@@ -70,16 +70,16 @@ func (r *Rebuild) findPlace() bool {
 func (r *Rebuild) takeUp() error {
 	died := fmt.Errorf("%s: %w", r.j.Step, errDied)
 	switch {
-	case r.j.At(watchdog.StepWipe) && !r.j.Done:
+	case r.j.At(state.StepWipe) && !r.j.Done:
 		return r.unwipe(died)
 	case r.left == journal.DropCopy:
-		if r.j.At(watchdog.StepRepair) {
+		if r.j.At(state.StepRepair) {
 			r.letGoOn(r.life)
 		}
 		return died
 	case r.left == journal.GoBack:
 		return r.back(errDied)
-	case r.left == journal.FinishSwap && !(r.j.At(watchdog.StepSwap) && r.j.Done):
+	case r.left == journal.FinishSwap && !(r.j.At(state.StepSwap) && r.j.Done):
 		if err := r.lock(); err != nil { // a server runs on one of them, past every guard
 			return r.back(fmt.Errorf("%w: %w", errDied, err))
 		}

@@ -5,23 +5,23 @@ import (
 	"testing"
 
 	"resilver/healing/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestAhead: what is left to do after a crash in or after stop.
 func TestAhead(t *testing.T) {
 	for _, c := range []struct {
-		step watchdog.Step
+		step state.Step
 		done bool
 		want string
 	}{
-		{watchdog.StepStop, true, "swap start attach verify"},
-		{watchdog.StepSwap, false, "swap start attach verify"},
-		{watchdog.StepSwap, true, "start attach verify"},
-		{watchdog.StepStart, false, "start attach verify"},
-		{watchdog.StepAttach, true, "verify"},
-		{watchdog.StepVerify, false, "verify"},
-		{watchdog.StepVerify, true, ""},
+		{state.StepStop, true, "swap start attach verify"},
+		{state.StepSwap, false, "swap start attach verify"},
+		{state.StepSwap, true, "start attach verify"},
+		{state.StepStart, false, "start attach verify"},
+		{state.StepAttach, true, "verify"},
+		{state.StepVerify, false, "verify"},
+		{state.StepVerify, true, ""},
 	} {
 		r := Rebuild{j: journal.Journal{Step: c.step, Done: c.done}}
 		var got []string

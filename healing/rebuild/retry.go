@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"resilver/healing/retry"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // insist tries again what fails only because the live server was slow, or away
@@ -29,7 +29,7 @@ func (r *Rebuild) insist(ctx context.Context, patience time.Duration, try func()
 
 // observe looks at the live server, again for a while where it does not
 // answer: one hiccup is not a change.
-func (r *Rebuild) observe(ctx context.Context, patience time.Duration) (obs watchdog.Observation) {
+func (r *Rebuild) observe(ctx context.Context, patience time.Duration) (obs state.Observation) {
 	_ = retry.Until(ctx, patience, bootPause, func() (bool, error) {
 		obs = r.o.Server.Observe(ctx)
 		return obs.Reachable, nil

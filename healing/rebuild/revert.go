@@ -10,7 +10,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/healing/service"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // The way back is tried until it succeeds: a server that resilver has closed,
@@ -29,7 +29,7 @@ func (r *Rebuild) back(why error) error {
 	r.log.Error("going back to the old server", "step", r.j.Step, "reason", why)
 	outcome := errRolledBack
 	switch {
-	case r.j.At(watchdog.StepStop, watchdog.StepWipe):
+	case r.j.At(state.StepStop, state.StepWipe):
 		outcome = errCancelled
 	case r.j.Bare:
 		outcome = errBare
@@ -216,7 +216,7 @@ func (r *Rebuild) newProcess(ctx context.Context) (*service.Process, error) {
 
 // ours says that the new server is still as this rebuild started it: closed
 // to writers, and without a source or with the one that it was given.
-func (r *Rebuild) ours(obs watchdog.Observation) error {
+func (r *Rebuild) ours(obs state.Observation) error {
 	if obs.Writable() {
 		return fmt.Errorf("%w: it is writable", errTaken)
 	}

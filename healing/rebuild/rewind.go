@@ -11,8 +11,8 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/healing/service"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // rewind takes back what only this server has done, and has it begin from there: its rows, its
@@ -62,7 +62,7 @@ func (r *Rebuild) mayRewind(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.note(func(j *journal.Journal) { j.Rewind.Begun, j.Closed, j.Away = true, &open, watchdog.StampOf(time.Now()) })
+	return r.note(func(j *journal.Journal) { j.Rewind.Begun, j.Closed, j.Away = true, &open, state.StampOf(time.Now()) })
 }
 
 // takeBack changes the rows, all of them or none. Where an earlier process, or a connection that
@@ -158,7 +158,7 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 }
 
 // startAnew has the server read its new server_uuid. It comes up closed.
-func (r *Rebuild) startAnew(ctx context.Context, obs watchdog.Observation) error {
+func (r *Rebuild) startAnew(ctx context.Context, obs state.Observation) error {
 	err := r.o.Server.StartClosed(ctx, func(before replica.Persisted) error {
 		if r.j.Persisted != nil { // an earlier try has closed it
 			return nil
@@ -192,7 +192,7 @@ func (r *Rebuild) startAnew(ctx context.Context, obs watchdog.Observation) error
 
 // promotedAmid leaves a server alone that somebody has made writable. Its next start is to be
 // that of the server which it is, and as open as before.
-func (r *Rebuild) promotedAmid(ctx context.Context, obs watchdog.Observation) error {
+func (r *Rebuild) promotedAmid(ctx context.Context, obs state.Observation) error {
 	err := fmt.Errorf("%w: it is writable", errTaken)
 	if r.j.Persisted == nil || obs.ServerUUID != r.j.UUID {
 		return err

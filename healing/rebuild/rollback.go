@@ -12,6 +12,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // preflightBack asks the guards under the lease, and writes down which datadir
@@ -51,7 +52,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 		j.Old, j.Staged, j.Then, j.Executed = kept.ID, kept.Ref, kept.Served, kept.Served.Executed
 		j.Staging, j.Program, j.PIDFile = r.o.StagingDir, program, r.paths["pid_file"]
 		j.UUID, j.Source = facts.Self.ServerUUID, source
-		j.Primary = watchdog.RoleOf(r.o.Cluster.View(), r.o.Node, r.o.Policy().Fresh).Primary
+		j.Primary = state.RoleOf(r.o.Cluster.View(), r.o.Node, r.o.Policy().Fresh).Primary
 	})
 }
 
@@ -148,7 +149,7 @@ func rollbackOutcome(of watchdog.Result) watchdog.Result {
 
 // strangerSource says that a server replicates from a source that this rebuild
 // did not give it. An old one starts with the source that it had.
-func (r *Rebuild) strangerSource(obs watchdog.Observation) error {
+func (r *Rebuild) strangerSource(obs state.Observation) error {
 	if r.j.Old != "" {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Run goes through the steps and records how it ended; false where that is left
@@ -47,12 +48,12 @@ func (r *Rebuild) copying() error {
 			err = r.steps(ctx, m.copying)
 		}
 	}
-	if err != nil && r.j.At(watchdog.StepWipe) && !r.j.Done {
+	if err != nil && r.j.At(state.StepWipe) && !r.j.Done {
 		return r.unwipe(err)
 	}
 	for errors.Is(err, errUnprepared) && ctx.Err() == nil && r.otherMethod(ctx) {
 		r.log.Warn("method failed", "error", err)
-		err = r.steps(ctx, from(m.copying, watchdog.StepStage))
+		err = r.steps(ctx, from(m.copying, state.StepStage))
 	}
 	return err
 }
@@ -77,7 +78,7 @@ func (r *Rebuild) forward(todo []step) error {
 		return err
 	case !r.past:
 		return fmt.Errorf("%w: %w", errCancelled, err) // nothing was closed yet
-	case r.j.At(watchdog.StepStop, watchdog.StepSwap, watchdog.StepStart):
+	case r.j.At(state.StepStop, state.StepSwap, state.StepStart):
 		return r.back(err)
 	}
 	// What keeps a new primary from attaching, or from replicating, is no fault.
@@ -104,12 +105,12 @@ func (r *Rebuild) steps(ctx context.Context, todo []step) error {
 // held runs a step for as long as the lease lasts, where it needs one: what
 // follows the copy does not.
 func (r *Rebuild) held(ctx context.Context, s step) error {
-	if slices.Contains([]watchdog.Step{watchdog.StepPreflight, watchdog.StepRepair, watchdog.StepQuarantine, watchdog.StepWipe, watchdog.StepStage}, s.name) {
+	if slices.Contains([]state.Step{state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage}, s.name) {
 		var end func()
 		ctx, end = r.underLease(ctx)
 		defer end()
 	}
-	if slices.Contains([]watchdog.Step{watchdog.StepQuarantine, watchdog.StepStage, watchdog.StepPrepare, watchdog.StepOwn, watchdog.StepRehearse}, s.name) {
+	if slices.Contains([]state.Step{state.StepQuarantine, state.StepStage, state.StepPrepare, state.StepOwn, state.StepRehearse}, s.name) {
 		var end func()
 		ctx, end = r.underPrimary(ctx)
 		defer end()
@@ -131,7 +132,7 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 		defer end()
 	}
 	began := time.Now()
-	if err := r.note(func(j *journal.Journal) { j.Step, j.Done, j.Waits = s.name, false, s.name == watchdog.StepStop }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Step, j.Done, j.Waits = s.name, false, s.name == state.StepStop }); err != nil {
 		return err
 	}
 	r.log.Info("step begins", "step", s.name)

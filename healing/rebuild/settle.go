@@ -12,6 +12,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // settle is the last step: what was left behind goes, the lease is released
@@ -20,10 +21,10 @@ import (
 func (r *Rebuild) settle() (done bool) {
 	began := time.Now()
 	if err := r.note(func(j *journal.Journal) {
-		if !j.At(watchdog.StepSettle) {
+		if !j.At(state.StepSettle) {
 			j.EndedIn = j.Step
 		}
-		j.Step, j.Done = watchdog.StepSettle, false
+		j.Step, j.Done = state.StepSettle, false
 	}); err != nil {
 		r.log.Error("journal not written", "error", err)
 	}
@@ -52,7 +53,7 @@ func (r *Rebuild) settle() (done bool) {
 		}
 	}
 	r.o.Failpoint("settle.end")
-	r.o.Stepped(watchdog.StepSettle, time.Since(began))
+	r.o.Stepped(state.StepSettle, time.Since(began))
 	return true
 }
 
@@ -60,7 +61,7 @@ func (r *Rebuild) settle() (done bool) {
 func (r *Rebuild) proves() {
 	rec := r.j.Record
 	done := (rec.Outcome == watchdog.Passed || rec.Outcome == watchdog.Healed) && !rec.Rollback()
-	if done && slices.ContainsFunc(rec.Steps, func(s watchdog.StepTime) bool { return s.Name == watchdog.StepRehearse }) {
+	if done && slices.ContainsFunc(rec.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepRehearse }) {
 		r.o.Prove(rec.ID)
 	}
 }

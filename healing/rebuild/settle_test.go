@@ -17,16 +17,17 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestSettleIsAStep: journal, status and metric show it like any other; what
 // the rebuild ended in stays known, also to a process that settles again.
 func TestSettleIsAStep(t *testing.T) {
-	var timed []watchdog.Step
+	var timed []state.Step
 	var seen []*journal.Journal
 	o := &Options{}
-	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: watchdog.StepStage, Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}
-	*o = Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(watchdog.Record) {}, Stepped: func(s watchdog.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
+	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}
+	*o = Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(watchdog.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return
 		}
@@ -35,7 +36,7 @@ func TestSettleIsAStep(t *testing.T) {
 			t.Error(err)
 		}
 		seen = append(seen, j)
-		if p := r.Progress(); p.Step != watchdog.StepSettle {
+		if p := r.Progress(); p.Step != state.StepSettle {
 			t.Errorf("status shows step %q", p.Step)
 		}
 	}}
@@ -45,11 +46,11 @@ func TestSettleIsAStep(t *testing.T) {
 		t.Fatalf("journals: %v", seen)
 	}
 	for _, j := range seen {
-		if j.Step != watchdog.StepSettle || j.Done || j.EndedIn != watchdog.StepStage {
+		if j.Step != state.StepSettle || j.Done || j.EndedIn != state.StepStage {
 			t.Errorf("the journal says step %q, done %t, stood %q", j.Step, j.Done, j.EndedIn)
 		}
 	}
-	if want := []watchdog.Step{watchdog.StepSettle, watchdog.StepSettle}; !slices.Equal(timed, want) {
+	if want := []state.Step{state.StepSettle, state.StepSettle}; !slices.Equal(timed, want) {
 		t.Errorf("timed %v", timed)
 	}
 	if left, err := journal.Load(o.StateDir); left != nil || err != nil {
@@ -61,12 +62,12 @@ func TestSettleIsAStep(t *testing.T) {
 // not know yet was made by this rebuild where it ended in stage; before that it
 // may be old data, and stays.
 func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
-	for step, goes := range map[watchdog.Step]bool{watchdog.StepPreflight: false, watchdog.StepQuarantine: false, watchdog.StepStage: true} {
+	for step, goes := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
 		f := journaltest.New(t, step, false)
 		f.J.Staged, f.J.Record.Outcome = datadir.Ref{}, watchdog.Cancelled
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
-		o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(watchdog.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: context.Background(), lease: released, place: place, log: o.Logger, j: *f.J}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
@@ -90,13 +91,13 @@ var released = releasing{look: func() error { return nil }}
 // a drill is removed; its journal, and with it the node, is held until it is
 // gone, also by a process that takes it up after the release.
 func TestDrillReleasesBeforeItTidies(t *testing.T) {
-	for trigger, first := range map[string]bool{watchdog.TriggerDrill: true, watchdog.TriggerBackup: true, watchdog.TriggerAuto: false} {
-		f := journaltest.New(t, watchdog.StepRehearse, true)
+	for trigger, first := range map[string]bool{state.TriggerDrill: true, state.TriggerBackup: true, state.TriggerAuto: false} {
+		f := journaltest.New(t, state.StepRehearse, true)
 		f.J.Record.Trigger, f.J.Record.Outcome = trigger, watchdog.Cancelled
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
 		life, die := context.WithCancel(t.Context())
-		o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(watchdog.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: life, place: place, log: o.Logger, j: *f.J}
 		r.lease = releasing{look: func() error {
 			if _, err := os.Stat(f.J.Staged.Path); (err == nil) != first {
@@ -113,7 +114,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 		}}
 		r.settle()
 		if first { // and the next one finds the lease released
-			if left := f.Load(t); left == nil || left.Step != watchdog.StepSettle {
+			if left := f.Load(t); left == nil || left.Step != state.StepSettle {
 				t.Fatalf("%s: the journal is %+v", trigger, left)
 			}
 			r = &Rebuild{o: o, life: t.Context(), lease: released, place: place, log: o.Logger, j: *f.Load(t)}

@@ -11,6 +11,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/service"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // stop closes the live server, looks once more, and only then ends it. Any
@@ -85,7 +86,7 @@ func (r *Rebuild) close(ctx context.Context) error {
 	if !before.ReadOnly && !r.mode().empty { // an empty server may be open: it goes by what it holds once it is closed
 		return fmt.Errorf("%w: it has just become writable: was it promoted?", errChanged)
 	}
-	if err := r.note(func(j *journal.Journal) { j.Closed, j.Away = &before, watchdog.StampOf(time.Now()) }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Closed, j.Away = &before, state.StampOf(time.Now()) }); err != nil {
 		return err
 	}
 	if err := r.o.StartClosed(); err != nil { // the copy, and the old server on the way back

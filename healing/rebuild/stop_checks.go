@@ -11,6 +11,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // still asks the guards about everybody else once more, and finds the process
@@ -150,7 +151,7 @@ func (r *Rebuild) unchanged(ctx context.Context) error {
 
 // withoutLeft is obs without the replicas that say themselves, asked now, that they are
 // connected to another source, or, being the primary, to none. Who does not answer stays.
-func (r *Rebuild) withoutLeft(ctx context.Context, obs watchdog.Observation) watchdog.Observation {
+func (r *Rebuild) withoutLeft(ctx context.Context, obs state.Observation) state.Observation {
 	view := r.o.Cluster.View()
 	obs.Attached = slices.DeleteFunc(slices.Clone(obs.Attached), func(uuid string) bool {
 		for name, n := range view.Nodes {
@@ -167,7 +168,7 @@ func (r *Rebuild) withoutLeft(ctx context.Context, obs watchdog.Observation) wat
 }
 
 // same says that an observation is of the server that preflight saw.
-func (r *Rebuild) same(obs watchdog.Observation) error {
+func (r *Rebuild) same(obs state.Observation) error {
 	src, was := obs.Source(), r.j.Source
 	if r.j.Rejoin { // which is another one then
 		was = r.set
@@ -190,10 +191,10 @@ func (r *Rebuild) same(obs watchdog.Observation) error {
 // stillBroken gives up where the replica has healed by itself meanwhile. What an
 // operator asked for is done all the same, unless it was for a server that was
 // down.
-func (r *Rebuild) stillBroken(obs watchdog.Observation) error {
+func (r *Rebuild) stillBroken(obs state.Observation) error {
 	src := obs.Source()
-	wanted := r.manual && !r.j.Record.Cause.State().Is(watchdog.Dead) || r.givesUp() || r.halfRepaired() || r.j.Rejoin
-	if !wanted && obs.Reachable && src != nil && src.Receiver.Running == watchdog.ThreadRunning && src.Applier.Running == watchdog.ThreadRunning {
+	wanted := r.manual && !r.j.Record.Cause.State().Is(state.Dead) || r.givesUp() || r.halfRepaired() || r.j.Rejoin
+	if !wanted && obs.Reachable && src != nil && src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning {
 		return fmt.Errorf("%w: its replication runs again", errCancelled)
 	}
 	return nil

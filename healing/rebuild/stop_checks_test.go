@@ -13,6 +13,7 @@ import (
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // TestWhatAPersonSetMeanwhileCounts: a replica whose source was configured anew
@@ -27,7 +28,7 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		"nothing":    {func(*replica.SourceConfig) {}, "", ""},
 		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `cancelled: its replication was configured anew: user was "repl", is "repl2"`},
 		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "cancelled: its replication was configured anew: delay was 0, is 60, tls was false, is true"},
-		"rollback":   {func(s *replica.SourceConfig) { s.User = "repl2" }, watchdog.TriggerRollback, ""},
+		"rollback":   {func(s *replica.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
 	} {
 		now := was
 		now.Password = secret.Secret{} // as it is kept of a dead server
@@ -48,19 +49,19 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 // TestWhatMustStillHold: what changes hours after preflight is asked again; a
 // rebuild under way is not stopped by what only a beginning wants.
 func TestWhatMustStillHold(t *testing.T) {
-	src := watchdog.SourceStatus{Filters: "do-db=a", Delay: time.Hour}
-	facts := watchdog.Facts{Self: watchdog.Observation{Reachable: true, Sources: []watchdog.SourceStatus{src}}}
+	src := state.SourceStatus{Filters: "do-db=a", Delay: time.Hour}
+	facts := watchdog.Facts{Self: state.Observation{Reachable: true, Sources: []state.SourceStatus{src}}}
 	for name, c := range map[string]struct {
 		trigger  string
 		refusing []string
 		not      []string
 	}{
-		"rebuild":  {watchdog.TriggerAuto, []string{"mode", "same-filters", "not-delayed", "role-known", "errant"}, []string{"paused", "staging-place", "breaker"}},
-		"person's": {watchdog.TriggerManual, []string{"same-filters", "not-delayed", "role-known", "errant"}, []string{"mode", "paused", "staging-place", "breaker"}},
-		"rollback": {watchdog.TriggerRollback, []string{"role-known", "errant", "old-datadir"}, []string{"paused"}},
+		"rebuild":  {state.TriggerAuto, []string{"mode", "same-filters", "not-delayed", "role-known", "errant"}, []string{"paused", "staging-place", "breaker"}},
+		"person's": {state.TriggerManual, []string{"same-filters", "not-delayed", "role-known", "errant"}, []string{"mode", "paused", "staging-place", "breaker"}},
+		"rollback": {state.TriggerRollback, []string{"role-known", "errant", "old-datadir"}, []string{"paused"}},
 	} {
 		r := &Rebuild{j: journal.Journal{Record: watchdog.Record{Trigger: c.trigger}}}
-		wish := watchdog.Wish{Manual: c.trigger == watchdog.TriggerManual, Rollback: r.j.Record.Rollback()}
+		wish := watchdog.Wish{Manual: c.trigger == state.TriggerManual, Rollback: r.j.Record.Rollback()}
 		pause := watchdog.LeaseState{Pauses: []watchdog.Pause{{By: "root"}}}
 		d := watchdog.Decide(watchdog.Input{Facts: &facts, Wish: wish, Lease: pause, Policy: watchdog.Policy{Policy: config.Policy{Mode: config.ModeObserve}}}, time.Now())
 		var open []string

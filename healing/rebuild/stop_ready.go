@@ -9,7 +9,7 @@ import (
 	"resilver/healing/gtids"
 	"resilver/healing/journal"
 	"resilver/healing/retry"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // ready has all that can be seen before the live server is closed, and the lease in
@@ -85,7 +85,7 @@ func (r *Rebuild) commit() error {
 // cutWhileClosed says that the old server is open again only because the cluster
 // was out of reach in the middle of stop. The copy is as good as before.
 func (r *Rebuild) cutWhileClosed(err error) bool {
-	return r.j.At(watchdog.StepStop) && r.j.Back && !r.j.Dead && r.life.Err() == nil &&
+	return r.j.At(state.StepStop) && r.j.Back && !r.j.Dead && r.life.Err() == nil &&
 		errors.Is(err, errCancelled) && !errors.Is(err, errChanged) && r.byTheNetwork(err)
 }
 
@@ -93,7 +93,7 @@ func (r *Rebuild) cutWhileClosed(err error) bool {
 func (r *Rebuild) waitAgain(why error) error {
 	r.log.Warn("the finished copy is kept", "reason", why)
 	err := r.note(func(j *journal.Journal) {
-		j.Waits, j.Back, j.Closed, j.Away, j.Leaves = true, false, nil, watchdog.Stamp{}, nil
+		j.Waits, j.Back, j.Closed, j.Away, j.Leaves = true, false, nil, state.Stamp{}, nil
 	})
 	r.mu.Lock()
 	r.past = false

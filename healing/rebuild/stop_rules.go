@@ -8,7 +8,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/gtids"
 	"resilver/healing/retry"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // subsetPatience is how long the GTID rules of stop are read again: sets that
@@ -50,7 +50,7 @@ func (r *Rebuild) subsetsNow(ctx context.Context) error {
 // replica's place in its source's history, and says nothing of what the replica
 // has written itself, which is in it all the same: there the donor's own set
 // counts too.
-func (r *Rebuild) rules(ctx context.Context, sets gtids.Sets, own string, id uint32, primary watchdog.Observation) error {
+func (r *Rebuild) rules(ctx context.Context, sets gtids.Sets, own string, id uint32, primary state.Observation) error {
 	only, err := "", error(nil)
 	if own != "" { // a server that was wiped holds nothing
 		only, err = sets.GTIDBeyond(ctx, own, id, primary)

@@ -14,7 +14,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/statedir"
 	"resilver/healing/survey"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // runes compares sets of letters; it stands for a server's arithmetic.
@@ -29,7 +29,7 @@ func (runes) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 
 func (runes) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
 
-func (l runes) GTIDBeyond(ctx context.Context, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (l runes) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return l.GTIDSubtract(ctx, set, primary.Executed)
 }
 
@@ -75,7 +75,7 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &Rebuild{o: &Options{}, j: journal.Journal{Executed: c.copied, Old: c.old}, archived: archive.Manifest{GTIDs: c.archived}, spared: spared{gtids: c.spared}, donated: c.donated}
-			err := r.rules(t.Context(), runes{}, c.own, 2, watchdog.Observation{Executed: c.executed, Purged: c.purged})
+			err := r.rules(t.Context(), runes{}, c.own, 2, state.Observation{Executed: c.executed, Purged: c.purged})
 			got := ""
 			if err != nil {
 				got = err.Error()
@@ -99,16 +99,16 @@ func (r ran) Last() (mysqld.Last, error) { return mysqld.Last{Datadir: string(r)
 // TestInvariant9StopKnowsWhatNumbersHide: the primary, and the copy, have written past what was
 // found here before, and have it not. Only once it is archived may the swap go on.
 func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
-	state, dir := t.TempDir(), t.TempDir()
+	stateDir, dir := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	last, _ := ran(dir).Last()
-	if err := statedir.Store(filepath.Join(state, "own.json"), map[string]survey.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
+	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]survey.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: state, Known: ran(dir)}}}, j: journal.Journal{Executed: "abx"}}
-	primary := watchdog.Observation{Flavor: "mariadb", Executed: "abxy"}
+	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Known: ran(dir)}}}, j: journal.Journal{Executed: "abx"}}
+	primary := state.Observation{Flavor: "mariadb", Executed: "abxy"}
 	var lost *onlyHereError
 	if err := r.rules(t.Context(), runes{}, "abx", 2, primary); !errors.As(err, &lost) || lost.set != "x" {
 		t.Errorf("before it is archived: %v", err)

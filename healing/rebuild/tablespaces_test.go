@@ -16,7 +16,7 @@ import (
 	"resilver/healing/method"
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestKnownToServer: MySQL uses tablespaces in directories that it was told of
@@ -42,7 +42,7 @@ func TestKnownToServer(t *testing.T) {
 // a backup of MariaDB's has it, and a link to that path.
 func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 	t.Helper()
-	h = journaltest.New(t, watchdog.StepRehearse, false)
+	h = journaltest.New(t, state.StepRehearse, false)
 	ext = filepath.Join(filepath.Dir(h.J.Live.Path), "ext", "lab")
 	flat := filepath.Join(h.J.Staged.Path, "lab")
 	h.Do(t, os.MkdirAll(ext, 0o700), os.MkdirAll(flat, 0o700),
@@ -71,7 +71,7 @@ func TestPlaceScattered(t *testing.T) {
 	if o := h.Load(t).Outside[0]; len(o.New) != 1 || o.New[0].Name != "far.ibd" {
 		t.Errorf("the journal has %+v", o)
 	}
-	h.Do(t, datadir.Mark(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = watchdog.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Do(t, datadir.Mark(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	for name, want := range map[string]string{"far.ibd": "new", "other.ibd": "foreign", ".resilver/old/r1/far.ibd": "old"} {
 		if text, err := os.ReadFile(filepath.Join(ext, name)); err != nil || string(text) != want {
 			t.Errorf("%s is %q, %v", name, text, err)

@@ -7,7 +7,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/private"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // quiet lets go of the live server and ends private ones that are left.
@@ -42,19 +42,19 @@ func (r *Rebuild) tidy(context.Context) error {
 	if scratch, err := r.place.Find(datadir.NameScratch); err == nil {
 		errs = append(errs, r.place.Discard(scratch))
 	}
-	state, err := r.j.Swap().State()
+	swap, err := r.j.Swap().State()
 	switch {
 	case err != nil:
 		errs = append(errs, err)
-	case state == datadir.Done && r.j.Bare:
+	case swap == datadir.Done && r.j.Bare:
 		errs = append(errs, r.dropPlaceholder())
-	case state == datadir.Done:
+	case swap == datadir.Done:
 		errs = append(errs, r.keepOld())
 	case r.j.Old != "":
 		// The old datadir is in quarantine, where it was.
 	case r.j.Staged.Ino != 0:
 		errs = append(errs, r.place.Discard(r.j.Staged), r.dropArchive())
-	case r.j.EndedIn == watchdog.StepStage:
+	case r.j.EndedIn == state.StepStage:
 		// Made by a method, and not in the journal yet.
 		if staged, err := r.place.Adopt(datadir.NameNew, r.j.Live); err == nil {
 			errs = append(errs, r.place.Discard(staged))
@@ -66,7 +66,7 @@ func (r *Rebuild) tidy(context.Context) error {
 		errs = append(errs, r.dropArchive())
 	}
 	// Before stage nothing of this rebuild can be there; what is may be old data.
-	if err == nil && r.j.Rewind == nil && !slices.Contains([]watchdog.Step{"", watchdog.StepPreflight, watchdog.StepRepair, watchdog.StepQuarantine}, r.j.EndedIn) {
+	if err == nil && r.j.Rewind == nil && !slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, r.j.EndedIn) {
 		errs = append(errs, r.clearOutside())
 	}
 	return errors.Join(errs...)

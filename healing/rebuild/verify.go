@@ -11,6 +11,7 @@ import (
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // fetchingStalls is for how many times verify.stall a replica that applies
@@ -27,7 +28,7 @@ type advance struct {
 
 // look takes in an observation. What is fetched counts as well, because a long
 // transaction is applied while more comes in, but not without end.
-func (a *advance) look(obs watchdog.Observation, now time.Time) {
+func (a *advance) look(obs state.Observation, now time.Time) {
 	if both, _ := runs(obs); !both {
 		a.executed, a.moves = "", 0
 		return
@@ -52,13 +53,13 @@ func (a *advance) leaveOut(d time.Duration) { a.applied, a.at = a.applied.Add(d)
 func (a *advance) stalled(now time.Time) bool { return now.Sub(a.at) > a.stall }
 
 // runs says whether both threads run, and else in words what they do.
-func runs(obs watchdog.Observation) (bool, string) {
+func runs(obs state.Observation) (bool, string) {
 	src := obs.Source()
 	if !obs.Reachable || src == nil {
 		return false, fmt.Sprintf("%d sources %s", len(obs.Sources), obs.Err)
 	}
-	state := fmt.Sprintf("receiver %s, applier %s: %s%s", src.Receiver.Running, src.Applier.Running, src.Receiver.Message, src.Applier.Message)
-	return src.Receiver.Running == watchdog.ThreadRunning && src.Applier.Running == watchdog.ThreadRunning, state
+	threads := fmt.Sprintf("receiver %s, applier %s: %s%s", src.Receiver.Running, src.Applier.Running, src.Receiver.Message, src.Applier.Message)
+	return src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning, threads
 }
 
 // verify proves that the new copy replicates: both threads run and GTIDs
@@ -103,20 +104,20 @@ func (r *Rebuild) replicates(ctx context.Context) error {
 	}
 	target := primary.Observation.Executed
 	began := time.Now()
-	catchesUp := func(since time.Time) bool { return r.j.At(watchdog.StepRepair) && time.Since(since) < repairedFor }
+	catchesUp := func(since time.Time) bool { return r.j.At(state.StepRepair) && time.Since(since) < repairedFor }
 	seen, way := advance{stall: r.o.VerifyStall, applied: time.Now(), at: time.Now()}, newLink(r.cutLately())
 	defer r.waitFor("", "")
 	for {
 		obs := r.o.Server.Observe(ctx)
-		both, state := runs(obs)
+		both, threads := runs(obs)
 		if seen.look(obs, time.Now()); both {
 			left, err := r.o.Server.GTIDSubtract(ctx, target, obs.Executed)
 			if err == nil && (left == "" || seen.moves >= provingMoves && !catchesUp(began)) {
 				return nil
 			}
 		}
-		if src := obs.Source(); r.j.At(watchdog.StepRepair) && src != nil && src.Applier.Running == watchdog.ThreadStopped && src.Applier.Errno != 0 {
-			return &replica.ApplierError{Reason: state}
+		if src := obs.Source(); r.j.At(state.StepRepair) && src != nil && src.Applier.Running == state.ThreadStopped && src.Applier.Errno != 0 {
+			return &replica.ApplierError{Reason: threads}
 		}
 		looked := time.Now()
 		if r.cutOff(ctx, way, obs) {
@@ -124,7 +125,7 @@ func (r *Rebuild) replicates(ctx context.Context) error {
 		}
 		seen.leaveOut(time.Since(looked))
 		if seen.stalled(time.Now()) {
-			return fmt.Errorf("no progress within %s: %s", r.o.VerifyStall, state)
+			return fmt.Errorf("no progress within %s: %s", r.o.VerifyStall, threads)
 		}
 		if err := r.pause(ctx, 50*time.Millisecond); err != nil {
 			return err

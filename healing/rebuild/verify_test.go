@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestVerifyWaitsForTheSource: no time counts in which the source is out of reach.
@@ -50,9 +50,9 @@ func TestVerifyEnds(t *testing.T) {
 			if c.applies(i) {
 				executed++
 			}
-			state := map[bool]watchdog.Thread{true: watchdog.ThreadRunning, false: watchdog.ThreadStopped}[c.runs(i)]
-			a.look(watchdog.Observation{Reachable: true, Executed: fmt.Sprint("u:", executed), Sources: []watchdog.SourceStatus{{
-				Retrieved: fmt.Sprint("s:", fetched), Receiver: watchdog.ThreadStatus{Running: state}, Applier: watchdog.ThreadStatus{Running: state}}}}, now)
+			is := map[bool]state.Thread{true: state.ThreadRunning, false: state.ThreadStopped}[c.runs(i)]
+			a.look(state.Observation{Reachable: true, Executed: fmt.Sprint("u:", executed), Sources: []state.SourceStatus{{
+				Retrieved: fmt.Sprint("s:", fetched), Receiver: state.ThreadStatus{Running: is}, Applier: state.ThreadStatus{Running: is}}}}, now)
 			if a.stalled(now) {
 				end = now.Sub(begin)
 			}

@@ -13,8 +13,8 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // wipe closes the live server, looks once more, ends it, and removes its data.
@@ -244,7 +244,7 @@ func (r *Rebuild) tidyWipe() error {
 		return nil
 	case r.j.Bare:
 		return r.discardGoing()
-	case r.j.EndedIn == watchdog.StepWipe:
+	case r.j.EndedIn == state.StepWipe:
 		return r.place.DropPlaceholder()
 	}
 	return nil

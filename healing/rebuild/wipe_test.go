@@ -17,6 +17,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // wipeCase is a journal in the step wipe, on real directories.
@@ -31,9 +32,9 @@ func newWipeCase(t *testing.T) *wipeCase {
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
 	must(t, os.Chmod(base, 0o755))
-	live, state := filepath.Join(base, "mysql"), filepath.Join(base, "state")
+	live, stateDir := filepath.Join(base, "mysql"), filepath.Join(base, "state")
 	must(t, os.MkdirAll(filepath.Join(live, "mysql"), 0o750))
-	must(t, os.Mkdir(state, 0o700))
+	must(t, os.Mkdir(stateDir, 0o700))
 	for _, name := range []string{"ibdata1", "auto.cnf", "t.ibd"} {
 		must(t, os.WriteFile(filepath.Join(live, name), []byte(name), 0o640))
 	}
@@ -41,11 +42,11 @@ func newWipeCase(t *testing.T) *wipeCase {
 	must(t, err)
 	_, err = place.Prepare()
 	must(t, err)
-	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: state, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
+	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
-	r.j = journal.Journal{Step: watchdog.StepWipe, WipeFirst: true, Live: place.Live.Ref, Was: place.Live, Away: watchdog.StampOf(time.Now()),
-		Record: watchdog.Record{ID: "r1", By: "ann (uid 7)", Trigger: watchdog.TriggerManual}}
-	return &wipeCase{r, state, "t.ibd"}
+	r.j = journal.Journal{Step: state.StepWipe, WipeFirst: true, Live: place.Live.Ref, Was: place.Live, Away: state.StampOf(time.Now()),
+		Record: watchdog.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}}
+	return &wipeCase{r, stateDir, "t.ibd"}
 }
 
 // placeholder brings it to where the old data may go.
@@ -55,7 +56,7 @@ func (c *wipeCase) placeholder(t *testing.T) {
 	placeholder, err := c.r.place.Placeholder(by.Words(), c.r.o.Preserve)
 	must(t, err)
 	must(t, c.r.note(func(j *journal.Journal) { j.Placeholder = placeholder }))
-	last := mysqld.Last{Observation: watchdog.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []watchdog.SourceStatus{{Retrieved: "u:1-6"}}}}
+	last := mysqld.Last{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}
 	must(t, c.r.noteWiped(last))
 }
 
@@ -209,7 +210,7 @@ func TestOnlyAPlaceholderIsDropped(t *testing.T) {
 
 // TestWipeIsAStepOfItsOwn: it stands before stage, and only until it is done.
 func TestWipeIsAStepOfItsOwn(t *testing.T) {
-	names := func(r *Rebuild) (out []watchdog.Step) {
+	names := func(r *Rebuild) (out []state.Step) {
 		for _, s := range r.mode().copying {
 			out = append(out, s.name)
 		}
@@ -218,14 +219,14 @@ func TestWipeIsAStepOfItsOwn(t *testing.T) {
 	r := &Rebuild{}
 	plain := names(r)
 	r.j.WipeFirst = true
-	if got := names(r); slices.Index(got, watchdog.StepWipe)+1 != slices.Index(got, watchdog.StepStage) || len(got) != len(plain)+1 {
+	if got := names(r); slices.Index(got, state.StepWipe)+1 != slices.Index(got, state.StepStage) || len(got) != len(plain)+1 {
 		t.Errorf("steps %v", got)
 	}
 	r.j.Bare = true
 	if got := names(r); !slices.Equal(got, plain) {
 		t.Errorf("steps %v", got)
 	}
-	for _, trigger := range []string{watchdog.TriggerAuto, watchdog.TriggerDrill, watchdog.TriggerBackup, watchdog.TriggerRollback} {
+	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill, state.TriggerBackup, state.TriggerRollback} {
 		if _, err := New(&Options{}, nil, watchdog.Order{Trigger: trigger, Wish: watchdog.Wish{WipeFirst: true}}); err == nil {
 			t.Errorf("%s may wipe", trigger)
 		}

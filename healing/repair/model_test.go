@@ -14,6 +14,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -162,7 +163,7 @@ func (m *model) Openness(context.Context) (replica.Openness, error) {
 }
 
 // Observe is a look while the applier runs.
-func (m *model) Observe(ctx context.Context) watchdog.Observation {
+func (m *model) Observe(ctx context.Context) state.Observation {
 	m.write(m.r.IntN(3))
 	_ = m.ApplyTo(ctx, "", strconv.Itoa(len(m.log)), 0)
 	return watchdogtest.Server("db2", "db1", strconv.Itoa(m.applied)).Observation

@@ -14,6 +14,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Versions of the note. With the first, releases went past transactions that could not be
@@ -30,8 +31,8 @@ const restoreLimit = time.Minute
 type note struct {
 	Version int               `json:"version"`
 	Rebuild string            `json:"rebuild"`
-	Since   watchdog.Stamp    `json:"since"`
-	At      watchdog.Stamp    `json:"at"`     // when such rows were last written; absent: an older release does not say
+	Since   state.Stamp       `json:"since"`
+	At      state.Stamp       `json:"at"`     // when such rows were last written; absent: an older release does not say
 	Tables  []watchdog.Traced `json:"tables"` // still to be compared; none: what is written is as the primary has it
 	// SuperReadOnly says that the variable was on before.
 	SuperReadOnly bool `json:"super_read_only"`
@@ -72,7 +73,7 @@ func (n *note) save(dir string) error {
 type Unproven struct {
 	Traced []watchdog.Traced
 	Tables []watchdog.TableName // that have these rows now, or may have, by whoever has asked the server
-	At     watchdog.Stamp       // a comparison that began before that proves nothing
+	At     state.Stamp          // a comparison that began before that proves nothing
 	note   note
 	dir    string
 }
@@ -87,7 +88,7 @@ func Left(dir string) (*Unproven, error) {
 		n.At = n.Since
 	}
 	if now := time.Now(); n.At.After(now.Add(time.Minute)) { // a clock was put back since
-		n.At = watchdog.StampOf(now)
+		n.At = state.StampOf(now)
 		if err := n.save(dir); err != nil {
 			return nil, err
 		}
@@ -116,7 +117,7 @@ func Leave(dir string, tables []watchdog.Traced) error {
 	if err != nil {
 		return err
 	}
-	if now := watchdog.StampOf(time.Now()); n == nil {
+	if now := state.StampOf(time.Now()); n == nil {
 		n = &note{Since: now, At: now}
 	}
 	n.add(tables)
@@ -130,19 +131,19 @@ func (n *note) add(tables []watchdog.Traced) {
 			n.Tables = append(n.Tables, t)
 		}
 	}
-	n.At = watchdog.StampOf(time.Now())
+	n.At = state.StampOf(time.Now())
 }
 
 // Doubt is why the data of a server may not be the primary's, nil for nothing: the tables of
 // a repair were not compared yet. An older release may have left rows out, and a note that
 // cannot be read may say that.
-func Doubt(dir string) *watchdog.Doubt {
+func Doubt(dir string) *state.Doubt {
 	n, err := noted(dir)
 	switch {
 	case err == nil && n == nil:
 		return nil
 	case err != nil || n.Version == notePassed:
-		d := &watchdog.Doubt{ID: watchdog.ReasonHalfRepaired,
+		d := &state.Doubt{ID: state.HalfRepaired,
 			Detail: "an older release has begun to repair rows, and has not come to its end",
 			WayOut: fmt.Sprintf("a copy; or, where you have mended them yourself, `rm %s`", quote.Shell(filepath.Join(dir, datadir.RepairName)))}
 		if err != nil {
@@ -152,7 +153,7 @@ func Doubt(dir string) *watchdog.Doubt {
 		}
 		return d
 	case len(n.Tables) > 0:
-		return &watchdog.Doubt{ID: watchdog.ReasonRowsUnproven, Since: n.Since,
+		return &state.Doubt{ID: state.RowsUnproven, Since: n.Since,
 			Detail: "rows have differed, and their tables are being compared with the primary's: " + watchdog.Few(namesOf(n.Tables))}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Bounds after which a copy is better.
@@ -35,7 +36,7 @@ const maxNamed = 20
 // Options is what a Repair needs.
 type Options struct {
 	Rebuild string
-	Since   watchdog.Stamp // when the fault began
+	Since   state.Stamp // when the fault began
 	Place   datadir.Place
 	Channel string
 	Server  mysqld.Repairer
@@ -131,7 +132,7 @@ func (r *Repair) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.note.SuperReadOnly, r.note.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, watchdog.StampOf(time.Now())
+	r.note.SuperReadOnly, r.note.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, state.StampOf(time.Now())
 	return r.note.save(r.o.Place.Live.Path)
 }
 

@@ -18,6 +18,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 var theTable = watchdog.TableName{Schema: "s", Table: "t"}
@@ -183,7 +184,7 @@ func TestOlderNotes(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := Doubt(dir)
-		if d == nil || d.ID != watchdog.ReasonHalfRepaired || !strings.Contains(d.WayOut, filepath.Join(dir, datadir.RepairName)) {
+		if d == nil || d.ID != state.HalfRepaired || !strings.Contains(d.WayOut, filepath.Join(dir, datadir.RepairName)) {
 			t.Errorf("%s: %+v", text, d)
 		}
 		synctest.Test(t, func(t *testing.T) {
@@ -259,7 +260,7 @@ func TestNotesOfAReleaseBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	left, err := Left(dir)
-	if d := Doubt(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.ID != watchdog.ReasonRowsUnproven {
+	if d := Doubt(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.ID != state.RowsUnproven {
 		t.Errorf("%+v, %v, %+v", left, err, d)
 	}
 }

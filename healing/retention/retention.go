@@ -10,6 +10,7 @@ import (
 
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Options is what a Retention needs.
@@ -19,7 +20,7 @@ type Options struct {
 	Fresh    time.Duration // how old a report may be
 	Server   Server
 	Cluster  watchdog.Cluster
-	Seen     func() watchdog.Observation // the last look at this node's server
+	Seen     func() state.Observation // the last look at this node's server
 	Logger   *slog.Logger
 }
 
@@ -36,7 +37,7 @@ type Retention struct {
 	needs map[string]*need // by node; of Run alone
 
 	mu     sync.Mutex
-	purges map[string]watchdog.Stamp
+	purges map[string]state.Stamp
 }
 
 // need is what is known of one replica.
@@ -76,7 +77,7 @@ func (r *Retention) Run(ctx context.Context) error {
 
 // Purges is what this node's report says of it: nil where nothing is threatened, or
 // this is not the primary.
-func (r *Retention) Purges() map[string]watchdog.Stamp {
+func (r *Retention) Purges() map[string]state.Stamp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.purges
@@ -87,13 +88,13 @@ func (r *Retention) Purges() map[string]watchdog.Stamp {
 func (r *Retention) look(ctx context.Context) {
 	view := r.o.Cluster.View()
 	lost := map[string]time.Time{}
-	switch watchdog.RoleOf(view, r.o.Node, r.o.Fresh).Role {
-	case watchdog.RoleUnknown:
+	switch state.RoleOf(view, r.o.Node, r.o.Fresh).Role {
+	case state.RoleUnknown:
 		return // for a moment, mostly: what was found stands
-	case watchdog.RoleReplica:
+	case state.RoleReplica:
 		clear(r.needs)
-	case watchdog.RolePrimary:
-		for _, name := range watchdog.Followers(view, r.o.Node) {
+	case state.RolePrimary:
+		for _, name := range state.Followers(view, r.o.Node) {
 			if at := r.judge(ctx, view.Nodes[name]); !at.IsZero() {
 				lost[name] = at
 			}
@@ -105,7 +106,7 @@ func (r *Retention) look(ctx context.Context) {
 }
 
 // judge is when that replica loses what it needs; zero: not soon.
-func (r *Retention) judge(ctx context.Context, n watchdog.NodeView) time.Time {
+func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 	is := r.needs[n.Node]
 	if is == nil {
 		is = &need{}
@@ -144,7 +145,7 @@ func (r *Retention) judge(ctx context.Context, n watchdog.NodeView) time.Time {
 	case gone(is.lost) && !gone(was):
 		r.o.Logger.Warn("binary logs that a replica needs are purged", "replica", n.Node)
 	case was.IsZero() && !is.lost.IsZero():
-		r.o.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", watchdog.StampOf(is.lost).String())
+		r.o.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", state.StampOf(is.lost).String())
 	}
 	return is.lost
 }
@@ -155,16 +156,16 @@ func gone(at time.Time) bool { return at.Unix() == 0 }
 // trouble says that a replica may need old logs, and how far behind it is; unknown
 // where it stands still. One that is being rebuilt gets what it needs with the copy;
 // one that is connected while its sidecar is silent may be well.
-func (r *Retention) trouble(n watchdog.NodeView) (watchdog.Lag, bool) {
+func (r *Retention) trouble(n state.NodeView) (state.Lag, bool) {
 	switch {
 	case n.Progress != nil && !n.Progress.Drill():
-		return watchdog.Lag{}, false
+		return state.Lag{}, false
 	case !n.Fresh(r.o.Fresh):
 		obs := r.o.Seen()
-		return watchdog.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, n.ServerUUID)
+		return state.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, n.ServerUUID)
 	case n.LagSeconds == nil:
-		return watchdog.Lag{}, true
+		return state.Lag{}, true
 	}
-	lag := watchdog.Lag{Behind: time.Duration(*n.LagSeconds * float64(time.Second)), Known: true}
-	return lag, r.o.Cluster.View().StateOf(n.Node, r.o.Node, r.o.Fresh).May(watchdog.Count) != watchdog.Yes || lag.Behind > behind
+	lag := state.Lag{Behind: time.Duration(*n.LagSeconds * float64(time.Second)), Known: true}
+	return lag, r.o.Cluster.View().StateOf(n.Node, r.o.Node, r.o.Fresh).May(state.Count) != state.Yes || lag.Behind > behind
 }

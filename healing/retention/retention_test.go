@@ -8,18 +8,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // cluster is what gossip would know.
-type cluster struct{ nodes map[string]watchdog.NodeView }
+type cluster struct{ nodes map[string]state.NodeView }
 
-func (c *cluster) View() watchdog.View {
-	return watchdog.View{Self: "db1", Nodes: c.nodes}
+func (c *cluster) View() state.View {
+	return state.View{Self: "db1", Nodes: c.nodes}
 }
-func (c *cluster) Publish(watchdog.Report) {}
+func (c *cluster) Publish(state.Report) {}
 
-func (c *cluster) change(name string, f func(*watchdog.NodeView)) {
+func (c *cluster) change(name string, f func(*state.NodeView)) {
 	n := c.nodes[name]
 	f(&n)
 	c.nodes[name] = n
@@ -36,8 +36,8 @@ func (s *server) KeepsUntil(_ context.Context, executed string) (time.Time, time
 	return s.until, 7 * 24 * time.Hour, nil
 }
 
-func node(name, source string) watchdog.NodeView {
-	n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: name, Class: watchdog.ClassHealthy, Reachable: true,
+func node(name, source string) state.NodeView {
+	n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Class: state.ClassHealthy, Reachable: true,
 		SQLAddress: name + ":3306", ServerUUID: name, Executed: "set of " + name, LagSeconds: new(0.0)}}
 	if source == "" {
 		n.Writable, n.LagSeconds = true, nil
@@ -47,12 +47,12 @@ func node(name, source string) watchdog.NodeView {
 	return n
 }
 
-func world(t *testing.T) (*Retention, *cluster, *server, *watchdog.Observation) {
+func world(t *testing.T) (*Retention, *cluster, *server, *state.Observation) {
 	t.Helper()
-	c := &cluster{map[string]watchdog.NodeView{"db1": node("db1", ""), "db2": node("db2", "db1"), "db3": node("db3", "db2")}}
-	s, seen := &server{until: time.Now().Add(5 * time.Hour)}, &watchdog.Observation{Reachable: true}
+	c := &cluster{map[string]state.NodeView{"db1": node("db1", ""), "db2": node("db2", "db1"), "db3": node("db3", "db2")}}
+	s, seen := &server{until: time.Now().Add(5 * time.Hour)}, &state.Observation{Reachable: true}
 	r, err := New(Options{Node: "db1", Interval: time.Second, Fresh: 5 * time.Second, Server: s, Cluster: c,
-		Seen: func() watchdog.Observation { return *seen }, Logger: slog.New(slog.DiscardHandler)})
+		Seen: func() state.Observation { return *seen }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 		if len(s.asked) > 0 || r.Purges() != nil {
 			t.Fatalf("all are well, but asked for %v: %v", s.asked, r.Purges())
 		}
-		stop := func(n *watchdog.NodeView) { n.Class, n.LagSeconds, n.Executed = watchdog.ClassStopped, nil, "" }
+		stop := func(n *state.NodeView) { n.Class, n.LagSeconds, n.Executed = state.ClassStopped, nil, "" }
 		c.change("db2", stop)
 		c.change("db3", stop)
 		for range 60 {
@@ -82,7 +82,7 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 		if len(s.asked) != 2 {
 			t.Errorf("a minute later asked %d times", len(s.asked))
 		}
-		c.change("db2", func(n *watchdog.NodeView) { n.Class, n.LagSeconds = watchdog.ClassHealthy, new(0.0) })
+		c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassHealthy, new(0.0) })
 		if r.look(t.Context()); r.Purges() != nil {
 			t.Errorf("it is well again: %v", r.Purges())
 		}
@@ -98,7 +98,7 @@ func TestASlowReplicaIsMeasured(t *testing.T) {
 		minutes := func(n int, gains float64) {
 			for range n {
 				behind += gains
-				c.change("db2", func(n *watchdog.NodeView) { n.Class, n.LagSeconds = watchdog.ClassLagging, new(behind) })
+				c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassLagging, new(behind) })
 				r.look(t.Context())
 				time.Sleep(time.Minute)
 			}
@@ -124,7 +124,7 @@ func TestASilentSidecar(t *testing.T) {
 		r, c, _, seen := world(t)
 		seen.Attached = []string{"db2"}
 		r.look(t.Context())
-		c.change("db2", func(n *watchdog.NodeView) { n.Age = time.Hour })
+		c.change("db2", func(n *state.NodeView) { n.Age = time.Hour })
 		if r.look(t.Context()); r.Purges() != nil {
 			t.Errorf("it is connected: %v", r.Purges())
 		}
@@ -132,8 +132,8 @@ func TestASilentSidecar(t *testing.T) {
 		if r.look(t.Context()); len(r.Purges()) != 1 {
 			t.Errorf("it is not: %v", r.Purges())
 		}
-		c.change("db1", func(n *watchdog.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db3" })
-		c.change("db3", func(n *watchdog.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
+		c.change("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db3" })
+		c.change("db3", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
 		if r.look(t.Context()); r.Purges() != nil {
 			t.Errorf("this is the primary no more: %v", r.Purges())
 		}
@@ -146,7 +146,7 @@ func TestPurgedAlreadyHasNoTime(t *testing.T) {
 		r, c, s, _ := world(t)
 		var log strings.Builder
 		r.o.Logger, s.until = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
-		c.change("db2", func(n *watchdog.NodeView) { n.Class, n.LagSeconds = watchdog.ClassStopped, nil })
+		c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassStopped, nil })
 		for range 2 {
 			r.look(t.Context())
 			time.Sleep(pace)

@@ -11,6 +11,7 @@ import (
 
 	"resilver/healing/compare"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // difference is what of a table is not the primary's.
@@ -18,16 +19,16 @@ type difference struct {
 	watchdog.TableDiffer
 	// Ranges have the rows, a few each; of more than maxRanges the rest is not kept.
 	Ranges []watchdog.Walk     `json:"ranges"`
-	Looked watchdog.Stamp      `json:"looked"` // when they were last judged; absent: not yet
+	Looked state.Stamp         `json:"looked"` // when they were last judged; absent: not yet
 	Soon   bool                `json:"soon"`   // what keeps them from being repaired passes by itself
-	Mended watchdog.Stamp      `json:"mended"` // when they were repaired; absent: they were not
+	Mended state.Stamp         `json:"mended"` // when they were repaired; absent: they were not
 	Was    watchdog.RowsDiffer `json:"was"`    // repaired then,
 	WasIn  string              `json:"was_in"` // and kept in this file
 
 	// Pass is the comparison that has found them: the next one finds them anew. Tries is how often
 	// their repair has failed since.
-	Pass  watchdog.Stamp `json:"pass"`
-	Tries int            `json:"tries"`
+	Pass  state.Stamp `json:"pass"`
+	Tries int         `json:"tries"`
 
 	// IDs and Newest are what the rows are found by when their table has another name; see traced.
 	IDs    []uint64 `json:"ids"`
@@ -62,14 +63,14 @@ func (d *difference) traced() []watchdog.Traced {
 func (d *difference) stays() bool { return d.Any() || d.Why != "" || d.Looked.IsZero() }
 
 // conditions are what a node is in for rows that differ, the gravest last.
-var conditions = []watchdog.ID{watchdog.ReasonRowsSurplus, watchdog.ReasonRowsAlike, watchdog.ReasonRowsDiffer}
+var conditions = []state.ID{state.RowsSurplus, state.RowsAlike, state.RowsDiffer}
 
 func (d *difference) gravity() int {
-	id := watchdog.ReasonRowsDiffer
+	id := state.RowsDiffer
 	if d.Missing+d.Other == 0 && !d.More && d.Surplus > 0 {
-		id = watchdog.ReasonRowsSurplus
+		id = state.RowsSurplus
 	} else if d.Alike {
-		id = watchdog.ReasonRowsAlike
+		id = state.RowsAlike
 	}
 	return slices.Index(conditions, id)
 }
@@ -132,7 +133,7 @@ func otherTable(d *compare.Difference) bool {
 }
 
 // note adds a range to what differs.
-func (s *state) note(found *compare.Difference, traced []watchdog.Traced) {
+func (s *stored) note(found *compare.Difference, traced []watchdog.Traced) {
 	name := found.There.TableName
 	t := s.find(name)
 	if t == nil { // dropped since
@@ -145,7 +146,7 @@ func (s *state) note(found *compare.Difference, traced []watchdog.Traced) {
 	i := slices.IndexFunc(s.Differ, func(d *difference) bool { return d.TableName == name })
 	if i < 0 {
 		i = len(s.Differ)
-		s.Differ = append(s.Differ, &difference{TableDiffer: watchdog.TableDiffer{TableName: name, Since: watchdog.StampOf(time.Now()), Also: []string{}}})
+		s.Differ = append(s.Differ, &difference{TableDiffer: watchdog.TableDiffer{TableName: name, Since: state.StampOf(time.Now()), Also: []string{}}})
 	}
 	d := s.Differ[i]
 	if i := slices.IndexFunc(traced, func(t watchdog.Traced) bool { return t.TableName == name }); i >= 0 {
@@ -154,7 +155,7 @@ func (s *state) note(found *compare.Difference, traced []watchdog.Traced) {
 	if !d.Pass.Equal(t.Began.Time) {
 		d.Pass, d.Ranges, d.More, d.Tries = t.Began, nil, false, 0
 	}
-	d.Looked, d.More = watchdog.Stamp{}, d.More || len(d.Ranges) == maxRanges
+	d.Looked, d.More = state.Stamp{}, d.More || len(d.Ranges) == maxRanges
 	if len(d.Ranges) < maxRanges {
 		d.Ranges = append(d.Ranges, found.Walk())
 	}
@@ -196,7 +197,7 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 		if now == nil {
 			s.is.Differ = slices.DeleteFunc(s.is.Differ, func(o *difference) bool { return o == d })
 		} else {
-			now.Looked, now.removes = watchdog.StampOf(time.Now()), ""
+			now.Looked, now.removes = state.StampOf(time.Now()), ""
 			*d = *now
 		}
 		s.mu.Unlock()

@@ -9,17 +9,18 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/compare"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // examined is what is known of rows that differ, as of now.
 type examined struct {
 	rows  watchdog.RowsDiffer
 	parts []part
-	text  string         // both versions, as statements
-	also  []string       // other replicas that differ from it there
-	dark  string         // why it is not known whether others do
-	why   string         // the rows could not be read
-	again watchdog.Stamp // when one of them was repaired before
+	text  string      // both versions, as statements
+	also  []string    // other replicas that differ from it there
+	dark  string      // why it is not known whether others do
+	why   string      // the rows could not be read
+	again state.Stamp // when one of them was repaired before
 	set   Settings
 }
 

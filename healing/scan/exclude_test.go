@@ -11,6 +11,7 @@ import (
 
 	"resilver/healing/compare/comparetest"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 var excluded = watchdog.LeftOut{Table: still.String(), Reason: "verify.exclude has s.st*"}
@@ -48,7 +49,7 @@ func TestExcludedTables(t *testing.T) {
 				before := maps.Clone(m.nodes["db2"][still])
 				if c.known {
 					later()
-					if d := s.Doubt(); d == nil || d.ID != watchdog.ReasonRowsDiffer {
+					if d := s.Doubt(); d == nil || d.ID != state.RowsDiffer {
 						t.Fatalf("nothing was found: %+v", d)
 					}
 				}
@@ -127,7 +128,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 
 // TestExcludedBeforeAStart: a later process goes by the settings that it finds.
 func TestExcludedBeforeAStart(t *testing.T) {
-	is := &state{Mended: map[string]mended{}}
+	is := &stored{Mended: map[string]mended{}}
 	is.exclude([]string{"s.still"})
 	is.listed([]watchdog.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
 	for _, c := range []struct {

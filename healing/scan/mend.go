@@ -13,6 +13,7 @@ import (
 	"resilver/healing/repair"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // unbounded is a budget that no repair of rows meets: it takes none.
@@ -23,7 +24,7 @@ const mendLimit = time.Minute
 
 // decide repairs rows, or says why not; nil: nothing is left of the difference.
 func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *examined) (*difference, error) {
-	d.RowsDiffer, d.Also, d.Mended = e.rows, append([]string{}, e.also...), watchdog.Stamp{}
+	d.RowsDiffer, d.Also, d.Mended = e.rows, append([]string{}, e.also...), state.Stamp{}
 	mine := e.sum(false)
 	d.Was, d.Alike = watchdog.RowsDiffer{}, len(e.also) > 0 && mine.Missing+mine.Other == 0 && !e.rows.More
 	why, cure := d.Why, d.Cure
@@ -56,7 +57,7 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 			if d.removes == "" {
 				s.mended(d, e)
 			}
-			d.Mended = watchdog.StampOf(time.Now())
+			d.Mended = state.StampOf(time.Now())
 			if d.Was = e.sum(false); d.removes == "" {
 				d.Was.Surplus = 0
 			}
@@ -95,7 +96,7 @@ func (s *Scanner) mended(d *difference, e *examined) {
 	}
 	for _, key := range keys[:min(len(keys), most)] {
 		if len(s.is.Mended) < most {
-			s.is.Mended[idOf(d.TableName, key)] = mended{d.TableName, watchdog.StampOf(time.Now())}
+			s.is.Mended[idOf(d.TableName, key)] = mended{d.TableName, state.StampOf(time.Now())}
 		}
 	}
 }
@@ -120,8 +121,8 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 		return done, err
 	}
 	id := watchdog.NewID(time.Now())
-	lease, err := s.o.Leases.Acquire(ctx, watchdog.Request{ID: id, Donor: primary, Method: watchdog.MethodRepair, Trigger: watchdog.TriggerScan,
-		By: cmp.Or(d.removes, "resilver"), Budget: watchdog.Budget{NodePerDay: unbounded, ClusterPerHour: unbounded}, Cause: watchdog.State{Since: d.Since}.With(watchdog.Condition{ID: watchdog.ReasonRowsDiffer}).Cause()})
+	lease, err := s.o.Leases.Acquire(ctx, watchdog.Request{ID: id, Donor: primary, Method: watchdog.MethodRepair, Trigger: state.TriggerScan,
+		By: cmp.Or(d.removes, "resilver"), Budget: watchdog.Budget{NodePerDay: unbounded, ClusterPerHour: unbounded}, Cause: state.State{Since: d.Since}.With(state.Condition{ID: state.RowsDiffer}).Cause()})
 	if err != nil {
 		return done, err
 	}
@@ -213,7 +214,7 @@ func (s *Scanner) Holds() bool { return s.holds.Load() }
 // conclude ends a lease under which an earlier process of this sidecar has died.
 func (s *Scanner) conclude(ctx context.Context) error {
 	l := s.o.Leases.State().InForce()
-	if l == nil || l.Holder != s.o.Node || l.Trigger != watchdog.TriggerScan {
+	if l == nil || l.Holder != s.o.Node || l.Trigger != state.TriggerScan {
 		return nil
 	}
 	return s.o.Leases.Conclude(ctx, l.Token, watchdog.Record{ID: l.ID, Outcome: watchdog.Cancelled, Untouched: true, Error: "its sidecar has died; the rows are looked at again"})

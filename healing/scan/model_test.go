@@ -19,6 +19,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -69,7 +70,7 @@ func newModel(t *testing.T, seed uint64) *model {
 func (m *model) start(ctx context.Context) *Scanner {
 	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, Data: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir: func() string { return filepath.Join(m.dir, "data") },
-		Seen:    func() watchdog.Observation { return m.Observe(ctx) }, Fresh: time.Hour, Cluster: m, Leases: m, Server: m, Ask: m.ask, State: func(context.Context, string) (watchdog.PeerState, error) { return watchdog.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
+		Seen:    func() state.Observation { return m.Observe(ctx) }, Fresh: time.Hour, Cluster: m, Leases: m, Server: m, Ask: m.ask, State: func(context.Context, string) (watchdog.PeerState, error) { return watchdog.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -120,19 +121,19 @@ func (m *model) ask(_ context.Context, node string, order watchdog.ChecksumOrder
 	return out, nil
 }
 
-func (m *model) View() watchdog.View {
-	v := watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{}}
+func (m *model) View() state.View {
+	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for name, source := range map[string]string{"db1": "", "db2": "db1", "db3": "db1"} {
-		v.Nodes[name] = watchdog.NodeView{Alive: true, Heard: true, Report: watchdogtest.Server(name, source, "").Report}
+		v.Nodes[name] = state.NodeView{Alive: true, Heard: true, Report: watchdogtest.Server(name, source, "").Report}
 	}
 	return v
 }
 
-func (m *model) Publish(watchdog.Report) {}
+func (m *model) Publish(state.Report) {}
 
 // What is asked of db2's server.
 
-func (m *model) Observe(context.Context) watchdog.Observation {
+func (m *model) Observe(context.Context) state.Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return watchdogtest.Server("db2", "db1", strconv.Itoa(m.position)).Observation

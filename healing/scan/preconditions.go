@@ -6,21 +6,21 @@ import (
 
 	"resilver/healing/compare"
 	"resilver/healing/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // off says why this node's rows are not compared, for as long as it is as it is; empty: they
 // are, if anything asks for it.
 func (s *Scanner) off() string {
 	obs := s.o.Seen()
-	switch is := watchdog.Shown(obs); {
-	case watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == watchdog.RolePrimary:
+	switch is := state.Shown(obs); {
+	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary:
 		return "this node is the primary, with which the others are compared"
 	case obs.Source() == nil:
 		return "this node is no replica of one source"
-	case is.Has(watchdog.Filtered):
+	case is.Has(state.Filtered):
 		return "it has replication filters, and does not hold what the primary does"
-	case is.Has(watchdog.Delayed):
+	case is.Has(state.Delayed):
 		return "it is delayed, and does not hold what the primary does"
 	}
 	return ""
@@ -31,11 +31,11 @@ func (s *Scanner) primary() (string, error) {
 	if s.off() != "" {
 		return "", nil
 	}
-	role := watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
-	if role.Role != watchdog.RoleReplica || role.Primary == "" {
+	role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
+	if role.Role != state.RoleReplica || role.Primary == "" {
 		return "", errors.New("the primary is not known")
 	}
-	if !watchdog.Shown(s.o.Seen()).Replicates() {
+	if !state.Shown(s.o.Seen()).Replicates() {
 		return "", errors.New("this node does not replicate")
 	}
 	if s.o.Data() == "" {
@@ -55,7 +55,7 @@ func (s *Scanner) disturbs() error {
 	if l := s.o.Leases.State().InForce(); l != nil && !urgent {
 		return fmt.Errorf("%s has the lease, for a %s", l.Holder, l.Trigger)
 	}
-	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == watchdog.ReasonHalfRepaired {
+	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == state.HalfRepaired {
 		return errors.New(d.Detail)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/compare"
 	"resilver/healing/repair"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // unprovenAgain is how long a table is left alone that a repair has changed, and that could not
@@ -26,7 +27,7 @@ func (s *Scanner) repaired(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if left != nil && watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == watchdog.RolePrimary { // its rows are the ones that count
+	if left != nil && state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary { // its rows are the ones that count
 		err, left = left.Compared(), nil
 	}
 	var found, newer []watchdog.TableName
@@ -44,7 +45,7 @@ func (s *Scanner) repaired(ctx context.Context) error {
 		return err
 	}
 	if !slices.Equal(s.is.Unproven, found) { // rows may have come into a table behind its comparison
-		s.is.Unproven, s.is.Moved = found, watchdog.StampOf(time.Now())
+		s.is.Unproven, s.is.Moved = found, state.StampOf(time.Now())
 	}
 	if s.is.Moved.After(left.At.Time) {
 		left.At = s.is.Moved
@@ -180,11 +181,11 @@ func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*diff
 
 // Unproven is the doubt in rows that were repaired in a datadir, and not compared since; nil for
 // none.
-func (s *Scanner) Unproven(dir string) *watchdog.Doubt {
+func (s *Scanner) Unproven(dir string) *state.Doubt {
 	d := repair.Doubt(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d == nil || d.ID != watchdog.ReasonRowsUnproven {
+	if d == nil || d.ID != state.RowsUnproven {
 		return d
 	}
 	why := s.why

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Refusal is why nothing is compared for an operator, and what ends that.
@@ -20,14 +21,14 @@ type request struct {
 	tables  []watchdog.TableName // none: all
 	removes bool                 // rows that only this replica has
 	by      string
-	at      watchdog.Stamp
+	at      state.Stamp
 	listed  bool // left is known
 	begun   bool
 	left    map[watchdog.TableName]bool
 }
 
 // take looks up what there is to do.
-func (r *request) take(is *state) {
+func (r *request) take(is *stored) {
 	if r.listed {
 		return
 	}
@@ -49,12 +50,12 @@ func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, remove
 	if off := s.off(); off != "" {
 		return &Refusal{off, "`resilver status` names the replicas: ask one of them, on its machine"}
 	}
-	primary := watchdog.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Primary
+	primary := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Primary
 	if primary == "" || s.o.Data() == "" {
 		return &Refusal{"the primary, or this node's server, is not known yet", "`resilver status` says more"}
 	}
 	s.begin()
-	r := &request{tables: tables, removes: removes, by: cmp.Or(by, "an operator"), at: watchdog.StampOf(time.Now())}
+	r := &request{tables: tables, removes: removes, by: cmp.Or(by, "an operator"), at: state.StampOf(time.Now())}
 	s.mu.Lock()
 	s.asked, s.stopped = append(s.asked, r), false
 	s.mu.Unlock()
@@ -70,7 +71,7 @@ func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, remove
 	}
 	for _, d := range s.is.Differ {
 		if r.left[d.TableName] {
-			d.Looked = watchdog.Stamp{}
+			d.Looked = state.Stamp{}
 		}
 	}
 	for key, m := range s.is.Mended {

@@ -15,6 +15,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/repair"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestOneRule: whatever rows are missing, others or too many, on this replica, on the other one
@@ -96,7 +97,7 @@ func (m *model) damage(node string) {
 
 // noteRepair leaves the note of a repair that has just ended.
 func (m *model) noteRepair() {
-	text := `{"version":2,"rebuild":"r1","since":"` + watchdog.StampOf(time.Now()).String() + `","tables":[{"schema":"s","table":"still"}]}`
+	text := `{"version":2,"rebuild":"r1","since":"` + state.StampOf(time.Now()).String() + `","tables":[{"schema":"s","table":"still"}]}`
 	if err := datadir.NoteRepair(filepath.Join(m.dir, "data"), []byte(text)); err != nil {
 		m.t.Error(err)
 	}
@@ -113,7 +114,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 			m.noteRepair()
 		})
 		later()
-		if d := s.Unproven(dir); d == nil || d.ID != watchdog.ReasonRowsUnproven || !strings.Contains(d.Detail, "db1 does not answer") {
+		if d := s.Unproven(dir); d == nil || d.ID != state.RowsUnproven || !strings.Contains(d.Detail, "db1 does not answer") {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(comparetest.Rows) { m.dark = "" })
@@ -121,7 +122,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 		if d, is := s.Unproven(dir), s.Status(); d != nil || len(is.Differ) != 1 || is.Differ[0].Surplus != 1 {
 			t.Errorf("%+v, %+v", d, is.Differ)
 		}
-		if d := s.Doubt(); d == nil || d.ID != watchdog.ReasonRowsSurplus {
+		if d := s.Doubt(); d == nil || d.ID != state.RowsSurplus {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(here comparetest.Rows) { m.holding = nil; delete(here, 7); delete(m.nodes["db3"][still], 7) })
@@ -129,7 +130,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 			t.Fatal(err)
 		}
 		later()
-		if d := s.Doubt(); d == nil || d.ID != watchdog.ReasonRowsAlike {
+		if d := s.Doubt(); d == nil || d.ID != state.RowsAlike {
 			t.Errorf("%+v", d)
 		}
 	})
@@ -139,7 +140,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 func TestNoteOfALaterTime(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
-		at := watchdog.StampOf(time.Now().Add(time.Hour)).String()
+		at := state.StampOf(time.Now().Add(time.Hour)).String()
 		if err := datadir.NoteRepair(dir, []byte(`{"version":2,"rebuild":"r1","since":"`+at+`","at":"`+at+`","tables":[{"schema":"s","table":"still"}]}`)); err != nil {
 			t.Fatal(err)
 		}

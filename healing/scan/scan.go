@@ -18,6 +18,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Settings are what an operator has configured; they may change at any time.
@@ -34,7 +35,7 @@ type Settings struct {
 // Server is what is asked of this node's server; see replica.Server.
 type Server interface {
 	mysqld.Repairer
-	Observe(ctx context.Context) watchdog.Observation
+	Observe(ctx context.Context) state.Observation
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	Hold(ctx context.Context, want []watchdog.Chunk) ([]watchdog.RowsDiffer, string, error)
 	StartApplier(ctx context.Context) error
@@ -47,11 +48,11 @@ type Options struct {
 	Node     string
 	StateDir string
 	Settings func() Settings
-	Data     func() string               // tells this node's data from those that a rebuild brings
-	Datadir  func() string               // of the live server; empty: not known
-	Staging  string                      // rebuild.staging_dir
-	Idle     func() bool                 // this node is not being rebuilt
-	Seen     func() watchdog.Observation // the last look at this node's server
+	Data     func() string            // tells this node's data from those that a rebuild brings
+	Datadir  func() string            // of the live server; empty: not known
+	Staging  string                   // rebuild.staging_dir
+	Idle     func() bool              // this node is not being rebuilt
+	Seen     func() state.Observation // the last look at this node's server
 	Fresh    time.Duration
 	Cluster  watchdog.Cluster
 	Leases   watchdog.Leases
@@ -70,7 +71,7 @@ type Scanner struct {
 	o Options
 
 	mu    sync.Mutex
-	is    *state
+	is    *stored
 	asked []*request // by operators, the oldest first
 	// unproven is what a repair has left to be compared, nil for nothing.
 	unproven *repair.Unproven
@@ -217,7 +218,7 @@ func (s *Scanner) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if data != "" && s.is.Data != data {
-		s.is, s.heard = &state{Version: stateVersion, Data: data, Since: watchdog.StampOf(time.Now()), Mended: map[string]mended{}}, time.Time{}
+		s.is, s.heard = &stored{Version: stateVersion, Data: data, Since: state.StampOf(time.Now()), Mended: map[string]mended{}}, time.Time{}
 	}
 	s.exclude(set)
 }

@@ -12,6 +12,7 @@ import (
 
 	"resilver/healing/compare/comparetest"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // scanned has a case run beside the steady writes of the model.
@@ -75,7 +76,7 @@ func TestDifferencesAreRepaired(t *testing.T) {
 			if len(is.Differ) != 1 || is.Differ[0].Surplus != 2 || is.Differ[0].Missing+is.Differ[0].Other != 0 || !strings.Contains(is.Differ[0].Cure, "--remove-surplus s.still") {
 				t.Fatalf("seed %d: rows that only it has: %+v", seed, is.Differ)
 			}
-			if d := s.Doubt(); d == nil || !d.ID.Is(watchdog.Differs) || !s.Proven().IsZero() {
+			if d := s.Doubt(); d == nil || !d.ID.Is(state.Differs) || !s.Proven().IsZero() {
 				t.Errorf("seed %d: it goes on serving, and gives no copies: %+v", seed, d)
 			}
 			m.change(func(here comparetest.Rows) { here[102] = 3 })

@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -14,11 +15,11 @@ const (
 	fileName     = "scan.json"
 )
 
-// state is what a later process goes on from.
-type state struct {
+// stored is what a later process goes on from.
+type stored struct {
 	Version int                `json:"version"`
 	Data    string             `json:"data"`   // that were compared: a rebuild brings others
-	Since   watchdog.Stamp     `json:"since"`  // when they were first looked at
+	Since   state.Stamp        `json:"since"`  // when they were first looked at
 	Tables  []*table           `json:"tables"` // in the primary's order
 	LeftOut []watchdog.LeftOut `json:"left_out"`
 	// Exclude is what an operator has named last, and Excluded are the tables that it keeps from
@@ -31,7 +32,7 @@ type state struct {
 	// Unproven are the tables that have the rows now which a repair has left to be compared, and
 	// Moved is since when.
 	Unproven []watchdog.TableName `json:"unproven"`
-	Moved    watchdog.Stamp       `json:"moved"`
+	Moved    state.Stamp          `json:"moved"`
 	// ApplierStopped says that the applier was stopped to repair rows, and not started again yet.
 	ApplierStopped bool `json:"stands"`
 }
@@ -41,16 +42,16 @@ type table struct {
 	watchdog.TableName
 	Bytes int64 `json:"bytes"`
 	// Proven is when the last comparison from end to end began; absent: there was none.
-	Proven watchdog.Stamp `json:"proven"`
+	Proven state.Stamp `json:"proven"`
 	// Began and After are of the one that is under way.
-	Began watchdog.Stamp `json:"began"`
-	After watchdog.Key   `json:"after"`
+	Began state.Stamp  `json:"began"`
+	After watchdog.Key `json:"after"`
 	// Left is why it cannot be compared, by its last comparison.
 	Left string `json:"left,omitempty"`
 	// Failed is why it could not be compared, and Aside since when it is left alone for that.
-	Failed string         `json:"failed,omitempty"`
-	Aside  watchdog.Stamp `json:"aside"`
-	fails  int            // in a row
+	Failed string      `json:"failed,omitempty"`
+	Aside  state.Stamp `json:"aside"`
+	fails  int         // in a row
 	// partly is why the comparison that is under way, or the last one, says nothing of some rows.
 	partly string
 	// other says that this replica does not have it, or with other columns.
@@ -60,14 +61,14 @@ type table struct {
 // mended is when a row was repaired.
 type mended struct {
 	Table watchdog.TableName `json:"table"`
-	At    watchdog.Stamp     `json:"at"`
+	At    state.Stamp        `json:"at"`
 }
 
-func load(stateDir string) (*state, error) {
-	s := new(state)
+func load(stateDir string) (*stored, error) {
+	s := new(stored)
 	there, err := statedir.Load(filepath.Join(stateDir, fileName), s)
 	if err != nil || !there || s.Version != stateVersion {
-		s = new(state) // it begins anew, which costs time alone
+		s = new(stored) // it begins anew, which costs time alone
 	}
 	s.Version = stateVersion
 	if s.Mended == nil {
@@ -77,7 +78,7 @@ func load(stateDir string) (*state, error) {
 }
 
 // listed takes up which tables there are. Those that are new are to be compared first.
-func (s *state) listed(now []watchdog.TableSize, leftOut []watchdog.LeftOut) {
+func (s *stored) listed(now []watchdog.TableSize, leftOut []watchdog.LeftOut) {
 	known := map[watchdog.TableName]*table{}
 	for _, t := range s.Tables {
 		known[t.TableName] = t
@@ -98,14 +99,14 @@ func (s *state) listed(now []watchdog.TableSize, leftOut []watchdog.LeftOut) {
 	s.LeftOut = leftOut
 	for _, d := range s.Differ {
 		if s.find(d.TableName) == nil { // its rows may be in another one now
-			d.Looked = watchdog.Stamp{}
+			d.Looked = state.Stamp{}
 		}
 	}
 }
 
 // exclude has what an operator names now left out, with all that was found there, and compares
 // what he names no longer anew. It says whether he has named something else before.
-func (s *state) exclude(patterns []string) bool {
+func (s *stored) exclude(patterns []string) bool {
 	if slices.Equal(s.Exclude, patterns) {
 		return false
 	}
@@ -120,7 +121,7 @@ func (s *state) exclude(patterns []string) bool {
 }
 
 // leftOut are the tables that are not compared.
-func (s *state) leftOut() []watchdog.LeftOut {
+func (s *stored) leftOut() []watchdog.LeftOut {
 	out := slices.Clone(s.LeftOut)
 	for _, t := range s.Excluded {
 		out = append(out, t.Exclusion(t.ExcludedBy(s.Exclude)))
@@ -128,7 +129,7 @@ func (s *state) leftOut() []watchdog.LeftOut {
 	return out
 }
 
-func (s *state) find(name watchdog.TableName) *table {
+func (s *stored) find(name watchdog.TableName) *table {
 	i := slices.IndexFunc(s.Tables, func(t *table) bool { return t.TableName == name })
 	if i < 0 {
 		return nil
@@ -144,14 +145,14 @@ func (t *table) due(since time.Time) bool {
 }
 
 // ahead says that a clock was put back since: such a time says nothing.
-func ahead(s watchdog.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
+func ahead(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
 
-func (s *state) anyDue(since time.Time) bool {
+func (s *stored) anyDue(since time.Time) bool {
 	return slices.ContainsFunc(s.Tables, func(t *table) bool { return t.due(since) })
 }
 
 // due are tables that were not compared since a time, the oldest first.
-func (s *state) due(since time.Time) (out []*table) {
+func (s *stored) due(since time.Time) (out []*table) {
 	for _, t := range s.Tables {
 		if t.due(since) {
 			out = append(out, t)

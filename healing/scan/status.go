@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Status is how far the comparison is, and what it has found.
@@ -61,10 +62,10 @@ func (s *Scanner) status(off string) watchdog.Scan {
 }
 
 // Proven is since when all rows are known to be the primary's; absent: they are not.
-func (s *Scanner) Proven() watchdog.Stamp {
+func (s *Scanner) Proven() state.Stamp {
 	is := s.status("")
 	if len(is.Differ) > 0 {
-		return watchdog.Stamp{}
+		return state.Stamp{}
 	}
 	return is.Proven
 }
@@ -72,7 +73,7 @@ func (s *Scanner) Proven() watchdog.Stamp {
 // Doubt is what was found to differ, nil for nothing. The replica goes on serving: other
 // replicas may be no better. It does not ask for the last look at the server, which waits for
 // the answer.
-func (s *Scanner) Doubt() *watchdog.Doubt {
+func (s *Scanner) Doubt() *state.Doubt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.is.Data != s.o.Data() {
@@ -83,7 +84,7 @@ func (s *Scanner) Doubt() *watchdog.Doubt {
 		return nil
 	}
 	gravest := slices.MaxFunc(left, func(a, b *difference) int { return cmp.Compare(a.gravity(), b.gravity()) })
-	d := &watchdog.Doubt{ID: conditions[gravest.gravity()], Since: gravest.Since, WayOut: gravest.Cure, Detail: "rows are not the primary's, in " + gravest.TableDiffer.String()}
+	d := &state.Doubt{ID: conditions[gravest.gravity()], Since: gravest.Since, WayOut: gravest.Cure, Detail: "rows are not the primary's, in " + gravest.TableDiffer.String()}
 	if gravest.Why != "" {
 		d.Detail += "; " + gravest.Why
 	}

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/compare"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // compare goes along tables, and notes which ranges differ.
@@ -22,7 +23,7 @@ func (s *Scanner) compare(ctx context.Context, primary string, todo []*table) er
 	s.mu.Lock()
 	for i, t := range todo {
 		if t.After == nil {
-			t.Began, t.partly = watchdog.StampOf(time.Now()), ""
+			t.Began, t.partly = state.StampOf(time.Now()), ""
 		}
 		walks[i] = watchdog.Walk{TableName: t.TableName, After: t.After}
 	}
@@ -75,7 +76,7 @@ func (s *Scanner) failed(todo []*table, err error) error {
 		return err
 	}
 	s.o.Logger.Warn("a table is not compared", "table", t.String(), "error", err)
-	t.fails, t.Failed, t.Aside = 0, err.Error(), watchdog.StampOf(time.Now())
+	t.fails, t.Failed, t.Aside = 0, err.Error(), state.StampOf(time.Now())
 	for _, r := range s.asked {
 		delete(r.left, t.TableName)
 	}
@@ -95,7 +96,7 @@ var errAsked = errors.New("an operator has asked for other tables")
 
 // comparing are the options of all comparisons with the primary.
 func (s *Scanner) comparing(set Settings, primary string, o compare.Options) compare.Options {
-	o.Primary, o.Mode, o.MaxLag, o.Patience, o.Logger = primary, watchdog.TriggerScan, set.MaxLag, min(set.Stall, patience), s.o.Logger
+	o.Primary, o.Mode, o.MaxLag, o.Patience, o.Logger = primary, state.TriggerScan, set.MaxLag, min(set.Stall, patience), s.o.Logger
 	o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
 		order.Primary = true
 		return s.o.Ask(ctx, primary, order)
@@ -143,10 +144,10 @@ const (
 func (s *Scanner) through(t *table, last *watchdog.Checksums) {
 	for _, d := range s.is.Differ {
 		if d.TableName == t.TableName && !d.Pass.Equal(t.Began.Time) { // it was not found again
-			d.Looked = watchdog.Stamp{}
+			d.Looked = state.Stamp{}
 		}
 	}
-	t.Proven, t.Began, t.After, t.Left = t.Began, watchdog.Stamp{}, nil, notToItsEnd
+	t.Proven, t.Began, t.After, t.Left = t.Began, state.Stamp{}, nil, notToItsEnd
 	if slices.ContainsFunc(last.Chunks, func(c watchdog.Chunk) bool { return c.TableName == t.TableName && c.Upto == nil }) {
 		t.Left = ""
 	}
@@ -158,13 +159,13 @@ func (s *Scanner) through(t *table, last *watchdog.Checksums) {
 			t.Left = o.Reason
 		}
 	}
-	t.fails, t.Failed, t.Aside = 0, "", watchdog.Stamp{}
+	t.fails, t.Failed, t.Aside = 0, "", state.Stamp{}
 	if s.unproven != nil && slices.Contains(s.unproven.Tables, t.TableName) { // whose rows are all to be compared
 		if t.Left == notToItsEnd || t.Left == otherColumns { // it may be gone, or another one by now
 			t.partly, s.heard = t.Left, time.Time{}
 		}
 		if t.Failed = t.partly; t.Failed != "" {
-			t.Aside = watchdog.StampOf(time.Now())
+			t.Aside = state.StampOf(time.Now())
 		}
 		// The repair may have removed rows that were repaired before, and only those are left alone.
 		maps.DeleteFunc(s.is.Mended, func(_ string, m mended) bool { return m.Table == t.TableName })

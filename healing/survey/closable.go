@@ -6,6 +6,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // looked is who was in the way a moment ago. A rebuild that is refused asks every
@@ -36,7 +37,7 @@ func (g *gathering) blockers() ([]replica.Blocker, error) {
 // closable: nothing would make step stop fail after hours of copying. A dead
 // server is closed already.
 func (g *gathering) closable() {
-	if !g.known() || g.role.Role == watchdog.RolePrimary { // which is never closed, nor bothered
+	if !g.known() || g.role.Role == state.RolePrimary { // which is never closed, nor bothered
 		return
 	}
 	if g.last != nil {

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // milder looks for what a copy would not cure, or what needs none, though the error
@@ -18,15 +19,15 @@ func (g *gathering) milder() {
 	if !g.f.Self.Reachable || g.manual {
 		return
 	}
-	fault := watchdog.Shown(g.f.Self).Fault()
-	if fault.Is(watchdog.OfFiles) {
+	fault := state.Shown(g.f.Self).Fault()
+	if fault.Is(state.OfFiles) {
 		g.f.Milder = watchdog.AnswerOf(g.unreadable())
 	}
 	switch {
 	case g.f.Milder.Text != "" || g.f.Primary == nil:
-	case fault.ID == watchdog.ReasonTableMissing:
+	case fault.ID == state.TableMissing:
 		g.f.Milder = watchdog.AnswerOf(g.temporary())
-	case fault.ID == watchdog.ReasonLostEvents:
+	case fault.ID == state.LostEvents:
 		g.f.Milder = watchdog.AnswerOf(g.toldAgain(), nil)
 	}
 }
@@ -90,8 +91,8 @@ func holdsTable(name string) bool {
 // temporary one, which no copy has, or is gone since.
 func (g *gathering) temporary() (string, error) {
 	message := g.f.Self.Source().Applier.Message
-	table := watchdog.TableOf(message)
-	if table == "" || !watchdog.ByStatement(message) {
+	table := state.TableOf(message)
+	if table == "" || !state.ByStatement(message) {
 		return "", nil
 	}
 	objects, err := g.s.Peers.Objects(g.ctx, g.role.Primary)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestForeignFile: a table that mysqld may not read looks as if it were gone. Notes
@@ -68,7 +69,7 @@ func TestTemporary(t *testing.T) {
 		{"a definition", "Error 'Table 'lab.mine' doesn't exist' on query. Default database: ''. Query: 'ALTER TABLE lab.mine ADD c INT'", listed{}, false, false},
 	} {
 		g := gathering{s: &Survey{Options: Options{Peers: c.peers}}, ctx: t.Context()}
-		g.f.Self.Sources = []watchdog.SourceStatus{{Applier: watchdog.ThreadStatus{Message: c.message}}}
+		g.f.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{Message: c.message}}}
 		if why, err := g.temporary(); (why != "") != c.refuses || (err != nil) != c.open {
 			t.Errorf("%s: %q, %v", c.name, why, err)
 		}
@@ -83,8 +84,8 @@ func TestToldAgain(t *testing.T) {
 		refuses     bool
 	}{{"mariadb", "binlog.000003@4d2", true}, {"mariadb", "binlog.000004@4d2", false}, {"mariadb", "", false}, {"mysql", "binlog.000003@4d2", false}} {
 		g := gathering{}
-		g.f.Self = watchdog.Observation{Flavor: c.flavor, Sources: []watchdog.SourceStatus{{Log: "binlog.000003"}}}
-		g.f.Primary = &watchdog.PeerState{Report: watchdog.Report{Log: c.log}}
+		g.f.Self = state.Observation{Flavor: c.flavor, Sources: []state.SourceStatus{{Log: "binlog.000003"}}}
+		g.f.Primary = &watchdog.PeerState{Report: state.Report{Log: c.log}}
 		if why := g.toldAgain(); (why != "") != c.refuses {
 			t.Errorf("%+v: %q", c, why)
 		}

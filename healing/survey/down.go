@@ -6,6 +6,7 @@ import (
 
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // A server that is dead is rebuilt by what was seen of it while it ran (Last)
@@ -23,7 +24,7 @@ func (g *gathering) down() {
 	d := &watchdog.Down{Since: last.Observation.At}
 	g.f.Down = d
 	switch {
-	case g.f.Self.Trouble != watchdog.TroubleDown:
+	case g.f.Self.Trouble != state.TroubleDown:
 		err = errors.New(g.f.Self.Err)
 	case err != nil:
 	default:
@@ -43,7 +44,7 @@ func (g *gathering) down() {
 	g.last = &last
 	self := last.Observation
 	self.Reachable, self.Err, self.Trouble = false, g.f.Self.Err, g.f.Self.Trouble
-	self.SemiSync = watchdog.SemiSync{} // it acknowledges nothing now
+	self.SemiSync = state.SemiSync{} // it acknowledges nothing now
 	g.f.Self = self
 }
 

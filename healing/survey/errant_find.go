@@ -8,14 +8,15 @@ import (
 	"resilver/healing/gtids"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // OnlyHere finds the transactions that this replica has and its primary lacks, and what they
 // do. Those that are known from the last time are not looked into again.
-func (s *Survey) OnlyHere(ctx context.Context, v watchdog.View, known watchdog.Strays) (now watchdog.Strays, err error) {
+func (s *Survey) OnlyHere(ctx context.Context, v state.View, known watchdog.Strays) (now watchdog.Strays, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.RoleOf(v, v.Self, s.Policy().Fresh), sets: s.Server}
+	g := gathering{s: s, ctx: ctx, view: v, role: state.RoleOf(v, v.Self, s.Policy().Fresh), sets: s.Server}
 	if g.role.Primary == "" { // it is to follow one, and does not yet
 		g.role, g.rejoin = watchdog.OwnRoleOf(v, watchdog.Wish{Rejoin: true}, s.Policy()), true
 	}

@@ -11,6 +11,7 @@ import (
 	"resilver/healing/gtids"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Errant is what only this node has, as it was found first. A set of MariaDB knows of each writer
@@ -53,7 +54,7 @@ func (o *Options) own() (own Errant, data string, all map[string]Errant, err err
 
 // Hidden adds to what the numbers tell now, that only this node has, what they told before and
 // the primary has written past since.
-func (o *Options) Hidden(ctx context.Context, sets gtids.Sets, now string, primary watchdog.Observation) (string, error) {
+func (o *Options) Hidden(ctx context.Context, sets gtids.Sets, now string, primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return now, nil
 	}
@@ -69,7 +70,7 @@ func (o *Options) Hidden(ctx context.Context, sets gtids.Sets, now string, prima
 }
 
 // past is what of it a primary's numbers hide.
-func (own Errant) past(ctx context.Context, sets gtids.Sets, primary watchdog.Observation) (string, error) {
+func (own Errant) past(ctx context.Context, sets gtids.Sets, primary state.Observation) (string, error) {
 	seen, err := sets.GTIDSubtract(ctx, own.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
@@ -78,7 +79,7 @@ func (own Errant) past(ctx context.Context, sets gtids.Sets, primary watchdog.Ob
 }
 
 // remember keeps what a look has found, beside that primary.
-func (o *Options) remember(ctx context.Context, sets gtids.Sets, set string, primary watchdog.Observation) error {
+func (o *Options) remember(ctx context.Context, sets gtids.Sets, set string, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || set == "" {
 		return nil
 	}
@@ -124,7 +125,7 @@ func (o *Options) ForgetOwn() error {
 
 // WhenFound is the primary as it was when what only this node has was found: by that it is told,
 // in this node's logs, from what came later. Where nothing is kept it is the present one.
-func (o *Options) WhenFound(primary watchdog.Observation) watchdog.Observation {
+func (o *Options) WhenFound(primary state.Observation) state.Observation {
 	if primary.Flavor != "mariadb" {
 		return primary
 	}
@@ -172,7 +173,7 @@ func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
 }
 
 // keepOwn completes what the numbers tell now by what they told before, and keeps all of it.
-func (o *Options) keepOwn(ctx context.Context, sets gtids.Sets, now string, primary watchdog.Observation) (string, error) {
+func (o *Options) keepOwn(ctx context.Context, sets gtids.Sets, now string, primary state.Observation) (string, error) {
 	set, err := o.Hidden(ctx, sets, now, primary)
 	if err == nil {
 		err = o.remember(ctx, sets, set, primary)
@@ -188,7 +189,7 @@ var lacked = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 func (g *gathering) unseen() error {
 	src, primary := g.f.Self.Source(), g.f.Primary
 	if g.f.Self.Flavor != "mariadb" || g.f.Errant.Text != "" || g.f.Strays.GTIDs != "" || src == nil ||
-		src.UUID != primary.Observation.ServerUUID || !watchdog.Shown(g.f.Self).Has(watchdog.ReasonAhead) {
+		src.UUID != primary.Observation.ServerUUID || !state.Shown(g.f.Self).Has(state.Ahead) {
 		return nil
 	}
 	at := lacked.FindStringSubmatch(src.Receiver.Message)

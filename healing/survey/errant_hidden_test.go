@@ -14,6 +14,7 @@ import (
 
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // counting is MariaDB's arithmetic: of each writer a set knows the largest number.
@@ -52,7 +53,7 @@ func (counting) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return written(all), nil
 }
 
-func (c counting) GTIDBeyond(ctx context.Context, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (c counting) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return c.GTIDSubtract(ctx, set, primary.Executed)
 }
 
@@ -72,20 +73,20 @@ type others struct {
 func (o *others) State(context.Context, string) (watchdog.PeerState, error) { return o.state, nil }
 
 // holding is a replica with rows of db1 that the new primary db2 never had.
-func holding(t *testing.T) (*Survey, watchdog.Observation, *others) {
+func holding(t *testing.T) (*Survey, state.Observation, *others) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	db2 := &others{state: watchdog.PeerState{Observation: watchdog.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
+	db2 := &others{state: watchdog.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
 	s := &Survey{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: counting{}, Known: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
 		Node: "db3", Policy: func() watchdog.Policy { return watchdog.Policy{} }, Peers: db2}}
-	return s, watchdog.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
+	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
 }
 
 // errant is what a look finds that only this node has.
-func errant(t *testing.T, s *Survey, self watchdog.Observation, primary watchdog.PeerState) string {
-	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Primary: "p"}}
+func errant(t *testing.T, s *Survey, self state.Observation, primary watchdog.PeerState) string {
+	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
 	g.f.Self, g.f.Primary = self, &primary
 	g.compare()
 	if g.f.Errant.Open() != "" {
@@ -161,10 +162,10 @@ func logs(t *testing.T, dir string, number int) {
 func TestRefusedForWhatNobodyKnows(t *testing.T) {
 	s, db3, db2 := holding(t)
 	db2.state.Observation.Executed = "0-1-200"
-	db3.Sources = []watchdog.SourceStatus{{UUID: "server-id:2", Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: 1236,
+	db3.Sources = []state.SourceStatus{{UUID: "server-id:2", Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1236,
 		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	logs(t, db3.Datadir, 1)
-	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: watchdog.RoleVerdict{Primary: "db2"}}
+	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Primary: "db2"}}
 	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, watchdog.AnswerOf("", nil)
 	g.rejoins()
 	if why := g.f.Rejoin.Lacks.Open(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {

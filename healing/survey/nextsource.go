@@ -16,6 +16,7 @@ import (
 	"resilver/config/secret"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // caller logs in at a source from here; see replica.TryLogin and replica.OffersTLS.
@@ -27,11 +28,11 @@ type caller interface {
 // NextSource is what a node replicates with from the primary on record: by the account that
 // it has, or that of mysql.replication, or of another replica, whichever the primary lets in.
 // Those that only the server itself can try come all, in that order, for it to do so.
-func (o *Options) NextSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, v watchdog.View) (replica.SourceConfig, error) {
+func (o *Options) NextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View) (replica.SourceConfig, error) {
 	return o.nextSource(ctx, self, primary, v, o.Server)
 }
 
-func (o *Options) nextSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, v watchdog.View, by caller) (replica.SourceConfig, error) {
+func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View, by caller) (replica.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
 		return replica.SourceConfig{}, errors.New("the primary does not say where it is")
 	}
@@ -72,7 +73,7 @@ type replicas struct {
 	silent error // why some have not told theirs
 }
 
-func (o *Options) otherReplicas(ctx context.Context, v watchdog.View, primary string) (out replicas) {
+func (o *Options) otherReplicas(ctx context.Context, v state.View, primary string) (out replicas) {
 	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
 		if n := v.Nodes[node]; node == v.Self || node == primary || !n.Alive || n.Channels == 0 {
 			continue
@@ -155,7 +156,7 @@ const verifiesFrom = 110400
 // firstSource is what a server without a source is attached with, at the primary's own
 // address, and with the TLS that is usual in the cluster. Where that is none, TLS is used if the
 // primary offers it; where it is not known, it is verified as by the server's default.
-func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, primary *watchdog.PeerState, login replica.Login, others replicas, by caller) (replica.SourceConfig, error) {
+func (o *Options) firstSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, login replica.Login, others replicas, by caller) (replica.SourceConfig, error) {
 	source, err := at(replica.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
 	if err != nil {
 		return source, err
@@ -168,7 +169,7 @@ func (o *Options) firstSource(ctx context.Context, self watchdog.Observation, pr
 	if err != nil {
 		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
 	}
-	verifies := func(o watchdog.Observation) bool { return o.Flavor == "mariadb" && o.VersionNumber >= verifiesFrom }
+	verifies := func(o state.Observation) bool { return o.Flavor == "mariadb" && o.VersionNumber >= verifiesFrom }
 	if source.SourceTLS, err = strongest(usual, self.Datadir); err != nil {
 		return source, err
 	}

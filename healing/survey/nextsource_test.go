@@ -14,6 +14,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // letsIn is a server from which the new primary lets one account in.
@@ -44,10 +45,10 @@ type hadTLS struct{ tls *watchdog.SourceTLS }
 func (h hadTLS) Last() (mysqld.Last, error) { return mysqld.Last{TLS: h.tls}, nil }
 
 // afterFailover is a cluster as db1 sees it: db2 is the primary, and db4 a replica.
-func afterFailover() (*watchdog.PeerState, watchdog.View) {
-	primary := &watchdog.PeerState{Observation: watchdog.Observation{Reachable: true, Address: "10.0.0.2:3307"}}
+func afterFailover() (*watchdog.PeerState, state.View) {
+	primary := &watchdog.PeerState{Observation: state.Observation{Reachable: true, Address: "10.0.0.2:3307"}}
 	primary.Report.Node = "db2"
-	view := watchdog.View{Self: "db1", Nodes: map[string]watchdog.NodeView{"db1": {}, "db2": {Alive: true}, "db3": {Alive: true}, "db4": {Alive: true}}}
+	view := state.View{Self: "db1", Nodes: map[string]state.NodeView{"db1": {}, "db2": {Alive: true}, "db3": {Alive: true}, "db4": {Alive: true}}}
 	follower := view.Nodes["db4"]
 	follower.Channels = 1
 	view.Nodes["db4"] = follower
@@ -82,9 +83,9 @@ func TestNextSource(t *testing.T) {
 		if c.configured {
 			o.User, o.Password = "repl", always("2")
 		}
-		self := watchdog.Observation{}
+		self := state.Observation{}
 		if c.replica {
-			self.Sources = make([]watchdog.SourceStatus, 1)
+			self.Sources = make([]state.SourceStatus, 1)
 		}
 		got, err := o.NextSource(t.Context(), self, primary, view)
 		if c.fails != "" {
@@ -134,7 +135,7 @@ func TestServerTriesTheRest(t *testing.T) {
 			}}}
 		for range 2 {
 			tries = 0
-			source, err := s.nextSource(t.Context(), watchdog.Observation{Sources: make([]watchdog.SourceStatus, 1)}, primary, view, sparing{s})
+			source, err := s.nextSource(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, primary, view, sparing{s})
 			var got []string
 			if err == nil {
 				got = []string{source.User}
@@ -198,7 +199,7 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 				return map[string]watchdog.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
 			}}
 		primary.Observation.Flavor, primary.Observation.VersionNumber = c.flavor, c.primaryVersion
-		got, err := o.NextSource(t.Context(), watchdog.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)
+		got, err := o.NextSource(t.Context(), state.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)
 		if c.want != nil && got.SourceTLS != *c.want || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %+v, %v", name, got.SourceTLS, err)
 		}

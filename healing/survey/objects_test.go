@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"resilver/healing/mysqld"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 type making struct {
@@ -23,7 +23,7 @@ func TestLocalAnew(t *testing.T) {
 	accounts := []replica.Object{{Kind: "account", Schema: "old", Name: "%"}}
 	s := &Survey{Options: Options{Instance: mysqld.Instance{Server: making{accounts: &accounts}}, Peers: listed{}}}
 	found := func() []string {
-		g := gathering{s: s, ctx: t.Context(), role: watchdog.RoleVerdict{Primary: "db1"}}
+		g := gathering{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}}
 		objects, err := g.localObjects()
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/layout"
 	"resilver/healing/private"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // asideError says why a quarantined datadir cannot be gone back to.
@@ -46,7 +47,7 @@ func (g *gathering) aside() {
 	if err != nil {
 		return
 	}
-	a.ID, a.Since = kept.ID, watchdog.StampOf(kept.Since)
+	a.ID, a.Since = kept.ID, state.StampOf(kept.Since)
 	g.nextIDOn(kept.Ref, true)
 	primary := g.f.Primary.Observation
 	a.Purged = watchdog.AnswerOf(g.sets.GTIDSubtract(g.ctx, primary.Purged, kept.Served.Executed))
@@ -71,7 +72,7 @@ func orReason(reasons ...string) string {
 // WayTo is the newest quarantined datadir, which alone is never pruned, and its
 // entries elsewhere. What keeps it from going live is an *asideError or a
 // *datadir.PlaceError. Nothing is touched.
-func WayTo(p datadir.Place, paths map[string]string, self watchdog.Observation, scattered []string) (datadir.Kept, []datadir.Outside, error) {
+func WayTo(p datadir.Place, paths map[string]string, self state.Observation, scattered []string) (datadir.Kept, []datadir.Outside, error) {
 	no := func(format string, args ...any) (datadir.Kept, []datadir.Outside, error) {
 		return datadir.Kept{}, nil, &asideError{fmt.Sprintf(format, args...)}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // A login that succeeded counts for loginValidFor. One that was refused, or
@@ -62,8 +63,8 @@ func (g *gathering) account() {
 const cure = "; mend the account at the source, or user and password of the replica: stored in the server, else mysql.replication"
 
 // RefusedReceiver is how the source refuses a replica that runs.
-func RefusedReceiver(obs watchdog.Observation) string {
-	if why := watchdog.Refused(obs); why != "" {
+func RefusedReceiver(obs state.Observation) string {
+	if why := state.Refused(obs); why != "" {
 		return "the source refuses this replica, and would refuse the copy: " + why + cure
 	}
 	return ""
@@ -109,7 +110,7 @@ func (o *Options) WithPassword(source replica.SourceConfig) replica.SourceConfig
 // Refused tries the login, and says how it was refused; empty where it was
 // not, or where that cannot be told from here. What was learnt a short while
 // ago stands, unless again says so.
-func (s *Survey) Refused(ctx context.Context, source replica.SourceConfig, self watchdog.Observation, dead, again bool) string {
+func (s *Survey) Refused(ctx context.Context, source replica.SourceConfig, self state.Observation, dead, again bool) string {
 	if s.OtherNetwork(ctx, self, dead) {
 		return ""
 	}
@@ -178,7 +179,7 @@ func (l *logins) said() string {
 	if l.why == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s (tried again after %s, or at `resilver rebuild`)", l.why, watchdog.StampOf(l.until))
+	return fmt.Sprintf("%s (tried again after %s, or at `resilver rebuild`)", l.why, state.StampOf(l.until))
 }
 
 // sparing is the caller of plans, which are made every few seconds. A login that only the

@@ -18,6 +18,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // TestRefusedReceiverIsNotRebuilt: a replica that lacks a row is divergent,
@@ -25,18 +26,18 @@ import (
 func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 	for _, c := range []struct {
 		flavor  string
-		running watchdog.Thread
+		running state.Thread
 		errno   int
 		message string
 	}{
-		{"mysql", watchdog.ThreadConnecting, 1045, "Access denied for user 'repl'@'db2' (using password: YES)"},
-		{"mysql", watchdog.ThreadStopped, 3118, "Access denied for user 'repl'@'db2'. Account is locked."},
-		{"mariadb", watchdog.ThreadConnecting, 1045, "Access denied for user 'repl'@'db2' (using password: YES)"},
-		{"mariadb", watchdog.ThreadConnecting, 4151, "Access denied, this account is locked"},
+		{"mysql", state.ThreadConnecting, 1045, "Access denied for user 'repl'@'db2' (using password: YES)"},
+		{"mysql", state.ThreadStopped, 3118, "Access denied for user 'repl'@'db2'. Account is locked."},
+		{"mariadb", state.ThreadConnecting, 1045, "Access denied for user 'repl'@'db2' (using password: YES)"},
+		{"mariadb", state.ThreadConnecting, 4151, "Access denied, this account is locked"},
 	} {
-		obs := watchdog.Observation{Reachable: true, Flavor: c.flavor, Sources: []watchdog.SourceStatus{{
-			Receiver: watchdog.ThreadStatus{Running: c.running, Errno: c.errno, Message: c.message},
-			Applier:  watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: 1032, Message: "Error_code: 1032; Can't find record"},
+		obs := state.Observation{Reachable: true, Flavor: c.flavor, Sources: []state.SourceStatus{{
+			Receiver: state.ThreadStatus{Running: c.running, Errno: c.errno, Message: c.message},
+			Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032, Message: "Error_code: 1032; Can't find record"},
 		}}}
 		g := gathering{s: &Survey{}, ctx: t.Context(), f: watchdog.Facts{Self: obs}}
 		g.account()
@@ -78,7 +79,7 @@ func TestNothingToLogInWith(t *testing.T) {
 // TestPasswordTooLongForASource: MySQL would refuse it once the copy is in its place.
 func TestPasswordTooLongForASource(t *testing.T) {
 	last := mysqld.Last{Source: &replica.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
-	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: watchdog.Facts{Self: watchdog.Observation{Flavor: "mysql"}}}
+	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: watchdog.Facts{Self: state.Observation{Flavor: "mysql"}}}
 	if g.account(); !strings.Contains(g.f.Account.Text, "32 characters") {
 		t.Errorf("%+v", g.f.Account)
 	}
@@ -117,7 +118,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 				if why != "" != c.refused || c.refused && err != nil || !c.refused && !errors.Is(err, c.answer) {
 					t.Fatalf("%s: %q, %v", name, why, err)
 				}
-				if next := "tried again after " + watchdog.StampOf(l.until).String(); why != "" && (!strings.Contains(why, next) || !l.until.After(time.Now())) {
+				if next := "tried again after " + state.StampOf(l.until).String(); why != "" && (!strings.Contains(why, next) || !l.until.After(time.Now())) {
 					t.Fatalf("%q does not say %q", why, next)
 				}
 			}
@@ -219,7 +220,7 @@ func TestDeadServerOfAnotherNetwork(t *testing.T) {
 		if _, err := s.logins.ask(t.Context(), source, false, refuses); err != nil { // it stands from now on
 			t.Fatal(err)
 		}
-		if why := s.Refused(t.Context(), source, watchdog.Observation{}, true, false); (why != "") != want {
+		if why := s.Refused(t.Context(), source, state.Observation{}, true, false); (why != "") != want {
 			t.Errorf("%s: judged %t, want %t: %q", kept, !want, want, why)
 		}
 	}

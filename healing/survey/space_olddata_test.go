@@ -12,12 +12,13 @@ import (
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestOldDataAreMeasuredOnce: where the copy has no room, what is in quarantine
 // on that file system is named with its size; its files are counted once.
 func TestOldDataAreMeasuredOnce(t *testing.T) {
-	half := journaltest.New(t, watchdog.StepSwap, false)
+	half := journaltest.New(t, state.StepSwap, false)
 	place := half.Place(t)
 	big := filepath.Join(half.J.Live.Path, "big.ibd")
 	half.Do(t, os.WriteFile(big, make([]byte, 3<<20), 0o600))

@@ -11,6 +11,7 @@ import (
 	"resilver/healing/method"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Options is what a Survey needs.
@@ -21,7 +22,7 @@ type Options struct {
 	Policy     func() watchdog.Policy // what holds now
 	Peers      watchdog.Peers
 	// Accounts are the names of resilver's accounts at localhost on such a server.
-	Accounts func(watchdog.Observation) []string
+	Accounts func(state.Observation) []string
 	Methods  []method.Method
 	MinFree  func(total int64) int64 // bytes to keep free on a file system of that size
 	Preserve []string                // files of the live datadir that the copy gets
@@ -63,7 +64,7 @@ type Survey struct {
 // candidates, the disks, and the primary last, so that what it has covers
 // what was read before. It changes nothing but some scratch files in the
 // staging area and beside it, which prove that the exchange will work.
-func (s *Survey) Gather(ctx context.Context, v watchdog.View, w watchdog.Wish) watchdog.Facts {
+func (s *Survey) Gather(ctx context.Context, v state.View, w watchdog.Wish) watchdog.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
 	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.OwnRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
@@ -150,8 +151,8 @@ func (g *gathering) own() {
 type gathering struct {
 	s     *Survey
 	ctx   context.Context
-	view  watchdog.View
-	role  watchdog.RoleVerdict
+	view  state.View
+	role  state.RoleVerdict
 	root  string // the datadir, once it is known to be fit for an exchange
 	sets  gtids.Sets
 	last  *mysqld.Last // of a dead server; nil for one that answers

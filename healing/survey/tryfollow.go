@@ -10,12 +10,13 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Follower returns what logs in at another node's server as this one's would if that became the
 // primary, by the choice of NextSource. It may be called side by side until ctx ends. No login is
 // spared: it is for an operator's question, not for a loop.
-func (o *Options) Follower(ctx context.Context, self watchdog.Observation, v watchdog.View) func(next *watchdog.PeerState) watchdog.Login {
+func (o *Options) Follower(ctx context.Context, self state.Observation, v state.View) func(next *watchdog.PeerState) watchdog.Login {
 	if o.OtherNetwork(ctx, self, false) {
 		return func(*watchdog.PeerState) watchdog.Login {
 			return watchdog.Login{Outcome: watchdog.LoginUntried, Why: "mysqld is not known to be in the sidecar's network"}
@@ -40,7 +41,7 @@ type askedOnce struct {
 
 func (s askedOnce) SourceConfig(context.Context) (replica.SourceConfig, error) { return s.source() }
 
-func (o *Options) tryToFollow(ctx context.Context, self watchdog.Observation, next *watchdog.PeerState, v watchdog.View) watchdog.Login {
+func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *watchdog.PeerState, v state.View) watchdog.Login {
 	by := &noting{by: o.Server}
 	_, err := o.nextSource(ctx, self, next, v, by)
 	// One account that is let in will do, and one that may be is no cause for alarm.

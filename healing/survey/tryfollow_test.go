@@ -10,6 +10,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // TestTryToFollow: it is a refusal only where no account is left that might be let in.
@@ -33,7 +34,7 @@ func TestTryToFollow(t *testing.T) {
 		o := &Options{Instance: mysqld.Instance{Server: server}, Account: func(context.Context, string) (watchdog.Account, error) {
 			return watchdog.Account{User: "peer", Password: c.stored}, nil
 		}}
-		got := o.tryToFollow(t.Context(), watchdog.Observation{Sources: make([]watchdog.SourceStatus, 1)}, next, view)
+		got := o.tryToFollow(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view)
 		if got.Outcome != c.want || got.User != c.user || (got.Why == "") != (c.want == watchdog.LoginIn) {
 			t.Errorf("%s: %+v", name, got)
 		}

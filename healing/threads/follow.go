@@ -12,6 +12,7 @@ import (
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // intent is that a server is about to follow a primary. It is in state_dir from before its
@@ -35,11 +36,11 @@ func (m *Curer) Follow(ctx context.Context, primary string) error {
 func (m *Curer) follow(ctx context.Context, primary string) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	state, err := m.Peers.State(ctx, primary)
+	answer, err := m.Peers.State(ctx, primary)
 	if err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
 	}
-	source, err := m.Source(ctx, &state)
+	source, err := m.Source(ctx, &answer)
 	if err != nil {
 		return err
 	}
@@ -49,14 +50,14 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 		return fmt.Errorf("%w: mysqld does not answer: %s", watchdog.ErrNotYet, obs.Err)
 	case obs.Writable():
 		return errors.New("the server accepts writes")
-	case src != nil && src.Receiver.Running == watchdog.ThreadRunning && src.UUID == state.Observation.ServerUUID:
+	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
 		return m.done()
 	}
 	if err := m.nothingLost(ctx, primary, obs); err != nil {
 		return err
 	}
-	now := place{source.Host, source.Port, state.Observation.ServerUUID, obs.Executed}
-	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && watchdog.Shown(obs).Has(watchdog.ReasonAhead) {
+	now := place{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
+	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && state.Shown(obs).Has(state.Ahead) {
 		return fmt.Errorf("%s refuses to send to this node, as it lacks what this one has, and no comparison says what that is: `resilver rebuild` here copies, and keeps it in the old datadir", primary)
 	}
 	m.given = now
@@ -77,7 +78,7 @@ type place struct {
 }
 
 // nothingLost asks the primary once more, after this server.
-func (m *Curer) nothingLost(ctx context.Context, primary string, obs watchdog.Observation) error {
+func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Observation) error {
 	held := obs.Executed
 	var err error
 	for _, src := range obs.Sources { // relay logs go with the old source

@@ -9,20 +9,21 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // follower is a closed server that was the primary, and its curer.
 func follower(t *testing.T) (*Curer, *fakeServer, *watchdog.PeerState) {
-	s := &fakeServer{lacks: "nothing", obs: watchdog.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
-	state := &watchdog.PeerState{Observation: watchdog.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
-	return &Curer{Server: s, Peers: told{state: state}, StateDir: t.TempDir(), Reopen: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
-		Hidden: func(_ context.Context, own string, _ watchdog.Observation) (string, error) {
+	s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
+	answer := &watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
+	return &Curer{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), Reopen: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
+		Hidden: func(_ context.Context, own string, _ state.Observation) (string, error) {
 			return own + s.hidden, nil
 		},
 		Logger: slog.New(slog.DiscardHandler),
 		Source: func(context.Context, *watchdog.PeerState) (replica.SourceConfig, error) {
 			return replica.SourceConfig{Host: "db2"}, nil
-		}}, s, state
+		}}, s, answer
 }
 
 type told struct {
@@ -44,12 +45,12 @@ func TestFollow(t *testing.T) {
 		"transactions of its own":    {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "executed" }, ""},
 		"some that the numbers hide": {func(s *fakeServer, _ *watchdog.PeerState) { s.hidden = "0-1-70" }, ""},
 		"only in its relay logs": {func(s *fakeServer, _ *watchdog.PeerState) {
-			s.lacks, s.obs.Sources = "retrieved", []watchdog.SourceStatus{{Retrieved: "retrieved"}}
+			s.lacks, s.obs.Sources = "retrieved", []state.SourceStatus{{Retrieved: "retrieved"}}
 		}, ""},
 		"the primary purged logs": {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "purged" }, ""},
 		"the primary is closed":   {func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.ReadOnly = true }, ""},
 		"it follows it already": {func(s *fakeServer, _ *watchdog.PeerState) {
-			s.obs.Sources = []watchdog.SourceStatus{{UUID: "p", Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}}}
+			s.obs.Sources = []state.SourceStatus{{UUID: "p", Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}
 		}, ""},
 	} {
 		m, s, state := follower(t)
@@ -67,16 +68,16 @@ func TestFollow(t *testing.T) {
 // TestFollowGoesOn: a server whose source was changed, and that was not started, is, unless
 // somebody has taken it in hand meanwhile.
 func TestFollowGoesOn(t *testing.T) {
-	halted := watchdog.ThreadStatus{Running: watchdog.ThreadStopped}
+	halted := state.ThreadStatus{Running: state.ThreadStopped}
 	for name, c := range map[string]struct {
 		meanwhile func(*fakeServer)
 		did       string
 	}{
 		"it has no source":       {func(*fakeServer) {}, "follow"},
-		"it was not started":     {func(s *fakeServer) { s.obs.Sources = []watchdog.SourceStatus{{Receiver: halted, Applier: halted}} }, "follow"},
+		"it was not started":     {func(s *fakeServer) { s.obs.Sources = []state.SourceStatus{{Receiver: halted, Applier: halted}} }, "follow"},
 		"somebody has opened it": {func(s *fakeServer) { s.obs.ReadOnly = false }, ""},
 		"it has started itself": {func(s *fakeServer) {
-			s.obs.Sources = []watchdog.SourceStatus{{Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadConnecting}, Applier: halted}}
+			s.obs.Sources = []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadConnecting}, Applier: halted}}
 		}, ""},
 	} {
 		m, s, _ := follower(t)
@@ -102,7 +103,7 @@ func TestFollowGoesOn(t *testing.T) {
 func TestFollowsOnceWhereItIsRefused(t *testing.T) {
 	m, s, _ := follower(t)
 	s.obs.Flavor = "mariadb"
-	s.obs.Sources = []watchdog.SourceStatus{{Host: "db2", Applier: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}, Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadStopped,
+	s.obs.Sources = []state.SourceStatus{{Host: "db2", Applier: state.ThreadStatus{Running: state.ThreadRunning}, Receiver: state.ThreadStatus{Running: state.ThreadStopped,
 		Errno: 1236, Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	for _, c := range []struct{ executed, did string }{{"0-1-70", "follow"}, {"0-1-70", ""}, {"0-1-80", "follow"}} {
 		s.obs.Executed, s.did = c.executed, ""

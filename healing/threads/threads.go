@@ -10,11 +10,12 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Server is what the cures ask of this node's server.
 type Server interface {
-	Observe(ctx context.Context) watchdog.Observation
+	Observe(ctx context.Context) state.Observation
 	SourceConfig(ctx context.Context) (replica.SourceConfig, error)
 	TryLogin(ctx context.Context, source replica.SourceConfig) error
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
@@ -22,7 +23,7 @@ type Server interface {
 	RestartReplica(ctx context.Context) error
 	Refetch(ctx context.Context, channel string, covered func(context.Context) error) error
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error)
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	Follow(ctx context.Context, source replica.SourceConfig) error
 }
 
@@ -35,7 +36,7 @@ type Curer struct {
 	// Source is what this node replicates with from the primary.
 	Source func(ctx context.Context, primary *watchdog.PeerState) (replica.SourceConfig, error)
 	// Hidden adds to what only this node has, by the numbers, what the primary's hide.
-	Hidden func(ctx context.Context, own string, primary watchdog.Observation) (string, error)
+	Hidden func(ctx context.Context, own string, primary state.Observation) (string, error)
 	// Primary is the node that the group has on record, empty where that is this one, or none.
 	Primary func() string
 	// Reopen lets clients in again where a failed rebuild has left the server closed to them.
@@ -55,14 +56,14 @@ const (
 )
 
 // Cure tries the rung whose turn it is, if that still holds.
-func (m *Curer) Cure(ctx context.Context, s watchdog.State, source string) error {
+func (m *Curer) Cure(ctx context.Context, s state.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	obs, err := m.still(ctx, s)
 	if err != nil {
 		return err
 	}
-	if obs.Source().Receiver.Running != watchdog.ThreadRunning {
+	if obs.Source().Receiver.Running != state.ThreadRunning {
 		if err := m.answers(ctx); err != nil {
 			return err
 		}
@@ -71,15 +72,15 @@ func (m *Curer) Cure(ctx context.Context, s watchdog.State, source string) error
 		}
 	}
 	src := obs.Source()
-	restart := (s.Turn.Tries.Restart > 0 || s.Has(watchdog.ReasonStalled)) && !src.Halted()
+	restart := (s.Turn.Tries.Restart > 0 || s.Has(state.Stalled)) && !src.Halted()
 	covered := func(ctx context.Context) error { return m.covered(ctx, source) }
-	if s.Turn.Rung == watchdog.RungRefetch || fetchesAnew(obs, restart) {
+	if s.Turn.Rung == state.RungRefetch || fetchesAnew(obs, restart) {
 		if err := covered(ctx); err != nil {
 			return err
 		}
 	}
 	switch {
-	case s.Turn.Rung == watchdog.RungRefetch:
+	case s.Turn.Rung == state.RungRefetch:
 		return m.Server.Refetch(ctx, src.Channel, covered)
 	case restart:
 		return m.Server.RestartReplica(ctx)
@@ -89,13 +90,13 @@ func (m *Curer) Cure(ctx context.Context, s watchdog.State, source string) error
 
 // still is what the server shows now, where that is the fault of a state and nobody
 // has taken the node in hand since.
-func (m *Curer) still(ctx context.Context, s watchdog.State) (watchdog.Observation, error) {
+func (m *Curer) still(ctx context.Context, s state.State) (state.Observation, error) {
 	obs := m.Server.Observe(ctx)
 	src, shows := obs.Source(), s.Fault().ID
-	if shows == watchdog.ReasonStalled { // both threads run
+	if shows == state.Stalled { // both threads run
 		shows = ""
 	}
-	switch now := watchdog.Shown(obs).Fault().ID; {
+	switch now := state.Shown(obs).Fault().ID; {
 	case src == nil:
 		return obs, fmt.Errorf("%w: no single source is configured", watchdog.ErrNotYet)
 	case obs.Writable():
@@ -127,9 +128,9 @@ func (m *Curer) answers(ctx context.Context) error {
 
 // fetchesAnew says that the next start throws the relay logs away: MariaDB's does, of a
 // replica that goes by GTIDs, where neither thread runs.
-func fetchesAnew(obs watchdog.Observation, restart bool) bool {
+func fetchesAnew(obs state.Observation, restart bool) bool {
 	src := obs.Source()
-	return obs.Flavor == "mariadb" && src.AutoPosition && (src.Halted() || restart && src.Applier.Running == watchdog.ThreadStopped)
+	return obs.Flavor == "mariadb" && src.AutoPosition && (src.Halted() || restart && src.Applier.Running == state.ThreadStopped)
 }
 
 // covered says why relay logs must not be thrown away; nil where the source still has

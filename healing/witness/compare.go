@@ -9,6 +9,7 @@ import (
 	"resilver/healing/binlog"
 	"resilver/healing/gtids"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // setsPace is how often sets are counted that only grow, as far as can be seen,
@@ -21,7 +22,7 @@ const (
 // compare holds what the primary has now against what is remembered, and
 // remembers what it has now where that is no less. Most looks are too soon after
 // another one, and judge nothing.
-func (w *Witness) compare(ctx context.Context, n watchdog.NodeView, own watchdog.Observation, log string) (found *watchdog.Loss, judged bool, err error) {
+func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *watchdog.Loss, judged bool, err error) {
 	was, now := w.is.Primary, sight{Node: n.Node, Server: n.ServerUUID, Executed: n.Executed, Log: n.Log}
 	if now.Log == "" && was.Server == now.Server {
 		now.Log = was.Log // not known just now
@@ -51,7 +52,7 @@ func (w *Witness) compare(ctx context.Context, n watchdog.NodeView, own watchdog
 }
 
 // ask has the primary itself confirm what its report says.
-func (w *Witness) ask(ctx context.Context, was, now sight, own watchdog.Observation, log string, again bool) (found *watchdog.Loss, judged bool, err error) {
+func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation, log string, again bool) (found *watchdog.Loss, judged bool, err error) {
 	state, err := w.o.Peers.State(ctx, now.Node)
 	if err != nil {
 		return nil, false, err
@@ -92,14 +93,14 @@ func (w *Witness) ask(ctx context.Context, was, now sight, own watchdog.Observat
 }
 
 // remember takes in what the primary has now.
-func (w *Witness) remember(now sight, own watchdog.Observation, log string) error {
+func (w *Witness) remember(now sight, own state.Observation, log string) error {
 	w.since = time.Time{}
 	return w.change(func(t *testimony) { t.Primary, t.Own, t.OwnLog = now, own.Executed, log })
 }
 
 // holds says that this node has something of what the primary lost, or, where
 // its numbers are given again, something from before.
-func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, primary watchdog.Observation) (bool, error) {
+func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, primary state.Observation) (bool, error) {
 	if primary.ServerUUID == own.ServerUUID {
 		return false, nil // the others tell, see told
 	}
@@ -130,7 +131,7 @@ func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, 
 }
 
 func lossOf(was, now sight, again bool, gone string) *watchdog.Loss {
-	l := &watchdog.Loss{Primary: now.Node, GTIDs: gtids.Short(gone), Since: watchdog.StampOf(time.Now())}
+	l := &watchdog.Loss{Primary: now.Node, GTIDs: gtids.Short(gone), Since: state.StampOf(time.Now())}
 	switch {
 	case again:
 		l.What, l.GTIDs = givenAgain(now.Node), ""

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/binlog"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // proof is what was compared: these data with the history that a primary had then.
@@ -30,7 +31,7 @@ const longestUnanswered = time.Hour
 // while no sidecar ran here, or in the first moment of one. Once for each primary, and each
 // time that its logs begin anew, both say when the oldest transaction was made that this
 // node has of it. What cannot be told is no difference: logs go back only so far.
-func (w *Witness) otherHistory(ctx context.Context, n watchdog.NodeView, last mysqld.Last) *watchdog.Loss {
+func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysqld.Last) *watchdog.Loss {
 	now := proof{w.is.Data, n.ServerUUID, n.Log}
 	if n.Node == w.o.Node {
 		return nil
@@ -51,19 +52,19 @@ func (w *Witness) otherHistory(ctx context.Context, n watchdog.NodeView, last my
 	if w.proven = same; same {
 		return nil
 	}
-	return &watchdog.Loss{Primary: n.Node, What: givenAgain(n.Node), Since: watchdog.StampOf(time.Now())}
+	return &watchdog.Loss{Primary: n.Node, What: givenAgain(n.Node), Since: state.StampOf(time.Now())}
 }
 
 // errNoneYet: a primary whose logs were just reset has given no number again so far.
 var errNoneYet = errors.New("the primary's logs have no transaction of its own yet")
 
 // sameOrigin says that a transaction that both have was made at one time.
-func (w *Witness) sameOrigin(ctx context.Context, n watchdog.NodeView, last mysqld.Last) (bool, error) {
+func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.Last) (bool, error) {
 	logs, src := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false), last.Observation.Source()
 	if logs.Basename == "" || src != nil && src.Filters != "" { // none are kept, or the first of a transaction may be left out
 		return true, nil
 	}
-	own, err := logs.First(ctx, func(gtid string) bool { return watchdog.NewestOf(gtid, n.ServerUUID) != "" })
+	own, err := logs.First(ctx, func(gtid string) bool { return state.NewestOf(gtid, n.ServerUUID) != "" })
 	if err != nil || own.GTID == "" {
 		return err == nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/binlog"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestNumbersGivenAgainUnseen: the primary's logs were reset before this sidecar first
@@ -24,7 +25,7 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		t.Fatal(err)
 	}
 	paths := map[string]string{"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index")}
-	own, err := binlog.LogsOf(dir, paths, "log_bin", false).First(t.Context(), func(gtid string) bool { return watchdog.NewestOf(gtid, "server-id:1") != "" })
+	own, err := binlog.LogsOf(dir, paths, "log_bin", false).First(t.Context(), func(gtid string) bool { return state.NewestOf(gtid, "server-id:1") != "" })
 	if err != nil || own.GTID == "" {
 		t.Fatal(own, err)
 	}
@@ -52,7 +53,7 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		}
 		s.primary("db1", "server-id:1", "a1 a2 a3 a4", "", "binlog.000007@aa")
 		d := s.looks(t)
-		if lost := d != nil && d.ID == watchdog.ReasonHistoryLost; lost != c.lost || asked != 1 {
+		if lost := d != nil && d.ID == state.HistoryLost; lost != c.lost || asked != 1 {
 			t.Errorf("%s: %+v after %d questions", name, d, asked)
 		}
 		s.next = time.Time{}

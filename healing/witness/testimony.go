@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // testimonyVersion is the version of witness.json.
@@ -22,7 +23,7 @@ type testimony struct {
 	OwnLog  string `json:"own_log"`
 	Primary sight  `json:"primary"`
 	// Accepted is the last decision of an operator that was taken up.
-	Accepted watchdog.Stamp `json:"accepted"`
+	Accepted state.Stamp `json:"accepted"`
 	// Losses are by the data that they concern: a rollback brings old ones back.
 	Losses map[string]watchdog.Loss `json:"losses"`
 }

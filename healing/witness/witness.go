@@ -16,6 +16,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Options is what a Witness needs.
@@ -41,7 +42,7 @@ type Options struct {
 type Sets interface {
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error)
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	// GTIDGone is what a server no longer has of what it had.
 	GTIDGone(ctx context.Context, was, now string) (string, error)
 	Executed(ctx context.Context) (string, error)
@@ -96,7 +97,7 @@ func (w *Witness) Run(ctx context.Context) error {
 }
 
 // Doubt is what follows for this node's data, nil for nothing.
-func (w *Witness) Doubt() *watchdog.Doubt {
+func (w *Witness) Doubt() *state.Doubt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.is.loss(); l != nil {
@@ -120,7 +121,7 @@ func (w *Witness) look(ctx context.Context) error {
 		return err
 	}
 	view := w.o.Cluster.View()
-	name := watchdog.RoleOf(view, w.o.Node, w.o.Fresh).Primary
+	name := state.RoleOf(view, w.o.Node, w.o.Fresh).Primary
 	n, known := view.Nodes[name]
 	if !known || !n.Fresh(w.o.Fresh) || !n.Reachable {
 		return nil
@@ -166,9 +167,9 @@ const goneForGood = 2 * time.Minute
 
 // told takes the others' word for what this node, the primary, has lost: its own
 // memory went with it. It matters once another node takes its place.
-func (w *Witness) told(view watchdog.View) error {
+func (w *Witness) told(view state.View) error {
 	var holders []string
-	all, decided := true, watchdog.Stamp{}
+	all, decided := true, state.Stamp{}
 	if a := w.o.Leases.State().Accepted; a != nil {
 		decided = a.At
 	}
@@ -178,7 +179,7 @@ func (w *Witness) told(view watchdog.View) error {
 			continue
 		}
 		all = all && n.Fresh(w.o.Fresh) && n.Reachable
-		if view.StateOf(name, w.o.Node, w.o.Fresh).Get(watchdog.ReasonHistoryLost).Since.After(decided.Time) { // others may not have heard yet
+		if view.StateOf(name, w.o.Node, w.o.Fresh).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
 			holders = append(holders, name)
 		}
 	}
@@ -191,7 +192,7 @@ func (w *Witness) told(view watchdog.View) error {
 	switch {
 	case l == nil && len(holders) > 0:
 		return w.change(func(t *testimony) {
-			t.Losses[t.Data] = watchdog.Loss{Primary: w.o.Node, Since: watchdog.StampOf(time.Now()),
+			t.Losses[t.Data] = watchdog.Loss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
 				What: fmt.Sprintf("%s lost transactions that %s may still have", w.o.Node, strings.Join(holders, " and "))}
 		})
 	case !w.alone.IsZero() && time.Since(w.alone) > goneForGood:

@@ -13,6 +13,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // words are sets of transactions, each a word.
@@ -27,7 +28,7 @@ func (words) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return strings.TrimSpace(a + " " + b), nil
 }
 
-func (s words) GTIDBeyond(ctx context.Context, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (s words) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return s.GTIDSubtract(ctx, set, primary.Executed)
 }
 
@@ -41,7 +42,7 @@ func (s *words) Executed(context.Context) (string, error) { return s.executed, n
 type scene struct {
 	*Witness
 	own     *words
-	view    watchdog.View
+	view    state.View
 	state   watchdog.PeerState
 	leases  watchdog.LeaseState
 	datadir string
@@ -50,14 +51,14 @@ type scene struct {
 	made    func(gtid string) (watchdog.Origin, error) // what the primary says; nil: nobody is asked
 }
 
-func (s *scene) View() watchdog.View { return s.view }
+func (s *scene) View() state.View { return s.view }
 
-func (s *scene) Publish(watchdog.Report) {}
+func (s *scene) Publish(state.Report) {}
 
 func (s *scene) State() watchdog.LeaseState { return s.leases }
 
 func (s *scene) Last() (mysqld.Last, error) {
-	obs := watchdog.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []watchdog.SourceStatus{{Retrieved: s.relayed}}}
+	obs := state.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
 	return mysqld.Last{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
 }
 
@@ -74,10 +75,10 @@ func newScene(t *testing.T) *scene {
 	if err := os.WriteFile(filepath.Join(s.datadir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.view = watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{}}
+	s.view = state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
-		n := watchdog.NodeView{Alive: true, Heard: true}
-		n.Report = watchdog.Report{Node: name, Reachable: true, ServerUUID: "u" + string(rune('1'+i)), Channels: 1, SourceUUID: "u1"}
+		n := state.NodeView{Alive: true, Heard: true}
+		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: "u" + string(rune('1'+i)), Channels: 1, SourceUUID: "u1"}
 		s.view.Nodes[name] = n
 	}
 	s.primary("db1", "u1", "a1 a2 a3", "", "binlog.000007@aa")
@@ -101,10 +102,10 @@ func (s *scene) primary(node, server, executed, purged, log string) {
 		}
 		s.view.Nodes[name] = n
 	}
-	s.state = watchdog.PeerState{Observation: watchdog.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
+	s.state = watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
 }
 
-func (s *scene) looks(t *testing.T) *watchdog.Doubt {
+func (s *scene) looks(t *testing.T) *state.Doubt {
 	t.Helper()
 	s.paced = time.Time{}
 	if err := s.look(t.Context()); err != nil {
@@ -158,9 +159,9 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	lose := func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }
 	s := newScene(t)
 	lose(s)
-	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: watchdog.StampOf(time.Now())}
+	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
-	if d := s.looks(t); d == nil || d.ID != watchdog.ReasonOtherHistory || !strings.Contains(d.Detail, "ann has accepted") {
+	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail, "ann has accepted") {
 		t.Fatalf("%+v", d)
 	}
 	again, err := New(s.o)
@@ -188,7 +189,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	s = newScene(t)
 	lose(s)
 	s.looks(t)
-	s.leases.Accepted = &watchdog.Accepted{Node: "db2", By: "ann", At: watchdog.StampOf(time.Now())}
+	s.leases.Accepted = &watchdog.Accepted{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
 	if d := s.looks(t); d != nil {
 		t.Errorf("accepted, and %+v", d)
 	}
@@ -198,10 +199,10 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 // takes its place, and forgotten where nobody has it.
 func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	s := newScene(t)
-	says := func(reason watchdog.ID) {
+	says := func(reason state.ID) {
 		for _, name := range []string{"db1", "db3"} {
 			n := s.view.Nodes[name]
-			n.Reason, n.Since = reason, watchdog.StampOf(time.Now())
+			n.Reason, n.Since = reason, state.StampOf(time.Now())
 			s.view.Nodes[name] = n
 		}
 	}
@@ -209,7 +210,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	if d := s.looks(t); d != nil {
 		t.Fatalf("%+v", d)
 	}
-	says(watchdog.ReasonHistoryLost)
+	says(state.HistoryLost)
 	if d := s.looks(t); d == nil || !strings.Contains(d.WayOut, "`resilver accept db2`") {
 		t.Fatalf("%+v", d)
 	}
@@ -222,14 +223,14 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 		t.Errorf("nobody has it, and %+v", d)
 	}
 
-	says(watchdog.ReasonHistoryLost)
+	says(state.HistoryLost)
 	s.looks(t)
 	s.primary("db3", "u3", "a1 a2 a3 a4", "", "binlog.000002@cc")
-	if d := s.looks(t); d == nil || d.ID != watchdog.ReasonHistoryLost || !strings.Contains(d.WayOut, "`resilver accept db3`") {
+	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.WayOut, "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
-	s.leases.Accepted = &watchdog.Accepted{Node: "db3", By: "ann", At: watchdog.StampOf(time.Now())}
-	if d := s.looks(t); d == nil || d.ID != watchdog.ReasonOtherHistory {
+	s.leases.Accepted = &watchdog.Accepted{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
+	if d := s.looks(t); d == nil || d.ID != state.OtherHistory {
 		t.Errorf("the other one is accepted: %+v", d)
 	}
 }
@@ -262,7 +263,7 @@ func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
 	if err := datadir.NoteRepair(s.datadir, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
-	later := watchdog.StampOf(time.Now().Add(time.Minute))
+	later := state.StampOf(time.Now().Add(time.Minute))
 	for _, c := range []struct {
 		primary, accepted string
 		ends              bool

@@ -2,17 +2,18 @@ package admin
 
 import (
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
-// cause is a watchdog.Cause with null for what is absent.
+// cause is a state.Cause with null for what is absent.
 type cause struct {
-	Class  Text           `json:"class"`
-	Reason Text           `json:"reason"`
-	GTID   Text           `json:"gtid"`
-	Since  watchdog.Stamp `json:"since"`
+	Class  Text        `json:"class"`
+	Reason Text        `json:"reason"`
+	GTID   Text        `json:"gtid"`
+	Since  state.Stamp `json:"since"`
 }
 
-func causeOf(c watchdog.Cause) cause {
+func causeOf(c state.Cause) cause {
 	return cause{Class: Text(c.Class), Reason: Text(c.Reason), GTID: Text(c.GTID), Since: c.Since}
 }
 
@@ -26,8 +27,8 @@ type record struct {
 	Donor         Text                    `json:"donor"`
 	Method        Text                    `json:"method"`
 	Token         uint64                  `json:"token"`
-	Started       watchdog.Stamp          `json:"started"`
-	Ended         watchdog.Stamp          `json:"ended"`
+	Started       state.Stamp             `json:"started"`
+	Ended         state.Stamp             `json:"ended"`
 	Outcome       Text                    `json:"outcome"`
 	Error         Text                    `json:"error"`
 	Bytes         int64                   `json:"bytes"`
@@ -64,7 +65,7 @@ func recordsOf(rs []watchdog.Record) List[record] {
 
 // event is a watchdog.Event with null for what is absent.
 type event struct {
-	Time watchdog.Stamp     `json:"time"`
+	Time state.Stamp        `json:"time"`
 	Node Text               `json:"node"`
 	Kind watchdog.EventKind `json:"kind"`
 	Text string             `json:"text"`

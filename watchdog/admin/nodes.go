@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Nodes are the sidecars of the cluster, and those that were taken out of it.
@@ -14,15 +15,15 @@ type Nodes struct {
 
 // Member is one sidecar.
 type Member struct {
-	Name    string         `json:"name"`
-	Address Text           `json:"address"` // host:port of its peer port
-	Alive   bool           `json:"alive"`
-	Since   watchdog.Stamp `json:"since"`  // it is alive, or is not, as far as this node has seen it
-	Joined  bool           `json:"joined"` // it is one of the group that grants the lease
-	Votes   bool           `json:"votes"`  // and counts for its majority
-	Release Text           `json:"release"`
+	Name    string      `json:"name"`
+	Address Text        `json:"address"` // host:port of its peer port
+	Alive   bool        `json:"alive"`
+	Since   state.Stamp `json:"since"`  // it is alive, or is not, as far as this node has seen it
+	Joined  bool        `json:"joined"` // it is one of the group that grants the lease
+	Votes   bool        `json:"votes"`  // and counts for its majority
+	Release Text        `json:"release"`
 	// CertificateEnds is null for one that was not met since this node's sidecar started.
-	CertificateEnds watchdog.Stamp `json:"certificate_ends"`
+	CertificateEnds state.Stamp `json:"certificate_ends"`
 }
 
 // RemoveRequest takes a node out of the cluster.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Plan is what the node's sidecar would do now, and why.
@@ -25,11 +26,11 @@ type Plan struct {
 
 // PlanDiagnosis is the judgement that a Plan rests on.
 type PlanDiagnosis struct {
-	Class  watchdog.Class `json:"class"`
-	Reason Text           `json:"reason"`
-	Detail Text           `json:"detail"`
-	Cure   Text           `json:"cure"` // what ends it where nothing is done by itself
-	Since  watchdog.Stamp `json:"since"`
+	Class  state.Class `json:"class"`
+	Reason Text        `json:"reason"`
+	Detail Text        `json:"detail"`
+	Cure   Text        `json:"cure"` // what ends it where nothing is done by itself
+	Since  state.Stamp `json:"since"`
 	// Ladder is what is tried against the fault, in which order.
 	Ladder Text `json:"ladder"`
 }
@@ -42,7 +43,7 @@ type Estimate struct {
 }
 
 // PlanOf puts a decision on the wire.
-func PlanOf(node string, diag watchdog.Diagnosis, d watchdog.Decision, e Estimate) Plan {
+func PlanOf(node string, diag state.Diagnosis, d watchdog.Decision, e Estimate) Plan {
 	donors := slices.Clone(d.Donors)
 	for i := range donors {
 		donors[i].Reasons = append([]string{}, donors[i].Reasons...)

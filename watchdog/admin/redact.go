@@ -1,6 +1,9 @@
 package admin
 
-import "resilver/watchdog"
+import (
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
 
 // What servers say may quote rows and statements. Whoever has not proven who he is gets
 // copies without that, made of the fields that are named here: one that is added later,
@@ -60,7 +63,7 @@ func (n NodeStatus) open() NodeStatus {
 		out.Detail += moreInStatus
 	}
 	if p := n.Rebuild; p != nil {
-		out.Rebuild = &watchdog.Progress{ID: p.ID, Trigger: p.Trigger, Step: p.Step, Method: p.Method, Donor: p.Donor, Bytes: p.Bytes,
+		out.Rebuild = &state.Progress{ID: p.ID, Trigger: p.Trigger, Step: p.Step, Method: p.Method, Donor: p.Donor, Bytes: p.Bytes,
 			BytesTotal: p.BytesTotal, Rate: p.Rate, ETASeconds: p.ETASeconds, Waits: unless(p.Waits, moreInStatus), Cure: p.Cure}
 	}
 	if d := n.Drill; d != nil {
@@ -90,7 +93,7 @@ func OpenHistoryOf(rs []watchdog.Record) any {
 func openRecord(r watchdog.Record) watchdog.Record {
 	out := watchdog.Record{
 		ID: r.ID, Node: r.Node, Trigger: r.Trigger, By: r.By, Donor: r.Donor, Method: r.Method, Token: r.Token,
-		Cause:   watchdog.Cause{Class: r.Cause.Class, Reason: r.Cause.Reason, GTID: r.Cause.GTID, Since: r.Cause.Since},
+		Cause:   state.Cause{Class: r.Cause.Class, Reason: r.Cause.Reason, GTID: r.Cause.GTID, Since: r.Cause.Since},
 		Started: r.Started, Ended: r.Ended, Outcome: r.Outcome, Error: unless(r.Error, moreInHistory), Bytes: r.Bytes,
 		OutageSeconds: r.OutageSeconds, Steps: r.Steps, Backup: r.Backup, DonorFault: unless(r.DonorFault, moreInHistory), Untouched: r.Untouched,
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // name gives each text below v its own path as its value.
@@ -23,7 +24,7 @@ func name(v reflect.Value, path string) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		name(v.Index(0), path)
 	case reflect.Struct:
-		if v.Type() == reflect.TypeFor[watchdog.Stamp]() {
+		if v.Type() == reflect.TypeFor[state.Stamp]() {
 			return
 		}
 		for i := range v.NumField() {
@@ -74,17 +75,17 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 
 // TestWhatIsLeftOutIsToldOf: with where it is told, and not where there is nothing.
 func TestWhatIsLeftOutIsToldOf(t *testing.T) {
-	said := watchdog.Outlook{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Cure: "mend it"}
+	said := state.Outlook{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Cure: "mend it"}
 	for _, c := range []struct {
-		said watchdog.Outlook
+		said state.Outlook
 		want string
 	}{
 		{said, "applier error 1062; " + moreInStatus},
-		{watchdog.Outlook{Detail: said.Detail + " -> `rm -rf /`"}, moreInStatus}, // of a sidecar of the last release
-		{watchdog.Outlook{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
-		{watchdog.Outlook{}, ""},
+		{state.Outlook{Detail: said.Detail + " -> `rm -rf /`"}, moreInStatus}, // of a sidecar of the last release
+		{state.Outlook{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
+		{state.Outlook{}, ""},
 	} {
-		n := NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db2", Outlook: c.said}}, watchdog.RoleReplica, nil)
+		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Outlook: c.said}}, state.RoleReplica, nil)
 		if got := n.open(); string(got.Detail) != c.want || string(got.Cure) != c.said.Cure {
 			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Cure)
 		}

@@ -18,6 +18,7 @@ import (
 	"resilver/gossip/connlimit"
 	"resilver/watchdog"
 	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/state"
 )
 
 // Limits of the server.
@@ -125,11 +126,11 @@ func (s *Server) routes() http.Handler {
 	})
 	look("/v1/primary", func(r *http.Request, _ string) (any, error) { return d.Primary(r.Context()) })
 	weigh("/v1/doctor", func(r *http.Request, _ string) (any, error) { return d.Doctor(r.Context()) })
-	act("/v1/rebuild", weighRoute, s.rebuild(watchdog.TriggerManual))
+	act("/v1/rebuild", weighRoute, s.rebuild(state.TriggerManual))
 	act("/v1/rejoin", weighRoute, s.rebuild(rejoining))
-	act("/v1/drill", weighRoute, s.rebuild(watchdog.TriggerDrill))
-	act("/v1/backup", weighRoute, s.rebuild(watchdog.TriggerBackup))
-	act("/v1/rollback", weighRoute, s.rebuild(watchdog.TriggerRollback))
+	act("/v1/drill", weighRoute, s.rebuild(state.TriggerDrill))
+	act("/v1/backup", weighRoute, s.rebuild(state.TriggerBackup))
+	act("/v1/rollback", weighRoute, s.rebuild(state.TriggerRollback))
 	act("/v1/cancel", quickRoute, func(r *http.Request, by string) (any, error) { return d.Cancel(r.Context(), by) })
 	act("/v1/pause", quickRoute, change(s.pause))
 	act("/v1/resume", quickRoute, change(func(ctx context.Context, req ResumeRequest, by string) error { return d.Resume(ctx, req.Node, by) }))
@@ -192,20 +193,20 @@ func (s *Server) rebuild(trigger string) handler {
 		if err := decode(r, &req); err != nil {
 			return nil, err
 		}
-		if backup := trigger == watchdog.TriggerBackup; backup != (req.To != "") {
+		if backup := trigger == state.TriggerBackup; backup != (req.To != "") {
 			return nil, Usage("a backup needs a directory to leave the copy in, and only a backup takes one")
 		}
-		if trigger == watchdog.TriggerRollback && req.From+req.Method != "" {
+		if trigger == state.TriggerRollback && req.From+req.Method != "" {
 			return nil, Usage("a rollback copies nothing: it has neither donor nor method")
 		}
-		if (req.WipeFirst || req.Provision) && trigger != watchdog.TriggerManual {
+		if (req.WipeFirst || req.Provision) && trigger != state.TriggerManual {
 			return nil, Usage("only a rebuild can wipe first or provision")
 		}
 		if req.Provision && req.WipeFirst {
 			return nil, Usage("a rebuild provisions an empty node or wipes a replica first, not both")
 		}
 		if req.By, req.Trigger = by, trigger; trigger == rejoining {
-			req.Trigger, req.Rejoin = watchdog.TriggerManual, true
+			req.Trigger, req.Rejoin = state.TriggerManual, true
 		}
 		answer, err := s.o.Daemon.Rebuild(r.Context(), req)
 		if errors.Is(err, watchdog.ErrNoQuorum) { // for a rebuild this is the guard's no
@@ -228,7 +229,7 @@ func (s *Server) pause(ctx context.Context, req PauseRequest, by string) error {
 	}
 	p := watchdog.Pause{By: by, Reason: req.Reason, Node: req.Node}
 	if req.ForSeconds > 0 {
-		p.Until = watchdog.StampOf(time.Now().Add(time.Duration(req.ForSeconds * float64(time.Second))))
+		p.Until = state.StampOf(time.Now().Add(time.Duration(req.ForSeconds * float64(time.Second))))
 	}
 	return s.o.Daemon.Pause(ctx, p)
 }

@@ -4,18 +4,19 @@ import (
 	"slices"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // A field of `resilver status` is declared here, filled by StatusOf or NodeOf below, or by
 // cmd/internal/sidecar/status.go, and printed by cmd/internal/cli/status.go. What it says of other
-// nodes comes in their watchdog.Report, or from the lease. The status page shows it without a
+// nodes comes in their state.Report, or from the lease. The status page shows it without a
 // password only once redact.go names it.
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
 	Cluster string           `json:"cluster"`
 	Node    string           `json:"node"` // the one that answers
-	Time    watchdog.Stamp   `json:"time"`
+	Time    state.Stamp      `json:"time"`
 	Leader  Text             `json:"leader"` // raft's
 	Nodes   List[NodeStatus] `json:"nodes"`
 	Lease   *LeaseStatus     `json:"lease"`
@@ -29,12 +30,12 @@ type Status struct {
 	Unheard List[string] `json:"unheard"`
 	// CutOffSince is since when no leader, or no other node, answers this one; null
 	// while it is in touch. Reached and Unreached are the others then.
-	CutOffSince watchdog.Stamp `json:"cut_off_since"`
-	Reached     List[string]   `json:"reached"`
-	Unreached   List[string]   `json:"unreached"`
+	CutOffSince state.Stamp  `json:"cut_off_since"`
+	Reached     List[string] `json:"reached"`
+	Unreached   List[string] `json:"unreached"`
 	// LeaseUnknownSince is when the last lease that was heard of must have expired,
 	// where no leader says what came after it.
-	LeaseUnknownSince watchdog.Stamp `json:"lease_unknown_since"`
+	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 	// Refused is why the others let this node in no more; null while they do.
 	Refused Text `json:"refused"`
 	// Awaited are the nodes whose sidecars do not know the rules of this release yet.
@@ -50,8 +51,8 @@ type Status struct {
 
 // FirstStartStatus is what a server without any data is to be, and what it waits for.
 type FirstStartStatus struct {
-	As     watchdog.Role `json:"as"` // unknown: it waits
-	Reason Text          `json:"reason"`
+	As     state.Role `json:"as"` // unknown: it waits
+	Reason Text       `json:"reason"`
 }
 
 // WritesStatus is which node takes the cluster's writes; null where none does.
@@ -63,24 +64,24 @@ type WritesStatus struct {
 
 // NodeStatus is one node of a Status.
 type NodeStatus struct {
-	Name         string             `json:"name"`
-	Address      Text               `json:"address"` // of its mysqld, host:port
-	Role         watchdog.Role      `json:"role"`
-	Source       Text               `json:"source"` // the node that it replicates from, or the address of one that is none of the cluster
-	Health       watchdog.Health    `json:"health"`
-	Reason       Text               `json:"reason"`
-	Detail       Text               `json:"detail"` // what becomes of a node that is not well: what went wrong, and why it is not rebuilt
-	Cure         Text               `json:"cure"`   // what ends that, commands between backquotes
-	LagSeconds   *float64           `json:"lag_seconds"`
-	GTIDExecuted Text               `json:"gtid_executed"`
-	Version      Text               `json:"version"`
-	DonorState   DonorState         `json:"donor_state"`
-	Rebuild      *watchdog.Progress `json:"rebuild"`
-	Drill        *DrillStatus       `json:"drill"` // the last that passed or failed
+	Name         string          `json:"name"`
+	Address      Text            `json:"address"` // of its mysqld, host:port
+	Role         state.Role      `json:"role"`
+	Source       Text            `json:"source"` // the node that it replicates from, or the address of one that is none of the cluster
+	Health       state.Health    `json:"health"`
+	Reason       Text            `json:"reason"`
+	Detail       Text            `json:"detail"` // what becomes of a node that is not well: what went wrong, and why it is not rebuilt
+	Cure         Text            `json:"cure"`   // what ends that, commands between backquotes
+	LagSeconds   *float64        `json:"lag_seconds"`
+	GTIDExecuted Text            `json:"gtid_executed"`
+	Version      Text            `json:"version"`
+	DonorState   DonorState      `json:"donor_state"`
+	Rebuild      *state.Progress `json:"rebuild"`
+	Drill        *DrillStatus    `json:"drill"` // the last that passed or failed
 	// RowsProven is since when all rows of a replica are known to be the primary's.
-	RowsProven watchdog.Stamp `json:"rows_proven"`
-	Rows       *RowsStatus    `json:"rows"` // of the node that answers, where its rows are compared
-	Plain      string         `json:"-"`    // as much of Detail as quotes nobody
+	RowsProven state.Stamp `json:"rows_proven"`
+	Rows       *RowsStatus `json:"rows"` // of the node that answers, where its rows are compared
+	Plain      string      `json:"-"`    // as much of Detail as quotes nobody
 }
 
 // DonorState says whether a node is being copied from.
@@ -105,7 +106,7 @@ type DrillStatus struct {
 	ID      string          `json:"id"`
 	Trigger string          `json:"trigger"`
 	Outcome watchdog.Result `json:"outcome"`
-	Ended   watchdog.Stamp  `json:"ended"`
+	Ended   state.Stamp     `json:"ended"`
 	Error   Text            `json:"error"`
 	Cure    Text            `json:"cure"` // where more is told of one that failed
 }
@@ -118,28 +119,28 @@ type LeaseStatus struct {
 	Phase   watchdog.Phase `json:"phase"`
 	ID      string         `json:"id"`
 	Trigger Text           `json:"trigger"`
-	Since   watchdog.Stamp `json:"since"`
+	Since   state.Stamp    `json:"since"`
 }
 
 // PauseStatus is a pause in force.
 type PauseStatus struct {
-	By     Text           `json:"by"`
-	Reason Text           `json:"reason"`
-	Until  watchdog.Stamp `json:"until"`
-	Node   Text           `json:"node"` // null: the whole cluster
-	Cure   Text           `json:"cure"`
+	By     Text        `json:"by"`
+	Reason Text        `json:"reason"`
+	Until  state.Stamp `json:"until"`
+	Node   Text        `json:"node"` // null: the whole cluster
+	Cure   Text        `json:"cure"`
 }
 
 // BreakerStatus is the breaker.
 type BreakerStatus struct {
-	Open   bool           `json:"open"`
-	Reason Text           `json:"reason"`
-	Since  watchdog.Stamp `json:"since"`
-	Cure   Text           `json:"cure"`
+	Open   bool        `json:"open"`
+	Reason Text        `json:"reason"`
+	Since  state.Stamp `json:"since"`
+	Cure   Text        `json:"cure"`
 }
 
 // StatusOf puts what raft holds on the wire; Nodes are added by the caller.
-func StatusOf(cluster, node string, now watchdog.Stamp, l watchdog.LeaseState) Status {
+func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Status {
 	return Status{
 		Cluster: cluster, Node: node, Time: now, Leader: Text(l.Leader), Quorum: l.Quorum, Lease: leaseOf(l.InForce()),
 		Paused: pausedOf(l.Pauses, node), Pauses: pausesOf(l.Pauses), Breaker: breakerOf(l.Breaker), LeaseUnknownSince: l.Lapsed,
@@ -149,7 +150,7 @@ func StatusOf(cluster, node string, now watchdog.Stamp, l watchdog.LeaseState) S
 
 // NodeOf puts a node's report on the wire. Lease is the one in force, which
 // alone says who is being copied from.
-func NodeOf(n watchdog.NodeView, role watchdog.Role, lease *watchdog.Holding) NodeStatus {
+func NodeOf(n state.NodeView, role state.Role, lease *watchdog.Holding) NodeStatus {
 	s := NodeStatus{
 		Name: n.Node, Address: Text(n.SQLAddress), Role: role, Health: n.Health, Reason: Text(n.Reason), Detail: Text(n.Detail), Plain: n.Plain, Cure: Text(n.Cure),
 		LagSeconds: n.LagSeconds, GTIDExecuted: Text(n.Executed), Version: Text(n.Version),
@@ -159,7 +160,7 @@ func NodeOf(n watchdog.NodeView, role watchdog.Role, lease *watchdog.Holding) No
 		s.DonorState = DonorBackuping
 	}
 	if s.Health == "" {
-		s.Health = watchdog.HealthUnknown
+		s.Health = state.HealthUnknown
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Text is a string that is null on the wire where it is empty.
@@ -59,7 +60,7 @@ type Lease struct {
 	Voters    List[string]      `json:"voters"`
 	Applied   uint64            `json:"applied"`
 	// LeaseUnknownSince is as in Status.
-	LeaseUnknownSince watchdog.Stamp `json:"lease_unknown_since"`
+	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 }
 
 func leaseStateOf(l watchdog.LeaseState) Lease {

@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
-func stamp(seconds int) watchdog.Stamp {
-	return watchdog.StampOf(time.Date(2026, 1, 2, 3, 4, seconds, 5678900, time.FixedZone("x", 3600)))
+func stamp(seconds int) state.Stamp {
+	return state.StampOf(time.Date(2026, 1, 2, 3, 4, seconds, 5678900, time.FixedZone("x", 3600)))
 }
 
 func ptr[T any](v T) *T { return &v }
@@ -23,11 +24,11 @@ func TestShapes(t *testing.T) {
 		Pauses: []watchdog.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
 	full.Unheard = List[string]{"10.0.0.4:7373"}
 	full.Nodes = append(full.Nodes,
-		NodeOf(watchdog.NodeView{Address: "db2:7373", Report: watchdog.Report{Node: "db2", SQLAddress: "db2:3306",
-			Health: watchdog.HealthRebuilding, Reason: "row-missing", LagSeconds: ptr(1.5), Version: "9.7.4", Executed: "u:1-5", RowsProven: stamp(3),
-			Progress: &watchdog.Progress{ID: "r1", Trigger: "auto", Step: watchdog.StepStage, Method: "clone", Donor: "db3", Bytes: 5, BytesTotal: 10, Rate: 2}}},
-			watchdog.RoleReplica, holding),
-		NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db3"}}, watchdog.RoleUnknown, holding))
+		NodeOf(state.NodeView{Address: "db2:7373", Report: state.Report{Node: "db2", SQLAddress: "db2:3306",
+			Health: state.HealthRebuilding, Reason: "row-missing", LagSeconds: ptr(1.5), Version: "9.7.4", Executed: "u:1-5", RowsProven: stamp(3),
+			Progress: &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepStage, Method: "clone", Donor: "db3", Bytes: 5, BytesTotal: 10, Rate: 2}}},
+			state.RoleReplica, holding),
+		NodeOf(state.NodeView{Report: state.Report{Node: "db3"}}, state.RoleUnknown, holding))
 	full.Nodes[0].Drill = DrillOf([]watchdog.Record{
 		{ID: "d3", Node: "db2", Trigger: "drill"}, {ID: "d2", Node: "db3", Trigger: "drill", Outcome: watchdog.Passed},
 		{ID: "r0", Node: "db2", Trigger: "auto", Outcome: watchdog.Failed}, {ID: "d1", Node: "db2", Trigger: "backup", Outcome: watchdog.Failed, Ended: stamp(2), Error: "e"},
@@ -38,7 +39,7 @@ func TestShapes(t *testing.T) {
 		route  string
 		want   string
 	}{
-		"empty status": {&daemon{status: StatusOf("orders", "db1", watchdog.Stamp{}, watchdog.LeaseState{})}, "status",
+		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, watchdog.LeaseState{})}, "status",
 			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"writes":null,"first_start":null,"secret":[]}`},
 		"status": {&daemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
@@ -51,10 +52,10 @@ func TestShapes(t *testing.T) {
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "`resilver resume`" + `; passes by itself at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "`resilver resume --node db3`" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "`resilver resume`" + `; passes by itself at 2026-01-02T02:04:03.005Z"}],` +
 				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"writes":null,"first_start":null,"secret":[]}`},
-		"empty plan": {&daemon{plan: PlanOf("db1", watchdog.Diagnosis{Class: watchdog.ClassHealthy}, watchdog.Decision{}, Estimate{})}, "plan",
+		"empty plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, watchdog.Decision{}, Estimate{})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"healthy","reason":null,"detail":null,"cure":null,"since":null,"ladder":null},"rung":null,"would_act":false,"guards":[],"donors":[],"method":null,"repairs":false,"rewinds":false,"estimate":{"bytes":null,"copy_seconds":null,"outage_seconds":null},"warnings":[]}`},
-		"plan": {&daemon{plan: PlanOf("db1", watchdog.Diagnosis{Class: watchdog.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
-			watchdog.Decision{Rung: watchdog.RungRebuild, WouldAct: true, Method: "clone",
+		"plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
+			watchdog.Decision{Rung: state.RungRebuild, WouldAct: true, Method: "clone",
 				Guards: []watchdog.Guard{{ID: "mode", Verdict: watchdog.Pass, Value: "heal", Want: "heal", Reason: "r", Overridable: true}},
 				Donors: []watchdog.Candidate{{Name: "db2", Score: 0.5, Fit: true}}},
 			Estimate{Bytes: ptr(int64(7)), CopySeconds: ptr(1.5)})}, "plan",
@@ -65,9 +66,9 @@ func TestShapes(t *testing.T) {
 		"no events":     {&daemon{}, "events", `[]`},
 		"events": {&daemon{events: []watchdog.Event{{Time: stamp(1), Kind: watchdog.EventBreaker, Text: "breaker opened"}, {Time: stamp(2), Node: "db2", Kind: watchdog.EventRebuild, Text: "healed", ID: "r1"}}}, "events",
 			`[{"time":"2026-01-02T02:04:01.005Z","node":null,"kind":"breaker","text":"breaker opened","cure":null,"id":null},{"time":"2026-01-02T02:04:02.005Z","node":"db2","kind":"rebuild","text":"healed","cure":null,"id":"r1"}]`},
-		"history": {&daemon{history: []watchdog.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: watchdog.Cause{Class: watchdog.ClassDivergent, Reason: "row-missing"},
+		"history": {&daemon{history: []watchdog.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
 			Donor: "db3", Method: "clone", Token: 9, Started: stamp(1), Ended: stamp(4), Outcome: watchdog.Healed, Bytes: 10, OutageSeconds: ptr(1.25),
-			Steps: []watchdog.StepTime{{Name: watchdog.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
+			Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
 			`[{"id":"r1","node":"db2","trigger":"auto","by":null,"cause":{"class":"divergent","reason":"row-missing","gtid":null,"since":null},"donor":"db3","method":"clone","token":9,` +
 				`"started":"2026-01-02T02:04:01.005Z","ended":"2026-01-02T02:04:04.005Z","outcome":"healed","error":null,"bytes":10,"outage_seconds":1.25,"backup":null,` +
 				`"steps":[{"name":"stage","seconds":2}],"guards":[],"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"donor_fault":null,"untouched":false},` +

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // well are the facts of a replica to which nothing is wrong.
 func well() Facts {
-	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Primary: "db1"},
-		Server: watchdog.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
+	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: state.RoleVerdict{Role: state.RoleReplica, Primary: "db1"},
+		Server: state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
 		Denied: "account may not", Guards: []watchdog.Guard{{ID: "role-known", Verdict: watchdog.Pass, Value: "replica"}, {ID: "mode", Verdict: watchdog.Pass}},
 		Settings: map[string]string{"server_id": "2", "sql_mode": "A,B"},
 		Peers:    []Peer{answered("db1", "1", 0), answered("db3", "3", 0)}}
@@ -28,7 +29,7 @@ func answered(node, id string, ahead time.Duration) Peer {
 		return []watchdog.Way{{Port: "peer", Net: "tcp", Address: host + ":7374", Open: true}, {Port: "gossip", Net: "udp", Address: host + ":7373"}}
 	}
 	return Peer{Node: node, Alive: true, Ways: ways(host), Asked: began, Answered: began.Add(100 * time.Millisecond),
-		Said: &watchdog.Checkup{Asked: watchdog.StampOf(began.Add(ahead + 50*time.Millisecond)), Time: watchdog.StampOf(began.Add(ahead + 50*time.Millisecond)),
+		Said: &watchdog.Checkup{Asked: state.StampOf(began.Add(ahead + 50*time.Millisecond)), Time: state.StampOf(began.Add(ahead + 50*time.Millisecond)),
 			Ways: ways("10.0.0.2"), Settings: map[string]string{"server_id": id, "sql_mode": "A,B"}}}
 }
 
@@ -48,7 +49,7 @@ func guard(id string, v watchdog.Verdict, reason string) watchdog.Guard {
 }
 
 func TestJudge(t *testing.T) {
-	down := watchdog.Observation{Err: "connect to /s: server is down: dial unix /s: connect: no such file or directory", Trouble: watchdog.TroubleDown}
+	down := state.Observation{Err: "connect to /s: server is down: dial unix /s: connect: no such file or directory", Trouble: state.TroubleDown}
 	for name, c := range map[string]struct {
 		but        func(*Facts)
 		want       []string
@@ -72,9 +73,9 @@ func TestJudge(t *testing.T) {
 			f.Server = down
 			f.Guards = append(f.Guards, guard("server", watchdog.Fail, "down"), guard("service", watchdog.Fail, "stopped"), guard("errant", watchdog.Unknown, "not asked"))
 		}, []string{"fail server"}, "does not answer at /s: no such file or directory", "start mysqld"},
-		"no account": {func(f *Facts) { f.Server = watchdog.Observation{Trouble: watchdog.TroubleDenied, Err: "1698"} }, []string{"fail server"}, "does not let the sidecar in", "resilver grants"},
+		"no account": {func(f *Facts) { f.Server = state.Observation{Trouble: state.TroubleDenied, Err: "1698"} }, []string{"fail server"}, "does not let the sidecar in", "resilver grants"},
 		"a server that is refused": {func(f *Facts) {
-			f.Server = watchdog.Observation{Trouble: watchdog.TroubleVersion, Err: "this server is not supported: 8.0.30: before 8.0.37 CLONE is choosy: upgrade it"}
+			f.Server = state.Observation{Trouble: state.TroubleVersion, Err: "this server is not supported: 8.0.30: before 8.0.37 CLONE is choosy: upgrade it"}
 		}, []string{"fail server"}, "8.0.30: before 8.0.37 CLONE is choosy: upgrade it", "an upgrade"},
 		"a plugin": {func(f *Facts) { f.Lacks = []string{"the clone plugin is not active: plugin_load_add=mysql_clone.so"} }, []string{"warn copied-from"}, "plugin_load_add", "option file"},
 		"observes": {func(f *Facts) { f.Observe = true }, []string{"warn mode"}, "policy.mode is observe", "resilver mode heal"},
@@ -84,12 +85,12 @@ func TestJudge(t *testing.T) {
 		}, []string{"fail unit"}, "no start guard", "install the drop-in"},
 		"socket": {func(f *Facts) { f.Sockets = []string{"mariadb.socket"} }, []string{"warn socket"}, "mariadb.socket", "FlushPending=yes"},
 		"a missing table": {func(f *Facts) {
-			f.State, f.Health.WayOut = f.State.With(watchdog.Condition{ID: watchdog.ReasonObjectsMissing}), "`resilver rebuild` brings it back"
+			f.State, f.Health.WayOut = f.State.With(state.Condition{ID: state.ObjectsMissing}), "`resilver rebuild` brings it back"
 		}, []string{"warn copied-from"}, "it lacks tables", "resilver rebuild"},
-		"broken":    {func(f *Facts) { f.State = f.State.With(watchdog.Condition{ID: watchdog.ReasonRowMissing}) }, []string{"warn replication"}, "divergent (row-missing)", "resilver plan"},
+		"broken":    {func(f *Facts) { f.State = f.State.With(state.Condition{ID: state.RowMissing}) }, []string{"warn replication"}, "divergent (row-missing)", "resilver plan"},
 		"too large": {func(f *Facts) { f.Bytes, f.MaxBytes = 2, 1 }, []string{"fail size"}, "policy.max_bytes", "resilver rebuild"},
 		"never drilled, and broken": {func(f *Facts) {
-			f.Unproven, f.Waits, f.State = "not proven yet on MySQL 8.0", true, f.State.With(watchdog.Condition{ID: watchdog.ReasonRowMissing})
+			f.Unproven, f.Waits, f.State = "not proven yet on MySQL 8.0", true, f.State.With(state.Condition{ID: state.RowMissing})
 		}, []string{"fail series", "warn replication"}, "no copy heals this node", "resilver rebuild"},
 		"never drilled": {func(f *Facts) { f.Unproven = "not proven yet on MySQL 8.0" }, []string{"warn series"}, "not proven yet on MySQL 8.0", "resilver drill"},
 		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", watchdog.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts (seen; wanted: wanted)", "change the option or the mount"},
@@ -103,17 +104,17 @@ func TestJudge(t *testing.T) {
 			f.Guards = []watchdog.Guard{guard("role-known", watchdog.Unknown, "db1 is silent"), guard("not-primary", watchdog.Unknown, "db1 is silent"),
 				guard("primary-alive", watchdog.Unknown, "no answer"), guard("errant", watchdog.Unknown, "db1 was not asked"), guard("disk-space", watchdog.Fail, "full")}
 		}, []string{"fail role-known", "fail disk-space"}, "not known: db1 is silent", "sidecar that is silent"},
-		"the primary": {func(f *Facts) { f.Role.Role, f.Guards = watchdog.RolePrimary, nil }, nil, "", ""},
-		"the primary closes": {func(f *Facts) { f.Role.Role, f.Guards, f.Closes = watchdog.RolePrimary, nil, []string{"/etc/my.cnf:4"} }, []string{"warn next-start"},
+		"the primary": {func(f *Facts) { f.Role.Role, f.Guards = state.RolePrimary, nil }, nil, "", ""},
+		"the primary closes": {func(f *Facts) { f.Role.Role, f.Guards, f.Closes = state.RolePrimary, nil, []string{"/etc/my.cnf:4"} }, []string{"warn next-start"},
 			"no node takes writes: read_only is set in /etc/my.cnf:4", "remove it there"},
 		"a replica that writes": {func(f *Facts) { f.Server.ReadOnly = false }, []string{"warn read-only"},
 			"accepts writes", "SET GLOBAL super_read_only=ON"},
 		"a replica that opens": {func(f *Facts) { f.Opens = true }, []string{"warn next-start"}, "after its next start", "super_read_only=ON"},
 		"perhaps the primary": {func(f *Facts) {
 			f.Server.ReadOnly = false
-			f.Role.Role, f.Guards = watchdog.RoleUnknown, []watchdog.Guard{guard("starts-read-only", watchdog.Fail, "no option file says read_only=ON")}
+			f.Role.Role, f.Guards = state.RoleUnknown, []watchdog.Guard{guard("starts-read-only", watchdog.Fail, "no option file says read_only=ON")}
 		}, nil, "", ""},
-		"the primary without quorum": {func(f *Facts) { f.Role.Role, f.Quorum = watchdog.RolePrimary, false }, []string{"fail lease"}, "no majority", "start the sidecars"},
+		"the primary without quorum": {func(f *Facts) { f.Role.Role, f.Quorum = state.RolePrimary, false }, []string{"fail lease"}, "no majority", "start the sidecars"},
 		"twins":                      {func(f *Facts) { f.Settings["server_id"] = "3" }, []string{"fail identity"}, "db2 and db3 have the same server_id, 3", "server_id of its own"},
 		"sql_mode":                   {func(f *Facts) { f.Settings["sql_mode"] = "A,C" }, []string{"warn options"}, "sql_mode differs: B on db1 and db3; C on db2", "option files"},
 	} {

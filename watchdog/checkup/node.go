@@ -9,6 +9,7 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // Facts are what the daemon knows, or has asked for.
@@ -17,10 +18,10 @@ type Facts struct {
 	Socket  string // of its mysqld
 	Observe bool   // policy.mode is observe
 	Quorum  bool
-	Role    watchdog.RoleVerdict
-	Server  watchdog.Observation
-	State   watchdog.State
-	Health  watchdog.Diagnosis // that in words
+	Role    state.RoleVerdict
+	Server  state.Observation
+	State   state.State
+	Health  state.Diagnosis // that in words
 	// Grants are the statements that give the sidecar's account what it lacks.
 	Grants    []string
 	Repairs   []string // those without which single rows are not repaired
@@ -52,7 +53,7 @@ func Judge(facts Facts) Findings {
 	if facts.Observe {
 		f.Warn("mode", "policy.mode is observe: nothing is healed automatically", cureOf("mode"))
 	}
-	if facts.Role.Role == watchdog.RolePrimary {
+	if facts.Role.Role == state.RolePrimary {
 		f.Pass("role", "%s is the primary, which is never rebuilt: %s", facts.Node, facts.Role.Why)
 		if len(facts.Closes) > 0 {
 			f.Warn("next-start", "after its next start this primary is read-only, and no node takes writes: read_only is set in "+list(facts.Closes),
@@ -87,14 +88,14 @@ func (f *Findings) server(facts Facts) {
 	switch s := facts.Server; {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
 		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants), "run here as the server's root: "+grant(facts, facts.Grants)+";")
-	case !s.Reachable && s.Trouble == watchdog.TroubleDenied:
+	case !s.Reachable && s.Trouble == state.TroubleDenied:
 		f.Fail("server", fmt.Sprintf("mysqld does not let the sidecar in at %s: %s", facts.Socket, s.Err),
 			"`resilver install` makes the account; or compare mysql.user and mysql.password_file with what `resilver grants` prints")
-	case !s.Reachable && s.Trouble == watchdog.TroubleVersion:
+	case !s.Reachable && s.Trouble == state.TroubleVersion:
 		f.Fail("server", s.Err, s.Trouble.WayOut())
 	case !s.Reachable:
 		why := lastWords(s.Err)
-		if facts.State.Is(watchdog.OfMachine) {
+		if facts.State.Is(state.OfMachine) {
 			why = facts.Health.Detail
 		}
 		f.Fail("server", fmt.Sprintf("mysqld does not answer at %s: %s", facts.Socket, why), cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut()))
@@ -117,7 +118,7 @@ func (f *Findings) server(facts Facts) {
 			f.Warn("copied-from", "no other node can be healed from this one: "+lack, curesLack(lack))
 		}
 	}
-	if against := facts.State.Against(watchdog.Give); len(against) > 0 && against[0].Is(watchdog.OfData) {
+	if against := facts.State.Against(state.Give); len(against) > 0 && against[0].Is(state.OfData) {
 		f.Warn("copied-from", "no other node is healed from this one: "+facts.State.Says(against[0]), cmp.Or(facts.Health.WayOut, "`resilver status` says more"))
 	} else if len(facts.Lacks) == 0 {
 		f.Pass("copied-from", "other nodes can be healed from this one")
@@ -203,7 +204,7 @@ func (f *Findings) replica(facts Facts) {
 	f.writable(facts)
 	switch {
 	case facts.Unproven == "" || !facts.Server.Reachable:
-	case facts.Waits && facts.State.Is(watchdog.NeedsCopy):
+	case facts.Waits && facts.State.Is(state.NeedsCopy):
 		f.Fail("series", facts.Unproven+": no copy heals this node by itself", "`resilver rebuild --follow`, after which later faults heal by themselves")
 	default:
 		f.Warn("series", facts.Unproven+": no copy was ever rehearsed here", watchdog.ProvesHow)
@@ -229,7 +230,7 @@ func (f *Findings) replica(facts Facts) {
 
 // writable is whether clients can write to a replica now, or after its next start.
 func (f *Findings) writable(facts Facts) {
-	if facts.Role.Role != watchdog.RoleReplica || !facts.Server.Reachable {
+	if facts.Role.Role != state.RoleReplica || !facts.Server.Reachable {
 		return
 	}
 	mariadb := facts.Server.Flavor == "mariadb"

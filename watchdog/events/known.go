@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Known is what was told last, so that only changes are told. It is kept from one
@@ -26,18 +27,18 @@ type Known struct {
 // Restarts are those of this sidecar in the last while, so that one that dies again
 // and again does not fill the story.
 type Restarts struct {
-	Since watchdog.Stamp `json:"since"`
-	Times int            `json:"times"`
+	Since state.Stamp `json:"since"`
+	Times int         `json:"times"`
 }
 
 // Restarted returns the line of a start after a gap, in which this node saw nothing.
 func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []watchdog.Event {
 	r := &k.Restarts
 	if now.Sub(r.Since.Time) >= reminder {
-		*r = Restarts{Since: watchdog.StampOf(now)}
+		*r = Restarts{Since: state.StampOf(now)}
 	}
 	r.Times++
-	e := watchdog.Event{Time: watchdog.StampOf(now), Node: node, Kind: watchdog.EventSidecar,
+	e := watchdog.Event{Time: state.StampOf(now), Node: node, Kind: watchdog.EventSidecar,
 		Text: "its sidecar runs again, and saw nothing for up to " + took(gap.Round(time.Second))}
 	switch {
 	case r.Times > tooMany:
@@ -50,7 +51,7 @@ func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []watch
 
 // Seen is the cluster as this node sees it now.
 type Seen struct {
-	View  watchdog.View
+	View  state.View
 	Lease watchdog.LeaseState
 	Fresh time.Duration // how old a report may be
 }
@@ -98,7 +99,7 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 	if !tell {
 		return nil
 	}
-	e := watchdog.Event{Time: watchdog.StampOf(c.at), Kind: watchdog.EventPrimary}
+	e := watchdog.Event{Time: state.StampOf(c.at), Kind: watchdog.EventPrimary}
 	switch {
 	case c.now.is == unsteady:
 		e.Text = "the primary keeps changing: " + c.often()
@@ -114,12 +115,12 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 
 // primaryOf is the primary that this node or another is judged by, or why there is none.
 func primaryOf(s Seen) (who, why string) {
-	own := watchdog.RoleOf(s.View, s.View.Self, s.Fresh)
+	own := state.RoleOf(s.View, s.View.Self, s.Fresh)
 	if own.Primary != "" {
 		return own.Primary, ""
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.View.Nodes)) {
-		if p := watchdog.RoleOf(s.View, name, s.Fresh).Primary; p != "" {
+		if p := state.RoleOf(s.View, name, s.Fresh).Primary; p != "" {
 			return p, ""
 		}
 	}
@@ -141,7 +142,7 @@ func (k *Known) touch(s Seen, now time.Time) []watchdog.Event {
 	if !tell || c.was.Is == "" && cut == nil {
 		return nil
 	}
-	e := watchdog.Event{Time: watchdog.StampOf(c.at), Node: s.View.Self, Kind: watchdog.EventQuorum}
+	e := watchdog.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: watchdog.EventQuorum}
 	switch {
 	case c.now.is == unsteady:
 		e.Text = "its touch with the group keeps breaking: " + c.often()

@@ -9,16 +9,17 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 var begin0 = time.Date(2026, 12, 20, 2, 0, 0, 0, time.UTC)
 
 // cluster is db1, the primary, with db2 and db3, as db1 sees them.
 func cluster() Seen {
-	s := Seen{Fresh: 8 * time.Second, View: watchdog.View{Self: "db1", Nodes: map[string]watchdog.NodeView{}},
-		Lease: watchdog.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, Heard: watchdog.StampOf(begin0)}}
+	s := Seen{Fresh: 8 * time.Second, View: state.View{Self: "db1", Nodes: map[string]state.NodeView{}},
+		Lease: watchdog.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, Heard: state.StampOf(begin0)}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		n := watchdog.NodeView{Alive: true, Heard: true, Report: watchdog.Report{Node: name, Health: watchdog.HealthHealthy,
+		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Health: state.HealthHealthy,
 			ServerUUID: name, SQLAddress: name + ":3306", Reachable: true, Writable: name == "db1"}}
 		if name != "db1" {
 			n.Channels, n.SourceUUID = 1, "db1"
@@ -29,7 +30,7 @@ func cluster() Seen {
 }
 
 // change alters one node.
-func (s *Seen) change(name string, how func(*watchdog.NodeView)) {
+func (s *Seen) change(name string, how func(*state.NodeView)) {
 	n := s.View.Nodes[name]
 	how(&n)
 	s.View.Nodes[name] = n
@@ -72,26 +73,26 @@ func TestFirstLookIsALineANode(t *testing.T) {
 	}
 }
 
-func health(h watchdog.Health, reason watchdog.ID, detail string) func(*watchdog.NodeView) {
-	return func(n *watchdog.NodeView) { n.Health, n.Reason, n.Detail = h, reason, detail }
+func health(h state.Health, reason state.ID, detail string) func(*state.NodeView) {
+	return func(n *state.NodeView) { n.Health, n.Reason, n.Detail = h, reason, detail }
 }
 
 // TestCompare: what is told of a cluster that was seen well for a minute.
 func TestCompare(t *testing.T) {
-	const broken = watchdog.HealthBroken
-	db2 := func(how func(*watchdog.NodeView)) func(*night) {
+	const broken = state.HealthBroken
+	db2 := func(how func(*state.NodeView)) func(*night) {
 		return func(n *night) { n.change("db2", how) }
 	}
 	lease := func(how func(*watchdog.LeaseState)) func(*night) {
 		return func(n *night) { n.Lease.Applied++; how(&n.Lease) }
 	}
-	pause := watchdog.Pause{By: "ann", Reason: "racks", Node: "db3", Until: watchdog.StampOf(begin0.Add(3 * time.Minute))}
+	pause := watchdog.Pause{By: "ann", Reason: "racks", Node: "db3", Until: state.StampOf(begin0.Add(3 * time.Minute))}
 	for name, c := range map[string]struct {
 		then []func(*night) // a minute each
 		want []string
 	}{
 		"nothing":          {[]func(*night){func(*night) {}}, nil},
-		"another position": {[]func(*night){db2(func(n *watchdog.NodeView) { n.Executed, n.LagSeconds = "a:1-9", new(0.4) })}, nil},
+		"another position": {[]func(*night){db2(func(n *state.NodeView) { n.Executed, n.LagSeconds = "a:1-9", new(0.4) })}, nil},
 		"broken and well again": {[]func(*night){db2(health(broken, "row-missing", "not rebuilt: paused: by ann")), db2(health("healthy", "", ""))},
 			[]string{"1m0s db2 broken: row-missing: not rebuilt: paused: by ann", "2m0s db2 healthy again, after 1m"}},
 		"what went wrong is kept": {[]func(*night){func(n *night) {
@@ -109,27 +110,27 @@ func TestCompare(t *testing.T) {
 			[]string{"1m0s db2 broken: purged: waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z"}},
 		"another guard": {[]func(*night){db2(health(broken, "purged", "not rebuilt: donor")), db2(health(broken, "purged", "not rebuilt: paused"))},
 			[]string{"1m0s db2 broken: purged: not rebuilt: donor", "2m0s db2 still broken: purged: not rebuilt: paused"}},
-		"a rebuild is told by the history": {[]func(*night){db2(health(watchdog.HealthRebuilding, "row-missing", "")), db2(health(watchdog.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
-		"behind": {[]func(*night){db2(func(n *watchdog.NodeView) {
-			n.Health, n.Reason, n.LagSeconds = watchdog.HealthLagging, watchdog.ReasonLag, new(75.0)
+		"a rebuild is told by the history": {[]func(*night){db2(health(state.HealthRebuilding, "row-missing", "")), db2(health(state.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
+		"behind": {[]func(*night){db2(func(n *state.NodeView) {
+			n.Health, n.Reason, n.LagSeconds = state.HealthLagging, state.Behind, new(75.0)
 		}),
-			db2(func(n *watchdog.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging, 1m15s behind the primary"}},
+			db2(func(n *state.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging, 1m15s behind the primary"}},
 		"a late report": {[]func(*night){func(n *night) {
-			n.change("db2", func(n *watchdog.NodeView) { n.Age = 12 * time.Second })
+			n.change("db2", func(n *state.NodeView) { n.Age = 12 * time.Second })
 			n.pass(10 * time.Second)
-			n.change("db2", func(n *watchdog.NodeView) { n.Age = 0 })
+			n.change("db2", func(n *state.NodeView) { n.Age = 0 })
 		}}, nil},
-		"a dead sidecar": {[]func(*night){db2(func(n *watchdog.NodeView) { n.Alive = false }), db2(func(n *watchdog.NodeView) { n.Alive = true })},
+		"a dead sidecar": {[]func(*night){db2(func(n *state.NodeView) { n.Alive = false }), db2(func(n *state.NodeView) { n.Alive = true })},
 			[]string{"1m0s db2 its sidecar is not heard: it was stopped, or the node is down or cut off", "2m0s db2 heard again after 1m: healthy"}},
 		"a failover": {[]func(*night){func(n *night) {
-			n.change("db1", func(n *watchdog.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db2" })
-			n.change("db2", func(n *watchdog.NodeView) { n.Writable, n.Channels, n.SourceUUID = true, 0, "" })
-			n.change("db3", func(n *watchdog.NodeView) { n.SourceUUID = "db2" })
+			n.change("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db2" })
+			n.change("db2", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = true, 0, "" })
+			n.change("db3", func(n *state.NodeView) { n.SourceUUID = "db2" })
 		}}, []string{"1m0s db2 is the primary now, in the place of db1"}},
-		"two are writable": {[]func(*night){db2(func(n *watchdog.NodeView) { n.Writable = true })},
+		"two are writable": {[]func(*night){db2(func(n *state.NodeView) { n.Writable = true })},
 			[]string{"1m0s  no primary is known, so nothing is rebuilt: several nodes are writable: db1, db2"}},
 		"breaker": {[]func(*night){lease(func(l *watchdog.LeaseState) {
-			l.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: watchdog.StampOf(begin0.Add(55 * time.Second))}
+			l.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0.Add(55 * time.Second))}
 		}),
 			lease(func(l *watchdog.LeaseState) { l.Breaker = watchdog.Breaker{} })},
 			[]string{"55s  breaker opened, and no node is rebuilt: db2 failed -> " + watchdog.CureOf("breaker"), "2m0s  breaker closed by `resilver ack`, after 1m05s"}},
@@ -142,7 +143,7 @@ func TestCompare(t *testing.T) {
 		"resumed": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s  paused by ann: racks -> `resilver resume`", "2m0s  resumed: the pause of ann is ended"}},
 		"accepted": {[]func(*night){lease(func(l *watchdog.LeaseState) {
-			l.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: watchdog.StampOf(begin0.Add(time.Minute))}
+			l.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
 		})}, []string{"1m0s db1 its data count, says ann: nodes that have others are rebuilt"}},
 		"no quorum": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Quorum, l.Pauses = false, []watchdog.Pause{pause} }), lease(func(l *watchdog.LeaseState) { l.Quorum, l.Pauses = true, nil })},
 			[]string{"1m0s db1 cut off since 2026-12-20T02:00:00.000Z: no leader of the group answers; nothing can be rebuilt; reached: db2, db3",
@@ -165,11 +166,11 @@ func TestCompare(t *testing.T) {
 // TestHealedIsToldByTheHistory: what is noted then names the rebuild, and is not shown.
 func TestHealedIsToldByTheHistory(t *testing.T) {
 	n := settled()
-	n.change("db2", health(watchdog.HealthBroken, "purged", ""))
+	n.change("db2", health(state.HealthBroken, "purged", ""))
 	n.pass(time.Minute)
 	n.lines()
-	n.Lease.History = []watchdog.Record{{ID: "r2", Node: "db2"}, {ID: "r1", Node: "db2", Outcome: watchdog.Healed, Ended: watchdog.StampOf(n.now)}}
-	n.change("db2", health(watchdog.HealthHealthy, "", ""))
+	n.Lease.History = []watchdog.Record{{ID: "r2", Node: "db2"}, {ID: "r1", Node: "db2", Outcome: watchdog.Healed, Ended: state.StampOf(n.now)}}
+	n.change("db2", health(state.HealthHealthy, "", ""))
 	n.pass(time.Minute)
 	if len(n.told) != 1 || n.told[0].ID != "r1" || len(Merge(n.told, nil, begin0)) != 0 {
 		t.Errorf("%+v", n.told)
@@ -181,14 +182,14 @@ func TestHealedIsToldByTheHistory(t *testing.T) {
 func TestRowsThatDiffer(t *testing.T) {
 	n := settled()
 	n.lines()
-	n.Lease.History = []watchdog.Record{{ID: "r1", Node: "db2", Trigger: watchdog.TriggerScan, Outcome: watchdog.Healed, Ended: watchdog.StampOf(n.now.Add(time.Second))}}
-	n.change("db2", health(watchdog.HealthHealthy, watchdog.ReasonRowsDiffer, "rows are not the primary's, in shop.items: 1 only here"))
+	n.Lease.History = []watchdog.Record{{ID: "r1", Node: "db2", Trigger: state.TriggerScan, Outcome: watchdog.Healed, Ended: state.StampOf(n.now.Add(time.Second))}}
+	n.change("db2", health(state.HealthHealthy, state.RowsDiffer, "rows are not the primary's, in shop.items: 1 only here"))
 	n.pass(time.Minute)
 	if n.told[0].ID != "" {
 		t.Errorf("it is taken for the end of repair %s", n.told[0].ID)
 	}
 	n.Lease.History = nil
-	n.change("db2", health(watchdog.HealthHealthy, "", ""))
+	n.change("db2", health(state.HealthHealthy, "", ""))
 	n.pass(time.Minute)
 	want := []string{"1m0s db2 healthy, but rows are not the primary's, in shop.items: 1 only here", "2m0s db2 its rows are the primary's again, after 1m"}
 	if got := n.lines(); !slices.Equal(got, want) {
@@ -202,7 +203,7 @@ func TestFlapping(t *testing.T) {
 		n := settled()
 		n.lines()
 		for n.now.Before(begin0.Add(3 * time.Hour)) {
-			n.change("db2", health(watchdog.HealthBroken, "connecting", ""))
+			n.change("db2", health(state.HealthBroken, "connecting", ""))
 			n.pass(every)
 			n.change("db2", health("healthy", "", ""))
 			n.pass(every)
@@ -224,7 +225,7 @@ func TestSeveralFaults(t *testing.T) {
 	n := settled()
 	for i := range 4 {
 		n.lines()
-		n.change("db2", health(watchdog.HealthBroken, "purged", ""))
+		n.change("db2", health(state.HealthBroken, "purged", ""))
 		n.pass(time.Minute)
 		if got, want := n.lines(), fmt.Sprintf("%dm0s db2 broken: purged", 2*i+1); len(got) != 1 || got[0] != want {
 			t.Errorf("%q, want %q", got, want)
@@ -235,19 +236,19 @@ func TestSeveralFaults(t *testing.T) {
 	if got := n.lines(); len(got) != 1 || !strings.Contains(got[0], "db2 keeps changing: 8 times in 7m, now healthy;") {
 		t.Errorf("%q", got)
 	}
-	n.change("db2", health(watchdog.HealthBroken, "purged", ""))
+	n.change("db2", health(state.HealthBroken, "purged", ""))
 	n.pass(time.Minute)
-	n.change("db2", health(watchdog.HealthBroken, "row-missing", "not rebuilt: paused"))
+	n.change("db2", health(state.HealthBroken, "row-missing", "not rebuilt: paused"))
 	n.pass(time.Minute)
-	n.change("db2", func(n *watchdog.NodeView) { n.Alive = false })
+	n.change("db2", func(n *state.NodeView) { n.Alive = false })
 	n.pass(time.Minute)
 	if got, want := n.lines(), []string{"10m0s db2 broken: row-missing: not rebuilt: paused", "11m0s db2 its sidecar is not heard: it was stopped, or the node is down or cut off"}; !slices.Equal(got, want) {
 		t.Errorf("of one that keeps changing: %q, want %q", got, want)
 	}
 	n = settled()
-	n.change("db2", health(watchdog.HealthBroken, "connecting", ""))
+	n.change("db2", health(state.HealthBroken, "connecting", ""))
 	for i := range tooMany {
-		n.change("db2", health(watchdog.HealthBroken, []watchdog.ID{"purged", "connecting"}[i%2], ""))
+		n.change("db2", health(state.HealthBroken, []state.ID{"purged", "connecting"}[i%2], ""))
 		n.pass(time.Minute)
 	}
 	if got := n.lines(); !strings.Contains(got[len(got)-1], ", now broken: connecting;") {
@@ -259,8 +260,8 @@ func TestSeveralFaults(t *testing.T) {
 // has changed in between is.
 func TestRestart(t *testing.T) {
 	n := settled()
-	n.Lease.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: watchdog.StampOf(begin0)}
-	n.change("db2", health(watchdog.HealthBroken, "purged", "not rebuilt: breaker"))
+	n.Lease.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0)}
+	n.change("db2", health(state.HealthBroken, "purged", "not rebuilt: breaker"))
 	n.pass(time.Minute)
 	n.lines()
 	b, err := json.Marshal(&n.Known)
@@ -272,19 +273,19 @@ func TestRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range next.View.Nodes {
-		next.change(name, func(n *watchdog.NodeView) { n.Heard = false })
+		next.change(name, func(n *state.NodeView) { n.Heard = false })
 	}
 	next.Lease.Breaker, next.Lease.Applied = watchdog.Breaker{}, 3
 	next.pass(5 * time.Second)
 	next.Seen = n.Seen
 	for name := range next.View.Nodes {
-		next.change(name, func(n *watchdog.NodeView) { n.Heard = true })
+		next.change(name, func(n *state.NodeView) { n.Heard = true })
 	}
 	next.pass(time.Minute)
 	if got := next.lines(); got != nil {
 		t.Errorf("told again: %q", got)
 	}
-	next.change("db3", health(watchdog.HealthUnreachable, "server-down", ""))
+	next.change("db3", health(state.HealthUnreachable, "server-down", ""))
 	next.pass(time.Minute)
 	if got := next.lines(); len(got) != 1 || !strings.HasSuffix(got[0], "db3 unreachable: server-down") {
 		t.Errorf("%q", got)

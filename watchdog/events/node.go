@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Words that a node's state may be, beside those of its health.
 const (
-	healthy = string(watchdog.HealthHealthy)
+	healthy = string(state.HealthHealthy)
 	silent  = "silent"
 )
 
@@ -25,7 +26,7 @@ func (t *Track) node(name string, s Seen, now time.Time) (e watchdog.Event, tell
 		if passing(&n) {
 			return e, false
 		}
-		if f, hold = factOf(&n), holds; f.is == healthy && watchdog.ID(f.reason).Is(watchdog.Differs) {
+		if f, hold = factOf(&n), holds; f.is == healthy && state.ID(f.reason).Is(state.Differs) {
 			hold = holdsRows
 		}
 	case name == s.View.Self:
@@ -35,7 +36,7 @@ func (t *Track) node(name string, s Seen, now time.Time) (e watchdog.Event, tell
 	if !tell {
 		return e, false
 	}
-	return watchdog.Event{Time: watchdog.StampOf(c.at), Node: name, Kind: watchdog.EventHealth, Text: c.text(), Cure: c.now.cure, ID: c.healedBy(name, s.Lease.History)}, true
+	return watchdog.Event{Time: state.StampOf(c.at), Node: name, Kind: watchdog.EventHealth, Text: c.text(), Cure: c.now.cure, ID: c.healedBy(name, s.Lease.History)}, true
 }
 
 // healedBy is the rebuild after which a node is healthy again; empty for none.
@@ -54,15 +55,15 @@ func (c *change) healedBy(node string, history []watchdog.Record) string {
 
 // passing says that a node is on the way from one state to another, which the history
 // tells, or which ends by itself.
-func passing(n *watchdog.NodeView) bool {
-	return slices.Contains([]watchdog.Health{watchdog.HealthRebuilding, watchdog.HealthCatchingUp, ""}, n.Health) ||
-		slices.Contains([]watchdog.ID{watchdog.ReasonRecovering, watchdog.ReasonNotObserved}, n.Reason) ||
-		n.Health == watchdog.HealthUnknown && n.Reason == ""
+func passing(n *state.NodeView) bool {
+	return slices.Contains([]state.Health{state.HealthRebuilding, state.HealthCatchingUp, ""}, n.Health) ||
+		slices.Contains([]state.ID{state.Recovering, state.NotObserved}, n.Reason) ||
+		n.Health == state.HealthUnknown && n.Reason == ""
 }
 
-func factOf(n *watchdog.NodeView) fact {
+func factOf(n *state.NodeView) fact {
 	f := fact{is: string(n.Health), reason: string(n.Reason), detail: n.Detail, cure: n.Cure}
-	if n.Health == watchdog.HealthLagging && n.LagSeconds != nil && n.Detail == "" { // of an older release
+	if n.Health == state.HealthLagging && n.LagSeconds != nil && n.Detail == "" { // of an older release
 		f.detail = took(time.Duration(*n.LagSeconds*float64(time.Second))) + " behind the primary"
 	}
 	return f
@@ -83,7 +84,7 @@ func (c *change) text() string {
 		return "heard again after " + since + ": " + words
 	case c.was.Is == unsteady:
 		return words + ", and steady for " + took(calm)
-	case words == healthy && c.was.Is == healthy && watchdog.ID(c.was.Reason).Is(watchdog.Differs):
+	case words == healthy && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
 		return "its rows are the primary's again, after " + since
 	case words == healthy:
 		return "healthy again, after " + since
@@ -109,11 +110,11 @@ func (c *change) words() string {
 	switch {
 	case detail == "" && f.reason == "":
 		return f.is
-	case f.is == healthy && (f.reason == "" || watchdog.ID(f.reason).Is(watchdog.Differs) && detail != ""): // which says the same in plain words
+	case f.is == healthy && (f.reason == "" || state.ID(f.reason).Is(state.Differs) && detail != ""): // which says the same in plain words
 		return "healthy, but " + detail
 	case f.is == healthy:
 		return strings.TrimSuffix("healthy, but "+f.reason+": "+detail, ": ")
-	case f.reason == string(watchdog.ReasonLag):
+	case f.reason == string(state.Behind):
 		return f.is + ", " + detail
 	}
 	return strings.TrimSuffix(f.is+": "+f.reason+": "+detail, ": ")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Merge puts what was noted and what the history of rebuilds tells in order, the
@@ -34,17 +35,17 @@ func what(r watchdog.Record) string {
 	if r.Drill() || r.Rollback() {
 		return r.Trigger
 	}
-	if r.Trigger == watchdog.TriggerScan {
+	if r.Trigger == state.TriggerScan {
 		return "repair of rows"
 	}
 	return "rebuild"
 }
 
 func begin(r watchdog.Record) watchdog.Event {
-	if cure := cures[watchdog.Rung(r.Method)]; cure != "" {
+	if cure := cures[state.Rung(r.Method)]; cure != "" {
 		return event(r, r.Started, cure+", for "+string(r.Cause.Reason))
 	}
-	if r.Trigger == watchdog.TriggerScan {
+	if r.Trigger == state.TriggerScan {
 		return event(r, r.Started, fmt.Sprintf("rows are not the primary's: they are repaired, as they are at %s (token %d)", r.Donor, r.Token))
 	}
 	text, by := what(r)+" begins", r.Trigger
@@ -54,7 +55,7 @@ func begin(r watchdog.Record) watchdog.Event {
 	if r.Donor != "" {
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)
 	}
-	if r.Trigger != watchdog.TriggerAuto {
+	if r.Trigger != state.TriggerAuto {
 		by = "by " + cmp.Or(r.By, "an operator")
 	}
 	return event(r, r.Started, text+" ("+by+")")
@@ -62,7 +63,7 @@ func begin(r watchdog.Record) watchdog.Event {
 
 // end has no text where a cure has helped: the node is healthy again then.
 func end(r watchdog.Record) watchdog.Event {
-	if cure := cures[watchdog.Rung(r.Method)]; cure != "" {
+	if cure := cures[state.Rung(r.Method)]; cure != "" {
 		if r.Outcome == watchdog.Healed {
 			return watchdog.Event{}
 		}
@@ -75,7 +76,7 @@ func end(r watchdog.Record) watchdog.Event {
 	}
 	var text string
 	switch {
-	case r.Result() == watchdog.Healed && r.Trigger == watchdog.TriggerScan:
+	case r.Result() == watchdog.Healed && r.Trigger == state.TriggerScan:
 		text = "rows repaired in " + in
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
@@ -103,12 +104,12 @@ func end(r watchdog.Record) watchdog.Event {
 }
 
 // cures are what is done without a copy.
-var cures = map[watchdog.Rung]string{
-	watchdog.RungRestart: "replication is started again",
-	watchdog.RungRefetch: "the relay logs are fetched anew",
-	watchdog.RungFollow:  "it is to follow the primary",
+var cures = map[state.Rung]string{
+	state.RungRestart: "replication is started again",
+	state.RungRefetch: "the relay logs are fetched anew",
+	state.RungFollow:  "it is to follow the primary",
 }
 
-func event(r watchdog.Record, at watchdog.Stamp, text string) watchdog.Event {
+func event(r watchdog.Record, at state.Stamp, text string) watchdog.Event {
 	return watchdog.Event{Time: at, Node: r.Node, Kind: watchdog.EventRebuild, Text: text, ID: r.ID}
 }

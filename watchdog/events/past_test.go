@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
-func at(seconds int) watchdog.Stamp {
-	return watchdog.StampOf(begin0.Add(time.Duration(seconds) * time.Second))
+func at(seconds int) state.Stamp {
+	return state.StampOf(begin0.Add(time.Duration(seconds) * time.Second))
 }
 
 // TestMerge: what was noted and the history are one story, in order.
@@ -24,32 +25,32 @@ func TestMerge(t *testing.T) {
 		{Time: at(700), Kind: watchdog.EventBreaker, Text: "breaker opened: db3 failed"},
 	}
 	rebuild := func(how func(*watchdog.Record)) watchdog.Record {
-		r := watchdog.Record{ID: "r1", Node: "db2", Trigger: watchdog.TriggerAuto, By: "resilver", Cause: watchdog.Cause{Reason: "row-missing"},
+		r := watchdog.Record{ID: "r1", Node: "db2", Trigger: state.TriggerAuto, By: "resilver", Cause: state.Cause{Reason: "row-missing"},
 			Donor: "db3", Method: "clone", Token: 52, Started: at(62), Ended: at(86), Outcome: watchdog.Healed, OutageSeconds: new(1.8)}
 		how(&r)
 		return r
 	}
 	history := []watchdog.Record{ // the newest first
-		rebuild(func(r *watchdog.Record) { r.Started, r.Ended, r.Outcome = at(900), watchdog.Stamp{}, "" }),
+		rebuild(func(r *watchdog.Record) { r.Started, r.Ended, r.Outcome = at(900), state.Stamp{}, "" }),
 		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Trigger, r.Method, r.Donor, r.OutageSeconds = at(870), at(871), watchdog.TriggerScan, watchdog.MethodRepair, "db1", nil
+			r.Started, r.Ended, r.Trigger, r.Method, r.Donor, r.OutageSeconds = at(870), at(871), state.TriggerScan, watchdog.MethodRepair, "db1", nil
 			r.Repaired = &watchdog.Repaired{Tables: []string{"shop.orders"}, From: "db1", Removed: 1, Added: 2}
 		}),
 		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Node, r.Method, r.Donor, r.Outcome, r.Error = at(850), at(853), "db3", string(watchdog.RungRefetch), "", watchdog.Failed, "no room"
+			r.Started, r.Ended, r.Node, r.Method, r.Donor, r.Outcome, r.Error = at(850), at(853), "db3", string(state.RungRefetch), "", watchdog.Failed, "no room"
 		}),
 		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Node, r.Method, r.Donor = at(800), at(803), "db3", string(watchdog.RungRestart), ""
+			r.Started, r.Ended, r.Node, r.Method, r.Donor = at(800), at(803), "db3", string(state.RungRestart), ""
 		}),
 		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(600), at(700), watchdog.Failed, nil, watchdog.TriggerManual, "ann"
+			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(600), at(700), watchdog.Failed, nil, state.TriggerManual, "ann"
 			r.Error = errors.New("the disk is full").Error()
 		}),
 		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(300), at(314), watchdog.Passed, nil, watchdog.TriggerDrill, "policy.drill"
+			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(300), at(314), watchdog.Passed, nil, state.TriggerDrill, "policy.drill"
 		}),
 		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Outcome, r.Trigger, r.By, r.Donor = at(200), at(207), watchdog.RolledBack, watchdog.TriggerRollback, "ann", ""
+			r.Started, r.Ended, r.Outcome, r.Trigger, r.By, r.Donor = at(200), at(207), watchdog.RolledBack, state.TriggerRollback, "ann", ""
 		}),
 		rebuild(func(*watchdog.Record) {}),
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // raft tells what operators and the lease machine have decided. A copy of the machine
@@ -31,7 +32,7 @@ func (k *Known) breaker(b watchdog.Breaker, now time.Time) []watchdog.Event {
 	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
 		e.Time, e.Text, e.Cure = b.Since, "breaker opened, and no node is rebuilt: "+short(b.Reason), watchdog.CureOf("breaker")
 	case was.Open && !b.Open:
-		e.Time, e.Text = watchdog.StampOf(now), "breaker closed by `resilver ack`, after "+took(now.Sub(was.Since.Time))
+		e.Time, e.Text = state.StampOf(now), "breaker closed by `resilver ack`, after "+took(now.Sub(was.Since.Time))
 	default:
 		return nil
 	}
@@ -43,7 +44,7 @@ func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event
 		if slices.ContainsFunc(k.Pauses, func(was watchdog.Pause) bool { return samePause(was, p) }) {
 			continue
 		}
-		out = append(out, watchdog.Event{Time: watchdog.StampOf(now), Node: p.Node, Kind: watchdog.EventPause,
+		out = append(out, watchdog.Event{Time: state.StampOf(now), Node: p.Node, Kind: watchdog.EventPause,
 			Text: "paused by " + p.By + ": " + p.Reason, Cure: p.Cure()})
 	}
 	for _, was := range k.Pauses {
@@ -51,7 +52,7 @@ func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event
 		if slices.ContainsFunc(ps, func(p watchdog.Pause) bool { return was.Same(p) || !over && p.Node == was.Node }) {
 			continue
 		}
-		e := watchdog.Event{Time: watchdog.StampOf(now), Node: was.Node, Kind: watchdog.EventPause, Text: "resumed: the pause of " + was.By + " is ended"}
+		e := watchdog.Event{Time: state.StampOf(now), Node: was.Node, Kind: watchdog.EventPause, Text: "resumed: the pause of " + was.By + " is ended"}
 		if over {
 			e.Time, e.Text = was.Until, "the pause of "+was.By+" is over"
 		}

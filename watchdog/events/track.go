@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // How long something has to last before it is told.
@@ -37,10 +37,10 @@ func (f *fact) state() string { return strings.TrimSuffix(f.is+": "+f.reason, ":
 
 // Track is what was last told of one thing, and what it has been since.
 type Track struct {
-	Is     string         `json:"is"`
-	Reason string         `json:"reason,omitempty"`
-	Detail string         `json:"detail,omitempty"` // its outline
-	Since  watchdog.Stamp `json:"since"`
+	Is     string      `json:"is"`
+	Reason string      `json:"reason,omitempty"`
+	Detail string      `json:"detail,omitempty"` // its outline
+	Since  state.Stamp `json:"since"`
 
 	seen     fact   // at the last look
 	outline  string // of its detail
@@ -127,7 +127,7 @@ func (t *Track) take(now time.Time, f fact) {
 }
 
 func (t *Track) tell(at time.Time, is, reason, outline string) {
-	t.Is, t.Reason, t.Detail, t.Since = is, reason, outline, watchdog.StampOf(at)
+	t.Is, t.Reason, t.Detail, t.Since = is, reason, outline, state.StampOf(at)
 }
 
 // ticking are numbers, with what belongs to them: units, and the rest of a time.

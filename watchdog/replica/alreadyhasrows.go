@@ -35,7 +35,7 @@ func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 
 // fit says that rows which are changed are here, and that those with something unique of a new
 // one are that very row, or the one that is changed to it. One that is to be removed may be gone.
-func (st *state) fit(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
+func (st *rowState) fit(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
 	var parts []string
 	for _, c := range changes {
 		if c.After == nil {
@@ -76,7 +76,7 @@ func (st *state) fit(ctx context.Context, ss *session, changes []rowlog.Change) 
 }
 
 // whole is a condition for all values of a row.
-func (st *state) whole(image *rowlog.Image) (string, error) {
+func (st *rowState) whole(image *rowlog.Image) (string, error) {
 	var all []string
 	for at, c := range st.all {
 		text, there, err := image.Text(at, c.unsigned)

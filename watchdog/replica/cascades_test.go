@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestCascadesAhead: where the log has what foreign keys have changed, the replica gets all
@@ -18,7 +18,7 @@ func TestCascadesAhead(t *testing.T) {
 	p.healthy(t)
 	p.behind(t, "DELETE FROM cmp.u")
 	p.source.must(t, "UPDATE cmp.u SET v = 4 WHERE id = 1", "DELETE FROM cmp.t WHERE id = 2", "UPDATE cmp.t SET id = 33 WHERE id = 3", "UPDATE cmp.u SET v = 5")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	first, err := replica.RestoreRows(t.Context(), 32<<10, func(RestoredRows, string) error { return nil })
 	if err := errors.Join(err, replica.StartApplier(t.Context())); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // rootNode is a server of this test that is spoken to as root.
@@ -186,7 +186,7 @@ func attachCopy(t *testing.T, n *node) *Server {
 	lab.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
 	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs := s.Observe(ctx)
-	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassHealthy {
+	if d := state.Shown(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	want, err := lab.source.own.Executed(ctx)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestCloseToClients(t *testing.T) {
@@ -30,7 +30,7 @@ func (p *pair) closeAndUndo(t *testing.T, look func()) {
 		t.Error(err)
 	}
 	p.source.must(t, "REPLACE INTO t.a VALUES (2000,'while closed')")
-	if obs := s.Observe(ctx); !obs.Reachable || !obs.ReadOnly || obs.Sources[0].Receiver.Running != watchdog.ThreadStopped {
+	if obs := s.Observe(ctx); !obs.Reachable || !obs.ReadOnly || obs.Sources[0].Receiver.Running != state.ThreadStopped {
 		t.Errorf("closed, but: %+v", obs)
 	}
 	look()

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 )
 
 // dialect is all in which MySQL and MariaDB differ: statements, what their
@@ -18,7 +18,7 @@ type dialect interface {
 	// observers read all that an observation holds beside the version, one after
 	// the other; observeSources is one of them.
 	observers() []observer
-	observeSources(ctx context.Context, ss *session, obs *watchdog.Observation) error
+	observeSources(ctx context.Context, ss *session, obs *state.Observation) error
 
 	executed(ctx context.Context, ss *session) (string, error)
 	// reached is a position that has all that a session sees.
@@ -30,7 +30,7 @@ type dialect interface {
 	gone(ctx context.Context, ss *session, was, now string) (string, error)
 	// beyond is the errant rule: what of set, held by the server of that id,
 	// the primary does not have.
-	beyond(ctx context.Context, ss *session, set string, id uint32, primary watchdog.Observation) (string, error)
+	beyond(ctx context.Context, ss *session, set string, id uint32, primary state.Observation) (string, error)
 	// past is the part of history that ends at position.
 	past(ctx context.Context, ss *session, position, history string) (string, error)
 	// lost is what no binary log of the server holds any more, loggedBefore what
@@ -93,7 +93,7 @@ type dialect interface {
 }
 
 // observer reads a part of an observation.
-type observer func(ctx context.Context, ss *session, obs *watchdog.Observation) error
+type observer func(ctx context.Context, ss *session, obs *state.Observation) error
 
 // words are the statements, and parts of them, that differ in their words only.
 type words struct {

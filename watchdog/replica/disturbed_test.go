@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestRepairDisturbed(t *testing.T) { repairDisturbed(t, &lab.pair) }
@@ -87,7 +88,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
 		t.Errorf("it is past the position, and runs: %v", err)
 	}
-	if obs := p.replica.own.Observe(t.Context()); obs.Source().Applier.Running != watchdog.ThreadStopped {
+	if obs := p.replica.own.Observe(t.Context()); obs.Source().Applier.Running != state.ThreadStopped {
 		t.Error("it would stop later on, by itself")
 	}
 	if err := replica.StartReplica(t.Context()); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Errors to branch on.
@@ -104,22 +104,22 @@ func errno(err error) uint16 {
 }
 
 // troubleOf puts a failed observation into one of the watchdog's words.
-func troubleOf(err error) watchdog.Trouble {
+func troubleOf(err error) state.Trouble {
 	switch {
 	case err == nil:
-		return watchdog.TroubleNone
+		return state.TroubleNone
 	case errors.Is(err, ErrDown):
-		return watchdog.TroubleDown
+		return state.TroubleDown
 	case errors.Is(err, ErrHung):
-		return watchdog.TroubleHung
+		return state.TroubleHung
 	case errors.Is(err, ErrDenied):
-		return watchdog.TroubleDenied
+		return state.TroubleDenied
 	case errors.Is(err, ErrFull):
-		return watchdog.TroubleFull
+		return state.TroubleFull
 	case errors.Is(err, ErrVersion):
-		return watchdog.TroubleVersion
+		return state.TroubleVersion
 	}
-	return watchdog.TroubleOther
+	return state.TroubleOther
 }
 
 // scrub takes all passwords of the Server's own account out of an error.

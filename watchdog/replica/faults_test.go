@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // fault is one thing that breaks a replica, injected for real.
@@ -19,8 +19,8 @@ type fault struct {
 	name    string
 	replica []string // run on the replica alone, before
 	source  []string // what then happens on the source
-	class   watchdog.Class
-	reason  watchdog.ID
+	class   state.Class
+	reason  state.ID
 	errno   int
 	heal    []string // run on the replica alone, after
 }
@@ -29,48 +29,48 @@ type fault struct {
 // as the one before left them.
 var applierFaults = []fault{
 	{"row-missing by DELETE", []string{"DELETE FROM t.f WHERE id=1"}, []string{"DELETE FROM t.f WHERE id=1"},
-		watchdog.ClassDivergent, watchdog.ReasonRowMissing, 1032, []string{"INSERT INTO t.f VALUES (1,'x')"}},
+		state.ClassDivergent, state.RowMissing, 1032, []string{"INSERT INTO t.f VALUES (1,'x')"}},
 	{"row-missing by UPDATE", []string{"DELETE FROM t.f WHERE id=2"}, []string{"UPDATE t.f SET v='z' WHERE id=2"},
-		watchdog.ClassDivergent, watchdog.ReasonRowMissing, 1032, []string{"INSERT INTO t.f VALUES (2,'x')"}},
+		state.ClassDivergent, state.RowMissing, 1032, []string{"INSERT INTO t.f VALUES (2,'x')"}},
 	{"row-missing under a foreign key", []string{"SET foreign_key_checks=0", "DELETE FROM t.p WHERE id=1", "SET foreign_key_checks=1"},
-		[]string{"INSERT INTO t.c VALUES (1,1)"}, watchdog.ClassDivergent, watchdog.ReasonRowMissing, 1452, []string{"INSERT INTO t.p VALUES (1)"}},
+		[]string{"INSERT INTO t.c VALUES (1,1)"}, state.ClassDivergent, state.RowMissing, 1452, []string{"INSERT INTO t.p VALUES (1)"}},
 	{"duplicate-key", []string{"INSERT INTO t.f VALUES (100,'local')"}, []string{"INSERT INTO t.f VALUES (100,'x')"},
-		watchdog.ClassDivergent, watchdog.ReasonDuplicateKey, 1062, []string{"DELETE FROM t.f WHERE id=100"}},
+		state.ClassDivergent, state.DuplicateKey, 1062, []string{"DELETE FROM t.f WHERE id=100"}},
 	{"table-missing by row", []string{"RENAME TABLE t.f TO t.gone"}, []string{"INSERT INTO t.f VALUES (101,'x')"},
-		watchdog.ClassDivergent, watchdog.ReasonTableMissing, 1146, []string{"RENAME TABLE t.gone TO t.f"}},
+		state.ClassDivergent, state.TableMissing, 1146, []string{"RENAME TABLE t.gone TO t.f"}},
 	{"table-missing by ALTER", []string{"RENAME TABLE t.f TO t.gone"}, []string{"ALTER TABLE t.f ADD COLUMN w INT"},
-		watchdog.ClassDivergent, watchdog.ReasonTableMissing, 1146, []string{"RENAME TABLE t.gone TO t.f"}},
+		state.ClassDivergent, state.TableMissing, 1146, []string{"RENAME TABLE t.gone TO t.f"}},
 	{"table-missing by DROP", []string{"DROP TABLE t.d1"}, []string{"DROP TABLE t.d1"},
-		watchdog.ClassDivergent, watchdog.ReasonTableMissing, 1051, []string{"CREATE TABLE t.d1 (id INT PRIMARY KEY)"}},
+		state.ClassDivergent, state.TableMissing, 1051, []string{"CREATE TABLE t.d1 (id INT PRIMARY KEY)"}},
 	{"database-missing", []string{"DROP DATABASE u"}, []string{"CREATE TABLE u.x (id INT PRIMARY KEY)"},
-		watchdog.ClassDivergent, watchdog.ReasonDatabaseMissing, 1049, []string{"CREATE DATABASE u"}},
+		state.ClassDivergent, state.DatabaseMissing, 1049, []string{"CREATE DATABASE u"}},
 	{"database-missing by DROP", []string{"DROP DATABASE u"}, []string{"DROP DATABASE u"},
-		watchdog.ClassDivergent, watchdog.ReasonDatabaseMissing, 1008, []string{"CREATE DATABASE u"}},
+		state.ClassDivergent, state.DatabaseMissing, 1008, []string{"CREATE DATABASE u"}},
 	{"object-exists: database", []string{"CREATE DATABASE n"}, []string{"CREATE DATABASE n"},
-		watchdog.ClassDivergent, watchdog.ReasonObjectExists, 1007, []string{"DROP DATABASE n"}},
+		state.ClassDivergent, state.ObjectExists, 1007, []string{"DROP DATABASE n"}},
 	{"object-exists: table", []string{"CREATE TABLE t.q (id INT)"}, []string{"CREATE TABLE t.q (id INT)"},
-		watchdog.ClassDivergent, watchdog.ReasonObjectExists, 1050, []string{"DROP TABLE t.q"}},
+		state.ClassDivergent, state.ObjectExists, 1050, []string{"DROP TABLE t.q"}},
 	{"object-exists: column", []string{"ALTER TABLE t.g ADD COLUMN w INT"}, []string{"ALTER TABLE t.g ADD COLUMN w INT"},
-		watchdog.ClassDivergent, watchdog.ReasonObjectExists, 1060, []string{"ALTER TABLE t.g DROP COLUMN w"}},
+		state.ClassDivergent, state.ObjectExists, 1060, []string{"ALTER TABLE t.g DROP COLUMN w"}},
 	{"object-exists: index", []string{"CREATE INDEX i ON t.g (v)"}, []string{"CREATE INDEX i ON t.g (v)"},
-		watchdog.ClassDivergent, watchdog.ReasonObjectExists, 1061, []string{"DROP INDEX i ON t.g"}},
+		state.ClassDivergent, state.ObjectExists, 1061, []string{"DROP INDEX i ON t.g"}},
 	{"schema-mismatch: column of DDL", []string{"ALTER TABLE t.g RENAME COLUMN w TO y"}, []string{"ALTER TABLE t.g RENAME COLUMN w TO ww"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 1054, []string{"ALTER TABLE t.g RENAME COLUMN y TO w"}},
+		state.ClassDivergent, state.SchemaMismatch, 1054, []string{"ALTER TABLE t.g RENAME COLUMN y TO w"}},
 	{"schema-mismatch: dropped column", []string{"ALTER TABLE t.g DROP COLUMN ww"}, []string{"ALTER TABLE t.g DROP COLUMN ww"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 1091, []string{"ALTER TABLE t.g ADD COLUMN ww INT"}},
+		state.ClassDivergent, state.SchemaMismatch, 1091, []string{"ALTER TABLE t.g ADD COLUMN ww INT"}},
 	{"account-mismatch: exists", []string{"CREATE USER u1"}, []string{"CREATE USER u1"},
-		watchdog.ClassDivergent, watchdog.ReasonAccountMismatch, 1396, []string{"DROP USER u1"}},
+		state.ClassDivergent, state.AccountMismatch, 1396, []string{"DROP USER u1"}},
 }
 
 // mysqlFaults are those that MySQL words in its own way.
 var mysqlFaults = []fault{
 	{"schema-mismatch: foreign key", []string{"SET foreign_key_checks=0", "DROP TABLE t.p2", "SET foreign_key_checks=1"},
 		[]string{"ALTER TABLE t.g ADD CONSTRAINT FOREIGN KEY (id) REFERENCES t.p2 (id)"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 1824, []string{"CREATE TABLE t.p2 (id INT PRIMARY KEY)", "INSERT INTO t.p2 VALUES (1)"}},
+		state.ClassDivergent, state.SchemaMismatch, 1824, []string{"CREATE TABLE t.p2 (id INT PRIMARY KEY)", "INSERT INTO t.p2 VALUES (1)"}},
 	{"schema-mismatch: type", []string{"ALTER TABLE t.h MODIFY v INT"}, []string{"INSERT INTO t.h VALUES (5,'x')"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 13146, []string{"ALTER TABLE t.h MODIFY v VARCHAR(100)"}},
+		state.ClassDivergent, state.SchemaMismatch, 13146, []string{"ALTER TABLE t.h MODIFY v VARCHAR(100)"}},
 	{"account-mismatch: gone", []string{"DROP USER u1"}, []string{"GRANT SELECT ON t.* TO u1"},
-		watchdog.ClassDivergent, watchdog.ReasonAccountMismatch, 1410, []string{"CREATE USER u1"}},
+		state.ClassDivergent, state.AccountMismatch, 1410, []string{"CREATE USER u1"}},
 }
 
 func TestApplierFaults(t *testing.T) { lab.applierFaults(t, mysqlFaults) }
@@ -116,20 +116,20 @@ func (p *pair) applierFaults(t *testing.T, own []fault) {
 }
 
 // diagnosed waits for a diagnosis.
-func diagnosed(t *testing.T, class watchdog.Class, reason watchdog.ID) watchdog.Diagnosis {
+func diagnosed(t *testing.T, class state.Class, reason state.ID) state.Diagnosis {
 	t.Helper()
 	return lab.diagnosed(t, class, reason)
 }
 
-func (p *pair) diagnosed(t *testing.T, class watchdog.Class, reason watchdog.ID) watchdog.Diagnosis {
+func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state.Diagnosis {
 	t.Helper()
-	var s watchdog.State
-	var m watchdog.Memory
+	var s state.State
+	var m state.Memory
 	deadline := time.Now().Add(30 * time.Second)
 	for {
-		in := watchdog.Looks{Own: p.replica.own.Observe(t.Context()), Limits: watchdog.Limits{MaxLag: time.Minute}}
-		s, m = watchdog.Assess(m, in, time.Now())
-		d := watchdog.Diagnose(s, in)
+		in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
+		s, m = state.Assess(m, in, time.Now())
+		d := state.Diagnose(s, in)
 		if d.Class == class && d.Reason == reason {
 			return d
 		}
@@ -158,7 +158,7 @@ func (p *pair) lockWait(t *testing.T, retries string) {
 		t.Fatal(err)
 	}
 	p.source.must(t, "UPDATE t.a SET v=UUID() WHERE id=1")
-	if d := p.diagnosed(t, watchdog.ClassTransient, watchdog.ReasonLockWait); d.Evidence.Errno != 1205 {
+	if d := p.diagnosed(t, state.ClassTransient, state.LockWait); d.Evidence.Errno != 1205 {
 		t.Errorf("%+v", d)
 	}
 	if err := tx.Rollback(); err != nil {
@@ -172,20 +172,20 @@ func (p *pair) lockWait(t *testing.T, retries string) {
 }
 
 func TestStoppedThreads(t *testing.T) {
-	lab.stoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", watchdog.ReasonApplierKilled)
+	lab.stoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
 }
 
 // stoppedThreads stops the threads in every way; applier asks for the id of
 // that thread, killed is the reason once it was killed.
-func (p *pair) stoppedThreads(t *testing.T, applier string, killed watchdog.ID) {
+func (p *pair) stoppedThreads(t *testing.T, applier string, killed state.ID) {
 	p.healthy(t)
 	s, ctx := p.replica.own, t.Context()
 	p.replica.must(t, "STOP REPLICA IO_THREAD")
-	p.diagnosed(t, watchdog.ClassStopped, watchdog.ReasonReceiverStopped)
+	p.diagnosed(t, state.ClassStopped, state.ReceiverStopped)
 	p.replica.must(t, "STOP REPLICA")
-	p.diagnosed(t, watchdog.ClassStopped, watchdog.ReasonThreadsStopped)
+	p.diagnosed(t, state.ClassStopped, state.ThreadsStopped)
 	p.replica.must(t, "START REPLICA IO_THREAD")
-	p.diagnosed(t, watchdog.ClassStopped, watchdog.ReasonApplierStopped)
+	p.diagnosed(t, state.ClassStopped, state.ApplierStopped)
 	for range 2 {
 		if err := s.StartReplica(ctx); err != nil {
 			t.Fatal(err)
@@ -193,7 +193,7 @@ func (p *pair) stoppedThreads(t *testing.T, applier string, killed watchdog.ID) 
 	}
 	p.healthy(t)
 	p.replica.must(t, "KILL "+p.replica.value(t, applier))
-	p.diagnosed(t, watchdog.ClassStopped, killed)
+	p.diagnosed(t, state.ClassStopped, killed)
 	if err := s.StartReplica(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +208,7 @@ func TestPromotedStaysStopped(t *testing.T) {
 	err := lab.replica.own.RestartReplica(t.Context())
 	receiver := lab.replica.own.Observe(t.Context()).Sources[0].Receiver.Running
 	lab.replica.must(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
-	if !errors.Is(err, errPromoted) || receiver != watchdog.ThreadStopped {
+	if !errors.Is(err, errPromoted) || receiver != state.ThreadStopped {
 		t.Errorf("%v, receiver %s", err, receiver)
 	}
 	healthy(t)
@@ -219,9 +219,9 @@ func TestWrongPassword(t *testing.T) {
 		// After its retries MySQL gives up; the fault is the same.
 		until(t, "the receiver to give up", func() bool {
 			obs := lab.replica.own.Observe(t.Context())
-			return obs.Reachable && obs.Sources[0].Receiver.Running == watchdog.ThreadStopped
+			return obs.Reachable && obs.Sources[0].Receiver.Running == state.ThreadStopped
 		})
-		lab.diagnosed(t, watchdog.ClassCredential, watchdog.ReasonAccessDenied)
+		lab.diagnosed(t, state.ClassCredential, state.AccessDenied)
 	})
 }
 
@@ -232,17 +232,17 @@ func (p *pair) wrongPassword(t *testing.T, noRight int, then func()) {
 	again := func() { p.replica.must(t, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD") }
 	p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY 'other'")
 	again()
-	d := p.diagnosed(t, watchdog.ClassCredential, watchdog.ReasonAccessDenied)
+	d := p.diagnosed(t, state.ClassCredential, state.AccessDenied)
 	if d.Evidence.Errno != 1045 || strings.Contains(fmt.Sprint(d), replPassword) {
 		t.Errorf("%+v", d)
 	}
 	then()
 	p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword), "ALTER USER repl@'%' ACCOUNT LOCK")
 	again()
-	p.diagnosed(t, watchdog.ClassCredential, watchdog.ReasonAccountLocked)
+	p.diagnosed(t, state.ClassCredential, state.AccountLocked)
 	p.source.must(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'")
 	again()
-	if d := p.diagnosed(t, watchdog.ClassCredential, watchdog.ReasonAccessDenied); d.Evidence.Errno != noRight && d.Evidence.Errno != 1045 {
+	if d := p.diagnosed(t, state.ClassCredential, state.AccessDenied); d.Evidence.Errno != noRight && d.Evidence.Errno != 1045 {
 		t.Errorf("%+v", d)
 	}
 	p.source.must(t, "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
@@ -253,17 +253,17 @@ func (p *pair) wrongPassword(t *testing.T, noRight int, then func()) {
 func TestSourceDown(t *testing.T) {
 	healthy(t)
 	lab.source.end()
-	if d := diagnosed(t, watchdog.ClassTransient, watchdog.ReasonSourceUnreachable); d.Evidence.Thread != "receiver" {
+	if d := diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Evidence.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
-	if obs := lab.source.own.Observe(t.Context()); obs.Trouble != watchdog.TroubleDown {
+	if obs := lab.source.own.Observe(t.Context()); obs.Trouble != state.TroubleDown {
 		t.Errorf("the source itself: %q, %s", obs.Trouble, obs.Err)
 	}
 	until(t, "the receiver to give up", func() bool {
 		obs := lab.replica.own.Observe(t.Context())
-		return obs.Reachable && obs.Sources[0].Receiver.Running == watchdog.ThreadStopped
+		return obs.Reachable && obs.Sources[0].Receiver.Running == state.ThreadStopped
 	})
-	diagnosed(t, watchdog.ClassTransient, watchdog.ReasonSourceUnreachable)
+	diagnosed(t, state.ClassTransient, state.SourceUnreachable)
 	if err := lab.source.start(); err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func TestPurged(t *testing.T) {
 	}
 	lab.source.must(t, "PURGE BINARY LOGS TO '"+lab.source.value(t, "SELECT LOCAL->>'$.binary_log_file' FROM performance_schema.log_status")+"'")
 	lab.replica.must(t, "START REPLICA")
-	if d := diagnosed(t, watchdog.ClassPurged, watchdog.ReasonPurged); d.Evidence.Errno != 13114 || d.Evidence.Thread != "receiver" {
+	if d := diagnosed(t, state.ClassPurged, state.Purged); d.Evidence.Errno != 13114 || d.Evidence.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if purged := lab.source.own.Observe(t.Context()).Purged; !lab.contains(t, after, purged) {
@@ -309,7 +309,7 @@ func TestMoreGTIDsThanTheSource(t *testing.T) {
 	ahead := fmt.Sprintf("SET GTID_NEXT='%s:%d'", lab.source.value(t, "SELECT @@server_uuid"), time.Now().UnixNano())
 	lab.replica.must(t, "STOP REPLICA", "SET GLOBAL super_read_only=OFF", ahead, "BEGIN", "COMMIT",
 		"SET GTID_NEXT=AUTOMATIC", "SET GLOBAL super_read_only=ON", "START REPLICA")
-	if d := diagnosed(t, watchdog.ClassUnknown, watchdog.ReasonAhead); d.Evidence.Errno != 13114 {
+	if d := diagnosed(t, state.ClassUnknown, state.Ahead); d.Evidence.Errno != 13114 {
 		t.Errorf("%+v", d)
 	}
 	lab.source.must(t, ahead, "BEGIN", "COMMIT", "SET GTID_NEXT=AUTOMATIC")
@@ -336,7 +336,7 @@ func TestObserveOfAFrozenServer(t *testing.T) {
 			start := time.Now()
 			obs := s.Observe(ctx)
 			cancel()
-			if obs.Reachable || obs.Trouble != watchdog.TroubleHung {
+			if obs.Reachable || obs.Trouble != state.TroubleHung {
 				t.Errorf("trouble %q: %s", obs.Trouble, obs.Err)
 			}
 			if took := time.Since(start); took > time.Second {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestFill: a row that the log has in part comes from the primary, as it is there now; and
@@ -21,7 +22,7 @@ func partOfRow(t *testing.T, p *pair) {
 	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE id = 5", "UPDATE cmp.t SET b = 'now' WHERE id = 5", "UPDATE cmp.t SET a = 7 WHERE id = 9",
 		"DELETE FROM cmp.t WHERE id = 9", "SET SESSION binlog_row_image = FULL")
 	for _, gone := range []bool{false, true} {
-		p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 		kept := ""
 		keep := func(_ Mended, text string) error { kept += text; return nil }
 		done, err := replica.RestoreRows(t.Context(), 0, func(_ RestoredRows, text string) error { return keep(Mended{}, text) })
@@ -58,7 +59,7 @@ func TestMariaDBFillByWord(t *testing.T) {
 	p.healthy(t)
 	p.behind(t, "DELETE FROM cmp.t WHERE i <> '::1'")
 	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil })
 	if err != nil || len(done.Wanted) != 1 {
 		t.Fatalf("%+v, %v", done, err)

@@ -4,7 +4,7 @@ import (
 	"database/sql"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestFull: a server with no connection left is up, and said to be full: by a session
@@ -47,7 +47,7 @@ func (p *pair) full(t *testing.T) {
 	}
 	late := open(t, Options{Socket: n.socket, User: "root"})
 	obs := late.Observe(t.Context())
-	if obs.Trouble != watchdog.TroubleFull {
+	if obs.Trouble != state.TroubleFull {
 		t.Errorf("from without: %q, %s", obs.Trouble, obs.Err)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // GTID sets are opaque outside this package, and of the flavour of the server
@@ -76,7 +76,7 @@ func (ss *session) sets(what, a, b string) (string, string, error) {
 // MariaDB a primary that was itself set up from a copy has nothing of servers
 // that wrote only before that, other than the position it started from; see
 // gtids.beyond.
-func (s *Server) GTIDBeyond(ctx context.Context, set string, id uint32, primary watchdog.Observation) (string, error) {
+func (s *Server) GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error) {
 	const what = "compare with the primary's gtid set"
 	return s.count(ctx, what, set, primary.Executed, func(d dialect, ctx context.Context, ss *session, set, known string) (string, error) {
 		if err := d.wholeSet(primary.Replicated); err != nil {

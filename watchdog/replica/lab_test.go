@@ -22,8 +22,8 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/series/seriestest"
+	"resilver/watchdog/state"
 )
 
 // node is one real server of these tests.
@@ -387,26 +387,26 @@ func until(t *testing.T, what string, ok func() bool) {
 }
 
 // healthy waits until the replica has applied all that the source has.
-func healthy(t *testing.T) watchdog.Observation {
+func healthy(t *testing.T) state.Observation {
 	t.Helper()
 	return lab.healthy(t)
 }
 
-func (p *pair) healthy(t *testing.T) watchdog.Observation {
+func (p *pair) healthy(t *testing.T) state.Observation {
 	t.Helper()
 	if p.broken != "" {
 		t.Fatalf("%s left the replica broken", p.broken)
 	}
 	p.broken = t.Name()
-	var obs watchdog.Observation
+	var obs state.Observation
 	until(t, "the replica to catch up", func() bool {
 		want, err := p.source.own.Executed(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		obs = p.replica.own.Observe(t.Context())
-		return obs.Reachable && len(obs.Sources) == 1 && obs.Sources[0].Receiver.Running == watchdog.ThreadRunning &&
-			obs.Sources[0].Applier.Running == watchdog.ThreadRunning && p.contains(t, want, obs.Executed)
+		return obs.Reachable && len(obs.Sources) == 1 && obs.Sources[0].Receiver.Running == state.ThreadRunning &&
+			obs.Sources[0].Applier.Running == state.ThreadRunning && p.contains(t, want, obs.Executed)
 	})
 	p.broken = ""
 	return obs

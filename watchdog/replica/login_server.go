@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Login is an account at a source.
@@ -27,7 +27,7 @@ const (
 // is how a server tries what TryLogin cannot. It returns nil where the source lets it in,
 // whether or not that has the logs it asks for, and ErrRefused where not. Any other error
 // means that nothing was learnt.
-func ReceiverLogin(ctx context.Context, observe func(context.Context) watchdog.Observation) error {
+func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Observation) error {
 	ctx, cancel := context.WithTimeout(ctx, receiverLimit)
 	defer cancel()
 	pace := time.NewTicker(receiverPace)
@@ -43,8 +43,8 @@ func ReceiverLogin(ctx context.Context, observe func(context.Context) watchdog.O
 		if src == nil {
 			return errors.New("the receiver's login is not seen: " + obs.Err)
 		}
-		runs := src.Receiver.Running == watchdog.ThreadRunning
-		switch refusal := watchdog.Refused(obs); {
+		runs := src.Receiver.Running == state.ThreadRunning
+		switch refusal := state.Refused(obs); {
 		case runs && ran:
 			return nil
 		case runs:

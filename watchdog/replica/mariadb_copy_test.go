@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // mariaCopy is a copy of the stopped replica, with neither its binary logs nor
@@ -87,7 +87,7 @@ func mariaFollows(t *testing.T, p *pair, n *node, s *Server) {
 	p.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
 	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs, primary := s.Observe(t.Context()), p.source.own.Observe(t.Context())
-	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassHealthy {
+	if d := state.Shown(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	if rest, err := s.GTIDBeyond(t.Context(), obs.Executed, obs.ServerID, primary); err != nil || rest != "" || obs.Executed != primary.Executed {
@@ -119,7 +119,7 @@ func mariaFeeds(t *testing.T, n *node, at string) {
 		if src.Receiver.Errno != 0 {
 			t.Fatalf("%+v", src.Receiver)
 		}
-		return src.Receiver.Running == watchdog.ThreadRunning && below.value(t, "SELECT COUNT(*) FROM t.a") == "1"
+		return src.Receiver.Running == state.ThreadRunning && below.value(t, "SELECT COUNT(*) FROM t.a") == "1"
 	})
 	if obs := n.own.Observe(t.Context()); len(obs.Attached) != 1 || obs.Attached[0] != "server-id:5" {
 		t.Errorf("attached: %v", obs.Attached)

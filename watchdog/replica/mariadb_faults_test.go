@@ -6,24 +6,24 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // mariaFaults are those that MariaDB words in its own way.
 var mariaFaults = []fault{
 	{"duplicate-key by statement", []string{"INSERT INTO t.f (id, v) VALUES (102,'local')"},
 		[]string{"SET SESSION binlog_format=STATEMENT", "INSERT INTO t.f (id, v) VALUES (102,'Permission denied (13), disk is full')", "SET SESSION binlog_format=ROW"},
-		watchdog.ClassDivergent, watchdog.ReasonDuplicateKey, 1062, []string{"DELETE FROM t.f WHERE id=102"}},
+		state.ClassDivergent, state.DuplicateKey, 1062, []string{"DELETE FROM t.f WHERE id=102"}},
 	{"schema-mismatch: column count", []string{"ALTER TABLE t.h DROP COLUMN v"},
 		[]string{"SET SESSION binlog_format=STATEMENT", "INSERT INTO t.h VALUES (4,'x')", "SET SESSION binlog_format=ROW"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 1136, []string{"ALTER TABLE t.h ADD COLUMN v VARCHAR(100)"}},
+		state.ClassDivergent, state.SchemaMismatch, 1136, []string{"ALTER TABLE t.h ADD COLUMN v VARCHAR(100)"}},
 	{"schema-mismatch: foreign key", []string{"SET foreign_key_checks=0", "DROP TABLE t.p2", "SET foreign_key_checks=1"},
 		[]string{"ALTER TABLE t.g ADD CONSTRAINT FOREIGN KEY (id) REFERENCES t.p2 (id)"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 1005, []string{"CREATE TABLE t.p2 (id INT PRIMARY KEY)", "INSERT INTO t.p2 VALUES (1)"}},
+		state.ClassDivergent, state.SchemaMismatch, 1005, []string{"CREATE TABLE t.p2 (id INT PRIMARY KEY)", "INSERT INTO t.p2 VALUES (1)"}},
 	{"schema-mismatch: type", []string{"ALTER TABLE t.h DROP COLUMN v, ADD COLUMN v DATETIME"}, []string{"INSERT INTO t.h VALUES (5,'x')"},
-		watchdog.ClassDivergent, watchdog.ReasonSchemaMismatch, 1677, []string{"ALTER TABLE t.h DROP COLUMN v, ADD COLUMN v VARCHAR(100)"}},
+		state.ClassDivergent, state.SchemaMismatch, 1677, []string{"ALTER TABLE t.h DROP COLUMN v, ADD COLUMN v VARCHAR(100)"}},
 	{"account-mismatch: gone", []string{"DROP USER u1"}, []string{"GRANT SELECT ON t.* TO u1"},
-		watchdog.ClassDivergent, watchdog.ReasonAccountMismatch, 1133, []string{"CREATE USER u1"}},
+		state.ClassDivergent, state.AccountMismatch, 1133, []string{"CREATE USER u1"}},
 }
 
 func TestMariaDBApplierFaults(t *testing.T) {
@@ -44,7 +44,7 @@ func TestMariaDBLockWaitIsNotDivergence(t *testing.T) {
 
 // A killed applier looks like one that was stopped.
 func TestMariaDBStoppedThreads(t *testing.T) {
-	mariaPair(t).stoppedThreads(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_SQL'", watchdog.ReasonApplierStopped)
+	mariaPair(t).stoppedThreads(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_SQL'", state.ApplierStopped)
 }
 
 func TestMariaDBWrongPassword(t *testing.T) { mariaPair(t).wrongPassword(t, 1597, func() {}) }
@@ -53,13 +53,13 @@ func TestMariaDBSourceDown(t *testing.T) {
 	p := mariaPair(t)
 	p.healthy(t)
 	p.source.end()
-	if d := p.diagnosed(t, watchdog.ClassTransient, watchdog.ReasonSourceUnreachable); d.Evidence.Thread != "receiver" {
+	if d := p.diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Evidence.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
 		t.Errorf("%+v", src)
 	}
-	if obs := p.source.own.Observe(t.Context()); obs.Trouble != watchdog.TroubleDown {
+	if obs := p.source.own.Observe(t.Context()); obs.Trouble != state.TroubleDown {
 		t.Errorf("the source itself: %q, %s", obs.Trouble, obs.Err)
 	}
 	if err := p.source.start(); err != nil {
@@ -101,7 +101,7 @@ func TestMariaDBPurged(t *testing.T) {
 		t.Errorf("purged %q, wanted %q", obs.Purged, gone)
 	}
 	p.replica.must(t, "START SLAVE")
-	if d := p.diagnosed(t, watchdog.ClassPurged, watchdog.ReasonPurged); d.Evidence.Errno != 1236 || d.Evidence.Thread != "receiver" {
+	if d := p.diagnosed(t, state.ClassPurged, state.Purged); d.Evidence.Errno != 1236 || d.Evidence.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
@@ -120,7 +120,7 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	p.healthy(t)
 	pos := p.replica.value(t, "SELECT @@gtid_slave_pos")
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos='0-1-4000000'", "START SLAVE")
-	if d := p.diagnosed(t, watchdog.ClassUnknown, watchdog.ReasonAhead); d.Evidence.Errno != 1236 {
+	if d := p.diagnosed(t, state.ClassUnknown, state.Ahead); d.Evidence.Errno != 1236 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos="+quote.Literal(pos), "START SLAVE")
@@ -128,7 +128,7 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	before := p.healthy(t).Executed
 	p.replica.must(t, "INSERT INTO t.a VALUES (7100,'stray')")
 	p.source.must(t, "INSERT INTO t.a VALUES (7101,'x')")
-	if d := p.diagnosed(t, watchdog.ClassErrant, watchdog.ReasonErrant); d.Evidence.Errno != 1950 || d.Evidence.Thread != "applier" {
+	if d := p.diagnosed(t, state.ClassErrant, state.Errant); d.Evidence.Errno != 1950 || d.Evidence.Thread != "applier" {
 		t.Errorf("%+v", d)
 	}
 	p.forget(t, "7100", before)
@@ -151,7 +151,7 @@ func TestMariaDBIdentityClash(t *testing.T) {
 	p := mariaPair(t)
 	p.healthy(t)
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL server_id=1", "START SLAVE")
-	if d := p.diagnosed(t, watchdog.ClassConfiguration, watchdog.ReasonConfiguration); d.Evidence.Errno != 1593 {
+	if d := p.diagnosed(t, state.ClassConfiguration, state.Configuration); d.Evidence.Errno != 1593 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL server_id=2", "START SLAVE")
@@ -164,7 +164,7 @@ func TestMariaDBObserveOfAFrozenServer(t *testing.T) {
 	p.healthy(t)
 	s := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword), Timeout: 300 * time.Millisecond})
 	freeze(t, p.replica, func() {
-		if obs := s.Observe(t.Context()); obs.Reachable || obs.Trouble != watchdog.TroubleHung {
+		if obs := s.Observe(t.Context()); obs.Reachable || obs.Trouble != state.TroubleHung {
 			t.Errorf("trouble %q: %s", obs.Trouble, obs.Err)
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"maps"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // two reads two sets and gives them to count.
@@ -55,7 +55,7 @@ func (mariaDB) past(_ context.Context, _ *session, position, history string) (st
 	return two(position, history, gtids.past)
 }
 
-func (mariaDB) beyond(_ context.Context, _ *session, set string, id uint32, primary watchdog.Observation) (string, error) {
+func (mariaDB) beyond(_ context.Context, _ *session, set string, id uint32, primary state.Observation) (string, error) {
 	replicated, err := parseGTIDs(primary.Replicated)
 	if err != nil {
 		return "", err

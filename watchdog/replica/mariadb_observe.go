@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // identity stands in for the server_uuid that MariaDB does not have. Within a
@@ -28,7 +28,7 @@ func (d mariaDB) observers() []observer {
 
 // observeServer reads variables and status at once. wsrep_on is not there in
 // every build.
-func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
 	r, err := ss.one(ctx, "read variables and status", `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
 		@@GLOBAL.bind_address AS bind_address, @@GLOBAL.hostname AS hostname, @@GLOBAL.port AS port,
@@ -56,7 +56,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *watchdog.O
 	obs.Opened = r.yes("opened") && !obs.ReadOnly
 	// One acknowledgement is all that a source here ever waits for.
 	on := r.yes("semi_sync")
-	obs.SemiSync = watchdog.SemiSync{On: on, Lapsed: on && !r.yes("waits"), Clients: r.int("clients"), Wants: 1,
+	obs.SemiSync = state.SemiSync{On: on, Lapsed: on && !r.yes("waits"), Clients: r.int("clients"), Wants: 1,
 		Replica: r.yes("acknowledges")}
 	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
 	logged, replicated := r.set("state"), r.set("pos")
@@ -73,7 +73,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *watchdog.O
 
 // observeSources reads every connection. It is refused without SLAVE MONITOR,
 // so an empty answer means that there is none.
-func (mariaDB) observeSources(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.status(ctx)
 	if err != nil {
 		return err
@@ -97,12 +97,12 @@ func (mariaDB) observeSources(ctx context.Context, ss *session, obs *watchdog.Ob
 // source for its server_id. An error outlives CHANGE MASTER, and so proves
 // something only where that cannot have been since: it needs both threads
 // stopped, and takes the name of the source's log away.
-func connected(src *watchdog.SourceStatus, log string) bool {
+func connected(src *state.SourceStatus, log string) bool {
 	switch src.Receiver.Errno {
 	case 1236, 1593, 1595, 1597:
-		return log != "" || src.Applier.Running == watchdog.ThreadRunning
+		return log != "" || src.Applier.Running == state.ThreadRunning
 	}
-	return src.Receiver.Running == watchdog.ThreadRunning
+	return src.Receiver.Running == state.ThreadRunning
 }
 
 // provenSource remembers which server answered at a source's address. MariaDB
@@ -155,7 +155,7 @@ func mariadbFilterLine(r *row) string {
 
 // observeAttached is refused without REPLICATION MASTER ADMIN; it never
 // answers an unprivileged account with an empty list.
-func (mariaDB) observeAttached(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (mariaDB) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read attached replicas", "SHOW SLAVE HOSTS")
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestMariaDBObserve(t *testing.T) {
@@ -44,7 +44,7 @@ func TestMariaDBObserve(t *testing.T) {
 	if n, err := p.source.own.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
-	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassHealthy {
+	if d := state.Shown(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	p.replica.own.Observe(t.Context()) // in a session that has begun
@@ -70,7 +70,7 @@ func TestMariaDBSemiSync(t *testing.T) {
 	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_enabled=ON")
 	p.replica.must(t, "SET GLOBAL rpl_semi_sync_slave_enabled=ON", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
 	until(t, "the replica to acknowledge", func() bool {
-		return p.source.own.Observe(t.Context()).SemiSync == watchdog.SemiSync{On: true, Clients: 1, Wants: 1} &&
+		return p.source.own.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, Wants: 1} &&
 			p.replica.own.Observe(t.Context()).SemiSync.Replica
 	})
 	p.replica.must(t, "STOP SLAVE IO_THREAD", "SET GLOBAL rpl_semi_sync_slave_enabled=ON") // as a receiver that failed
@@ -104,7 +104,7 @@ func TestMariaDBNamesItsSourceOnlyWhereProven(t *testing.T) {
 	}
 	// Nor does an error of the last source, which is still shown too.
 	p.replica.must(t, "STOP SLAVE", mariaSource(p.source), "SET GLOBAL gtid_slave_pos='0-1-5000000'", "START SLAVE")
-	p.diagnosed(t, watchdog.ClassUnknown, watchdog.ReasonAhead)
+	p.diagnosed(t, state.ClassUnknown, state.Ahead)
 	refused := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword)})
 	if src := sourceOf(t, refused); src.UUID != "server-id:1" {
 		t.Errorf("refused by it: %q", src.UUID)
@@ -127,7 +127,7 @@ func TestMariaDBNamesItsSourceOnlyWhereProven(t *testing.T) {
 	}
 }
 
-func sourceOf(t *testing.T, s *Server) watchdog.SourceStatus {
+func sourceOf(t *testing.T, s *Server) state.SourceStatus {
 	t.Helper()
 	obs := s.Observe(t.Context())
 	if !obs.Reachable || len(obs.Sources) != 1 {
@@ -153,13 +153,13 @@ func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 	p.healthy(t)
 	for i, right := range all {
 		s := open(t, Options{Socket: p.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
-		if obs := s.Observe(t.Context()); obs.Reachable || obs.Trouble != watchdog.TroubleDenied || !strings.Contains(obs.Err, right) {
+		if obs := s.Observe(t.Context()); obs.Reachable || obs.Trouble != state.TroubleDenied || !strings.Contains(obs.Err, right) {
 			t.Errorf("without %s: reachable %v, trouble %q, %s", right, obs.Reachable, obs.Trouble, obs.Err)
 		}
 	}
 	p.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost, poor3@localhost")
 	s := open(t, Options{Socket: p.replica.socket, User: "nobody", Password: pw("hidden-secret")})
-	if obs := s.Observe(t.Context()); obs.Trouble != watchdog.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
+	if obs := s.Observe(t.Context()); obs.Trouble != state.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
 		t.Errorf("no account: %q, %s", obs.Trouble, obs.Err)
 	}
 	p.healthy(t)

@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // anySet draws from few writers and small numbers, so that sets meet.
@@ -186,7 +186,7 @@ func TestMariaDBErrantCases(t *testing.T) {
 		{"primary without any history", "0-1-50", 3, "0-2-1", "", "0-1-50"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := mariaDB{}.beyond(t.Context(), nil, c.set, c.id, watchdog.Observation{Executed: c.primary, Replicated: c.replicated})
+			got, err := mariaDB{}.beyond(t.Context(), nil, c.set, c.id, state.Observation{Executed: c.primary, Replicated: c.replicated})
 			if err != nil || got != c.want {
 				t.Errorf("%q, %v, wanted %q", got, err, c.want)
 			}

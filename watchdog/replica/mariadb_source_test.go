@@ -10,7 +10,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestMariaDBSourceConfigAndAttach(t *testing.T) {
@@ -61,7 +61,7 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 			t.Errorf("without a source: %v", err)
 		}
 		obs := s.Observe(ctx)
-		if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassUnknown || d.Reason != watchdog.ReasonNoSource {
+		if d := state.Shown(obs).Cause(); d.Class != state.ClassUnknown || d.Reason != state.NoSource {
 			t.Errorf("without a source: %+v", d)
 		}
 		if err := s.ResetSource(ctx); err != nil {

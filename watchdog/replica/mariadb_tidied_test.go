@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestMariaDBTidiedDomains: a domain that the primary itself wrote and has
@@ -27,7 +27,7 @@ func TestMariaDBTidiedDomains(t *testing.T) {
 		"the primary was reset":               {"0-1-55,7-1-9", "", 1, "0-1-55,7-1-9"},
 		"the server has the primary's number": {"0-3-55,7-3-9", "0-1-50", 3, "0-3-55,7-3-9"},
 	} {
-		got, err := mariaDB{}.beyond(t.Context(), nil, c.set, 3, watchdog.Observation{Executed: c.primary, ServerID: c.writer})
+		got, err := mariaDB{}.beyond(t.Context(), nil, c.set, 3, state.Observation{Executed: c.primary, ServerID: c.writer})
 		if err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}

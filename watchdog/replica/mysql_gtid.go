@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // MySQL's GTID sets are compared by a server, never by their text: there are
@@ -40,7 +40,7 @@ func (d mySQL) gone(ctx context.Context, ss *session, was, now string) (string, 
 	return d.subtract(ctx, ss, was, now)
 }
 
-func (d mySQL) beyond(ctx context.Context, ss *session, set string, _ uint32, primary watchdog.Observation) (string, error) {
+func (d mySQL) beyond(ctx context.Context, ss *session, set string, _ uint32, primary state.Observation) (string, error) {
 	return d.subtract(ctx, ss, set, primary.Executed)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/series"
+	"resilver/watchdog/state"
 )
 
 // TestMariaDBOfTheFuture: a server that calls itself newer than any known is
@@ -38,7 +39,7 @@ func TestLogsInAnEngine(t *testing.T) {
 	if err := refuseLogsIn(t.Context(), conn, logEngine); err != nil {
 		t.Errorf("a classical one: %v", err)
 	}
-	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "inside InnoDB") || troubleOf(err) != watchdog.TroubleVersion {
+	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "inside InnoDB") || troubleOf(err) != state.TroubleVersion {
 		t.Errorf("kept inside InnoDB: %v", err)
 	}
 	if !series.Has(flavorMariaDB, 120302, series.Variable, logEngine) || series.Has(flavorMariaDB, 110809, series.Variable, logEngine) {

@@ -9,23 +9,23 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Observe looks at the server once: five statements at most, in one session,
 // and one more in a new one. Nothing is written. Either everything could be
 // read, or the observation is not reachable and says why.
-func (s *Server) Observe(ctx context.Context) watchdog.Observation {
-	obs := watchdog.Observation{At: time.Now()}
+func (s *Server) Observe(ctx context.Context) state.Observation {
+	obs := state.Observation{At: time.Now()}
 	err := s.observe(ctx, &obs)
 	if err != nil {
-		return watchdog.Observation{At: obs.At, Err: strings.Join(strings.Fields(err.Error()), " "), Trouble: troubleOf(err)}
+		return state.Observation{At: obs.At, Err: strings.Join(strings.Fields(err.Error()), " "), Trouble: troubleOf(err)}
 	}
 	obs.Reachable = true
 	return obs
 }
 
-func (s *Server) observe(ctx context.Context, obs *watchdog.Observation) error {
+func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (d mySQL) observers() []observer {
 }
 
 // observeVariables reads what needs no privilege.
-func (mySQL) observeVariables(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Observation) error {
 	r, err := ss.one(ctx, "read variables", `SELECT @@GLOBAL.server_id AS server_id,
 		@@GLOBAL.server_uuid AS server_uuid, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
@@ -86,7 +86,7 @@ func address(r *row) string {
 // observeAttached lists the connected replicas. SHOW REPLICAS is
 // refused without REPLICATION SLAVE; it never answers an unprivileged account
 // with an empty list.
-func (mySQL) observeAttached(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (mySQL) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read attached replicas", "SHOW REPLICAS")
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (mySQL) observeAttached(ctx context.Context, ss *session, obs *watchdog.Obs
 
 // observeStatus reads semi-sync, group membership and the time of the start.
 // The names of semi-sync's variables changed with its plugin in 8.0.26.
-func (mySQL) observeStatus(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read status", `SELECT VARIABLE_NAME AS name, VARIABLE_VALUE AS value
 			FROM performance_schema.global_variables WHERE VARIABLE_NAME LIKE 'rpl\\_semi\\_sync\\_%'
 		UNION ALL SELECT VARIABLE_NAME, VARIABLE_VALUE FROM performance_schema.global_status
@@ -124,7 +124,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *watchdog.Obser
 	obs.GroupMember = values["members"] != "0"
 	number := func(name string) int { n, _ := strconv.Atoi(values[name]); return n }
 	obs.Connections, obs.MaxConnections = number("threads_connected"), number("most")
-	obs.SemiSync = watchdog.SemiSync{
+	obs.SemiSync = state.SemiSync{
 		On:      isYes(values["rpl_semi_sync_source_enabled"]),
 		Lapsed:  isYes(values["rpl_semi_sync_source_enabled"]) && !isYes(values["rpl_semi_sync_source_status"]),
 		Clients: number("rpl_semi_sync_source_clients"),

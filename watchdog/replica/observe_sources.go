@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // statusNames gives the columns of MariaDB's status the names of MySQL's, too.
@@ -25,16 +25,16 @@ func (ss *session) status(ctx context.Context) (answer, error) {
 }
 
 // sourceStatus is what both engines tell of a channel.
-func sourceStatus(r *row) watchdog.SourceStatus {
-	return watchdog.SourceStatus{
+func sourceStatus(r *row) state.SourceStatus {
+	return state.SourceStatus{
 		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"), Log: r.text("Relay_Source_Log_File"),
 		Read: r.text("Source_Log_File") + ":" + r.text("Read_Source_Log_Pos"),
-		Receiver: watchdog.ThreadStatus{Running: thread(r.text("Replica_IO_Running")),
+		Receiver: state.ThreadStatus{Running: thread(r.text("Replica_IO_Running")),
 			State: r.text("Replica_IO_State"), Errno: r.int("Last_IO_Errno"), Message: r.text("Last_IO_Error")},
-		Applier: watchdog.ThreadStatus{Running: thread(r.text("Replica_SQL_Running")),
+		Applier: state.ThreadStatus{Running: thread(r.text("Replica_SQL_Running")),
 			State: r.text("Replica_SQL_Running_State"), Errno: r.int("Last_SQL_Errno"), Message: r.text("Last_SQL_Error")},
 		Delay: time.Duration(r.int("SQL_Delay")) * time.Second,
-		Lag: watchdog.Lag{Behind: time.Duration(r.int("Seconds_Behind_Source")) * time.Second,
+		Lag: state.Lag{Behind: time.Duration(r.int("Seconds_Behind_Source")) * time.Second,
 			Known: !r.null("Seconds_Behind_Source")},
 	}
 }
@@ -43,7 +43,7 @@ func sourceStatus(r *row) watchdog.SourceStatus {
 // the words of the failing worker, which SHOW REPLICA STATUS does not have.
 // SHOW REPLICA STATUS is refused without REPLICATION CLIENT, and the tables
 // without SELECT on performance_schema, so an empty answer means no channel.
-func (mySQL) observeSources(ctx context.Context, ss *session, obs *watchdog.Observation) error {
+func (mySQL) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.status(ctx)
 	if err != nil {
 		return err
@@ -63,14 +63,14 @@ func (mySQL) observeSources(ctx context.Context, ss *session, obs *watchdog.Obse
 	return ss.explain(ctx, obs.Sources)
 }
 
-func thread(word string) watchdog.Thread {
-	switch t := watchdog.Thread(strings.ToLower(word)); t {
-	case watchdog.ThreadRunning, watchdog.ThreadStopped, watchdog.ThreadConnecting:
+func thread(word string) state.Thread {
+	switch t := state.Thread(strings.ToLower(word)); t {
+	case state.ThreadRunning, state.ThreadStopped, state.ThreadConnecting:
 		return t
 	case "preparing": // MariaDB: connected, and asking the source for its settings
-		return watchdog.ThreadConnecting
+		return state.ThreadConnecting
 	}
-	return watchdog.ThreadUnknown
+	return state.ThreadUnknown
 }
 
 // filterLine is the replication filters of a channel in one line: those that
@@ -96,7 +96,7 @@ type detail struct {
 // explain gives the errors the worker's text, the failed transaction and the
 // time. A row counts only where its number is the thread's, or the cause of it:
 // between two statements the threads may have been started again.
-func (ss *session) explain(ctx context.Context, sources []watchdog.SourceStatus) error {
+func (ss *session) explain(ctx context.Context, sources []state.SourceStatus) error {
 	rows, err := ss.query(ctx, "read replication errors", `SELECT 'receiver' AS place, CHANNEL_NAME AS channel,
 			LAST_ERROR_NUMBER AS errno, LAST_ERROR_MESSAGE AS message, LAST_ERROR_TIMESTAMP AS at, '' AS applying
 			FROM performance_schema.replication_connection_status WHERE LAST_ERROR_NUMBER <> 0
@@ -134,13 +134,13 @@ const (
 	interrupted      = 13121
 )
 
-func refine(t *watchdog.ThreadStatus, place, channel string, details []detail) {
+func refine(t *state.ThreadStatus, place, channel string, details []detail) {
 	for _, d := range details {
 		follows := (t.Errno == stoppedByAnother || t.Errno == interrupted) && d.errno != 0
 		if t.Errno == 0 || d.place != place || d.channel != channel || d.errno == stoppedByAnother || (d.errno != t.Errno && !follows) {
 			continue
 		}
-		t.Errno, t.Since = d.errno, watchdog.StampOf(d.at)
+		t.Errno, t.Since = d.errno, state.StampOf(d.at)
 		if d.message != "" {
 			t.Message = d.message
 		}

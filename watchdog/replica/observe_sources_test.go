@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestRefineNamesTheCause: of several workers, the one that failed counts,
@@ -17,13 +17,13 @@ func TestRefineNamesTheCause(t *testing.T) {
 		message: "Worker 1 failed executing transaction '" + gtid + "' at source log b.000001, end_log_pos 4; Could not execute Update_rows event on table lab.t"}
 	follower := detail{place: "applier", errno: stoppedByAnother, at: at, message: "Replica worker has stopped after at least one previous worker"}
 	for name, shown := range map[string]int{"the cause was shown": 1032, "the follower was shown": stoppedByAnother} {
-		status := watchdog.ThreadStatus{Running: watchdog.ThreadStopped, Errno: shown, Message: "Coordinator stopped"}
+		status := state.ThreadStatus{Running: state.ThreadStopped, Errno: shown, Message: "Coordinator stopped"}
 		refine(&status, "applier", "", []detail{follower, cause})
 		if status.Errno != 1032 || status.Message != cause.message || status.GTID != gtid {
 			t.Errorf("%s: refined to %d %q at %q", name, status.Errno, status.Message, status.GTID)
 		}
 	}
-	status := watchdog.ThreadStatus{Errno: stoppedByAnother, Message: "Coordinator stopped"}
+	status := state.ThreadStatus{Errno: stoppedByAnother, Message: "Coordinator stopped"}
 	if refine(&status, "applier", "", []detail{follower}); status.Errno != stoppedByAnother {
 		t.Errorf("without a cause it became %d", status.Errno)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestObserve(t *testing.T) {
@@ -36,7 +36,7 @@ func TestObserve(t *testing.T) {
 	if !primary.Writable() || len(primary.Sources) != 0 || len(primary.Attached) != 1 || primary.Attached[0] != obs.ServerUUID {
 		t.Errorf("primary: %+v", primary)
 	}
-	if src.UUID != primary.ServerUUID || primary.SemiSync != (watchdog.SemiSync{}) {
+	if src.UUID != primary.ServerUUID || primary.SemiSync != (state.SemiSync{}) {
 		t.Errorf("source uuid %s, semi-sync %+v", src.UUID, primary.SemiSync)
 	}
 	if n, err := lab.source.own.DataBytes(t.Context()); err != nil || n < 10<<20 {
@@ -81,24 +81,24 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 	for i, want := range []string{"sql_log_bin|SYSTEM_VARIABLES_ADMIN", "REPLICATION CLIENT", "REPLICATION SLAVE"} {
 		s := open(t, Options{Socket: lab.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
 		obs := s.Observe(t.Context())
-		if obs.Reachable || obs.Trouble != watchdog.TroubleDenied {
+		if obs.Reachable || obs.Trouble != state.TroubleDenied {
 			t.Errorf("without %s: reachable %v, trouble %q, %s", all[i], obs.Reachable, obs.Trouble, obs.Err)
 		}
 		if !strings.Contains(obs.Err, strings.Split(want, "|")[len(strings.Split(want, "|"))-1]) {
 			t.Errorf("without %s: %s", all[i], obs.Err)
 		}
-		if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassUnknown {
+		if d := state.Shown(obs).Cause(); d.Class != state.ClassUnknown {
 			t.Errorf("without %s: class %s", all[i], d.Class)
 		}
 	}
 	lab.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
 	s := open(t, Options{Socket: lab.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	obs := s.Observe(t.Context())
-	if obs.Trouble != watchdog.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
+	if obs.Trouble != state.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
 		t.Errorf("no account: %q, %s", obs.Trouble, obs.Err)
 	}
 	s = open(t, Options{Socket: lab.dir + "/none.sock", User: "resilver"})
-	if obs := s.Observe(t.Context()); obs.Trouble != watchdog.TroubleDown {
+	if obs := s.Observe(t.Context()); obs.Trouble != state.TroubleDown {
 		t.Errorf("no server: %q, %s", obs.Trouble, obs.Err)
 	}
 }

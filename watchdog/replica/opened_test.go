@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Who opened a server tells one that is being promoted from an old primary that was
@@ -58,7 +58,7 @@ func (n *node) again(t *testing.T, extra ...string) {
 
 func (n *node) opened(t *testing.T, when string, writable, opened bool) {
 	t.Helper()
-	var obs watchdog.Observation
+	var obs state.Observation
 	until(t, "an answer", func() bool { obs = n.own.Observe(t.Context()); return obs.Reachable })
 	if obs.Writable() != writable || obs.Opened != opened {
 		t.Errorf("%s: writable %t, opened %t", when, obs.Writable(), obs.Opened)

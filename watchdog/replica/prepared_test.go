@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestPreparedGone: a transaction that XA PREPARE left open, and that somebody has ended
@@ -45,7 +45,7 @@ func (p *pair) preparedGone(t *testing.T) {
 	p.healthy(t)
 	p.replica.locally(t, "XA ROLLBACK 'gone'")
 	p.source.must(t, "XA COMMIT 'gone'")
-	if d := p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonOtherOutcome); d.Evidence.Errno != 1397 {
+	if d := p.diagnosed(t, state.ClassDivergent, state.OtherOutcome); d.Evidence.Errno != 1397 {
 		t.Errorf("%+v", d.Evidence)
 	}
 	p.replica.leaves(t, prepare...)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Reissuable is what of set, transactions that a copy lacks, the server could
@@ -16,7 +16,7 @@ import (
 // MySQL numbers them by server_uuid, so it is all that is under this one: it
 // must get another. MariaDB numbers on from the largest of a domain, so it is
 // its own that are larger than any that the copy has in their domain.
-func Reissuable(set, copied string, self watchdog.Observation) (string, error) {
+func Reissuable(set, copied string, self state.Observation) (string, error) {
 	if self.Flavor == flavorMariaDB {
 		return two(set, copied, func(a, b gtids) gtids {
 			out := gtids{}
@@ -44,7 +44,7 @@ func Reissuable(set, copied string, self watchdog.Observation) (string, error) {
 // WayPast says how a MariaDB primary comes to have numbered as far as a set that is
 // Reissuable. In its own domain a number that is set by hand could be given twice, so there
 // it has to write on; in any other it never would.
-func WayPast(set string, primary watchdog.Observation) (string, error) {
+func WayPast(set string, primary state.Observation) (string, error) {
 	own, err := parseGTIDs(set)
 	if err != nil {
 		return "", err

@@ -4,15 +4,15 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestReissuable(t *testing.T) {
 	const own, other = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "7583e806-e72e-11f1-8eee-02fc00000001"
-	mysql := watchdog.Observation{Flavor: flavorMySQL, ServerUUID: own}
-	mariadb := watchdog.Observation{Flavor: flavorMariaDB, ServerID: 2}
+	mysql := state.Observation{Flavor: flavorMySQL, ServerUUID: own}
+	mariadb := state.Observation{Flavor: flavorMariaDB, ServerID: 2}
 	for name, c := range map[string]struct {
-		self              watchdog.Observation
+		self              state.Observation
 		set, copied, want string
 	}{
 		"nothing":                      {mysql, "", other + ":1-9", ""},
@@ -29,7 +29,7 @@ func TestReissuable(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
-	for _, self := range []watchdog.Observation{mysql, mariadb} {
+	for _, self := range []state.Observation{mysql, mariadb} {
 		if got, err := Reissuable(own+":", "0-1-", self); err == nil {
 			t.Errorf("half a set: %q", got)
 		}
@@ -49,7 +49,7 @@ func TestWayPast(t *testing.T) {
 		"just promoted":         {"0-2-12", "0-3-9", "", "passes by itself", "gtid_seq_no"},
 		"which never was there": {"99-2-2", "0-1-9", "", "gtid_seq_no=2;", "passes"},
 	} {
-		got, err := WayPast(c.set, watchdog.Observation{ServerID: 1, Executed: c.executed, Domain: c.domain})
+		got, err := WayPast(c.set, state.Observation{ServerID: 1, Executed: c.executed, Domain: c.domain})
 		if err != nil || !strings.Contains(got, c.says) || strings.Contains(got, c.never) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}

@@ -52,9 +52,9 @@ type restoring struct {
 	ss      *session
 	record  func(RestoredRows, string) error
 	stopped failure
-	states  []*state // of the tables, in the order of their names
-	foreign []string // why rows of others are left alone
-	all     bool     // rows in the way are looked for by all keys; see inTheWay
+	states  []*rowState // of the tables, in the order of their names
+	foreign []string    // why rows of others are left alone
+	all     bool        // rows in the way are looked for by all keys; see inTheWay
 }
 
 // read finds out what rows the transactions expect.
@@ -68,7 +68,7 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 		return err
 	}
 	r.GTID = r.stopped.gtid
-	known := map[watchdog.TableName]*state{}
+	known := map[watchdog.TableName]*rowState{}
 	for _, c := range changes {
 		name := tableOf(c)
 		st, seen := known[name]
@@ -89,7 +89,7 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 		}
 	}
 	slow := func(k uniqueKey) bool { return k.hashed && r.all }
-	if ahead > 0 && slices.ContainsFunc(r.states, func(st *state) bool { // what is expected later is not known, or takes long to look for
+	if ahead > 0 && slices.ContainsFunc(r.states, func(st *rowState) bool { // what is expected later is not known, or takes long to look for
 		return st.silent || slices.ContainsFunc(st.unique, slow)
 	}) {
 		r.states, r.Tables, r.foreign = nil, nil, nil

@@ -12,10 +12,10 @@ import (
 	"resilver/watchdog/replica/rowlog"
 )
 
-// state is what transactions expect of a table's rows, by what their images name first: a
+// rowState is what transactions expect of a table's rows, by what their images name first: a
 // row before it is changed was there, and a value that a row is given was not. Values are
 // conditions here, which only the server can compare.
-type state struct {
+type rowState struct {
 	*layout
 	all     []place // every column, in the order of the logs
 	unique  []uniqueKey
@@ -51,7 +51,7 @@ type expected struct {
 }
 
 // stateOf reads what a table's rows are known by, and refuses one that cannot be restored.
-func (ss *session) stateOf(ctx context.Context, t watchdog.TableName) (*state, error) {
+func (ss *session) stateOf(ctx context.Context, t watchdog.TableName) (*rowState, error) {
 	if why, err := ss.hinders(ctx, t); why != "" || err != nil {
 		return nil, errors.Join(err, asError(why))
 	}
@@ -59,7 +59,7 @@ func (ss *session) stateOf(ctx context.Context, t watchdog.TableName) (*state, e
 	if err != nil {
 		return nil, err
 	}
-	st := &state{layout: l, absent: map[int][]string{}, named: map[string]bool{}}
+	st := &rowState{layout: l, absent: map[int][]string{}, named: map[string]bool{}}
 	columns, err := ss.query(ctx, "read the columns of a table", `SELECT COLUMN_NAME AS name, LOWER(DATA_TYPE) AS kind, COALESCE(CHARACTER_SET_NAME, '') AS charset,
 		COLUMN_TYPE AS type, COLUMN_TYPE LIKE '%unsigned%' AS is_unsigned, COALESCE(GENERATION_EXPRESSION, '') <> '' AS made, CASE DATA_TYPE WHEN 'binary' THEN CHARACTER_OCTET_LENGTH WHEN 'inet4' THEN 4 WHEN 'inet6' THEN 16 WHEN 'uuid' THEN 16 ELSE 0 END AS octets
 		FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.Schema, t.Table)
@@ -104,7 +104,7 @@ func asError(text string) error {
 }
 
 // take adds what a change names first.
-func (st *state) take(c rowlog.Change) error {
+func (st *rowState) take(c rowlog.Change) error {
 	st.changes = append(st.changes, c)
 	st.silent = st.silent || st.follows && !c.Table().Cascades
 	own := ""
@@ -143,7 +143,7 @@ func (st *state) take(c rowlog.Change) error {
 }
 
 // expect writes the values of an image as conditions.
-func (st *state) expect(image *rowlog.Image) (e expected, err error) {
+func (st *rowState) expect(image *rowlog.Image) (e expected, err error) {
 	hidden := 0
 	for _, k := range st.unique {
 		if k.hashed {
@@ -210,7 +210,7 @@ func (p place) begins(literal string, length int) string {
 }
 
 // full says that the log has all of a row that is not made from the rest.
-func (st *state) full(image *rowlog.Image) bool {
+func (st *rowState) full(image *rowlog.Image) bool {
 	return !slices.ContainsFunc(image.Lacks(), func(n int) bool { return n < len(st.all) && !st.all[n].made })
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 )
 
 // failure is where an applier has stopped at a row.
@@ -44,7 +45,7 @@ func Passes(err error) bool {
 var ErrRuns = fmt.Errorf("%w: it runs", ErrNotOfRows)
 
 func (ss *session) failure(ctx context.Context) (f failure, err error) {
-	var obs watchdog.Observation
+	var obs state.Observation
 	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
 		return f, err
 	}
@@ -56,7 +57,7 @@ func (ss *session) failure(ctx context.Context) (f failure, err error) {
 		return f, fmt.Errorf("%w: %d channels", ErrNotOfRows, len(rows))
 	}
 	src := obs.Sources[0]
-	if src.Applier.Running != watchdog.ThreadStopped || src.Applier.Errno == 0 {
+	if src.Applier.Running != state.ThreadStopped || src.Applier.Errno == 0 {
 		return f, ErrRuns
 	}
 	if !slices.Contains(rowErrors, src.Applier.Errno) {
@@ -86,7 +87,7 @@ func (mySQL) failed(_ context.Context, _ *session, gtid string, f *failure) erro
 		return errors.New("the server does not say at which transaction it failed")
 	}
 	f.first = func(g string) bool { return g == gtid }
-	f.done = func(g string) bool { return watchdog.Holds(f.executed, g) }
+	f.done = func(g string) bool { return state.Holds(f.executed, g) }
 	return nil
 }
 

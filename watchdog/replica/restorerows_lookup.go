@@ -15,7 +15,7 @@ const atOnce = 200
 
 // missing are the rows that were at the primary, and are not here with the same unique
 // values.
-func (st *state) missing(ctx context.Context, ss *session) (out []expected, err error) {
+func (st *rowState) missing(ctx context.Context, ss *session) (out []expected, err error) {
 	for from := 0; from < len(st.there); from += atOnce {
 		some := st.there[from:min(from+atOnce, len(st.there))]
 		parts := make([]string, 0, len(some))
@@ -42,7 +42,7 @@ func (st *state) missing(ctx context.Context, ss *session) (out []expected, err 
 // inTheWay are the rows that hold a value which no row had at the primary, or another one;
 // and the keys of those of which the log says nothing else. All: also by keys that take the whole
 // table to be read.
-func (st *state) inTheWay(ctx context.Context, ss *session, all bool) (out []watchdog.Row, others []watchdog.Key, err error) {
+func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []watchdog.Row, others []watchdog.Key, err error) {
 	missing, err := st.missing(ctx, ss)
 	if err != nil {
 		return nil, nil, err
@@ -111,7 +111,7 @@ func (st *state) inTheWay(ctx context.Context, ss *session, all bool) (out []wat
 }
 
 // exactly names the rows of some keys, and none without any.
-func (st *state) exactly(keys answer) (from string, err error) {
+func (st *rowState) exactly(keys answer) (from string, err error) {
 	all := []string{"FALSE"}
 	for _, r := range keys {
 		key, err := st.keyOf(r)
@@ -128,7 +128,7 @@ func (st *state) exactly(keys answer) (from string, err error) {
 }
 
 // keyIn is the key of a row of the log.
-func (st *state) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (key watchdog.Key, err error) {
+func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (key watchdog.Key, err error) {
 	for _, at := range st.unique[0].columns {
 		c := st.all[at]
 		text, _, err := image.Text(at, c.unsigned)
@@ -150,7 +150,7 @@ func (st *state) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (k
 }
 
 // alone is the range that ends with a key, and holds none of the other rows here.
-func (st *state) alone(ctx context.Context, ss *session, key watchdog.Key) (watchdog.Walk, error) {
+func (st *rowState) alone(ctx context.Context, ss *session, key watchdog.Key) (watchdog.Walk, error) {
 	walk := watchdog.Walk{TableName: st.TableName, Single: true, Upto: key}
 	before, err := st.bound("<", key)
 	if err != nil {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestRestoreBesideTagged: of a transaction whose GTID has a tag it is not known whether it
@@ -20,7 +20,7 @@ func TestRestoreBesideTagged(t *testing.T) {
 	p.behind(t, "DELETE FROM cmp.t WHERE id = 1")
 	const insert = "INSERT INTO cmp.t VALUES (50, 50)"
 	p.source.must(t, "UPDATE cmp.t SET v = 9 WHERE id = 1", "SET gtid_next = 'AUTOMATIC:abc'", insert, "SET gtid_next = 'AUTOMATIC'")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	p.replica.must(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "SET gtid_next = '"+p.source.value(t, "SELECT @@GLOBAL.server_uuid")+":abc:1'",
 		"BEGIN", insert, "COMMIT", "SET gtid_next = 'AUTOMATIC'", "SET GLOBAL super_read_only = ON") // as a faster worker does
 	if done, kept := p.restored(t, replica); done != (Mended{Added: 1}) {
@@ -41,7 +41,7 @@ func restoresPromoted(t *testing.T, p *pair) {
 	p.healthy(t)
 	p.behind(t, "DELETE FROM cmp.t")
 	p.source.must(t, "UPDATE cmp.t SET v = 2")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	p.replica.must(t, "SET GLOBAL read_only = OFF")
 	if _, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); !errors.Is(err, errPromoted) {
 		t.Errorf("rows are written: %v", err)

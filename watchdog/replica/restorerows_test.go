@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // rowFault is a fault of rows: what both have, what the replica does behind replication's
@@ -129,7 +129,7 @@ func (p *pair) restored(t *testing.T, replica *Server) (all Mended, kept string)
 	until(t, "the replica to catch up", func() bool {
 		obs := p.replica.own.Observe(t.Context())
 		src := obs.Source()
-		if src == nil || src.Applier.Running != watchdog.ThreadStopped || src.Applier.Errno == 0 {
+		if src == nil || src.Applier.Running != state.ThreadStopped || src.Applier.Errno == 0 {
 			return p.contains(t, want, obs.Executed)
 		}
 		done, err := replica.RestoreRows(t.Context(), 32<<10, func(_ RestoredRows, text string) error { kept += text; return nil })

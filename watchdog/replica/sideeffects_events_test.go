@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestRepairOpensToNoEvent: MySQL's super_read_only is off while rows are written. An event of
@@ -47,7 +47,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 		}
 		p.behind(t, "CREATE DEFINER = "+c.definer+" EVENT cmp.own ON SCHEDULE "+c.schedule+" DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 		p.source.must(t, "UPDATE cmp.t SET v = v + 1")
-		p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 		if why, err := replica.MayRepair(t.Context()); err != nil || (why == "") != c.may || !c.may && !strings.Contains(why, "event cmp.own") {
 			t.Errorf("%s: %q, %v", name, why, err)
 		}
@@ -91,7 +91,7 @@ func TestRepairWaitsForEvents(t *testing.T) {
 	p.behind(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 	due := time.Now().Add(13 * time.Second)
 	p.source.must(t, "UPDATE cmp.t SET v = 2")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	err := replica.with(t.Context(), func(ss *session) error {
 		defer ss.drop()
 		return ss.unlogged(t.Context(), nil, func(ctx context.Context) error {

@@ -9,6 +9,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 )
 
 // applies is how a replica applies rows of a log, and whether a repair may write some then.
@@ -56,7 +57,7 @@ func lostRowsRunNoTriggers(t *testing.T, p *pair) {
 		p.healthy(t)
 		p.behind(t, "CREATE TRIGGER cmp.own AFTER INSERT ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)", "DELETE FROM cmp.t")
 		p.source.must(t, "UPDATE cmp.t SET v = 2")
-		p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonRowMissing)
+		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 		p.apply(t, how)
 		repair, err := replica.MayRepair(t.Context())
 		undo, err2 := replica.MayUndo(t.Context(), []Changed{{TableName: watchdog.TableName{Schema: "cmp", Table: "t"}}})
@@ -85,7 +86,7 @@ func removedRowsRunNoTriggers(t *testing.T, p *pair) {
 	p.healthy(t)
 	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)", "CREATE TRIGGER cmp.own AFTER DELETE ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
 	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonDuplicateKey)
+	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
 	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || !strings.Contains(err.Error(), "trigger own") {
 		t.Errorf("%+v, %v", done, err)
 	}
@@ -180,7 +181,7 @@ func TestMariaDBHistoryStays(t *testing.T) {
 	p.healthy(t)
 	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)")
 	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
-	p.diagnosed(t, watchdog.ClassDivergent, watchdog.ReasonDuplicateKey)
+	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
 	if why, err := replica.MayRepair(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
 		t.Errorf("%q, %v", why, err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/retry"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // An applier gets drainLimit to apply what its relay logs have, before the source is asked for it.
@@ -19,24 +19,24 @@ const (
 )
 
 // Sources are the channels as Observe has them, for one statement where none has an error.
-func (s *Server) Sources(ctx context.Context) ([]watchdog.SourceStatus, error) {
-	return in(ctx, s, func(ss *session) ([]watchdog.SourceStatus, error) { return ss.sources(ctx) })
+func (s *Server) Sources(ctx context.Context) ([]state.SourceStatus, error) {
+	return in(ctx, s, func(ss *session) ([]state.SourceStatus, error) { return ss.sources(ctx) })
 }
 
-func (ss *session) sources(ctx context.Context) ([]watchdog.SourceStatus, error) {
-	var obs watchdog.Observation
+func (ss *session) sources(ctx context.Context) ([]state.SourceStatus, error) {
+	var obs state.Observation
 	err := ss.version.observeSources(ctx, ss, &obs)
 	return obs.Sources, err
 }
 
-func (ss *session) source(ctx context.Context) (watchdog.SourceStatus, error) {
+func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
 	switch all, err := ss.sources(ctx); {
 	case err != nil:
-		return watchdog.SourceStatus{}, err
+		return state.SourceStatus{}, err
 	case len(all) == 0:
-		return watchdog.SourceStatus{}, ErrNotReplica
+		return state.SourceStatus{}, ErrNotReplica
 	case len(all) > 1:
-		return watchdog.SourceStatus{}, ErrManySources
+		return state.SourceStatus{}, ErrManySources
 	default:
 		return all[0], nil
 	}
@@ -50,7 +50,7 @@ func (ss *session) source(ctx context.Context) (watchdog.SourceStatus, error) {
 // away where they do. So it is refused unless those are applied, or the source has what they hold.
 func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
 	ctx = context.WithoutCancel(ctx)
-	var was watchdog.SourceStatus
+	var was state.SourceStatus
 	var touched, closed bool
 	err := s.with(ctx, func(ss *session) (err error) {
 		if was, err = ss.source(ctx); err != nil {
@@ -60,7 +60,7 @@ func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
 			return errors.New("somebody has taken replication in hand meanwhile")
 		}
 		closed = ss.mustBeReplica(ctx) == nil
-		applies := was.Applier.Running != watchdog.ThreadStopped
+		applies := was.Applier.Running != state.ThreadStopped
 		if !applies { // once the receiver stands too, MariaDB starts none without throwing them away
 			if err := ss.mayDropRelayLogs(ctx, c, 0); err != nil {
 				return err
@@ -87,8 +87,8 @@ func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
 	}))
 }
 
-func stoppedByHand(t watchdog.ThreadStatus) bool {
-	return t.Running == watchdog.ThreadStopped && t.Errno == 0 && t.Message == ""
+func stoppedByHand(t state.ThreadStatus) bool {
+	return t.Running == state.ThreadStopped && t.Errno == 0 && t.Message == ""
 }
 
 // changePassword stops what must stand for it, and starts nothing.
@@ -122,7 +122,7 @@ func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies b
 // mayDropRelayLogs says why they must stay: nil where all in them is applied within patience, or
 // the source can send it again.
 func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patience time.Duration) error {
-	var src watchdog.SourceStatus
+	var src state.SourceStatus
 	var executed, waiting string
 	err := retry.Until(ctx, patience, drainPace, func() (_ bool, err error) {
 		if src, err = ss.source(ctx); err != nil {

@@ -5,7 +5,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestSetSourcePassword: a replica that its source refuses since the account has another password
@@ -31,7 +31,7 @@ func TestSetSourcePassword(t *testing.T) {
 				t.Fatal(err)
 			}
 			after := p.healthy(t)
-			if was, is := before.Source(), after.Source(); is.Address() != was.Address() || is.User != was.User || is.AutoPosition != was.AutoPosition || is.Applier.Running != watchdog.ThreadRunning {
+			if was, is := before.Source(), after.Source(); is.Address() != was.Address() || is.User != was.User || is.AutoPosition != was.AutoPosition || is.Applier.Running != state.ThreadRunning {
 				t.Errorf("the source was %+v, and is %+v", was, is)
 			}
 		}

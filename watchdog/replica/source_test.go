@@ -11,6 +11,7 @@ import (
 
 	"resilver/config/secret"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestSourceConfigAndAttach(t *testing.T) {
@@ -65,7 +66,7 @@ func TestSourceConfigAndAttach(t *testing.T) {
 		t.Errorf("without a source: %v", err)
 	}
 	obs := s.Observe(ctx)
-	if d := watchdog.Shown(obs).Cause(); d.Class != watchdog.ClassUnknown || d.Reason != watchdog.ReasonNoSource {
+	if d := state.Shown(obs).Cause(); d.Class != state.ClassUnknown || d.Reason != state.NoSource {
 		t.Errorf("without a source: %+v", d)
 	}
 	if err := s.ResetSource(ctx); err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // wire is a connection between two servers that can go dead without a word.
@@ -86,27 +86,27 @@ func TestStalled(t *testing.T) {
 			defer func() { turn(p.source.port); p.healthy(t) }()
 			p.healthy(t)
 
-			var m watchdog.Memory
-			var s watchdog.State
-			var d watchdog.Diagnosis
+			var m state.Memory
+			var s state.State
+			var d state.Diagnosis
 			look := func(after time.Duration) {
 				primary := p.source.own.Observe(t.Context())
-				in := watchdog.Looks{Own: p.replica.own.Observe(t.Context()), Limits: watchdog.Limits{MaxLag: 10 * time.Second, Stable: time.Second},
-					View: watchdog.View{Self: "db2", Nodes: map[string]watchdog.NodeView{
-						"db1": {Alive: true, Heard: true, Report: watchdog.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
-						"db2": {Alive: true, Heard: true, Report: watchdog.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
+				in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, Stable: time.Second},
+					View: state.View{Self: "db2", Nodes: map[string]state.NodeView{
+						"db1": {Alive: true, Heard: true, Report: state.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
+						"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
 					}}}
-				s, m = watchdog.Assess(m, in, time.Now().Add(after))
-				d = watchdog.Diagnose(s, in)
+				s, m = state.Assess(m, in, time.Now().Add(after))
+				d = state.Diagnose(s, in)
 			}
 			look(0)
 			l.dead.Store(true)
 			p.source.must(t, "UPDATE t.a SET v=CONCAT(v, '+') WHERE id=1")
 			look(0)
-			if d.Class != watchdog.ClassHealthy {
+			if d.Class != state.ClassHealthy {
 				t.Errorf("at once: %s, %s", d.Class, d.Detail)
 			}
-			if look(31 * time.Second); d.Reason != watchdog.ReasonStalled || d.Cures[0] != watchdog.RungRestart {
+			if look(31 * time.Second); d.Reason != state.Stalled || d.Cures[0] != state.RungRestart {
 				t.Fatalf("after half a minute: %s/%s, %s", d.Class, d.Reason, d.Detail)
 			}
 			if err := p.replica.own.RestartReplica(t.Context()); err != nil {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // StuckCommits names a commit that has waited for an acknowledgement for longer than
 // a few seconds: a copy of this server would wait for it, without a word of its own.
-func (s *Server) StuckCommits(ctx context.Context, obs watchdog.Observation) ([]string, error) {
+func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]string, error) {
 	if !obs.SemiSync.On {
 		return nil, nil
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // followPause is how often a replica on its way to a position is looked at, once it has
@@ -176,7 +176,7 @@ func (e *ApplierError) Error() string {
 
 // progress says whether the applier has stopped, or else how far it is.
 func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err error) {
-	var obs watchdog.Observation
+	var obs state.Observation
 	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
 		return false, "", err
 	}
@@ -188,11 +188,11 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 		return false, "", err
 	}
 	src := obs.Sources[0]
-	stopped = src.Applier.Running == watchdog.ThreadStopped
+	stopped = src.Applier.Running == state.ThreadStopped
 	if src.Applier.Errno != 0 && stopped { // before, it is on its way to stop
 		return false, "", &ApplierError{fmt.Sprintf("error %d: %s", src.Applier.Errno, src.Applier.Message)}
 	}
-	if src.Receiver.Running != watchdog.ThreadRunning && src.Receiver.Errno != 0 {
+	if src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0 {
 		seen = fmt.Sprintf("receiver: error %d: %s", src.Receiver.Errno, src.Receiver.Message)
 	} else {
 		seen = src.Retrieved + " " + executed

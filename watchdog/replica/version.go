@@ -8,7 +8,7 @@ import (
 	"resilver/watchdog/series"
 )
 
-// The flavours, as watchdog.Observation names them.
+// The flavours, as state.Observation names them.
 const (
 	flavorMySQL   = "mysql"
 	flavorMariaDB = "mariadb"

@@ -7,34 +7,34 @@ import (
 	"strconv"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/state"
 )
 
 // check is the answer of a health check.
 type check struct {
-	OK         bool          `json:"ok"`
-	Node       string        `json:"node"`
-	Role       watchdog.Role `json:"role"`
-	LagSeconds *float64      `json:"lag_seconds"`    // null: unknown, or not a replica
-	Reason     admin.Text    `json:"reason"`         // why not
-	Flaw       string        `json:"flaw,omitempty"` // of a candidate: what its data lack, though no other replica is better
+	OK         bool       `json:"ok"`
+	Node       string     `json:"node"`
+	Role       state.Role `json:"role"`
+	LagSeconds *float64   `json:"lag_seconds"`    // null: unknown, or not a replica
+	Reason     admin.Text `json:"reason"`         // why not
+	Flaw       string     `json:"flaw,omitempty"` // of a candidate: what its data lack, though no other replica is better
 }
 
 // checks are the routes that load balancers ask: 200 where the node may be used as
 // what the route says, 503 where not. Some ask by OPTIONS, which needs no body.
 func (o Options) checks(mux *http.ServeMux) {
-	for path, not := range map[string]func(ctx context.Context, s *watchdog.Serving, lag time.Duration) string{
-		"/primary": func(_ context.Context, s *watchdog.Serving, _ time.Duration) string { return s.NotPrimary() },
-		"/replica": func(_ context.Context, s *watchdog.Serving, lag time.Duration) string { return s.NotReplica(lag) },
-		"/ready": func(_ context.Context, s *watchdog.Serving, lag time.Duration) string {
-			if s.OwnRole.Role == watchdog.RolePrimary {
+	for path, not := range map[string]func(ctx context.Context, s *state.Serving, lag time.Duration) string{
+		"/primary": func(_ context.Context, s *state.Serving, _ time.Duration) string { return s.NotPrimary() },
+		"/replica": func(_ context.Context, s *state.Serving, lag time.Duration) string { return s.NotReplica(lag) },
+		"/ready": func(_ context.Context, s *state.Serving, lag time.Duration) string {
+			if s.OwnRole.Role == state.RolePrimary {
 				return s.NotPrimary()
 			}
 			return s.NotReplica(lag)
 		},
-		"/candidate": func(ctx context.Context, s *watchdog.Serving, lag time.Duration) string {
+		"/candidate": func(ctx context.Context, s *state.Serving, lag time.Duration) string {
 			if no := s.NotCandidate(lag); no != "" {
 				return no
 			}
@@ -44,7 +44,7 @@ func (o Options) checks(mux *http.ServeMux) {
 		answer := func(w http.ResponseWriter, r *http.Request) {
 			s := o.Node.Serving()
 			a := check{Node: s.Node, Role: s.OwnRole.Role}
-			if a.Role != watchdog.RolePrimary {
+			if a.Role != state.RolePrimary {
 				a.LagSeconds = s.Lag().Seconds()
 			}
 			limit, err := limitOf(r.URL.Query().Get("lag"), s.MaxLag)

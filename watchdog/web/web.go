@@ -21,6 +21,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/state"
 )
 
 // Options of a Web. All but Open and Config are required.
@@ -39,7 +40,7 @@ type Node interface {
 	// History returns the outcomes, newest first.
 	History(ctx context.Context) ([]watchdog.Record, error)
 	// Serving is what is known now of whether clients may be sent to this node.
-	Serving() watchdog.Serving
+	Serving() state.Serving
 	// NotCandidate says why the other replicas could not follow this one; empty: they
 	// could.
 	NotCandidate(ctx context.Context) string

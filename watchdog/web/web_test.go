@@ -25,31 +25,32 @@ import (
 	"resilver/config/quote/quotetest"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // node is a healthy replica, but for what a test changes.
 type node struct {
 	lag          time.Duration
 	notCandidate string
-	is           []watchdog.Condition
+	is           []state.Condition
 	said         string // by the server, wherever that is told
 }
 
 func (n *node) Status(context.Context) (admin.Status, error) {
-	said := watchdog.Outlook{Detail: n.said, Cure: "mend it"}
+	said := state.Outlook{Detail: n.said, Cure: "mend it"}
 	return admin.Status{Cluster: "orders", Node: "db2", Nodes: admin.List[admin.NodeStatus]{
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db2", Outlook: said}}, watchdog.RoleReplica, nil)}}, nil
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Outlook: said}}, state.RoleReplica, nil)}}, nil
 }
 
 func (n *node) History(context.Context) ([]watchdog.Record, error) {
 	return []watchdog.Record{{ID: "one", Error: n.said}}, nil
 }
 
-func (n *node) Serving() watchdog.Serving {
-	running := watchdog.ThreadStatus{Running: watchdog.ThreadRunning, Message: n.said, State: n.said}
-	return watchdog.Serving{Node: "db2", Now: time.Now(), Fresh: time.Minute, MaxLag: 10 * time.Second, OwnRole: watchdog.RoleVerdict{Role: watchdog.RoleReplica, Why: "follows db1"},
-		State:       watchdog.State{Role: watchdog.RoleReplica}.With(n.is...),
-		Observation: watchdog.Observation{At: time.Now(), Reachable: true, Sources: []watchdog.SourceStatus{{Receiver: running, Applier: running, Lag: watchdog.Lag{Behind: n.lag, Known: true}}}}}
+func (n *node) Serving() state.Serving {
+	running := state.ThreadStatus{Running: state.ThreadRunning, Message: n.said, State: n.said}
+	return state.Serving{Node: "db2", Now: time.Now(), Fresh: time.Minute, MaxLag: 10 * time.Second, OwnRole: state.RoleVerdict{Role: state.RoleReplica, Why: "follows db1"},
+		State:       state.State{Role: state.RoleReplica}.With(n.is...),
+		Observation: state.Observation{At: time.Now(), Reachable: true, Sources: []state.SourceStatus{{Receiver: running, Applier: running, Lag: state.Lag{Behind: n.lag, Known: true}}}}}
 }
 
 func (n *node) NotCandidate(context.Context) string { return n.notCandidate }
@@ -132,9 +133,9 @@ func TestRoutes(t *testing.T) {
 		}
 	}
 	n.notCandidate = ""
-	for reason, flaw := range map[watchdog.ID]string{"": "", "filtered": `,"flaw":"it has replication filters, so its data are not whole (filtered)"`} {
+	for reason, flaw := range map[state.ID]string{"": "", "filtered": `,"flaw":"it has replication filters, so its data are not whole (filtered)"`} {
 		if n.is = nil; reason != "" {
-			n.is = []watchdog.Condition{{ID: reason}}
+			n.is = []state.Condition{{ID: reason}}
 		}
 		for path, more := range map[string]string{"/candidate": flaw, "/replica": ""} {
 			want := `200 {"ok":true,"node":"db2","role":"replica","lag_seconds":4,"reason":null` + more + "}"
@@ -382,7 +383,7 @@ func TestPageKnowsAllSteps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, step := range append(watchdog.Steps(), watchdog.StepWipe, watchdog.StepRepair, watchdog.StepKeep) {
+	for _, step := range append(state.Steps(), state.StepWipe, state.StepRepair, state.StepKeep) {
 		if !strings.Contains(string(text), "\n  "+string(step)+": [") {
 			t.Errorf("step %s has no words", step)
 		}

@@ -11,7 +11,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/gossip"
 	"resilver/gossip/peer"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const day = 24 * time.Hour
@@ -93,16 +93,16 @@ func (a *app) certsIssueCommand() *cobra.Command {
 
 // certificate is the JSON of certs show.
 type certificate struct {
-	File        string         `json:"file"`
-	Cluster     string         `json:"cluster"`
-	Node        *string        `json:"node"`
-	CA          bool           `json:"ca"`
-	Hosts       []string       `json:"hosts"`
-	NotBefore   watchdog.Stamp `json:"not_before"`
-	NotAfter    watchdog.Stamp `json:"not_after"`
-	Issuer      string         `json:"issuer"`
-	Serial      string         `json:"serial"`
-	Fingerprint string         `json:"fingerprint"`
+	File        string      `json:"file"`
+	Cluster     string      `json:"cluster"`
+	Node        *string     `json:"node"`
+	CA          bool        `json:"ca"`
+	Hosts       []string    `json:"hosts"`
+	NotBefore   state.Stamp `json:"not_before"`
+	NotAfter    state.Stamp `json:"not_after"`
+	Issuer      string      `json:"issuer"`
+	Serial      string      `json:"serial"`
+	Fingerprint string      `json:"fingerprint"`
 }
 
 func (a *app) certsShowCommand() *cobra.Command {
@@ -116,8 +116,8 @@ func (a *app) certsShowCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				one := certificate{File: file, Cluster: i.Cluster, CA: i.CA, Hosts: append([]string{}, i.Hosts...), NotBefore: watchdog.StampOf(i.NotBefore),
-					NotAfter: watchdog.StampOf(i.NotAfter), Issuer: i.Issuer, Serial: i.Serial, Fingerprint: i.Fingerprint}
+				one := certificate{File: file, Cluster: i.Cluster, CA: i.CA, Hosts: append([]string{}, i.Hosts...), NotBefore: state.StampOf(i.NotBefore),
+					NotAfter: state.StampOf(i.NotAfter), Issuer: i.Issuer, Serial: i.Serial, Fingerprint: i.Fingerprint}
 				if i.Node != "" {
 					one.Node = &i.Node
 				}

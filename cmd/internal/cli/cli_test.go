@@ -20,6 +20,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -58,10 +59,10 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 }
 func (d *daemon) Plan(_ context.Context, w admin.PlanWish) (admin.Plan, error) {
 	if w.Rollback {
-		return admin.Plan{Node: "db2", Rung: admin.Text(watchdog.RungRollback), WouldAct: true, Guards: []watchdog.Guard{{ID: "old-datadir", Verdict: watchdog.Pass, Value: "of rebuild r1"}}}, nil
+		return admin.Plan{Node: "db2", Rung: admin.Text(state.RungRollback), WouldAct: true, Guards: []watchdog.Guard{{ID: "old-datadir", Verdict: watchdog.Pass, Value: "of rebuild r1"}}}, nil
 	}
-	return admin.PlanOf("db2", watchdog.Diagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
-		watchdog.Decision{Rung: watchdog.RungRebuild, Method: "clone", Guards: []watchdog.Guard{
+	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
+		watchdog.Decision{Rung: state.RungRebuild, Method: "clone", Guards: []watchdog.Guard{
 			{ID: "mode", Verdict: watchdog.Pass, Value: "heal", Want: "heal", Reason: "policy"},
 			{ID: "lease", Verdict: watchdog.Fail, Value: "db3", Want: "free", Reason: "held by db3", Cure: "passes by itself when that ends"}},
 			Donors: []watchdog.Candidate{{Name: "db3", Score: 1, Fit: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
@@ -82,7 +83,7 @@ func (d *daemon) Lease(context.Context) (watchdog.LeaseState, error) {
 func (d *daemon) Doctor(context.Context) (admin.Doctor, error) { return d.doctor, d.note("doctor") }
 func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildAnswer, error) {
 	answer := admin.RebuildAnswer{ID: "r1", Token: 9}
-	if r.Trigger != watchdog.TriggerRollback {
+	if r.Trigger != state.TriggerRollback {
 		answer.Donor, answer.Method = "db3", "clone"
 	}
 	return answer, d.note("%s%s from=%s method=%s override=%v", nameOf(r.Trigger), r.To, r.From, r.Method, r.Override)
@@ -153,33 +154,33 @@ func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) erro
 	return d.note("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
-func at(seconds int) watchdog.Stamp {
-	return watchdog.StampOf(time.Date(2026, 1, 2, 3, 4, seconds, 0, time.UTC))
+func at(seconds int) state.Stamp {
+	return state.StampOf(time.Date(2026, 1, 2, 3, 4, seconds, 0, time.UTC))
 }
 
 func ptr[T any](v T) *T { return &v }
 
 func healed() watchdog.Record {
-	return watchdog.Record{ID: "r1", Node: "db2", Trigger: "auto", Cause: watchdog.Cause{Class: watchdog.ClassPurged, Reason: "purged"}, Donor: "db3", Method: "clone",
+	return watchdog.Record{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassPurged, Reason: "purged"}, Donor: "db3", Method: "clone",
 		Token: 9, Started: at(1), Ended: at(13), Outcome: watchdog.Healed, Bytes: 5 << 20, OutageSeconds: ptr(1.25),
-		Steps: []watchdog.StepTime{{Name: watchdog.StepStage, Seconds: 8}}}
+		Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 8}}}
 }
 
 // status is a cluster in which db2 is at a step of its rebuild, or at none.
-func status(step watchdog.Step, bytes int64) admin.Status {
-	var progress *watchdog.Progress
-	state := watchdog.LeaseState{Leader: "db1"}
-	health := watchdog.HealthCatchingUp
+func status(step state.Step, bytes int64) admin.Status {
+	var progress *state.Progress
+	group := watchdog.LeaseState{Leader: "db1"}
+	health := state.HealthCatchingUp
 	if step != "" {
-		progress = &watchdog.Progress{ID: "r1", Step: step, Method: "clone", Donor: "db3", Bytes: bytes, BytesTotal: 5 << 20, Rate: 1 << 20, ETASeconds: ptr(2.0)}
-		state.Lease = &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: watchdog.PhaseCopying, Since: at(1)}
-		health = watchdog.HealthRebuilding
+		progress = &state.Progress{ID: "r1", Step: step, Method: "clone", Donor: "db3", Bytes: bytes, BytesTotal: 5 << 20, Rate: 1 << 20, ETASeconds: ptr(2.0)}
+		group.Lease = &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: watchdog.PhaseCopying, Since: at(1)}
+		health = state.HealthRebuilding
 	}
-	s := admin.StatusOf("orders", "db2", at(5), state)
+	s := admin.StatusOf("orders", "db2", at(5), group)
 	s.Nodes = append(s.Nodes,
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db1", SQLAddress: "db1:3306", Health: watchdog.HealthHealthy, Version: "9.7.4"}}, watchdog.RolePrimary, state.Lease),
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db2", Health: health, Reason: "row-missing", Progress: progress}}, watchdog.RoleReplica, state.Lease),
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db3", Health: watchdog.HealthHealthy, LagSeconds: ptr(0.2)}}, watchdog.RoleReplica, state.Lease))
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", SQLAddress: "db1:3306", Health: state.HealthHealthy, Version: "9.7.4"}}, state.RolePrimary, group.Lease),
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: health, Reason: "row-missing", Progress: progress}}, state.RoleReplica, group.Lease),
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthHealthy, LagSeconds: ptr(0.2)}}, state.RoleReplica, group.Lease))
 	return s
 }
 
@@ -286,7 +287,7 @@ func TestCommands(t *testing.T) {
 		"grants nobody":   {args: "grants --role king", code: 2, stderr: "resilver: there is no role \"king\": it is sidecar or donor\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{err: test.err, history: []watchdog.Record{healed()}, statuses: []admin.Status{status(watchdog.StepStage, 1<<20)}}
+			d := &daemon{err: test.err, history: []watchdog.Record{healed()}, statuses: []admin.Status{status(state.StepStage, 1<<20)}}
 			args := append(strings.Fields(test.args), "--socket", serve(t, d))
 			stdout, stderr, code := run(t.Context(), args...)
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
@@ -405,7 +406,7 @@ func TestPlanTextWhereNothingIsToDo(t *testing.T) {
 		"node db1 is healthy\nnothing to do\n" +
 			"if it broke, it would not be rebuilt: not-primary: because (--all shows every guard)\n": {guard("broken-long-enough"), guard("not-primary"), guard("donor")},
 	} {
-		p := admin.Plan{Node: "db1", Diagnosis: admin.PlanDiagnosis{Class: watchdog.ClassHealthy}, Guards: guards}
+		p := admin.Plan{Node: "db1", Diagnosis: admin.PlanDiagnosis{Class: state.ClassHealthy}, Guards: guards}
 		var b strings.Builder
 		if planText(&b, p, false); b.String() != want {
 			t.Errorf("got\n%s\nwant\n%s", b.String(), want)

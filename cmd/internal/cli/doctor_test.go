@@ -16,6 +16,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/checkup"
+	"resilver/watchdog/state"
 )
 
 // certified is a configuration whose certificates hold for so long.
@@ -86,7 +87,7 @@ func TestReport(t *testing.T) {
 	if want := "server: 8.0.42 MySQL Community Server - GPL\nresilver: v1, by systemd\nsystem: Debian, Linux 6.1 x86_64\ngtid_mode = ON\nno copy yet: `resilver drill"; code != 0 || !strings.HasPrefix(stdout, want) {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
-	r.Copy = &admin.ReportedCopy{Trigger: "drill", Method: "clone", Outcome: watchdog.Passed, Bytes: 2 << 20, Steps: []watchdog.StepTime{{Name: watchdog.StepStage, Seconds: 1.25}}}
+	r.Copy = &admin.ReportedCopy{Trigger: "drill", Method: "clone", Outcome: watchdog.Passed, Bytes: 2 << 20, Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 1.25}}}
 	if stdout, _, code = run(t.Context(), args...); code != 0 || !strings.HasSuffix(stdout, "drill by clone: passed, 2.0 MiB\n  stage: 1.2 s\n") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // say writes formatted text, whose values stay on the lines that the format has.
@@ -54,7 +54,7 @@ func orDash[T ~string](s T) string {
 	return string(s)
 }
 
-func stampText(s watchdog.Stamp) string { return orDash(s.String()) }
+func stampText(s state.Stamp) string { return orDash(s.String()) }
 
 // secondsText is a duration such as 1.2s, 48s, 3m12s, 2h05m.
 func secondsText(seconds float64) string {

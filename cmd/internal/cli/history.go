@@ -14,6 +14,7 @@ import (
 	"resilver/config/size"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func (a *app) historyCommand() *cobra.Command {
@@ -123,11 +124,11 @@ func outcomeText(r watchdog.Record) string {
 	return cmp.Or(string(r.Outcome), "running")
 }
 
-func causeText(c watchdog.Cause) string {
+func causeText(c state.Cause) string {
 	switch {
 	case c.Reason == "" || string(c.Reason) == string(c.Class):
 		return orDash(c.Class)
-	case c.Class == watchdog.ClassHealthy: // replication was, not the data
+	case c.Class == state.ClassHealthy: // replication was, not the data
 		return string(c.Reason)
 	}
 	return string(c.Class) + "/" + string(c.Reason)

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func (a *app) leaseCommand() *cobra.Command {
@@ -60,14 +60,14 @@ func leaseLine(s admin.Status) string {
 	}
 	what := "rebuilds"
 	switch l.Trigger {
-	case watchdog.TriggerDrill, watchdog.TriggerBackup:
+	case state.TriggerDrill, state.TriggerBackup:
 		what = "makes a " + string(l.Trigger)
-	case watchdog.TriggerRollback:
+	case state.TriggerRollback:
 		what = "goes back to its old datadir"
-	case watchdog.TriggerScan:
+	case state.TriggerScan:
 		what = "repairs rows, as they are at " + string(l.Donor)
 	}
-	if l.Trigger != watchdog.TriggerScan { // which copies nothing
+	if l.Trigger != state.TriggerScan { // which copies nothing
 		if l.Donor != "" {
 			what += " from " + string(l.Donor)
 		}
@@ -82,6 +82,6 @@ func leaseLine(s admin.Status) string {
 
 // leaseUnknown stands for a lease that must have expired, where nothing is known of
 // what came after it.
-func leaseUnknown(since watchdog.Stamp) string {
+func leaseUnknown(since state.Stamp) string {
 	return "not known since " + since.String() + ", when the last that was heard of had expired"
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func (a *app) pauseCommand() *cobra.Command {
@@ -31,7 +31,7 @@ func (a *app) pauseCommand() *cobra.Command {
 			req.ForSeconds = length.Seconds()
 			what, until := cmp.Or(req.Node, "every node")+" is", resumeOf(req.Node)
 			if length > 0 {
-				until = stampText(watchdog.StampOf(time.Now().Add(length))) + ", or " + until
+				until = stampText(state.StampOf(time.Now().Add(length))) + ", or " + until
 			}
 			done := what + " paused, until " + until
 			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {

@@ -10,6 +10,7 @@ import (
 	"resilver/config/size"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func (a *app) planCommand() *cobra.Command {
@@ -97,18 +98,18 @@ func verdictText(p admin.Plan) string {
 		return "nothing to do"
 	}
 	text := "would " + string(p.Rung)
-	if string(p.Rung) == string(watchdog.RungRollback) {
+	if string(p.Rung) == string(state.RungRollback) {
 		text = "would go back"
 	}
-	if watchdog.Rung(p.Rung).Mild() {
+	if state.Rung(p.Rung).Mild() {
 		text = "would " + string(p.Diagnosis.Ladder)
 	}
 	switch {
-	case string(p.Rung) == string(watchdog.RungFollow):
+	case string(p.Rung) == string(state.RungFollow):
 		text = "would have this node follow the primary"
 	case p.Rewinds:
 		text = "would archive what only this node has, take it back here, and follow the primary"
-	case string(p.Rung) == string(watchdog.RungRebuild):
+	case string(p.Rung) == string(state.RungRebuild):
 		if p.Repairs {
 			text = "would repair the rows that differ, and only if that fails rebuild"
 		}
@@ -125,7 +126,7 @@ func verdictText(p admin.Plan) string {
 			}
 		}
 	}
-	if !p.WouldAct && string(p.Rung) != string(watchdog.RungWait) {
+	if !p.WouldAct && string(p.Rung) != string(state.RungWait) {
 		text += ", but not now: " + refusing(p.Guards)
 	}
 	return text

@@ -5,16 +5,16 @@ import (
 	"strings"
 
 	"resilver/config/size"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const barWidth = 28
 
 // progressText is a rebuild under way in one line: its step, how far a copy is, and
 // what it waits for, where it does.
-func progressText(p watchdog.Progress) string {
+func progressText(p state.Progress) string {
 	text := fmt.Sprintf("%-10s", p.Step)
-	if p.Step == watchdog.StepStage && (p.Bytes > 0 || p.BytesTotal > 0) {
+	if p.Step == state.StepStage && (p.Bytes > 0 || p.BytesTotal > 0) {
 		text += " " + copyText(p)
 	}
 	if p.Waits != "" {
@@ -25,7 +25,7 @@ func progressText(p watchdog.Progress) string {
 
 // copyText is a bar, bytes of total, rate and time left. Of a copy that waits it is
 // the bar alone, so that a narrow terminal has room for what it waits for.
-func copyText(p watchdog.Progress) string {
+func copyText(p state.Progress) string {
 	var b strings.Builder
 	if p.BytesTotal > 0 {
 		share := min(1, max(0, float64(p.Bytes)/float64(p.BytesTotal)))

@@ -11,6 +11,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // The pace of following, and how long silence and ignorance are borne.
@@ -34,7 +35,7 @@ type follower struct {
 	width int // of the terminal, 0: none
 	id    string
 
-	step    watchdog.Step
+	step    state.Step
 	stepped time.Time
 	printed time.Time
 	said    string // the last line, where there is no terminal
@@ -109,7 +110,7 @@ func explained(err error) error {
 	return err
 }
 
-func (f *follower) show(p watchdog.Progress) {
+func (f *follower) show(p state.Progress) {
 	now := time.Now()
 	if p.Step != f.step {
 		f.endStep(now)

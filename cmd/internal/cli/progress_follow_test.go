@@ -11,6 +11,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // script answers a follower, one entry for each look.
@@ -37,14 +38,14 @@ var away = &admin.Unreachable{Socket: "/s", Err: fs.ErrNotExist}
 
 func aRebuild() []look {
 	running := healed()
-	running.Outcome, running.Ended = "", watchdog.Stamp{}
+	running.Outcome, running.Ended = "", state.Stamp{}
 	return []look{
-		{status: status(watchdog.StepPreflight, 0)},
-		{status: status(watchdog.StepStage, 0)},
-		{status: status(watchdog.StepStage, 1<<20)},
+		{status: status(state.StepPreflight, 0)},
+		{status: status(state.StepStage, 0)},
+		{status: status(state.StepStage, 1<<20)},
 		{err: away}, {err: away}, // the sidecar is restarted
-		{status: status(watchdog.StepStage, 4<<20)},
-		{status: status(watchdog.StepSwap, 5<<20)},
+		{status: status(state.StepStage, 4<<20)},
+		{status: status(state.StepSwap, 5<<20)},
 		{status: status("", 0), history: []watchdog.Record{running}},
 		{status: status("", 0), history: []watchdog.Record{{ID: "r9", Outcome: watchdog.Failed}, healed()}},
 	}
@@ -73,7 +74,7 @@ func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var looks []look
 		for i := range 13 {
-			looks = append(looks, look{status: status(watchdog.StepStage, int64(i)<<18)})
+			looks = append(looks, look{status: status(state.StepStage, int64(i)<<18)})
 		}
 		looks = append(looks, look{history: []watchdog.Record{healed()}})
 		var b strings.Builder
@@ -138,7 +139,7 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		f := follower{ask: &script{looks: []look{{status: status(watchdog.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
+		f := follower{ask: &script{looks: []look{{status: status(state.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
 		if _, err := f.run(ctx); err == nil || !strings.Contains(err.Error(), "rebuild r1 goes on") {
 			t.Errorf("got %v", err)
 		}
@@ -161,7 +162,7 @@ func TestRebuildFollow(t *testing.T) {
 		"rolled back": {rolledBack, nil, 1, "rolled-back: 5.0 MiB from db3", "resilver: rebuild r1 of db2 ended rolled-back: start: mysqld died three times; see `resilver history r1`\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{statuses: []admin.Status{status(watchdog.StepStage, 1<<20), status("", 0)}, history: []watchdog.Record{test.record}}
+			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}, history: []watchdog.Record{test.record}}
 			stdout, stderr, code := run(t.Context(), append(test.flags, "rebuild", "--follow", "--socket", serve(t, d))...)
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
 				t.Errorf("exit %d\nstdout:\n%s\nstderr:\n%s", code, stdout, stderr)
@@ -172,17 +173,17 @@ func TestRebuildFollow(t *testing.T) {
 
 func TestProgressText(t *testing.T) {
 	for _, test := range []struct {
-		p    watchdog.Progress
+		p    state.Progress
 		want string
 	}{
-		{watchdog.Progress{Step: watchdog.StepRehearse, Bytes: 5, BytesTotal: 5}, "rehearse"},
-		{watchdog.Progress{Step: watchdog.StepStage}, "stage"},
-		{watchdog.Progress{Step: watchdog.StepStage, Bytes: 3 << 30}, "stage      3.0 GiB"},
-		{watchdog.Progress{Step: watchdog.StepStage, Bytes: 2 << 30, BytesTotal: 1 << 30, Rate: 2048}, "stage      [############################] 100%  2.0 GiB of 1.0 GiB  2.0 KiB/s"},
-		{watchdog.Progress{Step: watchdog.StepStage, Bytes: -1, BytesTotal: 100, ETASeconds: ptr(200.0)}, "stage      [............................]   0%  -1 B of 100 B  ETA 3m20s"},
-		{watchdog.Progress{Step: watchdog.StepStage, Bytes: 50, BytesTotal: 100, Rate: 9, ETASeconds: ptr(5.0), Waits: "no byte from db3 for 12s"}, "stage      [##############..............]  50% waits: no byte from db3 for 12s"},
-		{watchdog.Progress{Step: watchdog.StepStage, Bytes: 3 << 30, Rate: 9, Waits: "db3"}, "stage      3.0 GiB waits: db3"},
-		{watchdog.Progress{Step: watchdog.StepVerify, Waits: "the primary"}, "verify     waits: the primary"},
+		{state.Progress{Step: state.StepRehearse, Bytes: 5, BytesTotal: 5}, "rehearse"},
+		{state.Progress{Step: state.StepStage}, "stage"},
+		{state.Progress{Step: state.StepStage, Bytes: 3 << 30}, "stage      3.0 GiB"},
+		{state.Progress{Step: state.StepStage, Bytes: 2 << 30, BytesTotal: 1 << 30, Rate: 2048}, "stage      [############################] 100%  2.0 GiB of 1.0 GiB  2.0 KiB/s"},
+		{state.Progress{Step: state.StepStage, Bytes: -1, BytesTotal: 100, ETASeconds: ptr(200.0)}, "stage      [............................]   0%  -1 B of 100 B  ETA 3m20s"},
+		{state.Progress{Step: state.StepStage, Bytes: 50, BytesTotal: 100, Rate: 9, ETASeconds: ptr(5.0), Waits: "no byte from db3 for 12s"}, "stage      [##############..............]  50% waits: no byte from db3 for 12s"},
+		{state.Progress{Step: state.StepStage, Bytes: 3 << 30, Rate: 9, Waits: "db3"}, "stage      3.0 GiB waits: db3"},
+		{state.Progress{Step: state.StepVerify, Waits: "the primary"}, "verify     waits: the primary"},
 	} {
 		if got := progressText(test.p); got != test.want {
 			t.Errorf("got  %q\nwant %q", got, test.want)

@@ -12,6 +12,7 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func (a *app) rebuildCommand() *cobra.Command {
@@ -168,7 +169,7 @@ func outcomeError(r watchdog.Record) error {
 
 // nameOf is the command by whose name an operator knows what that trigger began.
 func nameOf(trigger string) string {
-	if watchdog.Drill(trigger) || trigger == watchdog.TriggerRollback {
+	if state.Drill(trigger) || trigger == state.TriggerRollback {
 		return trigger
 	}
 	return "rebuild"

@@ -15,6 +15,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func (a *app) scanCommand() *cobra.Command {
@@ -108,7 +109,7 @@ func scanning(is watchdog.Scan) string {
 	if is.Waits != "" {
 		return "waits: " + is.Waits
 	}
-	return fmt.Sprintf("%s  %d tables left  %s", copyText(watchdog.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Asked, is.Table)
+	return fmt.Sprintf("%s  %d tables left  %s", copyText(state.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Asked, is.Table)
 }
 
 func scanText(w io.Writer, is watchdog.Scan) {

@@ -17,7 +17,7 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing/datadir"
 	"resilver/healing/journal/journaltest"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func write(t *testing.T, text string) string {
@@ -283,7 +283,7 @@ func TestFinish(t *testing.T) {
 // TestFinishAfterAWipe: where the data were removed there is nothing to finish, and nothing that
 // mysqld may start on.
 func TestFinishAfterAWipe(t *testing.T) {
-	h := journaltest.New(t, watchdog.StepStage, false)
+	h := journaltest.New(t, state.StepStage, false)
 	h.J.Bare = true
 	h.Save(t)
 	conf := write(t, "state_dir: "+h.State+"\n")

@@ -15,6 +15,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // watchPace is how often `status --watch` asks.
@@ -120,7 +121,7 @@ func statusText(w io.Writer, s admin.Status) {
 			orDash(n.Version), orDash(n.Address), nodeText(n)})
 	}
 	for _, address := range s.Unheard {
-		rows = append(rows, []string{"?", string(watchdog.RoleUnknown), string(watchdog.HealthUnknown), "-", "-", "-", "-",
+		rows = append(rows, []string{"?", string(state.RoleUnknown), string(state.HealthUnknown), "-", "-", "-", "-",
 			"no sidecar was ever heard at " + address + " (cluster.join)"})
 	}
 	table(w, rows)
@@ -139,7 +140,7 @@ func statusText(w io.Writer, s admin.Status) {
 		say(w, "no quorum: nothing can be rebuilt; a new cluster waits for every node of cluster.join\n")
 	}
 	if len(s.Awaited) > 0 {
-		say(w, "%s\n", watchdog.AwaitedText(s.Awaited))
+		say(w, "%s\n", state.AwaitedText(s.Awaited))
 	}
 	for _, p := range s.Pauses {
 		say(w, "%s\n", pauseText(p))
@@ -155,7 +156,7 @@ func statusText(w io.Writer, s admin.Status) {
 func nodeText(n admin.NodeStatus) string {
 	if p := n.Rebuild; p != nil {
 		switch text := progressText(*p); {
-		case p.Trigger == watchdog.TriggerRollback:
+		case p.Trigger == state.TriggerRollback:
 			return "rollback: " + text
 		case p.Drill():
 			return p.Trigger + " from " + p.Donor + ": " + text
@@ -166,7 +167,7 @@ func nodeText(n admin.NodeStatus) string {
 	if n.Detail != "" && n.Reason != "" {
 		return string(n.Reason) + ", see below"
 	}
-	if n.Health == watchdog.HealthHealthy {
+	if n.Health == state.HealthHealthy {
 		if n.Drill != nil && n.Drill.Outcome == watchdog.Failed {
 			return fmt.Sprintf("%s failed at %s: %s", n.Drill.Trigger, stampText(n.Drill.Ended), string(n.Drill.Error))
 		}

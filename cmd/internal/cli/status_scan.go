@@ -5,8 +5,8 @@ import (
 	"io"
 	"strings"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // rowsText says since when the rows of each replica are known to be the primary's, and what of
@@ -19,9 +19,9 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 			here = &nodes[i]
 		}
 		switch {
-		case n.Role == watchdog.RolePrimary:
+		case n.Role == state.RolePrimary:
 		case n.RowsProven.IsZero():
-			if n.Role == watchdog.RoleReplica {
+			if n.Role == state.RoleReplica {
 				not = append(not, n.Name)
 			}
 		case n.Rows != nil && n.Rows.Oldest != "":

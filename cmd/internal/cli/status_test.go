@@ -7,10 +7,11 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func TestStatusText(t *testing.T) {
-	s := status(watchdog.StepStage, 1<<20)
+	s := status(state.StepStage, 1<<20)
 	s.Pauses = append(s.Pauses, admin.PauseStatus{By: "ann", Reason: "backup", Node: "db3"}, admin.PauseStatus{By: "bob", Reason: "upgrade\x1b[2J", Until: at(9)})
 	s.Breaker = admin.BreakerStatus{Open: true, Reason: "rolled back", Since: at(2)}
 	var b strings.Builder
@@ -36,7 +37,7 @@ breaker: OPEN since 2026-01-02T03:04:02.000Z: rolled back; look at it, then ` + 
 // comes of that.
 func TestStatusOfANewCluster(t *testing.T) {
 	s := admin.StatusOf("orders", "db1", at(5), watchdog.LeaseState{})
-	s.Nodes = append(s.Nodes, admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db1", Health: watchdog.HealthHealthy}}, watchdog.RolePrimary, nil))
+	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
 	s.Unheard, s.Awaited = append(s.Unheard, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
 	statusText(&b, s)
@@ -79,7 +80,7 @@ func TestStatusWatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			d := &daemon{statuses: []admin.Status{status(watchdog.StepStage, 1<<20), status("", 0)}}
+			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}}
 			d.onStatus = func(n int) {
 				if n == 3 {
 					cancel()
@@ -117,7 +118,7 @@ func TestStatusOfRows(t *testing.T) {
 	compared := watchdog.Scan{Oldest: "shop.orders"}
 	log := watchdog.LeftOut{Table: "shop.log"}
 	for name, c := range map[string]struct {
-		db2, db3 watchdog.Stamp
+		db2, db3 state.Stamp
 		here     watchdog.Scan // of db2
 		want     string
 	}{
@@ -144,10 +145,10 @@ func TestStatusOfRows(t *testing.T) {
 // TestLeaseLine says what its holder does.
 func TestLeaseLine(t *testing.T) {
 	for want, held := range map[string]watchdog.Holding{
-		"db2 rebuilds from db3, copying, token 9":            {Donor: "db3", Trigger: watchdog.TriggerAuto},
-		"db2 makes a backup from db3, copying, token 9":      {Donor: "db3", Trigger: watchdog.TriggerBackup},
-		"db2 goes back to its old datadir, copying, token 9": {Trigger: watchdog.TriggerRollback},
-		"db2 repairs rows, as they are at db1, token 9":      {Donor: "db1", Trigger: watchdog.TriggerScan},
+		"db2 rebuilds from db3, copying, token 9":            {Donor: "db3", Trigger: state.TriggerAuto},
+		"db2 makes a backup from db3, copying, token 9":      {Donor: "db3", Trigger: state.TriggerBackup},
+		"db2 goes back to its old datadir, copying, token 9": {Trigger: state.TriggerRollback},
+		"db2 repairs rows, as they are at db1, token 9":      {Donor: "db1", Trigger: state.TriggerScan},
 	} {
 		held.Holder, held.Token, held.Phase = "db2", 9, watchdog.PhaseCopying
 		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), watchdog.LeaseState{Leader: "db1", Lease: &held})); got != want {

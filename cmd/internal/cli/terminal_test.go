@@ -19,6 +19,7 @@ import (
 	"resilver/config/quote/quotetest"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // full is a double that has something in every field, or refuses with it.
@@ -58,7 +59,7 @@ func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildAnswe
 }
 
 func (f full) status() admin.Status {
-	s := status(watchdog.StepStage, 1<<20)
+	s := status(state.StepStage, 1<<20)
 	s.Pauses, s.Breaker, s.Unheard = append(s.Pauses, admin.PauseStatus{}), admin.BreakerStatus{Open: true}, append(s.Unheard, "")
 	return filled(s, f.text)
 }
@@ -161,7 +162,7 @@ func TestTextOfOthersStaysText(t *testing.T) {
 }
 
 func waiting(text string) admin.Status {
-	s := status(watchdog.StepStage, 1<<20)
+	s := status(state.StepStage, 1<<20)
 	for _, n := range s.Nodes {
 		if n.Rebuild != nil {
 			n.Rebuild.Waits = text

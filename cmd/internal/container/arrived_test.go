@@ -12,14 +12,14 @@ import (
 	"resilver/healing/boot"
 	"resilver/healing/datadir"
 	"resilver/healing/private"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // asked is a sidecar that says what a waiting server is to be.
 type asked struct {
 	admin.Daemon
-	role   watchdog.Role
+	role   state.Role
 	before func() // it answers
 }
 
@@ -35,14 +35,14 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 	for name, c := range map[string]struct {
 		marked, meanwhile bool   // put there as a rebuild keeps it; while the sidecar is asked
 		install           string // and what happens while a new datadir is made
-		role              watchdog.Role
+		role              state.Role
 	}{
-		"an old datadir, with its marker":                      {marked: true, role: watchdog.RoleReplica},
-		"the same, at the node that is to make the first data": {marked: true, role: watchdog.RolePrimary},
-		"while it waits":                                 {meanwhile: true, role: watchdog.RoleReplica},
-		"while it waits to make the first data":          {meanwhile: true, role: watchdog.RolePrimary},
-		"while a new datadir is made":                    {install: later, role: watchdog.RoleReplica},
-		"while the first datadir of the cluster is made": {install: later, role: watchdog.RolePrimary},
+		"an old datadir, with its marker":                      {marked: true, role: state.RoleReplica},
+		"the same, at the node that is to make the first data": {marked: true, role: state.RolePrimary},
+		"while it waits":                                 {meanwhile: true, role: state.RoleReplica},
+		"while it waits to make the first data":          {meanwhile: true, role: state.RolePrimary},
+		"while a new datadir is made":                    {install: later, role: state.RoleReplica},
+		"while the first datadir of the cluster is made": {install: later, role: state.RolePrimary},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

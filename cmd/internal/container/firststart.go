@@ -15,6 +15,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -78,11 +79,11 @@ func (n *node) settle(ctx context.Context, phase boot.Phase) error {
 	switch {
 	case err != nil:
 		return err
-	case phase == boot.PhaseOffers && role == watchdog.RolePrimary:
+	case phase == boot.PhaseOffers && role == state.RolePrimary:
 		return boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseAdopts)
 	case phase == boot.PhaseOffers:
 		return boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseNone) // it starts closed to writers
-	case role == watchdog.RolePrimary:
+	case role == state.RolePrimary:
 		return n.found(ctx)
 	}
 	if err := n.claim(boot.PhaseJoins); err != nil { // else an empty server could be taken for one with data
@@ -146,7 +147,7 @@ func (s *server) replicated() bool {
 }
 
 // awaitRole waits until the sidecar knows what this node is to be.
-func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (watchdog.Role, error) {
+func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, error) {
 	for said := ""; ; {
 		if phase == boot.PhaseWaits {
 			if err := n.stillEmpty(); err != nil {
@@ -162,7 +163,7 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (watchdog.Role, 
 			n.o.Logger.Info("this server does not start yet", "as", first.As, "reason", why)
 			said = why
 		}
-		if err == nil && first.As != watchdog.RoleUnknown {
+		if err == nil && first.As != state.RoleUnknown {
 			return first.As, nil
 		}
 		if err := retry.Wait(ctx, askPace); err != nil {
@@ -222,8 +223,8 @@ func (n *node) follows(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	seen := []watchdog.Health{watchdog.HealthHealthy, watchdog.HealthLagging, watchdog.HealthBroken, watchdog.HealthCatchingUp}
+	seen := []state.Health{state.HealthHealthy, state.HealthLagging, state.HealthBroken, state.HealthCatchingUp}
 	return slices.ContainsFunc(status.Nodes, func(s admin.NodeStatus) bool {
-		return s.Name == n.cfg.Node.Name && (s.Source != "" || s.Role == watchdog.RolePrimary) && slices.Contains(seen, s.Health)
+		return s.Name == n.cfg.Node.Name && (s.Source != "" || s.Role == state.RolePrimary) && slices.Contains(seen, s.Health)
 	})
 }

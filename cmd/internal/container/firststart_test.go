@@ -8,16 +8,16 @@ import (
 	"resilver/config"
 	"resilver/healing/boot"
 	"resilver/healing/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestFirstStartGoesOn: a container that was killed at any moment of its first start either
 // goes on with it or says that it cannot. Data are never taken for those of a server that they
 // are not of.
 func TestFirstStartGoesOn(t *testing.T) {
-	primary := mysqld.Last{Datadir: "/var/lib/mysql", Role: watchdog.RolePrimary, Observation: watchdog.Observation{Reachable: true}}
+	primary := mysqld.Last{Datadir: "/var/lib/mysql", Role: state.RolePrimary, Observation: state.Observation{Reachable: true}}
 	replica := primary
-	replica.Role, replica.Observation.ReadOnly = watchdog.RoleReplica, true
+	replica.Role, replica.Observation.ReadOnly = state.RoleReplica, true
 	for name, c := range map[string]struct {
 		phase      boot.Phase
 		last       *mysqld.Last

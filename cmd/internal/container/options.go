@@ -15,6 +15,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // optionFile is in runDir, and the server reads it when it starts.
@@ -44,7 +45,7 @@ func (n *node) beforeStart(ctx context.Context) error {
 		}
 	}
 	statements := []string{}
-	copied := rebuild != nil && rebuild.At(watchdog.StepSwap, watchdog.StepStart) // it has them, and is closed to all statements
+	copied := rebuild != nil && rebuild.At(state.StepSwap, state.StepStart) // it has them, and is closed to all statements
 	if !copied && (was.phase != boot.PhaseNone || !n.hasOtherSecret(ctx)) {
 		if statements, err = n.server.accounts(n.cfg, was.phase, n.environ); err != nil {
 			return err
@@ -79,13 +80,13 @@ func (n *node) lastPart() (p part, err error) {
 		p.opens, p.unknown = p.phase.Leads(), !p.phase.Leads()
 		return p, nil
 	}
-	led := last.Observation.Writable() && (len(last.Observation.Sources) == 0 || last.Role == watchdog.RolePrimary)
+	led := last.Observation.Writable() && (len(last.Observation.Sources) == 0 || last.Role == state.RolePrimary)
 	if p.phase.Leads() && led { // from now on what is seen counts
 		p.phase = boot.PhaseNone
 		return part{opens: true}, boot.NoteFirstStart(n.cfg.StateDir, p.phase)
 	}
 	p.opens = led || p.phase.Leads()
-	p.settled = !p.opens && last.Role == watchdog.RolePrimary
+	p.settled = !p.opens && last.Role == state.RolePrimary
 	return p, nil
 }
 

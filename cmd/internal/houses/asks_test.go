@@ -17,16 +17,16 @@ import (
 )
 
 // offers is the package that has class, reason and health.
-const offers = "resilver/watchdog"
+const offers = "resilver/watchdog/state"
 
 // mayAsk are the sources that may go by a class, a reason or a word of health. None of them
 // decides what is done to data, or where clients are sent.
 var mayAsk = []string{
 	// They make these of conditions, or conditions of them.
-	"watchdog/conditiontable.go", "watchdog/state.go", "watchdog/assess.go", "watchdog/fault.go", "watchdog/ladder.go", "watchdog/diagnosis.go",
-	"watchdog/told.go", "watchdog/errortexts.go", "watchdog/record.go", "watchdog/watchdogtest/",
+	"watchdog/state/conditiontable.go", "watchdog/state/state.go", "watchdog/state/assess.go", "watchdog/state/fault.go", "watchdog/state/ladder.go",
+	"watchdog/state/diagnosis.go", "watchdog/state/told.go",
 	// They speak.
-	"watchdog/wayout.go", "watchdog/outlook.go", "watchdog/events/", "watchdog/admin/", "cmd/internal/cli/", "cmd/internal/sidecar/status.go", "cmd/internal/sidecar/metrics.go",
+	"watchdog/outlook.go", "watchdog/events/", "watchdog/admin/", "cmd/internal/cli/", "cmd/internal/sidecar/status.go", "cmd/internal/sidecar/metrics.go",
 	// It waits until status has seen the server.
 	"cmd/internal/container/firststart.go",
 }

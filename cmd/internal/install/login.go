@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // clientFiles are option files of clients that an administrator may have left a
@@ -31,7 +31,7 @@ func Connect(ctx context.Context, p Process, given secret.Secret, ask func() (se
 	for _, login := range logins {
 		s, err := Read(ctx, p, login)
 		var no *LoginError
-		if !errors.As(err, &no) || no.Trouble != watchdog.TroubleDenied {
+		if !errors.As(err, &no) || no.Trouble != state.TroubleDenied {
 			return s, err
 		}
 		last = err

@@ -11,8 +11,8 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/private"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // option is one that a server needs, and may lack.
@@ -82,7 +82,7 @@ func ServerID(address string) uint32 {
 func (s *Server) closes() bool {
 	follows := len(s.Seen.Attached) == 0
 	for _, source := range s.Seen.Sources {
-		follows = follows && source.Receiver.Running != watchdog.ThreadStopped && source.Applier.Running == watchdog.ThreadRunning
+		follows = follows && source.Receiver.Running != state.ThreadStopped && source.Applier.Running == state.ThreadRunning
 	}
 	return s.bare || s.Replica() && (s.Seen.ReadOnly || follows)
 }

@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"resilver/healing/private"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func replicaOf(flavor string) *Server {
 	s := &Server{Variables: map[string]string{"binlog_format": "ROW"}}
-	s.Seen = watchdog.Observation{Flavor: flavor, LogBin: true, LogUpdates: true, ReadOnly: true, SuperReadOnly: true, Sources: []watchdog.SourceStatus{{Receiver: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}, Applier: watchdog.ThreadStatus{Running: watchdog.ThreadRunning}}}}
+	s.Seen = state.Observation{Flavor: flavor, LogBin: true, LogUpdates: true, ReadOnly: true, SuperReadOnly: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}}}}
 	return s
 }
 
@@ -67,8 +67,8 @@ func TestNeverClosesAPrimary(t *testing.T) {
 	}{
 		"a replica that is open":      {func(*Server) {}, true, 0},
 		"others follow it":            {func(s *Server) { s.Seen.Attached = []string{"x"} }, false, 1},
-		"its applier is stopped":      {func(s *Server) { s.Seen.Sources[0].Applier.Running = watchdog.ThreadStopped }, false, 1},
-		"its receiver was stopped":    {func(s *Server) { s.Seen.Sources[0].Receiver.Running = watchdog.ThreadStopped }, false, 1},
+		"its applier is stopped":      {func(s *Server) { s.Seen.Sources[0].Applier.Running = state.ThreadStopped }, false, 1},
+		"its receiver was stopped":    {func(s *Server) { s.Seen.Sources[0].Receiver.Running = state.ThreadStopped }, false, 1},
 		"a closed one in the middle":  {func(s *Server) { s.Seen.Attached, s.Seen.ReadOnly = []string{"x"}, true }, true, 0},
 		"the primary":                 {func(s *Server) { s.Seen.Sources = nil }, false, 0},
 		"an empty server that is new": {func(s *Server) { s.Seen.Sources, s.bare = nil, true }, true, 0},

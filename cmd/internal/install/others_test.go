@@ -16,6 +16,7 @@ import (
 	"resilver/gossip/peer"
 	"resilver/gossip/peer/peertest"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // guests is a cluster in which nobody is a member yet.
@@ -63,10 +64,10 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 func handlers(ways ...watchdog.Way) peer.Handlers {
 	return peer.Handlers{
 		State: func(context.Context, string) (watchdog.PeerState, error) {
-			return watchdog.PeerState{Observation: watchdog.Observation{Reachable: true}}, nil
+			return watchdog.PeerState{Observation: state.Observation{Reachable: true}}, nil
 		},
 		Checkup: func(context.Context, string) (watchdog.Checkup, error) {
-			return watchdog.Checkup{Time: watchdog.StampOf(time.Now()), Ways: ways}, nil
+			return watchdog.Checkup{Time: state.StampOf(time.Now()), Ways: ways}, nil
 		},
 	}
 }

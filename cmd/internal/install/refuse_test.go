@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestRefuseMachine: what cannot work is said before anything is looked at, with the
@@ -51,15 +51,15 @@ func TestRefuseServer(t *testing.T) {
 		"gtid_mode is OFF_PERMISSIVE":                      func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
 		"there: SET GLOBAL master_info_repository='TABLE'": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
 		"there: STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA": func(s *Server) {
-			s.Variables["master_info_repository"], s.Seen.SuperReadOnly, s.Seen.Sources = "FILE", true, []watchdog.SourceStatus{{AutoPosition: true}}
+			s.Variables["master_info_repository"], s.Seen.SuperReadOnly, s.Seen.Sources = "FILE", true, []state.SourceStatus{{AutoPosition: true}}
 		},
 		"gtid_mode is OFF here": func(s *Server) {
-			s.Variables["gtid_mode"], s.Seen.Sources = "OFF", []watchdog.SourceStatus{{Host: "db1"}}
+			s.Variables["gtid_mode"], s.Seen.Sources = "OFF", []state.SourceStatus{{Host: "db1"}}
 		},
-		"=1 FOR CHANNEL 'east'; START": func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Channel: "east"}} },
-		"CHANGE MASTER 'east' TO":      func(s *Server) { s.Seen.Flavor, s.Seen.Sources = "mariadb", []watchdog.SourceStatus{{Channel: "east"}} },
-		"SOURCE_AUTO_POSITION=1":       func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Host: "db1"}} },
-		"":                             func(s *Server) { s.Seen.Sources = []watchdog.SourceStatus{{Host: "db1", AutoPosition: true}} },
+		"=1 FOR CHANNEL 'east'; START": func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Channel: "east"}} },
+		"CHANGE MASTER 'east' TO":      func(s *Server) { s.Seen.Flavor, s.Seen.Sources = "mariadb", []state.SourceStatus{{Channel: "east"}} },
+		"SOURCE_AUTO_POSITION=1":       func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Host: "db1"}} },
+		"":                             func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Host: "db1", AutoPosition: true}} },
 	} {
 		s := &Server{Variables: map[string]string{"gtid_mode": "ON"}}
 		s.Seen.Flavor, s.Seen.VersionNumber = "mysql", 80400

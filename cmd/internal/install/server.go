@@ -19,8 +19,8 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/private"
 	"resilver/healing/service"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Server is the mysqld that runs on this machine, as an administrator sees it.
@@ -28,7 +28,7 @@ type Server struct {
 	Process
 	User      string   // that it runs as
 	Given     []string // options of its option files and of its command line
-	Seen      watchdog.Observation
+	Seen      state.Observation
 	Paths     map[string]string
 	Variables map[string]string
 	Inactive  []string // plugins that it lacks
@@ -167,7 +167,7 @@ func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 	}
 	// One for monitoring may be in a client's option file.
 	if err := s.sql.MayAdminister(ctx); err != nil {
-		return nil, errors.Join(&LoginError{Login: login, Trouble: watchdog.TroubleDenied, Reason: err.Error()}, s.sql.Disconnect())
+		return nil, errors.Join(&LoginError{Login: login, Trouble: state.TroubleDenied, Reason: err.Error()}, s.sql.Disconnect())
 	}
 	if err := s.read(ctx); err != nil {
 		return nil, errors.Join(err, s.sql.Disconnect())
@@ -178,12 +178,12 @@ func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 // LoginError is a server that does not tell the administrator what it is.
 type LoginError struct {
 	Login
-	Trouble watchdog.Trouble
+	Trouble state.Trouble
 	Reason  string
 }
 
 func (e *LoginError) Error() string {
-	if e.Trouble == watchdog.TroubleVersion {
+	if e.Trouble == state.TroubleVersion {
 		return e.Reason
 	}
 	return fmt.Sprintf("the server does not answer %s: %s", e.User, e.Reason)

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // reasonsText has what is tried against each reason, and what an operator does.
 func reasonsText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| reason | class | what is tried | what else ends it |\n|---|---|---|---|\n")
-	for _, r := range watchdog.ReasonTexts() {
+	for _, r := range state.ReasonTexts() {
 		cures := make([]string, len(r.Cures))
 		for i, c := range r.Cures {
 			cures[i] = "`" + string(c) + "`"
@@ -30,7 +30,7 @@ func reasonsText(*testing.T) string {
 func errorsText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| number | at the | on | what brings it about | reason | |\n|---|---|---|---|---|---|\n")
-	for _, e := range watchdog.ErrorTexts() {
+	for _, e := range state.ErrorTexts() {
 		engine := map[string]string{"": "both", "mysql": "MySQL", "mariadb": "MariaDB"}[e.Engine]
 		from := "listed"
 		if e.Observed {

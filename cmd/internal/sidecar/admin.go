@@ -10,6 +10,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // daemon answers the admin socket.
@@ -57,7 +58,7 @@ func (d *daemon) estimate(decision watchdog.Decision) admin.Estimate {
 // where it tells none.
 func copySeconds(r watchdog.Record, bytes int64) *float64 {
 	for _, s := range r.Steps {
-		if s.Name == watchdog.StepStage && s.Seconds > 0 && r.Bytes > 0 {
+		if s.Name == state.StepStage && s.Seconds > 0 && r.Bytes > 0 {
 			seconds := float64(bytes) / (float64(r.Bytes) / s.Seconds)
 			return &seconds
 		}
@@ -93,7 +94,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	if err != nil {
 		return admin.RebuildAnswer{}, err
 	}
-	wish := watchdog.Wish{Manual: true, Drill: watchdog.Drill(r.Trigger), Rollback: r.Trigger == watchdog.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
+	wish := watchdog.Wish{Manual: true, Drill: state.Drill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
 		WipeFirst: r.WipeFirst, Provision: r.Provision, Rejoin: r.Rejoin, Archive: r.Rejoin}
 	if r.Method == "auto" {
 		wish.Method = ""
@@ -103,8 +104,8 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 		return admin.RebuildAnswer{}, admin.Refuse(watchdog.Failing(decision.Guards))
 	}
 	order.Trigger, order.By, order.Into = r.Trigger, r.By, into
-	if decision.Rung == watchdog.RungFollow {
-		return admin.RebuildAnswer{Donor: admin.Text(order.Primary), Method: admin.Text(watchdog.RungFollow)}, d.loop.Follow(ctx, order)
+	if decision.Rung == state.RungFollow {
+		return admin.RebuildAnswer{Donor: admin.Text(order.Primary), Method: admin.Text(state.RungFollow)}, d.loop.Follow(ctx, order)
 	}
 	rec, err := d.healer.Begin(ctx, order)
 	if refusal, is := errors.AsType[*watchdog.Refusal](err); is {
@@ -123,8 +124,8 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 // strayed refuses to have a node rejoin that follows the primary.
 func (d *daemon) strayed() error {
 	obs, is, view := d.seen(), d.loop.State(), d.gossip.View()
-	src, s := obs.Source(), watchdog.RoleOf(view, d.cfg.Node.Name, d.fresh())
-	if is.Turn.Follows == "" && !is.Has(watchdog.OwnTransactions) && !is.Has(watchdog.ReasonErrant) && src != nil && s.Role == watchdog.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
+	src, s := obs.Source(), state.RoleOf(view, d.cfg.Node.Name, d.fresh())
+	if is.Turn.Follows == "" && !is.Has(state.OwnTransactions) && !is.Has(state.Errant) && src != nil && s.Role == state.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
 		return admin.Usage("this node replicates from %s, the primary: `resilver plan` says what is wrong where it is not healthy", s.Primary)
 	}
 	return nil
@@ -132,7 +133,7 @@ func (d *daemon) strayed() error {
 
 // into is where a backup is left: a directory that backup.dirs allows.
 func (d *daemon) into(r admin.RebuildRequest) (string, error) {
-	if r.Trigger != watchdog.TriggerBackup {
+	if r.Trigger != state.TriggerBackup {
 		return "", nil
 	}
 	if len(d.cfg.Backup.Dirs) == 0 {
@@ -209,17 +210,17 @@ func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 }
 
 func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) error {
-	var view watchdog.View
+	var view state.View
 	is := false
 	// What was done there a moment ago may not be known here yet.
 	err := retry.Until(ctx, 3*d.cfg.Probe.Interval, d.cfg.Probe.Interval/4, func() (bool, error) {
 		view = d.gossip.View()
-		is = watchdog.RoleOf(view, r.Node, d.fresh()).Role == watchdog.RolePrimary && (view.Primary.Names(view.Nodes[r.Node]) || !r.RoleOnly) &&
+		is = state.RoleOf(view, r.Node, d.fresh()).Role == state.RolePrimary && (view.Primary.Names(view.Nodes[r.Node]) || !r.RoleOnly) &&
 			len(view.Beside(r.Node, d.fresh())) == 0
 		if is {
 			return true, nil
 		}
-		err := watchdog.Appointable(view, r.Node, d.fresh())
+		err := state.Appointable(view, r.Node, d.fresh())
 		return err == nil, err
 	})
 	if is {
@@ -229,7 +230,7 @@ func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) 
 		return admin.Usage("%v", err)
 	}
 	n := view.Nodes[r.Node]
-	err = d.leases.Appoint(ctx, watchdog.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.Beside(r.Node, d.fresh()))
+	err = d.leases.Appoint(ctx, state.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.Beside(r.Node, d.fresh()))
 	if err != nil && len(d.leases.State().Awaited) > 0 {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	}
@@ -247,4 +248,4 @@ func (d *daemon) Ack(ctx context.Context, by string) (admin.AckAnswer, error) {
 }
 
 // Serving is what is known now of whether clients may be sent to this node.
-func (d *daemon) Serving() watchdog.Serving { return d.loop.Serving() }
+func (d *daemon) Serving() state.Serving { return d.loop.Serving() }

@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 var deployed = filepath.Join("..", "..", "..", "deploy")
@@ -37,12 +38,12 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 		}
 	}()
 	now, outage := time.Now(), 1.5
-	s.metrics.observed(watchdog.State{Lag: watchdog.Lag{Known: true}}, watchdog.Decision{})
+	s.metrics.observed(state.State{Lag: state.Lag{Known: true}}, watchdog.Decision{})
 	s.metrics.serves(true)
-	s.metrics.inTouch(&watchdog.CutOff{Since: watchdog.StampOf(now)})
-	s.metrics.purges(watchdog.StampOf(now.Add(time.Hour)), now)
-	s.metrics.scan.show(watchdog.Scan{Proven: watchdog.StampOf(now)})
-	s.metrics.drilled(&watchdog.Record{Outcome: watchdog.Passed, Ended: watchdog.StampOf(now)})
+	s.metrics.inTouch(&watchdog.CutOff{Since: state.StampOf(now)})
+	s.metrics.purges(state.StampOf(now.Add(time.Hour)), now)
+	s.metrics.scan.show(watchdog.Scan{Proven: state.StampOf(now)})
+	s.metrics.drilled(&watchdog.Record{Outcome: watchdog.Passed, Ended: state.StampOf(now)})
 	s.metrics.ended(watchdog.Record{Outcome: watchdog.Healed, OutageSeconds: &outage})
 	families, err := s.metrics.registry.Gather()
 	if err != nil {

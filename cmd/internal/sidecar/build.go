@@ -24,6 +24,7 @@ import (
 	"resilver/healing/witness"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // buildState makes the state directory, for the sidecar alone, and locks it
@@ -159,9 +160,9 @@ func (s *Sidecar) peerAddresses() map[string]string {
 
 // goneSince is since when a node is not alive by gossip; absent where it is, or was
 // never heard of.
-func (s *Sidecar) goneSince(node string) watchdog.Stamp {
+func (s *Sidecar) goneSince(node string) state.Stamp {
 	if s.gossip == nil {
-		return watchdog.Stamp{}
+		return state.Stamp{}
 	}
 	return s.gossip.View().Nodes[node].Gone
 }
@@ -250,7 +251,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Limits: s.limits,
 		Prober: mysqld.NewProber(s.instance), Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
 		Curer: s.curer, Cured: recall[watchdog.Cures](s, keptCures), KeepCures: func(c watchdog.Cures) { s.keep(keptCures, c) },
-		Confirmed: recall[watchdog.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, watchdog.StampOf(started)) },
+		Confirmed: recall[state.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, state.StampOf(started)) },
 		Proven: s.instance.Proven,
 		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
 		Held: s.scanner.Holds, RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
@@ -259,14 +260,14 @@ func (s *Sidecar) buildLoop() (err error) {
 	return err
 }
 
-func (s *Sidecar) observed(obs watchdog.Observation, is watchdog.State, d watchdog.Decision) {
+func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Decision) {
 	s.o.Beat()
 	s.once.Do(func() { close(s.looked) })
 	s.metrics.observed(is, d)
 	s.metrics.inTouch(s.cutOff())
 	s.metrics.expects(s.expected())
 	view, fresh := s.gossip.View(), s.fresh()
-	s.metrics.showRole(watchdog.RoleOf(view, s.cfg.Node.Name, fresh).Role)
+	s.metrics.showRole(state.RoleOf(view, s.cfg.Node.Name, fresh).Role)
 	serving := s.loop.Serving()
 	leads := serving.NotPrimary() == "" // which a majority has confirmed since the server's start
 	s.metrics.serves(leads)

@@ -6,16 +6,16 @@ import (
 	"testing"
 
 	"resilver/config"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestEachStepHasItsDeadline: the configuration knows the steps by name, apart
 // from those that are never given up.
 func TestEachStepHasItsDeadline(t *testing.T) {
-	for _, step := range watchdog.Steps() {
+	for _, step := range state.Steps() {
 		_, err := config.Load(strings.NewReader("cluster: {name: a, join: ['db1:7373']}\nrebuild: {deadlines: {"+string(step)+": 1h}}\n"), "f")
 		unknown := err != nil && strings.Contains(err.Error(), "rebuild.deadlines."+string(step))
-		if want := step == watchdog.StepSwap || step == watchdog.StepSettle; unknown != want {
+		if want := step == state.StepSwap || step == state.StepSettle; unknown != want {
 			t.Errorf("%s: refused %t, want %t: %v", step, unknown, want, err)
 		}
 	}

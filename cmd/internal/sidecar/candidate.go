@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Many may ask each second what other nodes, or the server, have to be asked for: the
@@ -43,7 +43,7 @@ func (d *daemon) NotCandidate(ctx context.Context) string {
 
 // wantsLogs says that a node could go on by another one's binary logs. One that needs a
 // copy in any case does not count: it would leave no candidate at all.
-func wantsLogs(v watchdog.View, name string) bool {
+func wantsLogs(v state.View, name string) bool {
 	n := v.Nodes[name]
 	return n.Reachable && n.Alive && !v.NeedsCopy(name)
 }

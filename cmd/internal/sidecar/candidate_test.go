@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestCandidateIsAskedForAll: many ask, the server is asked once in a while, and who
@@ -39,11 +39,11 @@ func TestCandidateIsAskedForAll(t *testing.T) {
 // TestWhoWantsLogs: a replica that is copied anew in any case keeps no other one from
 // being the candidate.
 func TestWhoWantsLogs(t *testing.T) {
-	for class, want := range map[watchdog.Class]bool{
-		watchdog.ClassHealthy: true, watchdog.ClassStopped: true, watchdog.ClassTransient: true,
-		watchdog.ClassPurged: false, watchdog.ClassDivergent: false,
+	for class, want := range map[state.Class]bool{
+		state.ClassHealthy: true, state.ClassStopped: true, state.ClassTransient: true,
+		state.ClassPurged: false, state.ClassDivergent: false,
 	} {
-		if got := wantsLogs(watchdog.View{Nodes: map[string]watchdog.NodeView{"db3": {Alive: true, Report: watchdog.Report{Reachable: true, Class: class}}}}, "db3"); got != want {
+		if got := wantsLogs(state.View{Nodes: map[string]state.NodeView{"db3": {Alive: true, Report: state.Report{Reachable: true, Class: class}}}}, "db3"); got != want {
 			t.Errorf("%s: %t", class, got)
 		}
 	}

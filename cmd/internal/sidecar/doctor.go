@@ -17,6 +17,7 @@ import (
 	"resilver/watchdog/admin"
 	"resilver/watchdog/checkup"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // Doctor checks this node and the way to the others. All is asked now, and
@@ -40,7 +41,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	all.Go(func() { room = statedir.Try(s.cfg.StateDir) })
 	all.Go(func() { facts.Peers = s.askPeers(ctx) })
 	all.Go(func() { facts.Ignored, facts.Files = d.ignored(ctx) })
-	if facts.Role.Role != watchdog.RolePrimary {
+	if facts.Role.Role != state.RolePrimary {
 		// As an operator's rebuild: a drill leaves out the guards that stand for
 		// those who lose this node meanwhile.
 		all.Go(func() {
@@ -92,7 +93,7 @@ const settling = 15 * time.Second
 // known: before that everything seems to be wrong. Beside a dead server it is.
 func (s *Sidecar) awaitRole(ctx context.Context) {
 	_ = retry.Until(ctx, time.Until(s.began.Add(settling)), settling/60, func() (bool, error) {
-		seen, known := s.seen(), s.roleOf(s.cfg.Node.Name).Role != watchdog.RoleUnknown
+		seen, known := s.seen(), s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
 		return s.leases.State().Quorum && (known || !seen.At.IsZero() && !seen.Reachable), nil
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/checkup"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -77,7 +78,7 @@ func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*wat
 
 // mayLead says that a server is the primary or could be made that: not an empty one, which has
 // no accounts yet, nor one whose data are being replaced.
-func mayLead(n watchdog.PeerState, role watchdog.Role) bool {
+func mayLead(n watchdog.PeerState, role state.Role) bool {
 	obs, rebuild := n.Observation, n.Report.Progress
-	return obs.Reachable && obs.LogBin && (role == watchdog.RolePrimary || len(obs.Sources) > 0) && (rebuild == nil || rebuild.Drill())
+	return obs.Reachable && obs.LogBin && (role == state.RolePrimary || len(obs.Sources) > 0) && (rebuild == nil || rebuild.Drill())
 }

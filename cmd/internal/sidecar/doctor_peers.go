@@ -9,12 +9,13 @@ import (
 	"resilver/gossip"
 	"resilver/watchdog"
 	"resilver/watchdog/checkup"
+	"resilver/watchdog/state"
 )
 
 // peerCheckup tells another node how this one sees the way back to it, and what
 // its server is set to.
 func (s *Sidecar) peerCheckup(ctx context.Context, caller string) (watchdog.Checkup, error) {
-	out := watchdog.Checkup{Asked: watchdog.StampOf(time.Now()), Release: s.o.Version, Ways: []watchdog.Way{}}
+	out := watchdog.Checkup{Asked: state.StampOf(time.Now()), Release: s.o.Version, Ways: []watchdog.Way{}}
 	for _, m := range s.gossip.Members() {
 		if m.Name == caller { // nothing is dialled but what gossip knows
 			out.Ways = s.ways(ctx, m)
@@ -24,7 +25,7 @@ func (s *Sidecar) peerCheckup(ctx context.Context, caller string) (watchdog.Chec
 	if err != nil {
 		out.Err = err.Error()
 	}
-	out.Settings, out.Time = settings, watchdog.StampOf(time.Now())
+	out.Settings, out.Time = settings, state.StampOf(time.Now())
 	return out, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/checkup"
+	"resilver/watchdog/state"
 )
 
 // report is what `doctor --report` prints, nil where the server does not answer.
@@ -23,7 +24,7 @@ func (s *Sidecar) report(facts checkup.Facts) *admin.Report {
 		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: checkup.Reported(facts.Settings)}
 	history := s.leases.State().History
 	i := slices.IndexFunc(history, func(r watchdog.Record) bool {
-		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.Drill() || slices.ContainsFunc(r.Steps, func(s watchdog.StepTime) bool { return s.Name == watchdog.StepStage }))
+		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.Drill() || slices.ContainsFunc(r.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepStage }))
 	})
 	if i >= 0 {
 		c := history[i]

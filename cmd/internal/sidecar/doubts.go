@@ -7,6 +7,7 @@ import (
 	"resilver/healing/census"
 	"resilver/healing/witness"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // buildDoubts builds what notices data that are not the primary's though
@@ -34,16 +35,16 @@ func (s *Sidecar) buildDoubts() (err error) {
 }
 
 // doubts are why this node's data are not the primary's.
-func (s *Sidecar) doubts() []watchdog.Doubt {
+func (s *Sidecar) doubts() []state.Doubt {
 	return append(s.incomplete(), found(s.strays.Doubt())...)
 }
 
 // incomplete are why they may lack something that the primary has.
-func (s *Sidecar) incomplete() []watchdog.Doubt {
+func (s *Sidecar) incomplete() []state.Doubt {
 	return found(s.witness.Doubt(), s.ofRepair(), s.census.Doubt(), s.scanner.Doubt())
 }
 
-func found(doubts ...*watchdog.Doubt) (out []watchdog.Doubt) {
+func found(doubts ...*state.Doubt) (out []state.Doubt) {
 	for _, d := range doubts {
 		if d != nil {
 			out = append(out, *d)
@@ -53,20 +54,20 @@ func found(doubts ...*watchdog.Doubt) (out []watchdog.Doubt) {
 }
 
 // ofRepair is what a repair of rows has left in doubt.
-func (s *Sidecar) ofRepair() *watchdog.Doubt {
+func (s *Sidecar) ofRepair() *state.Doubt {
 	dir := s.datadir()
 	if dir == "" {
 		return nil
 	}
 	d := s.scanner.Unproven(dir)
-	if name := s.cfg.Node.Name; d != nil && d.ID == watchdog.ReasonHalfRepaired && s.roleOf(name).Role == watchdog.RolePrimary {
+	if name := s.cfg.Node.Name; d != nil && d.ID == state.HalfRepaired && s.roleOf(name).Role == state.RolePrimary {
 		d.WayOut = watchdog.HalfRepairedPrimary(name)
 	}
 	return d
 }
 
 // seen is the last look at this node's server.
-func (s *Sidecar) seen() watchdog.Observation {
+func (s *Sidecar) seen() state.Observation {
 	obs, _, _ := s.loop.Seen()
 	return obs
 }

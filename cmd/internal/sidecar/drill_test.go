@@ -12,6 +12,7 @@ import (
 	"resilver/config"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // TestBackupsOnlyWhereTheyMay: without backup.dirs there are none, and a drill
@@ -29,10 +30,10 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 		dirs        []string
 		want, no    string
 	}{
-		{watchdog.TriggerDrill, "", nil, "", ""},
-		{watchdog.TriggerBackup, dir, nil, "", "backup.dirs"},
-		{watchdog.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is in none of"},
-		{watchdog.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
+		{state.TriggerDrill, "", nil, "", ""},
+		{state.TriggerBackup, dir, nil, "", "backup.dirs"},
+		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is in none of"},
+		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
 	} {
 		d := &daemon{&Sidecar{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}
 		got, err := d.into(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
@@ -47,7 +48,7 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 // that failed, or was of nothing, has not.
 func TestCopyIsEstimatedByADrill(t *testing.T) {
 	staged := func(seconds float64) []watchdog.StepTime {
-		return []watchdog.StepTime{{Name: watchdog.StepPreflight, Seconds: 1}, {Name: watchdog.StepStage, Seconds: seconds}}
+		return []watchdog.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: seconds}}
 	}
 	if s := copySeconds(watchdog.Record{Bytes: 100, Steps: staged(10)}, 50); s == nil || *s != 5 {
 		t.Errorf("50 bytes at 10 a second: %v", s)
@@ -91,7 +92,7 @@ func TestDrillMetrics(t *testing.T) {
 	if v := value("resilver_drill_failing", ""); v != -1 {
 		t.Errorf("failing is %v before there was a drill", v)
 	}
-	r := watchdog.Record{Trigger: watchdog.TriggerDrill, Outcome: watchdog.Failed}
+	r := watchdog.Record{Trigger: state.TriggerDrill, Outcome: watchdog.Failed}
 	m.ended(r)
 	m.drilled(&r)
 	if value("resilver_drill_failing", "") != 1 || value("resilver_drills_total", "failed") != 1 || value("resilver_rebuilds_total", "failed") != -1 {

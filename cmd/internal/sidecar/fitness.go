@@ -8,6 +8,7 @@ import (
 	"resilver/config"
 	"resilver/healing/retry"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // fitnessLimit bounds one examination.
@@ -22,21 +23,21 @@ type fitness struct {
 	s *Sidecar
 
 	mu     sync.Mutex
-	passed watchdog.Stamp // when the mode was set under which it has
-	why    string         // it has not
+	passed state.Stamp // when the mode was set under which it has
+	why    string      // it has not
 }
 
 func (s *Sidecar) buildFitness() error {
-	s.fitness = &fitness{s: s, passed: recall[watchdog.Stamp](s, keptFitness)}
+	s.fitness = &fitness{s: s, passed: recall[state.Stamp](s, keptFitness)}
 	return nil
 }
 
 // asked is when all nodes were told to heal, where this one's file says otherwise; zero
 // where it needs no such word.
-func (f *fitness) asked() watchdog.Stamp {
+func (f *fitness) asked() state.Stamp {
 	keys, _ := f.s.leases.Settings()
 	if f.s.settings.own().Policy.Mode != config.ModeObserve || f.s.now().Policy.Mode != config.ModeHeal {
-		return watchdog.Stamp{}
+		return state.Stamp{}
 	}
 	return keys["policy.mode"].At
 }
@@ -68,7 +69,7 @@ func (f *fitness) run(ctx context.Context) error {
 	return nil
 }
 
-func (f *fitness) examine(ctx context.Context, asked watchdog.Stamp) bool {
+func (f *fitness) examine(ctx context.Context, asked state.Stamp) bool {
 	within, cancel := context.WithTimeout(ctx, fitnessLimit)
 	defer cancel()
 	found := (&daemon{f.s}).doctor(within, false)

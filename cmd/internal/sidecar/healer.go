@@ -20,6 +20,7 @@ import (
 	"resilver/healing/tool"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 func (s *Sidecar) buildHealer() error {
@@ -38,7 +39,7 @@ func (s *Sidecar) buildHealer() error {
 			Service: s.service, Known: s.known, Logger: s.o.Logger,
 		},
 		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.port.Client(),
-		Accounts: func(obs watchdog.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
+		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
 		Methods:  methods, MinFree: cfg.Rebuild.MinFree.Of, Preserve: append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
 		User: cfg.MySQL.Replication.User, Password: s.replicationPassword, Account: s.port.Client().Account, Origin: s.port.Client().Origin,
 	}
@@ -49,7 +50,7 @@ func (s *Sidecar) buildHealer() error {
 		Source: func(ctx context.Context, primary *watchdog.PeerState) (replica.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
-		Hidden: func(ctx context.Context, own string, primary watchdog.Observation) (string, error) {
+		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
 			return facts.Hidden(ctx, facts.Server, own, primary)
 		},
 		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, Reopen: facts.Reopen}
@@ -156,14 +157,14 @@ const bootTimeout = 5 * time.Minute
 func (s *Sidecar) fresh() time.Duration { return 3*s.cfg.Probe.Interval + 5*time.Second }
 
 // roleOf is the part that a node has in the cluster, as this one sees it.
-func (s *Sidecar) roleOf(node string) watchdog.RoleVerdict {
-	return watchdog.RoleOf(s.gossip.View(), node, s.fresh())
+func (s *Sidecar) roleOf(node string) state.RoleVerdict {
+	return state.RoleOf(s.gossip.View(), node, s.fresh())
 }
 
-func deadlines(in map[string]time.Duration) map[watchdog.Step]time.Duration {
-	out := map[watchdog.Step]time.Duration{}
+func deadlines(in map[string]time.Duration) map[state.Step]time.Duration {
+	out := map[state.Step]time.Duration{}
 	for name, d := range in {
-		out[watchdog.Step(name)] = d
+		out[state.Step(name)] = d
 	}
 	return out
 }
@@ -175,6 +176,6 @@ func (s *Sidecar) well() func() bool {
 		return nil
 	}
 	return func() bool {
-		return time.Since(s.seen().At) < s.fresh() && s.loop.State().May(watchdog.Rely) == watchdog.Yes
+		return time.Since(s.seen().At) < s.fresh() && s.loop.State().May(state.Rely) == state.Yes
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // metrics of one sidecar. Labels are closed sets, created up front; what is
@@ -72,14 +73,14 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	build := gauge("resilver_build_info", "The version that runs.", "version", "goversion")
 	build.WithLabelValues(version, runtime.Version()).Set(1)
 	r.MustRegister(m.rebuilds, m.drills, m.steps, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m.showRole(watchdog.RoleUnknown)
-	for _, c := range watchdog.Classes() {
+	m.showRole(state.RoleUnknown)
+	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(0)
 	}
 	for _, o := range []watchdog.Result{watchdog.Healed, watchdog.Failed, watchdog.Cancelled, watchdog.RolledBack} {
 		m.rebuilds.WithLabelValues(string(o))
 	}
-	for _, trigger := range []string{watchdog.TriggerDrill, watchdog.TriggerBackup} {
+	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
 		for _, o := range []watchdog.Result{watchdog.Passed, watchdog.Failed, watchdog.Cancelled} {
 			m.drills.WithLabelValues(trigger, string(o))
 		}
@@ -87,7 +88,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	for _, id := range watchdog.GuardIDs() {
 		m.guards.WithLabelValues(id).Set(0)
 	}
-	for _, s := range watchdog.Steps() {
+	for _, s := range state.Steps() {
 		m.steps.WithLabelValues(string(s))
 	}
 	return m
@@ -104,8 +105,8 @@ func (m *metrics) lease(held func() bool) {
 func (m *metrics) expects(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
 
 // showRole shows the node's role.
-func (m *metrics) showRole(role watchdog.Role) {
-	for _, r := range []watchdog.Role{watchdog.RolePrimary, watchdog.RoleReplica, watchdog.RoleUnknown} {
+func (m *metrics) showRole(role state.Role) {
+	for _, r := range []state.Role{state.RolePrimary, state.RoleReplica, state.RoleUnknown} {
 		m.role.WithLabelValues(string(r)).Set(truth(r == role))
 	}
 }
@@ -114,8 +115,8 @@ func (m *metrics) showRole(role watchdog.Role) {
 func (m *metrics) serves(writes bool) { m.writes.WithLabelValues().Set(truth(writes)) }
 
 // observed is told of every pass of the loop.
-func (m *metrics) observed(s watchdog.State, d watchdog.Decision) {
-	for _, c := range watchdog.Classes() {
+func (m *metrics) observed(s state.State, d watchdog.Decision) {
+	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(truth(c == s.Cause().Class))
 	}
 	if lag := s.Lag.Seconds(); lag != nil {
@@ -124,7 +125,7 @@ func (m *metrics) observed(s watchdog.State, d watchdog.Decision) {
 		m.lag.DeleteLabelValues()
 	}
 	failing := map[string]bool{}
-	if d.Rung == watchdog.RungRebuild {
+	if d.Rung == state.RungRebuild {
 		for _, g := range watchdog.Failing(d.Guards) {
 			failing[g.ID] = true
 		}
@@ -147,7 +148,7 @@ func (m *metrics) inTouch(c *watchdog.CutOff) {
 
 // purges shows how long the primary still has the logs that this node needs; no time
 // is where nothing threatens them.
-func (m *metrics) purges(at watchdog.Stamp, now time.Time) {
+func (m *metrics) purges(at state.Stamp, now time.Time) {
 	if at.IsZero() {
 		m.purged.DeleteLabelValues()
 		return
@@ -155,7 +156,7 @@ func (m *metrics) purges(at watchdog.Stamp, now time.Time) {
 	m.purged.WithLabelValues().Set(max(0, at.Sub(now).Seconds()))
 }
 
-func (m *metrics) stepped(step watchdog.Step, took time.Duration) {
+func (m *metrics) stepped(step state.Step, took time.Duration) {
 	m.steps.WithLabelValues(string(step)).Observe(took.Seconds())
 }
 

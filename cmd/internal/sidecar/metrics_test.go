@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestGuardFailingFollowsTheLastDecision: a guard that an earlier decision
@@ -30,17 +31,17 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 			}
 		}
 	}
-	decided := func(rung watchdog.Rung, guards ...watchdog.Guard) {
-		m.observed(watchdog.State{}, watchdog.Decision{Rung: rung, Guards: guards})
+	decided := func(rung state.Rung, guards ...watchdog.Guard) {
+		m.observed(state.State{}, watchdog.Decision{Rung: rung, Guards: guards})
 	}
 	errant := watchdog.Guard{ID: "errant", Verdict: watchdog.Fail}
 	lease := watchdog.Guard{ID: "lease", Verdict: watchdog.Unknown}
 	shown()
-	decided(watchdog.RungRebuild, lease, errant)
+	decided(state.RungRebuild, lease, errant)
 	shown("errant", "lease")
-	decided(watchdog.RungRebuild, lease) // a cheap look: errant was not asked
+	decided(state.RungRebuild, lease) // a cheap look: errant was not asked
 	shown("lease")
-	decided(watchdog.RungNone, lease)
+	decided(state.RungNone, lease)
 	shown()
 }
 
@@ -82,7 +83,7 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 		}
 		return false
 	}
-	m.inTouch(&watchdog.CutOff{Since: watchdog.StampOf(time.Unix(1e9, 0))})
+	m.inTouch(&watchdog.CutOff{Since: state.StampOf(time.Unix(1e9, 0))})
 	if !shown() {
 		t.Error("it is not shown")
 	}
@@ -95,9 +96,9 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 func TestMetricsQuoteNobody(t *testing.T) {
 	const said = "Duplicate entry 'bob' for key"
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
-	m.observed(watchdog.State{}.With(watchdog.Condition{ID: watchdog.ReasonRowMissing, Quoted: said}),
-		watchdog.Decision{Rung: watchdog.RungRebuild, Guards: []watchdog.Guard{{ID: "errant", Verdict: watchdog.Fail, Value: said, Reason: said}}})
-	for _, trigger := range []string{watchdog.TriggerAuto, watchdog.TriggerDrill} {
+	m.observed(state.State{}.With(state.Condition{ID: state.RowMissing, Quoted: said}),
+		watchdog.Decision{Rung: state.RungRebuild, Guards: []watchdog.Guard{{ID: "errant", Verdict: watchdog.Fail, Value: said, Reason: said}}})
+	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
 		failed := watchdog.Record{Trigger: trigger, Outcome: watchdog.Failed, Error: said, DonorFault: said}
 		m.ended(failed)
 		m.drilled(&failed)

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // silentPrimary is a primary whose sidecar is not heard: its server is asked itself before one
@@ -41,9 +41,9 @@ func (p *silentPrimary) is(address string) (alive bool) {
 }
 
 // nextPrimary is asked while this node leads the group.
-func (s *Sidecar) nextPrimary(members []string) *watchdog.PrimaryRecord {
+func (s *Sidecar) nextPrimary(members []string) *state.PrimaryRecord {
 	view := s.gossip.View()
-	next := watchdog.NextPrimary(view, members, s.fresh())
+	next := state.NextPrimary(view, members, s.fresh())
 	address := view.Unheard(next, s.fresh())
 	if address == "" {
 		return next
@@ -51,5 +51,5 @@ func (s *Sidecar) nextPrimary(members []string) *watchdog.PrimaryRecord {
 	if s.silent.is(address) {
 		return nil
 	}
-	return watchdog.NextPrimary(s.gossip.View(), members, s.fresh()) // that may have taken a while
+	return state.NextPrimary(s.gossip.View(), members, s.fresh()) // that may have taken a while
 }

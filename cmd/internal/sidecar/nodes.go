@@ -18,6 +18,7 @@ import (
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // Nodes are the sidecars of the cluster, and until when their certificates are good.
@@ -26,7 +27,7 @@ func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
 	var asked sync.WaitGroup
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
-		asked.Go(func() { n.CertificateEnds = watchdog.StampOf(d.port.CertificateEnd(ctx, n.Name)) })
+		asked.Go(func() { n.CertificateEnds = state.StampOf(d.port.CertificateEnd(ctx, n.Name)) })
 	}
 	asked.Wait()
 	return out, nil
@@ -35,20 +36,20 @@ func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
 // nodes are the sidecars that gossip or raft know. It asks nobody: a machine that has
 // just died would hold it up.
 func (s *Sidecar) nodes() (out []admin.Member) {
-	state, gone := s.leases.State(), s.leases.Gone()
+	group, gone := s.leases.State(), s.leases.Gone()
 	for _, m := range s.gossip.Members() {
 		if !slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Node == m.Name }) {
 			out = append(out, admin.Member{Name: m.Name, Address: admin.Text(m.PeerAddress), Alive: m.Alive,
-				Since: watchdog.StampOf(m.Since), Release: admin.Text(m.Version)})
+				Since: state.StampOf(m.Since), Release: admin.Text(m.Version)})
 		}
 	}
-	for _, name := range state.Members { // that were not heard since this sidecar started
+	for _, name := range group.Members { // that were not heard since this sidecar started
 		if !slices.ContainsFunc(out, func(n admin.Member) bool { return n.Name == name }) {
 			out = append(out, admin.Member{Name: name, Address: admin.Text(s.leases.PeerAddress(name))})
 		}
 	}
 	for i, n := range out {
-		out[i].Joined, out[i].Votes = slices.Contains(state.Members, n.Name), slices.Contains(state.Voters, n.Name)
+		out[i].Joined, out[i].Votes = slices.Contains(group.Members, n.Name), slices.Contains(group.Voters, n.Name)
 	}
 	return out
 }
@@ -96,7 +97,7 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 		return admin.Usage("no node is called %q; `resilver node list` lists them. With --force, a certificate of that name is shut out all the same", r.Node)
 	case i >= 0 && all[i].Alive && !r.Force:
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: stop its sidecar first (`systemctl disable --now resilver` there), or add --force, as where its key was stolen"}
-	case i >= 0 && all[i].Alive && d.roleOf(r.Node).Role == watchdog.RolePrimary:
+	case i >= 0 && all[i].Alive && d.roleOf(r.Node).Role == state.RolePrimary:
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, which load balancers would not find any more: make another node the primary first. (Where its key was stolen, a new authority shuts that out without a pause: docs/install.md)"}
 	case i >= 0 && all[i].Alive && len(lacking(all, r.Node)) > 0:
 		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " most votes would be of sidecars that are away, and nothing could be rebuilt or removed any more: first start or remove " + strings.Join(lacking(all, r.Node), ", ")}

@@ -13,6 +13,7 @@ import (
 	"resilver/healing/tool"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // handlers answer the other sidecars. None of them takes anything from a
@@ -81,9 +82,9 @@ func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (watchdog.Origin,
 	return watchdog.Origin(found), err
 }
 
-func forGuests(obs watchdog.Observation) watchdog.PeerState {
-	return watchdog.PeerState{Observation: watchdog.Observation{Reachable: obs.Reachable, ReadOnly: obs.ReadOnly, SuperReadOnly: obs.SuperReadOnly,
-		Sources: make([]watchdog.SourceStatus, len(obs.Sources))}}
+func forGuests(obs state.Observation) watchdog.PeerState {
+	return watchdog.PeerState{Observation: state.Observation{Reachable: obs.Reachable, ReadOnly: obs.ReadOnly, SuperReadOnly: obs.SuperReadOnly,
+		Sources: make([]state.SourceStatus, len(obs.Sources))}}
 }
 
 func (s *Sidecar) peerObjects(ctx context.Context) ([]string, error) {

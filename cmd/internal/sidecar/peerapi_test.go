@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestGuestsLearnThePrimary: a node that is being installed learns whether this one is the
 // primary, and nothing of its data.
 func TestGuestsLearnThePrimary(t *testing.T) {
-	obs := watchdog.Observation{Reachable: true, Executed: "said", Err: "said", Sources: []watchdog.SourceStatus{{Host: "said", Applier: watchdog.ThreadStatus{Message: "said"}}}}
+	obs := state.Observation{Reachable: true, Executed: "said", Err: "said", Sources: []state.SourceStatus{{Host: "said", Applier: state.ThreadStatus{Message: "said"}}}}
 	for _, sources := range []int{0, 1} {
 		obs.Sources = obs.Sources[:sources:1]
 		got := forGuests(obs)

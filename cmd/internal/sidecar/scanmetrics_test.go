@@ -10,12 +10,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestScanMetrics: what is not known, or not compared here, is absent.
 func TestScanMetrics(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
-	proven := watchdog.StampOf(time.Unix(1e9, 0))
+	proven := state.StampOf(time.Unix(1e9, 0))
 	waits := watchdog.TableDiffer{RowsDiffer: watchdog.RowsDiffer{Missing: 2, Surplus: 1}, Why: "this replica alone has them"}
 	repaired := watchdog.TableDiffer{RowsDiffer: watchdog.RowsDiffer{Missing: 1, Other: 5}}
 	for _, c := range []struct {

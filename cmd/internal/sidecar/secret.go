@@ -24,6 +24,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -260,16 +261,16 @@ func (k *sharedSecret) renewKey(ctx context.Context, others clustersecret.Others
 
 // holdsFirstStart keeps a cluster from being begun with a secret that can be guessed. One that has
 // a primary, or had, is older than this rule.
-func (k *sharedSecret) holdsFirstStart(first watchdog.FirstStart, view watchdog.View) watchdog.FirstStart {
-	if k == nil || first.As == watchdog.RoleReplica || view.Primary != nil || k.ring.Simple() == "" {
+func (k *sharedSecret) holdsFirstStart(first watchdog.FirstStart, view state.View) watchdog.FirstStart {
+	if k == nil || first.As == state.RoleReplica || view.Primary != nil || k.ring.Simple() == "" {
 		return first
 	}
 	why := fmt.Sprintf("no new cluster is begun with the secret in %s, which %s: put one in its place that `%s` makes, and restart all nodes",
 		k.ring.Source(), k.ring.Simple(), clustersecret.Make)
-	if first.As == watchdog.RoleUnknown {
+	if first.As == state.RoleUnknown {
 		why += "; where it is that of an older cluster: " + first.Why
 	}
-	return watchdog.FirstStart{As: watchdog.RoleUnknown, Why: why}
+	return watchdog.FirstStart{As: state.RoleUnknown, Why: why}
 }
 
 var errNoSecret = admin.Usage("only nodes in containers have keys that are made of a secret; docs/install.md says how those of this cluster are changed")

@@ -13,6 +13,7 @@ import (
 	"resilver/gossip/lease"
 	"resilver/healing/rebuild"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // settings are the configuration in force: that of the file, with what was set for all
@@ -110,9 +111,9 @@ func (s *Sidecar) policy() watchdog.Policy {
 	return out
 }
 
-func (s *Sidecar) limits() watchdog.Limits {
+func (s *Sidecar) limits() state.Limits {
 	now := s.now()
-	return watchdog.Limits{MaxLag: now.Verify.MaxLag, Stable: 10 * s.cfg.Probe.Interval, Errors: rungs(now.Policy.Errors)}
+	return state.Limits{MaxLag: now.Verify.MaxLag, Stable: 10 * s.cfg.Probe.Interval, Errors: rungs(now.Policy.Errors)}
 }
 
 // refresh has a rebuild that begins go by the configuration as it is now.
@@ -140,11 +141,11 @@ func secretsOf(c *config.Config) (sum [sha256.Size]byte) {
 }
 
 // rungs are the cures of policy.errors.
-func rungs(set map[string]string) map[int]watchdog.Rung {
-	out := map[int]watchdog.Rung{}
+func rungs(set map[string]string) map[int]state.Rung {
+	out := map[int]state.Rung{}
 	for number, rung := range set {
 		if errno, err := strconv.Atoi(number); err == nil { // config has seen to that
-			out[errno] = watchdog.Rung(rung)
+			out[errno] = state.Rung(rung)
 		}
 	}
 	return out

@@ -46,6 +46,7 @@ import (
 	"resilver/watchdog/admin"
 	"resilver/watchdog/events"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 	"resilver/watchdog/web"
 )
 
@@ -109,7 +110,7 @@ type Sidecar struct {
 	began       time.Time   // when it began to serve
 	resumed     atomic.Bool // what an earlier process left is taken up
 
-	follower func(context.Context, watchdog.Observation, watchdog.View) func(*watchdog.PeerState) watchdog.Login
+	follower func(context.Context, state.Observation, state.View) func(*watchdog.PeerState) watchdog.Login
 
 	teardowns []teardown
 }

@@ -21,6 +21,7 @@ import (
 	"resilver/healing/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -96,7 +97,7 @@ func TestWithoutMysqld(t *testing.T) {
 	}()
 
 	client := await(t, cfg.Admin.Socket)
-	plan := awaitPlan(t, client, watchdog.ClassUnreachable)
+	plan := awaitPlan(t, client, state.ClassUnreachable)
 	if plan.WouldAct {
 		t.Error("it would rebuild a node whose server does not answer")
 	}
@@ -188,7 +189,7 @@ func await(t *testing.T, socket string) *admin.Client {
 	}
 }
 
-func awaitPlan(t *testing.T, client *admin.Client, class watchdog.Class) admin.Plan {
+func awaitPlan(t *testing.T, client *admin.Client, class state.Class) admin.Plan {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; {
 		plan, err := client.Plan(t.Context())

@@ -9,39 +9,40 @@ import (
 	"resilver/healing/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // Status is the cluster as this node sees it.
 func (d *daemon) Status(context.Context) (admin.Status, error) {
-	view, state := d.gossip.View(), d.leases.State()
+	view, group := d.gossip.View(), d.leases.State()
 	now := time.Now()
-	out := admin.StatusOf(d.cfg.Cluster.Name, d.cfg.Node.Name, watchdog.StampOf(now), state)
-	if c := watchdog.CutOffOf(view, state, now); c != nil {
+	out := admin.StatusOf(d.cfg.Cluster.Name, d.cfg.Node.Name, state.StampOf(now), group)
+	if c := watchdog.CutOffOf(view, group, now); c != nil {
 		out.CutOffSince, out.Reached, out.Unreached, out.Refused = c.Since, c.Reached, c.Unreached, admin.Text(c.Refused)
 	}
-	if first := d.firstStart(view, state); first.Why != "" {
+	if first := d.firstStart(view, group); first.Why != "" {
 		out.FirstStart = &admin.FirstStartStatus{As: first.As, Reason: admin.Text(first.Why)}
 		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
 		why := "it does not start its server yet: " + first.Why
-		n.Outlook = watchdog.Outlook{Detail: why, Plain: why}
+		n.Outlook = state.Outlook{Detail: why, Plain: why}
 		view.Nodes[d.cfg.Node.Name] = n
 	}
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
 		n := view.Nodes[name]
 		if !n.Fresh(d.fresh()) {
-			n.Health, n.Reason, n.Progress = watchdog.HealthUnreachable, "no-report", nil
+			n.Health, n.Reason, n.Progress = state.HealthUnreachable, "no-report", nil
 		}
-		role := watchdog.RoleOf(view, name, d.fresh()).Role
-		node := admin.NodeOf(n, role, state.InForce())
-		node.Source, node.Drill = admin.Text(watchdog.SourceName(view, name)), admin.DrillOf(state.History, name)
+		role := state.RoleOf(view, name, d.fresh()).Role
+		node := admin.NodeOf(n, role, group.InForce())
+		node.Source, node.Drill = admin.Text(state.SourceName(view, name)), admin.DrillOf(group.History, name)
 		if name == d.cfg.Node.Name {
 			node.Rows = admin.RowsOf(d.scanner.Status())
 		}
 		out.Nodes = append(out.Nodes, node)
 	}
-	w := watchdog.WritesOf(view, state, d.fresh())
+	w := state.WritesOf(view, group.Group(view.Self), d.fresh())
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.NotPrimary() != "" { // which knows more of its own server
-		w = watchdog.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
+		w = state.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
 	}
 	out.Writes = &admin.WritesStatus{Node: admin.Text(w.Node), Reason: admin.Text(w.Reason), Cure: admin.Text(w.Cure)}
 	out.Unheard, out.Secret = d.unheard(), d.secret.findings()
@@ -49,14 +50,14 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 }
 
 // firstStart is what becomes of a server that waits for its first start; nothing of any other.
-func (d *daemon) firstStart(view watchdog.View, state watchdog.LeaseState) watchdog.FirstStart {
+func (d *daemon) firstStart(view state.View, group watchdog.LeaseState) watchdog.FirstStart {
 	switch phase, _ := boot.FirstStart(d.cfg.StateDir); phase {
 	case boot.PhaseWaits:
-		return d.secret.holdsFirstStart(watchdog.FirstStartOf(view, state, d.gossip.Unheard(), d.fresh()), view)
+		return d.secret.holdsFirstStart(watchdog.FirstStartOf(view, group, d.gossip.Unheard(), d.fresh()), view)
 	case boot.PhaseOffers:
-		return d.secret.holdsFirstStart(watchdog.AdoptionOf(view, state, d.gossip.Unheard(), d.fresh()), view)
+		return d.secret.holdsFirstStart(watchdog.AdoptionOf(view, group, d.gossip.Unheard(), d.fresh()), view)
 	case boot.PhaseArrived:
-		return watchdog.FirstStart{As: watchdog.RoleUnknown, Why: watchdog.DataArrived}
+		return watchdog.FirstStart{As: state.RoleUnknown, Why: watchdog.DataArrived}
 	}
 	return watchdog.FirstStart{}
 }

@@ -15,6 +15,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -50,9 +51,9 @@ func (s *site) commitsDuring() measure {
 		if r.Donor != s.primary.Name {
 			return fmt.Errorf("it copied from %s, not from the primary", r.Donor)
 		}
-		before := lab.StepSeconds(r, watchdog.StepPreflight, watchdog.StepQuarantine)
+		before := lab.StepSeconds(r, state.StepPreflight, state.StepQuarantine)
 		from := r.Started.Add(time.Duration(before * float64(time.Second)))
-		to := from.Add(time.Duration(lab.StepSeconds(r, watchdog.StepStage) * float64(time.Second)))
+		to := from.Add(time.Duration(lab.StepSeconds(r, state.StepStage) * float64(time.Second)))
 		return s.noteLongest(commitDuring, within(commits, from, to))
 	}}
 }

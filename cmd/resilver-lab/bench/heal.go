@@ -9,6 +9,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // fault is what a heal cures.
@@ -32,8 +33,8 @@ func (s *site) heals() measure {
 			return err
 		}
 		var staged map[*lab.Node]usage
-		r, err := s.copied(ctx, began, func(step watchdog.Step) {
-			if staged == nil && slices.Index(watchdog.Steps(), step) > slices.Index(watchdog.Steps(), watchdog.StepStage) {
+		r, err := s.copied(ctx, began, func(step state.Step) {
+			if staged == nil && slices.Index(state.Steps(), step) > slices.Index(state.Steps(), state.StepStage) {
 				staged, _ = s.sidecars()
 			}
 		})
@@ -50,13 +51,13 @@ func (s *site) heals() measure {
 		if r.Donor != s.donor.Name {
 			return fmt.Errorf("it copied from %s, and the raw copies from %s", r.Donor, s.donor.Name)
 		}
-		s.note(copyStage, lab.StepSeconds(r, watchdog.StepStage))
+		s.note(copyStage, lab.StepSeconds(r, state.StepStage))
 		gigabytes := float64(r.Bytes) / 1e9
 		s.note(copyDonorCPU, (staged[s.donor].cpu-before[s.donor].cpu)/gigabytes)
 		s.note(copyReceivCPU, (staged[s.replica].cpu-before[s.replica].cpu)/gigabytes)
 		s.noteTime(healNoticed, noticed.Sub(broken))
 		s.noteTime(healLease, r.Started.Sub(broken))
-		s.note(healReplicating, r.Started.Sub(broken).Seconds()+lab.StepSeconds(r, watchdog.Steps()...))
+		s.note(healReplicating, r.Started.Sub(broken).Seconds()+lab.StepSeconds(r, state.Steps()...))
 		s.noteTime(healCaughtUp, caughtUp.Sub(broken))
 		for _, took := range r.Steps {
 			s.figures.add(stepPrefix+string(took.Name), took.Seconds)
@@ -122,7 +123,7 @@ func (s *site) rebuildFrom(ctx context.Context, donor *lab.Node) (*watchdog.Reco
 }
 
 // copied waits until the replica has healed by a copy.
-func (s *site) copied(ctx context.Context, since time.Time, at ...func(watchdog.Step)) (*watchdog.Record, error) {
+func (s *site) copied(ctx context.Context, since time.Time, at ...func(state.Step)) (*watchdog.Record, error) {
 	r, err := s.healed(ctx, since, at...)
 	if err == nil && (r.OutageSeconds == nil || r.Bytes == 0) {
 		err = fmt.Errorf("the rebuild copied nothing: its method was %s", r.Method)
@@ -132,7 +133,7 @@ func (s *site) copied(ctx context.Context, since time.Time, at ...func(watchdog.
 
 // healed waits until the replica has healed by something that began after a moment,
 // and tells at of the steps on the way.
-func (s *site) healed(ctx context.Context, since time.Time, at ...func(watchdog.Step)) (*watchdog.Record, error) {
+func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Step)) (*watchdog.Record, error) {
 	var found *watchdog.Record
 	err := lab.Poll(ctx, healDeadline, slowPace, "the rebuild to end", func(ctx context.Context) (bool, string) {
 		self, err := s.replica.Self(ctx)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // What is measured of copies, outages and idle sidecars.
@@ -69,8 +69,8 @@ func copyFigures(o *Options) (fs figures) {
 	fs.declare("Outage as a client sees it", clientRestart, clientOurs, clientOld)
 	fs.declare("Commits at a primary that gives its copy", commitAlone, commitDuring)
 	fs.declare("From fault to healed", healNoticed, healLease, healReplicating, healCaughtUp)
-	for _, step := range watchdog.Steps() {
-		if step != watchdog.StepSettle { // it ends after the record
+	for _, step := range state.Steps() {
+		if step != state.StepSettle { // it ends after the record
 			fs.declare("The steps of these heals", Figure{Name: stepPrefix + string(step), Text: string(step), Unit: seconds})
 		}
 	}

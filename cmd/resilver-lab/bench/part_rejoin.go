@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // ownTransactions are what an old primary has made while nobody replicated from it.
@@ -61,7 +62,7 @@ func (s *site) primariesDie(ctx context.Context) error {
 		return err
 	}
 	if err := s.rounds(ctx, "primaries die",
-		s.comesHome(homeClean.of(s.mb), string(watchdog.RungFollow), none, none),
+		s.comesHome(homeClean.of(s.mb), string(state.RungFollow), none, none),
 		s.comesHome(homeOwn.of(s.mb), watchdog.MethodRewind, s.writesAlone, s.goesOn),
 	); err != nil {
 		return err

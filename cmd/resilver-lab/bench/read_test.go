@@ -9,6 +9,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 func TestUsageOfSelf(t *testing.T) {
@@ -41,11 +42,11 @@ func TestWithin(t *testing.T) {
 }
 
 func TestSteps(t *testing.T) {
-	r := &watchdog.Record{Steps: []watchdog.StepTime{{Name: watchdog.StepPreflight, Seconds: 1}, {Name: watchdog.StepStage, Seconds: 4}, {Name: watchdog.StepStop, Seconds: 0.5}}}
-	if got := lab.StepSeconds(r, watchdog.StepStage); got != 4 {
+	r := &watchdog.Record{Steps: []watchdog.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: 4}, {Name: state.StepStop, Seconds: 0.5}}}
+	if got := lab.StepSeconds(r, state.StepStage); got != 4 {
 		t.Errorf("stage took %v, want 4", got)
 	}
-	if got := lab.StepSeconds(r, watchdog.Steps()...); got != 5.5 {
+	if got := lab.StepSeconds(r, state.Steps()...); got != 5.5 {
 		t.Errorf("all steps took %v, want 5.5", got)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/cmd/resilver-lab/table"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Options say how the demonstration runs.
@@ -189,9 +190,9 @@ func (d *demo) table() string {
 		if a.record.OutageSeconds != nil {
 			outage = fmt.Sprintf("%.1f s", *a.record.OutageSeconds)
 		}
-		what, step, from := fmt.Sprintf("%.0f MB", megabytes(a.record.Bytes)), watchdog.StepStage, a.record.Donor
+		what, step, from := fmt.Sprintf("%.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
 		if isRepair(&a.record) {
-			what, step, from = watchdog.Rows(a.record.Repaired.Added), watchdog.StepRepair, a.record.Repaired.From
+			what, step, from = watchdog.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
 		}
 		heals.Add(a.node, a.fault, fmt.Sprintf("after %.1f s", a.noticedAfter.Seconds()), fmt.Sprintf("%s in %.1f s", what, lab.StepSeconds(&a.record, step)),
 			from, outage, fmt.Sprintf("%.1f s", a.healedAfter.Seconds()))
@@ -212,7 +213,7 @@ func (d *demo) cleanUp(ctx context.Context) error {
 
 // draw shows the progress of a copy: in place on a terminal, else a line for
 // every quarter of it.
-func (d *demo) draw(p *watchdog.Progress) {
+func (d *demo) draw(p *state.Progress) {
 	text := bar(p)
 	if text == "" {
 		d.quarter = 0

@@ -8,6 +8,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // milestone is one line of the story of a rebuild.
@@ -93,10 +94,10 @@ func (s *story) reached(snap snapshot) milestone {
 
 // behind is what a rebuild in a step has behind it; in the steps that are not
 // named it has the lease.
-var behind = map[watchdog.Step]milestone{
-	watchdog.StepStage: copying, watchdog.StepPrepare: copying, watchdog.StepOwn: copying, watchdog.StepRehearse: copying,
-	watchdog.StepStop: rehearsed, watchdog.StepSwap: rehearsed,
-	watchdog.StepStart: swapped, watchdog.StepAttach: swapped, watchdog.StepVerify: swapped,
+var behind = map[state.Step]milestone{
+	state.StepStage: copying, state.StepPrepare: copying, state.StepOwn: copying, state.StepRehearse: copying,
+	state.StepStop: rehearsed, state.StepSwap: rehearsed,
+	state.StepStart: swapped, state.StepAttach: swapped, state.StepVerify: swapped,
 }
 
 func (s *story) words(m milestone, snap snapshot) string {
@@ -139,8 +140,8 @@ var preamble = regexp.MustCompile(`^.*(?:end_log_pos \d+; |from binary log: ')`)
 const leastTotal = 1e6
 
 // bar draws the progress of a copy; empty where there is none to draw.
-func bar(p *watchdog.Progress) string {
-	if p == nil || p.Step != watchdog.StepStage || p.BytesTotal < leastTotal {
+func bar(p *state.Progress) string {
+	if p == nil || p.Step != state.StepStage || p.BytesTotal < leastTotal {
 		return ""
 	}
 	const width = 24

@@ -7,19 +7,20 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 func broken(acts bool) *admin.Plan {
 	return &admin.Plan{
 		WouldAct: acts,
-		Diagnosis: admin.PlanDiagnosis{Class: watchdog.ClassDivergent, Reason: "row-missing",
+		Diagnosis: admin.PlanDiagnosis{Class: state.ClassDivergent, Reason: "row-missing",
 			Detail: "applier error 1032: Worker 1 failed executing transaction 'u:5' at source log binlog.000001, end_log_pos 8664; Can't find record in 'faults'"},
 		Guards: []watchdog.Guard{{ID: "broken-long-enough", Verdict: watchdog.Pass}},
 	}
 }
 
-func inStep(step watchdog.Step) *admin.NodeStatus {
-	return &admin.NodeStatus{Name: "db2", Rebuild: &watchdog.Progress{Step: step, Donor: "db3"}}
+func inStep(step state.Step) *admin.NodeStatus {
+	return &admin.NodeStatus{Name: "db2", Rebuild: &state.Progress{Step: step, Donor: "db3"}}
 }
 
 func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
@@ -30,21 +31,21 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 		want  string
 	}{
 		{"nothing is known", []snapshot{{}, {}}, ""},
-		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: admin.PlanDiagnosis{Class: watchdog.ClassCredential}}}}, ""},
+		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: admin.PlanDiagnosis{Class: state.ClassCredential}}}}, ""},
 		{"noticed once", []snapshot{{plan: broken(false)}, {plan: broken(false)}}, "noticed"},
 		{"a guard objects while another node has the lease", []snapshot{{plan: broken(false), lease: other}}, "noticed"},
 		{"and none any more", []snapshot{{plan: broken(false), lease: other}, {plan: broken(true)}}, "noticed confirmed"},
 		{"step by step", []snapshot{
-			{plan: broken(false)}, {plan: broken(true)}, {lease: mine}, {self: inStep(watchdog.StepPreflight), lease: mine},
-			{self: inStep(watchdog.StepStage)}, {self: inStep(watchdog.StepRehearse)}, {self: inStep(watchdog.StepStop)},
-			{self: inStep(watchdog.StepStart)}, {record: &watchdog.Record{}},
+			{plan: broken(false)}, {plan: broken(true)}, {lease: mine}, {self: inStep(state.StepPreflight), lease: mine},
+			{self: inStep(state.StepStage)}, {self: inStep(state.StepRehearse)}, {self: inStep(state.StepStop)},
+			{self: inStep(state.StepStart)}, {record: &watchdog.Record{}},
 			{record: &watchdog.Record{Outcome: watchdog.Healed}},
 		}, "noticed confirmed lease copying rehearsed swapped replicating"},
-		{"repaired, and not copied", []snapshot{{plan: broken(true)}, {self: inStep(watchdog.StepRepair)},
+		{"repaired, and not copied", []snapshot{{plan: broken(true)}, {self: inStep(state.StepRepair)},
 			{record: &watchdog.Record{Outcome: watchdog.Healed, Method: "repair", Repaired: &watchdog.Repaired{From: "db1"}}}}, "noticed confirmed lease repaired replicating"},
-		{"what went by between two looks is told too", []snapshot{{plan: broken(false)}, {self: inStep(watchdog.StepVerify)}},
+		{"what went by between two looks is told too", []snapshot{{plan: broken(false)}, {self: inStep(state.StepVerify)}},
 			"noticed confirmed lease copying rehearsed swapped"},
-		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(watchdog.StepStage)}, {record: &watchdog.Record{Outcome: watchdog.Failed}}},
+		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(state.StepStage)}, {record: &watchdog.Record{Outcome: watchdog.Failed}}},
 			"noticed confirmed lease copying"},
 	}
 	for _, tt := range tests {
@@ -76,15 +77,15 @@ func TestStoryComesToThePoint(t *testing.T) {
 func TestBarDrawsOnlyARealCopy(t *testing.T) {
 	left := 2.0
 	for _, tt := range []struct {
-		progress *watchdog.Progress
+		progress *state.Progress
 		want     string
 	}{
 		{nil, ""},
-		{&watchdog.Progress{Step: watchdog.StepStage, Bytes: 3, BytesTotal: 4}, ""},
-		{&watchdog.Progress{Step: watchdog.StepRehearse, Bytes: 3e8, BytesTotal: 4e8}, ""},
-		{&watchdog.Progress{Step: watchdog.StepStage, Bytes: 1e8, BytesTotal: 4e8, Rate: 5e7, ETASeconds: &left},
+		{&state.Progress{Step: state.StepStage, Bytes: 3, BytesTotal: 4}, ""},
+		{&state.Progress{Step: state.StepRehearse, Bytes: 3e8, BytesTotal: 4e8}, ""},
+		{&state.Progress{Step: state.StepStage, Bytes: 1e8, BytesTotal: 4e8, Rate: 5e7, ETASeconds: &left},
 			"[######..................]  25%  100 of 400 MB  50 MB/s  2 s left"},
-		{&watchdog.Progress{Step: watchdog.StepStage, Bytes: 5e8, BytesTotal: 4e8}, "[########################] 100%  500 of 400 MB"},
+		{&state.Progress{Step: state.StepStage, Bytes: 5e8, BytesTotal: 4e8}, "[########################] 100%  500 of 400 MB"},
 	} {
 		if got := bar(tt.progress); got != tt.want {
 			t.Errorf("bar(%+v) = %q, want %q", tt.progress, got, tt.want)

@@ -25,6 +25,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/series/seriestest"
+	"resilver/watchdog/state"
 )
 
 // bare starts servers that replicate, without sidecars.
@@ -99,7 +100,7 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 }
 
 // trail is that of db2, with self as what it is.
-func (e *errantCase) trail(self watchdog.Observation, sets gtids.Sets) (*archive.Trail, string) {
+func (e *errantCase) trail(self state.Observation, sets gtids.Sets) (*archive.Trail, string) {
 	e.Helper()
 	primary := e.other.Observe(e.Context())
 	if !primary.Reachable {

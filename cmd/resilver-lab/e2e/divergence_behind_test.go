@@ -17,6 +17,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // foreign begins the numbers of writes that the primary never made.
@@ -121,7 +122,7 @@ var rowWritten = regexp.MustCompile("(?m)^-- now: REPLACE INTO (`.*?`\\.`.*?`) \
 func (w *writer) judge(t *testing.T, all []watchdog.Record) (how []string) {
 	t.Helper()
 	for _, r := range all {
-		if r.Outcome != watchdog.Healed && r.Trigger != watchdog.TriggerScan { // in whose way a row may be
+		if r.Outcome != watchdog.Healed && r.Trigger != state.TriggerScan { // in whose way a row may be
 			t.Errorf("%s %s by %s: %s", r.Node, r.Outcome, r.Method, r.Error)
 		}
 		p := r.Repaired

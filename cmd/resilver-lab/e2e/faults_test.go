@@ -15,15 +15,16 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // judged is what a fault of the lab is to be taken for.
 type judged struct {
-	Reason string        `json:"reason"`
-	Cure   watchdog.Rung `json:"cure"`
+	Reason string     `json:"reason"`
+	Cure   state.Rung `json:"cure"`
 	// Planned is the cure once the sidecar has asked the others, where one look at its own server
 	// says another.
-	Planned watchdog.Rung `json:"planned"`
+	Planned state.Rung `json:"planned"`
 	// Heals is the reason under which a mild cure ends it, with nobody's help; empty where
 	// the cause stays, or a copy would be due.
 	Heals string `json:"heals"`
@@ -39,7 +40,7 @@ const fewestFaults = 40
 // by itself; what needs a copy or an operator is repaired by the lab, as copies have
 // proofs of their own.
 func TestFaults(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "watchdog", "testdata", "faults.json"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "watchdog", "state", "testdata", "faults.json"))
 	must(t, err)
 	var all map[string]judged
 	must(t, json.Unmarshal(text, &all))
@@ -93,7 +94,7 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 				return false, err.Error()
 			}
 			refused := want.Refused == "" || slices.ContainsFunc(watchdog.Failing(plan.Guards), func(g watchdog.Guard) bool { return g.ID == want.Refused })
-			return string(plan.Diagnosis.Reason) == want.Reason && watchdog.Rung(plan.Rung) == cmp.Or(want.Planned, want.Cure) && refused,
+			return string(plan.Diagnosis.Reason) == want.Reason && state.Rung(plan.Rung) == cmp.Or(want.Planned, want.Cure) && refused,
 				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, watchdog.Failing(plan.Guards))
 		}))
 		must(t, c.Resume(t.Context(), n)) // the next fault is another one at once

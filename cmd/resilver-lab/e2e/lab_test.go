@@ -18,6 +18,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // binary is the resilver under test, built once.
@@ -272,7 +273,7 @@ func wellAgain(t *testing.T, n *lab.Node) {
 
 func foundHealthy(n *lab.Node, s *admin.Status) (bool, string) {
 	for _, seen := range s.Nodes {
-		if seen.Name == n.Name && seen.Health != watchdog.HealthHealthy {
+		if seen.Name == n.Name && seen.Health != state.HealthHealthy {
 			return false, fmt.Sprintf("it is %s (%s)", seen.Health, seen.Reason)
 		}
 	}
@@ -333,7 +334,7 @@ func together(t *testing.T, c *lab.Cluster) {
 				return false, fmt.Sprintf("%s knows leader %q and %d nodes", n.Name, s.Leader, len(s.Nodes))
 			}
 			for _, seen := range s.Nodes {
-				if seen.Role == watchdog.RoleUnknown {
+				if seen.Role == state.RoleUnknown {
 					return false, fmt.Sprintf("%s does not know the role of %s", n.Name, seen.Name)
 				}
 			}

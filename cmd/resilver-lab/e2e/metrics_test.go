@@ -15,6 +15,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // samples are values by metric and labels, without the label of the cluster,
@@ -109,13 +110,13 @@ func measured(t *testing.T, c *lab.Cluster, n *lab.Node) {
 		}
 		is(fmt.Sprintf("resilver_rebuilds_total{outcome=%q}", outcome), map[bool]float64{true: 1}[outcome == watchdog.Healed])
 	}
-	for _, class := range watchdog.Classes() {
-		is(fmt.Sprintf("resilver_diagnosis{class=%q}", class), map[bool]float64{true: 1}[class == watchdog.ClassHealthy])
+	for _, class := range state.Classes() {
+		is(fmt.Sprintf("resilver_diagnosis{class=%q}", class), map[bool]float64{true: 1}[class == state.ClassHealthy])
 	}
 	for _, guard := range watchdog.GuardIDs() {
 		is(fmt.Sprintf("resilver_guard_failing{guard=%q}", guard), 0)
 	}
-	for _, step := range watchdog.Steps() {
+	for _, step := range state.Steps() {
 		is(fmt.Sprintf("resilver_step_duration_seconds_count{step=%q}", step), 1)
 	}
 	for _, step := range r.Steps {

@@ -13,6 +13,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestRolledBack: the new copy does not boot. The old server is back in
@@ -120,7 +121,7 @@ func donorVanishes(t *testing.T, engine string) {
 	db2, db3 := c.Node(2), c.Node(3)
 	before := identityOf(t, db2)
 	breakIt(t, c, db2, "row-missing")
-	inStep(t, db2, watchdog.StepStage, time.Minute)
+	inStep(t, db2, state.StepStage, time.Minute)
 	moving(t, db2)
 	must(t, db3.Kill(t.Context(), lab.Sidecar))
 	r := ended(t, db2, 1, 3*time.Minute)

@@ -14,6 +14,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // cutCase is a cut of the network in the middle of a rebuild of db2, whose first
@@ -134,7 +135,7 @@ func copying(t *testing.T, n *lab.Node) {
 		if err != nil {
 			return false, err.Error()
 		}
-		return self.Rebuild != nil && self.Rebuild.Step == watchdog.StepStage && self.Rebuild.Bytes > 1<<20, fmt.Sprintf("%+v", self.Rebuild)
+		return self.Rebuild != nil && self.Rebuild.Step == state.StepStage && self.Rebuild.Bytes > 1<<20, fmt.Sprintf("%+v", self.Rebuild)
 	}))
 }
 

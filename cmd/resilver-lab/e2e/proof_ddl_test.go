@@ -14,6 +14,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestSchemaChangesCondemnNobody: whatever the primary does to its schema during
@@ -39,7 +40,7 @@ func schemaChanges(t *testing.T, engine string) {
 			t.Logf("drill %d: %s", drills, r.Error)
 		}
 		for _, node := range c.Nodes[1:] {
-			if self, err := node.Self(t.Context()); err != nil || watchdog.ID(self.Reason) == watchdog.ReasonObjectsMissing {
+			if self, err := node.Self(t.Context()); err != nil || state.ID(self.Reason) == state.ObjectsMissing {
 				t.Errorf("%s: %s, %v", node.Name, fmt.Sprint(self.Detail), err)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestFullDisk: the file system of the datadir fills up while the copy is
@@ -77,7 +78,7 @@ func fullDisk(t *testing.T, engine string) {
 
 // stateFull: neither journal nor raft can grow any more from the middle of the
 // copy to the end of the rebuild, and raft has used up its ballast.
-func stateFull(t *testing.T, c *lab.Cluster, n *lab.Node, before identity, state string) {
+func stateFull(t *testing.T, c *lab.Cluster, n *lab.Node, before identity, stateDir string) {
 	t.Helper()
 	gate := filepath.Join(t.TempDir(), "go-on")
 	restartWith(t, n, "stage.begin=wait:"+gate)
@@ -85,12 +86,12 @@ func stateFull(t *testing.T, c *lab.Cluster, n *lab.Node, before identity, state
 	refuses(t, n, "mode", time.Minute)
 	end := rebuilding(t, n)
 	reached(t, gate)
-	inStep(t, n, watchdog.StepStage, time.Minute) // status is a moment behind, and would show no rebuild
-	free := fillState(t, n, state)
+	inStep(t, n, state.StepStage, time.Minute) // status is a moment behind, and would show no rebuild
+	free := fillState(t, n, stateDir)
 	must(t, os.WriteFile(gate, nil, 0o644))
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "the rebuild to end on a full disk", func(ctx context.Context) (bool, string) {
 		self, err := n.Self(ctx)
-		return err == nil && (self.Rebuild == nil || self.Rebuild.Step == watchdog.StepSettle), present(ctx, n)
+		return err == nil && (self.Rebuild == nil || self.Rebuild.Step == state.StepSettle), present(ctx, n)
 	}))
 	if b, err := os.ReadFile(filepath.Join(n.StateDir(), "journal.reserve")); err == nil && !strings.HasPrefix(string(b), "{") {
 		t.Error("the journal's reserve was not needed: this proves nothing")

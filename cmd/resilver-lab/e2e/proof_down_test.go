@@ -18,6 +18,7 @@ import (
 	"resilver/healing/boot"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestDownHeal: mysqld is killed, and its files are damaged so that it does
@@ -30,7 +31,7 @@ func TestDownHeal(t *testing.T) {
 	db1, db3 := c.Node(1), c.Node(3)
 	dir := statOf(t, db1)
 	ruin(t, db1)
-	diagnosed(t, db1, watchdog.ClassUnreachable)
+	diagnosed(t, db1, state.ClassUnreachable)
 	refusesRebuild(t, db1, "not-primary")
 
 	ctx := t.Context()
@@ -59,7 +60,7 @@ func downHeal(t *testing.T, o lab.Options) (*lab.Cluster, *lab.Node) {
 	known(t, n)
 	must(t, n.SQL(t.Context(), onReplica(n, "INSERT INTO lab.faults (note) VALUES ('nobody else has this')")...))
 	ruin(t, n)
-	diagnosed(t, n, watchdog.ClassUnreachable)
+	diagnosed(t, n, state.ClassUnreachable)
 	if engine == lab.MySQL { // MariaDB's is in its datadir
 		refusesRebuild(t, n, "source-account")
 		configureAccount(t, c, n)
@@ -83,7 +84,7 @@ func downHeal(t *testing.T, o lab.Options) (*lab.Cluster, *lab.Node) {
 	cli(t, n, 0, "rebuild")
 	r := healed(t, n, 1)
 	stopLoad()
-	if r.Cause.Class != watchdog.ClassUnreachable || r.Trigger != "manual" || r.OutageSeconds != nil {
+	if r.Cause.Class != state.ClassUnreachable || r.Trigger != "manual" || r.OutageSeconds != nil {
 		t.Errorf("cause %+v, trigger %s, outage %v", r.Cause, r.Trigger, r.OutageSeconds)
 	}
 	if r.Archive == nil || r.Archive.Transactions != 1 {
@@ -170,11 +171,11 @@ func TestDiesInStage(t *testing.T) {
 	breakIt(t, c, n, "row-missing")
 	reached(t, gate)
 	ruin(t, n)
-	diagnosed(t, n, watchdog.ClassUnreachable)
+	diagnosed(t, n, state.ClassUnreachable)
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := healed(t, n, 1)
 	stopLoad()
-	if r.Trigger != "auto" || r.Cause.Class != watchdog.ClassDivergent {
+	if r.Trigger != "auto" || r.Cause.Class != state.ClassDivergent {
 		t.Errorf("trigger %s, cause %+v", r.Trigger, r.Cause)
 	}
 	before.unchanged(t, n)
@@ -188,7 +189,7 @@ func TestDiesInStage(t *testing.T) {
 	restart(t, c, n)
 	known(t, n)
 	must(t, n.SQL(t.Context(), "SHUTDOWN"))
-	diagnosed(t, n, watchdog.ClassUnreachable)
+	diagnosed(t, n, state.ClassUnreachable)
 	refusesRebuild(t, n, "service")
 }
 
@@ -229,7 +230,7 @@ func TestDeadServerComesBack(t *testing.T) {
 	whole := filepath.Join(n.Datadir, "mysql.ibd")
 	must(t, os.Rename(whole, whole+".away"))
 	must(t, n.Kill(t.Context(), lab.Mysqld))
-	diagnosed(t, n, watchdog.ClassUnreachable)
+	diagnosed(t, n, state.ClassUnreachable)
 
 	restartWith(t, n, "stop.held=kill")
 	together(t, c)

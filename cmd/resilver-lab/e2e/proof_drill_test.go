@@ -16,6 +16,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestDrill: a healthy replica goes through a drill under steady writes, one is
@@ -37,7 +38,7 @@ func drill(t *testing.T, engine string) {
 		cli(t, n, 0, "drill")
 	}
 	r := ended(t, n, 1, 3*time.Minute)
-	if r.Outcome != watchdog.Passed || r.Trigger != watchdog.TriggerDrill || (r.By == "policy.drill") != scheduled || r.OutageSeconds != nil || len(r.Steps) != 6 || r.Bytes == 0 {
+	if r.Outcome != watchdog.Passed || r.Trigger != state.TriggerDrill || (r.By == "policy.drill") != scheduled || r.OutageSeconds != nil || len(r.Steps) != 6 || r.Bytes == 0 {
 		t.Fatalf("drill: %+v", r)
 	}
 	nothingLeft(t, n)
@@ -143,7 +144,7 @@ func fails(t *testing.T, n *lab.Node) {
 	s, err := n.Status(t.Context())
 	must(t, err)
 	for _, node := range s.Nodes {
-		if node.Name == n.Name && (node.Drill == nil || node.Drill.Outcome != watchdog.Failed || node.Health != watchdog.HealthHealthy) {
+		if node.Name == n.Name && (node.Drill == nil || node.Drill.Outcome != watchdog.Failed || node.Health != state.HealthHealthy) {
 			t.Errorf("status shows %s, drill %+v", node.Health, node.Drill)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // TestFailoverStates: every state between two primaries ends. The cluster is whole again by
@@ -102,7 +102,7 @@ func oneLeads(ctx context.Context, c *lab.Cluster, s *admin.Status) bool {
 	}
 	for _, seen := range s.Nodes {
 		n, err := c.Named(seen.Name)
-		if err != nil || seen.Health != watchdog.HealthHealthy || seen.Reason != "" {
+		if err != nil || seen.Health != state.HealthHealthy || seen.Reason != "" {
 			return false
 		}
 		if n == primary {

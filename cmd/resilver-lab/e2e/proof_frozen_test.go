@@ -14,6 +14,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestFrozenInStop: a mysqld that hangs when its copy is ready, before anything
@@ -103,7 +104,7 @@ func frozenInWipe(t *testing.T, engine string) {
 	together(t, c)
 	known(t, n)
 	breakIt(t, c, n, "row-missing")
-	diagnosed(t, n, watchdog.ClassDivergent)
+	diagnosed(t, n, state.ClassDivergent)
 	cli(t, n, 0, wipeNow...)
 	reached(t, gate)
 	must(t, n.Signal(lab.Mysqld, syscall.SIGSTOP))

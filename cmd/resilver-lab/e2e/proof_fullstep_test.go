@@ -20,6 +20,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/journal"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestDiskFullAtEveryStep: the one disk that datadir, staging area and state
@@ -33,25 +34,25 @@ func TestDiskFullAtEveryStep(t *testing.T) { onEngines(t, fullAtSteps) }
 
 // fullSteps are those after the copy.
 var fullSteps = []struct {
-	step   watchdog.Step
+	step   state.Step
 	engine string // with an odd seed the other one
 	before bool   // `stop`
 }{
-	{watchdog.StepPrepare, lab.MariaDB, true},
-	{watchdog.StepOwn, lab.MySQL, true},
-	{watchdog.StepRehearse, lab.MySQL, true},
-	{watchdog.StepStop, lab.MySQL, false},
-	{watchdog.StepSwap, lab.MariaDB, false},
-	{watchdog.StepStart, lab.MariaDB, false},
-	{watchdog.StepAttach, lab.MariaDB, false},
-	{watchdog.StepVerify, lab.MySQL, false},
+	{state.StepPrepare, lab.MariaDB, true},
+	{state.StepOwn, lab.MySQL, true},
+	{state.StepRehearse, lab.MySQL, true},
+	{state.StepStop, lab.MySQL, false},
+	{state.StepSwap, lab.MariaDB, false},
+	{state.StepStart, lab.MariaDB, false},
+	{state.StepAttach, lab.MariaDB, false},
+	{state.StepVerify, lab.MySQL, false},
 }
 
 func fullAtSteps(t *testing.T, engine string) {
 	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, Set: map[string]string{"policy.mode": "observe", "rebuild.min_free": "0", "quarantine.keep": "1s"}})
 	n, gates := c.Node(2), t.TempDir()
 	onOwnDisk(t, n)
-	gate := func(s watchdog.Step) string { return filepath.Join(gates, string(s)) }
+	gate := func(s state.Step) string { return filepath.Join(gates, string(s)) }
 	var points []string
 	for _, f := range fullSteps {
 		must(t, os.WriteFile(gate(f.step), nil, 0o644))
@@ -89,7 +90,7 @@ const fullFor = 10 * time.Second
 
 // fullFrom is one rebuild, on a disk that is full from the step on. It says
 // whether the replica is healed.
-func fullFrom(t *testing.T, n *lab.Node, gate string, step watchdog.Step, before bool) bool {
+func fullFrom(t *testing.T, n *lab.Node, gate string, step state.Step, before bool) bool {
 	refuses(t, n, "mode", time.Minute)
 	id := identityOf(t, n)
 	for _, path := range []string{gate, gate + ".reached"} {

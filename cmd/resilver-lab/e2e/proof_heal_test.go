@@ -12,6 +12,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestTwoBrokenAtOnce: one replica lacks a row, the other was left behind by a
@@ -45,7 +46,7 @@ func twoBrokenAtOnce(t *testing.T, engine string) {
 	if second.Token <= first.Token {
 		t.Errorf("token %d came after token %d", second.Token, first.Token)
 	}
-	if r3.Cause.Class != watchdog.ClassPurged {
+	if r3.Cause.Class != state.ClassPurged {
 		t.Errorf("db3's cause is %+v, want purged", r3.Cause)
 	}
 	equal(t, c)
@@ -110,7 +111,7 @@ func killedWhileCopying(t *testing.T, engine string) {
 	before := identityOf(t, n)
 	stopLoad := underLoad(t, c)
 	breakIt(t, c, n, "duplicate-key")
-	inStep(t, n, watchdog.StepStage, time.Minute)
+	inStep(t, n, state.StepStage, time.Minute)
 	moving(t, n)
 	must(t, n.Kill(t.Context(), sidecarProgram))
 	noPrivateServers(t, n)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestLostHistory: the primary's logs are reset while no sidecar runs, and it is soon past
@@ -66,7 +66,7 @@ func lostHistory(t *testing.T, engine string) {
 	write(t, primary, 300)
 	undecided(t, c, "logs were reset")
 	must(t, c.Promote(t.Context(), c.Node(2)))
-	says(t, c.Node(3), primary, watchdog.ReasonHistoryLost, "`resilver accept db2`")
+	says(t, c.Node(3), primary, state.HistoryLost, "`resilver accept db2`")
 	cli(t, c.Node(3), 0, "accept", "db2")
 	healed(t, primary, 1)
 	healed(t, c.Node(3), 3)
@@ -91,12 +91,12 @@ func write(t *testing.T, n *lab.Node, rows int) {
 func undecided(t *testing.T, c *lab.Cluster, what string) {
 	t.Helper()
 	for _, n := range c.Nodes[1:] {
-		says(t, c.Node(1), n, watchdog.ReasonHistoryLost, what)
+		says(t, c.Node(1), n, state.HistoryLost, what)
 		_ = n.SQL(t.Context(), "START REPLICA") // as somebody does who sees it stopped
 	}
 	quiet(t, c, begun(t, c), 3*brokenFor)
 	for _, n := range c.Nodes[1:] {
-		says(t, c.Node(1), n, watchdog.ReasonHistoryLost, "`resilver accept db1`")
+		says(t, c.Node(1), n, state.HistoryLost, "`resilver accept db1`")
 	}
 	if code, said := resilver(t, c.Node(2), "accept", "db3"); code != 2 {
 		t.Errorf("a replica is accepted: exit code %d: %s", code, said)
@@ -109,7 +109,7 @@ func accepted(t *testing.T, c *lab.Cluster, times int) {
 	cli(t, c.Node(3), 0, "accept", "db1")
 	for _, n := range c.Nodes[1:] {
 		r := healed(t, n, times)
-		if r.Cause.Reason != watchdog.ReasonOtherHistory {
+		if r.Cause.Reason != state.OtherHistory {
 			t.Errorf("%s: healed for %s", n.Name, fmt.Sprint(r.Cause))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestOldPrimaryComesHome: primaries die one after the other, and each comes back as a replica
@@ -25,16 +26,16 @@ func comesHome(t *testing.T, engine string) {
 
 	// The other replica is forgotten below the dead server.
 	stopLoad := succeeds(t, c, db1, db2)
-	by(t, db3, 1, string(watchdog.RungFollow))
+	by(t, db3, 1, string(state.RungFollow))
 	comesBack(t, db1)
-	by(t, db1, 1, string(watchdog.RungFollow))
+	by(t, db1, 1, string(state.RungFollow))
 	before.untouched(t, db1)
 	stopLoad()
 	alike(t, c)
 
 	stopLoad = succeeds(t, c, db2, db3, db1)
 	comesBack(t, db2)
-	by(t, db2, 1, string(watchdog.RungFollow))
+	by(t, db2, 1, string(state.RungFollow))
 	stopLoad()
 	alike(t, c)
 
@@ -45,7 +46,7 @@ func comesHome(t *testing.T, engine string) {
 	must(t, db1.PurgeLogs(t.Context(), time.Minute))
 	comesBack(t, db2)
 	r := healedAlone(t, db2, 1)[0]
-	if r.Bytes == 0 || r.Trigger != watchdog.TriggerAuto {
+	if r.Bytes == 0 || r.Trigger != state.TriggerAuto {
 		t.Errorf("%d bytes were copied by %s, %s: want a copy by itself", r.Bytes, r.Method, r.Trigger)
 	}
 	stopLoad()

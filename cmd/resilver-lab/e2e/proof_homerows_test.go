@@ -9,6 +9,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // rowsOfBoth are what an old primary and the new one change, each for itself.
@@ -80,8 +81,8 @@ func withRowsOfItsOwn(t *testing.T, c *lab.Cluster, old, next, other *lab.Node) 
 	ended := rebuilds(t, next)
 	comesBack(t, old)
 
-	says(t, next, old, watchdog.ReasonFormerPrimary, "rows of lab.parents")
-	says(t, next, old, watchdog.ReasonFormerPrimary, "`resilver rejoin`")
+	says(t, next, old, state.FormerPrimary, "rows of lab.parents")
+	says(t, next, old, state.FormerPrimary, "`resilver rejoin`")
 	if now := rebuilds(t, next); now != ended {
 		t.Errorf("%d rebuilds were begun before anybody has asked", now-ended)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestMariaDBOptionFileSpoilsADonor: the option file of the best donor has a
@@ -60,7 +60,7 @@ func TestMariaDBTwoDomains(t *testing.T) {
 		before := identityOf(t, n)
 		inDomain("7")
 		breakIt(t, c, n, "row-missing")
-		diagnosed(t, n, watchdog.ClassDivergent)
+		diagnosed(t, n, state.ClassDivergent)
 		inDomain("7")
 		cli(t, n, 0, "rebuild", "--from", donor)
 		if r := healed(t, n, i+1); r.Donor != donor {

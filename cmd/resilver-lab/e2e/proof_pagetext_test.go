@@ -20,6 +20,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 	"resilver/watchdog/web"
 )
 
@@ -31,14 +32,14 @@ const hostileText = "Duplicate entry 'x -> `rm -rf /`<img src=x onerror=\"docume
 type hostile struct{}
 
 func (hostile) Status(context.Context) (admin.Status, error) {
-	s := admin.StatusOf("orders", "db1", watchdog.Stamp{}, watchdog.LeaseState{
+	s := admin.StatusOf("orders", "db1", state.Stamp{}, watchdog.LeaseState{
 		Pauses: []watchdog.Pause{{By: hostileText, Reason: hostileText}}, Breaker: watchdog.Breaker{Open: true, Reason: hostileText}})
-	progress := &watchdog.Progress{ID: "r1", Trigger: "auto", Step: watchdog.StepVerify, Donor: "db3", Method: "clone", Waits: hostileText}
+	progress := &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepVerify, Donor: "db3", Method: "clone", Waits: hostileText}
 	s.Nodes = append(s.Nodes,
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db1", Health: watchdog.HealthHealthy}}, watchdog.RolePrimary, nil),
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db2", Health: watchdog.HealthBroken, Reason: "duplicate-key",
-			Outlook: watchdog.Outlook{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, watchdog.RoleReplica, nil),
-		admin.NodeOf(watchdog.NodeView{Report: watchdog.Report{Node: "db3", Health: watchdog.HealthRebuilding, Progress: progress}}, watchdog.RoleReplica, nil))
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil),
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: state.HealthBroken, Reason: "duplicate-key",
+			Outlook: state.Outlook{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, state.RoleReplica, nil),
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
 	s.Nodes[2].Drill = admin.DrillOf([]watchdog.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: watchdog.Failed, Error: hostileText}}, "db3")
 	return s, nil
 }
@@ -47,7 +48,7 @@ func (hostile) History(context.Context) ([]watchdog.Record, error) {
 	return []watchdog.Record{{ID: "r0", Node: "db2", Trigger: "auto", Outcome: watchdog.Failed, Error: hostileText}}, nil
 }
 
-func (hostile) Serving() watchdog.Serving           { return watchdog.Serving{} }
+func (hostile) Serving() state.Serving              { return state.Serving{} }
 func (hostile) NotCandidate(context.Context) string { return "" }
 
 // TestPageShowsTextAsText: what a server or a user says is no command to copy on the page,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestPoorerDonor: a donor that lacks a schema which the primary has is found
@@ -52,7 +52,7 @@ func poorerDonor(t *testing.T, engine string) {
 
 	must(t, poor.Set(map[string]string{"verify.census": "1s"}))
 	sidecarAnew(t, poor)
-	says(t, n, poor, watchdog.ReasonObjectsMissing, "schema ledger is missing")
+	says(t, n, poor, state.ObjectsMissing, "schema ledger is missing")
 	if code, said := resilver(t, poor, "rebuild", "--follow"); code != 0 {
 		t.Fatalf("rebuild of the poorer one: exit code %d: %s", code, said)
 	}
@@ -72,7 +72,7 @@ func caughtUp(t *testing.T, c *lab.Cluster) {
 
 // says waits until status, as a node shows it, has that reason and those words
 // of another one.
-func says(t *testing.T, via, of *lab.Node, reason watchdog.ID, words string) {
+func says(t *testing.T, via, of *lab.Node, reason state.ID, words string) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, via.Name+" to say of "+of.Name+": "+string(reason), func(ctx context.Context) (bool, string) {
 		s, err := via.Status(ctx)
@@ -81,7 +81,7 @@ func says(t *testing.T, via, of *lab.Node, reason watchdog.ID, words string) {
 		}
 		for _, n := range s.Nodes {
 			if n.Name == of.Name {
-				return watchdog.ID(n.Reason) == reason && strings.Contains(string(n.Detail+" -> "+n.Cure), words), string(n.Health) + " " + string(n.Reason) + ": " + string(n.Detail)
+				return state.ID(n.Reason) == reason && strings.Contains(string(n.Detail+" -> "+n.Cure), words), string(n.Health) + " " + string(n.Reason) + ": " + string(n.Detail)
 			}
 		}
 		return false, "it is not there"

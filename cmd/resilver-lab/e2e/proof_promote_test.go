@@ -13,6 +13,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 const sidecarProgram = lab.Sidecar
@@ -27,12 +28,12 @@ func promotedInStage(t *testing.T, engine string) {
 	db2, db3 := c.Node(2), c.Node(3)
 	taken := toBePromoted(t, db2)
 	breakIt(t, c, db2, "row-missing")
-	inStep(t, db2, watchdog.StepStage, time.Minute)
+	inStep(t, db2, state.StepStage, time.Minute)
 	moving(t, db2)
 	must(t, promote(t, db2))
 	self, err := db2.Self(t.Context())
 	must(t, err)
-	if r := self.Rebuild; r == nil || r.Step != watchdog.StepStage || r.Bytes >= r.BytesTotal {
+	if r := self.Rebuild; r == nil || r.Step != state.StepStage || r.Bytes >= r.BytesTotal {
 		t.Fatalf("it was not promoted in the middle of the copy: %+v", r)
 	}
 	taken.leftAlone(t, 1)
@@ -169,7 +170,7 @@ func reached(t *testing.T, gate string) {
 }
 
 // inStep waits until the node's rebuild is in a step.
-func inStep(t *testing.T, n *lab.Node, step watchdog.Step, within time.Duration) {
+func inStep(t *testing.T, n *lab.Node, step state.Step, within time.Duration) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), within, fmt.Sprintf("%s to be in %s", n.Name, step), func(ctx context.Context) (bool, string) {
 		self, err := n.Self(ctx)

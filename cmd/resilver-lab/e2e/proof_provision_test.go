@@ -15,6 +15,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // TestProvision: a person has an empty node made a replica. It is refused on
@@ -289,7 +290,7 @@ func provisionedAtOnce(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	settled(t, n)
 	closed()
 	isReplica(t, n, before)
-	if r.By == "" || r.Trigger != watchdog.TriggerManual {
+	if r.By == "" || r.Trigger != state.TriggerManual {
 		t.Errorf("by %q, trigger %s", r.By, r.Trigger)
 	}
 	together(t, c)

@@ -11,6 +11,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestInvariant7SystemicFaultStopsEveryone: the same fault on two replicas has its cause upstream, and
@@ -75,11 +76,11 @@ func onlyCurable(t *testing.T, engine string) {
 	before := begun(t, c)
 	breakIt(t, c, db2, "wrong-password")
 	breakIt(t, c, db3, "source-unreachable")
-	diagnosed(t, db2, watchdog.ClassCredential)
-	diagnosed(t, db3, watchdog.ClassTransient)
+	diagnosed(t, db2, state.ClassCredential)
+	diagnosed(t, db3, state.ClassTransient)
 	quiet(t, c, before, 3*brokenFor)
-	diagnosed(t, db2, watchdog.ClassCredential)
-	diagnosed(t, db3, watchdog.ClassTransient)
+	diagnosed(t, db2, state.ClassCredential)
+	diagnosed(t, db3, state.ClassTransient)
 	refusedAndDivergent(t, c, db2)
 	quiet(t, c, before, brokenFor+2*time.Second)
 	id2.untouched(t, db2)
@@ -103,7 +104,7 @@ func refusedAndDivergent(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, c.Node(1).SQL(ctx, "ALTER USER repl@'%' IDENTIFIED BY 'changed'"))
 	must(t, n.SQL(ctx, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"))
 	cli(t, n, 0, "resume", "--node", n.Name)
-	diagnosed(t, n, watchdog.ClassDivergent)
+	diagnosed(t, n, state.ClassDivergent)
 	refusesSaying(t, n, "source-account", "receiver error 1045", time.Minute)
 	refusesRebuild(t, n, "source-account")
 }
@@ -126,7 +127,7 @@ func primaryByPolicy(t *testing.T, engine string) {
 	must(t, db2.SQL(ctx, onReplica(db2, "INSERT INTO lab.trap VALUES (1)")...))
 	must(t, db2.SQL(ctx, "START REPLICA"))
 	must(t, db1.Attach(ctx, db2))
-	diagnosed(t, db1, watchdog.ClassDivergent)
+	diagnosed(t, db1, state.ClassDivergent)
 	refuses(t, db1, "not-primary", 30*time.Second)
 	quiet(t, c, rebuilds, 3*brokenFor)
 	if now := statOf(t, db1); now != before {
@@ -251,14 +252,14 @@ func refusesSaying(t *testing.T, n *lab.Node, guard, words string, within time.D
 }
 
 // diagnosed waits for a class.
-func diagnosed(t *testing.T, n *lab.Node, class watchdog.Class) {
+func diagnosed(t *testing.T, n *lab.Node, class state.Class) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, fmt.Sprintf("%s to be %s", n.Name, class), func(ctx context.Context) (bool, string) {
 		plan, err := n.Plan(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
-		return plan.Diagnosis.Class == class, string(plan.Diagnosis.Class + " " + watchdog.Class(plan.Diagnosis.Reason))
+		return plan.Diagnosis.Class == class, string(plan.Diagnosis.Class + " " + state.Class(plan.Diagnosis.Reason))
 	}))
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestRepair: a replica whose rows differ gets the primary's under steady writes, without an
@@ -98,9 +99,9 @@ func silentDifference(t *testing.T, n *lab.Node) {
 	t.Helper()
 	all, err := records(t.Context(), n, n.Name)
 	must(t, err)
-	at := slices.IndexFunc(all, func(r watchdog.Record) bool { return r.Cause.Reason == watchdog.ReasonRowsDiffer })
+	at := slices.IndexFunc(all, func(r watchdog.Record) bool { return r.Cause.Reason == state.RowsDiffer })
 	if at < 0 {
-		t.Fatalf("no rows were repaired for %s", watchdog.ReasonRowsDiffer)
+		t.Fatalf("no rows were repaired for %s", state.RowsDiffer)
 	}
 	r := all[at]
 	byRepair(t, &r)
@@ -231,7 +232,7 @@ func proven(t *testing.T, n *lab.Node) {
 		if err != nil {
 			return false, err.Error()
 		}
-		return !inDoubt(n) && self.Rebuild == nil && self.Health == watchdog.HealthHealthy && self.Reason == "", present(ctx, n)
+		return !inDoubt(n) && self.Rebuild == nil && self.Health == state.HealthHealthy && self.Reason == "", present(ctx, n)
 	}))
 	strict(t, n)
 }

@@ -14,6 +14,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestPromotedInRepair: at each point of its repair a replica is made the primary. It lacks
@@ -99,7 +100,7 @@ func (p *promotion) whileCompared(t *testing.T) {
 		p.diverge(t)
 		must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to serve while its table is compared", func(ctx context.Context) (bool, string) {
 			self, err := p.n.Self(ctx)
-			return err == nil && self.Rebuild == nil && watchdog.ID(self.Reason) == watchdog.ReasonRowsUnproven, present(ctx, p.n)
+			return err == nil && self.Rebuild == nil && state.ID(self.Reason) == state.RowsUnproven, present(ctx, p.n)
 		}))
 		p.takeOver(t)
 	})
@@ -143,7 +144,7 @@ func (p *promotion) isWhole(t *testing.T) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to be a primary like any", func(ctx context.Context) (bool, string) {
 		self, err := p.n.Self(ctx)
-		return err == nil && self.Rebuild == nil && self.Role == watchdog.RolePrimary && self.Health == watchdog.HealthHealthy && self.Reason == "" && !inDoubt(p.n), present(ctx, p.n)
+		return err == nil && self.Rebuild == nil && self.Role == state.RolePrimary && self.Health == state.HealthHealthy && self.Reason == "" && !inDoubt(p.n), present(ctx, p.n)
 	}))
 	all, err := records(t.Context(), p.n, p.n.Name)
 	must(t, err)

@@ -13,6 +13,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // personRollsBack: a person goes back to the datadir that a rebuild set aside,
@@ -44,7 +45,7 @@ func personRollsBack(t *testing.T, c *lab.Cluster, n *lab.Node, old identity, fi
 	old.untouched(t, n)
 	doors(t, n, replicaDoors)
 	inQuarantine(t, n, fresh, back.ID)
-	diagnosed(t, n, watchdog.ClassDivergent)
+	diagnosed(t, n, state.ClassDivergent)
 	refuses(t, n, "breaker", time.Minute)
 
 	// Forward again, by the same command.

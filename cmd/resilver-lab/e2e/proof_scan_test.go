@@ -15,6 +15,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestScan: rows that no transaction meets are found where a replica has them otherwise, and
@@ -252,7 +253,7 @@ func (s *scanned) watch(t *testing.T) (stop func()) {
 			all, err := records(t.Context(), n, n.Name)
 			must(t, err)
 			for _, r := range all {
-				if r.Trigger != watchdog.TriggerScan || r.Outcome == watchdog.Failed {
+				if r.Trigger != state.TriggerScan || r.Outcome == watchdog.Failed {
 					t.Errorf("%s: %s of %s for %s: %s", n.Name, r.Outcome, r.Trigger, r.Cause.Reason, r.Error)
 				}
 			}

@@ -13,6 +13,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestMySQL80: servers that are taken for MySQL 8.0 are asked in its words alone. No copy
@@ -62,7 +63,7 @@ func TestMySQL80(t *testing.T) {
 	together(t, c)
 	for i, n := range []*lab.Node{db2, db3} {
 		breakIt(t, c, n, "row-missing")
-		if r := healed(t, n, 2); r.Trigger != watchdog.TriggerAuto {
+		if r := healed(t, n, 2); r.Trigger != state.TriggerAuto {
 			t.Errorf("node %d: %s", i, r.Trigger)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestStandstillIsNamed: a replica whose disk is full, that dies on it, or that ends at
@@ -38,9 +38,9 @@ func standstill(t *testing.T, engine string) {
 	stopLoad := underLoad(t, c)
 
 	free := fill(t, disk, 0)
-	named(t, n, watchdog.ReasonDiskFull, "is full: ", "make the file system larger", "doctor")
+	named(t, n, state.DiskFull, "is full: ", "make the file system larger", "doctor")
 	must(t, n.Kill(t.Context(), lab.Mysqld))
-	named(t, n, watchdog.ReasonDiskFull, "is full: ", "make the file system larger")
+	named(t, n, state.DiskFull, "is full: ", "make the file system larger")
 	free()
 	must(t, n.WaitReplicating(t.Context(), 3*time.Minute))
 
@@ -48,7 +48,7 @@ func standstill(t *testing.T, engine string) {
 	must(t, err)
 	must(t, os.WriteFile(n.OptionFile(), append(options, "\nno_such_option=1\n"...), 0o644))
 	must(t, n.Kill(t.Context(), lab.Mysqld))
-	named(t, n, watchdog.ReasonServerDies, "no_such_option", "mend what its error log names")
+	named(t, n, state.ServerDies, "no_such_option", "mend what its error log names")
 	must(t, os.WriteFile(n.OptionFile(), options, 0o644))
 	must(t, n.WaitReplicating(t.Context(), 3*time.Minute))
 	stopLoad()
@@ -59,11 +59,11 @@ func standstill(t *testing.T, engine string) {
 }
 
 // named waits until a node's state has that reason, and holds what people read of it.
-func named(t *testing.T, n *lab.Node, reason watchdog.ID, detail, cure string, also ...string) {
+func named(t *testing.T, n *lab.Node, reason state.ID, detail, cure string, also ...string) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be "+string(reason), func(ctx context.Context) (bool, string) {
 		self, err := n.Self(ctx)
-		return err == nil && watchdog.ID(self.Reason) == reason && strings.Contains(string(self.Detail), detail), present(ctx, n)
+		return err == nil && state.ID(self.Reason) == reason && strings.Contains(string(self.Detail), detail), present(ctx, n)
 	}))
 	// A server that its manager starts again and again is another for moments.
 	for _, command := range append([]string{"status", "plan"}, also...) {

@@ -12,6 +12,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestInvariant9WithoutDataIsSpared: maintenance on a broken replica, before the
@@ -33,7 +34,7 @@ func withoutDataIsSpared(t *testing.T, engine string) {
 	if engine == lab.MySQL {
 		breakIt(t, c, n, "row-missing")
 	} else {
-		diagnosed(t, n, watchdog.ClassErrant)
+		diagnosed(t, n, state.ClassErrant)
 	}
 	cli(t, n, 0, "resume")
 	reached(t, gate)

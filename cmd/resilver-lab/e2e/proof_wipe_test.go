@@ -19,6 +19,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestWipeFirst: a person has a broken replica rebuilt without room for its old
@@ -37,7 +38,7 @@ func wipeFirst(t *testing.T, engine string) {
 	refusesToWipe(t, c, n, other)
 	closed := neverWritable(t, n)
 	breakIt(t, c, n, "row-missing")
-	diagnosed(t, n, watchdog.ClassDivergent)
+	diagnosed(t, n, state.ClassDivergent)
 	if code, said := resilver(t, n, "plan", "--wipe-first"); code != 0 || !strings.Contains(said, "wipe-first") || !strings.Contains(said, "once the old data are gone") {
 		t.Errorf("plan --wipe-first: exit code %d: %s", code, said)
 	}
@@ -107,7 +108,7 @@ func wipedAtOnce(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	stopLoad := underLoad(t, c)
 	closed := neverWritable(t, n)
 	breakIt(t, c, n, "row-missing")
-	diagnosed(t, n, watchdog.ClassDivergent)
+	diagnosed(t, n, state.ClassDivergent)
 	if code, said := resilver(t, n, slices.Concat(wipeNow, []string{"--follow"})...); code != 0 {
 		t.Errorf("rebuild --wipe-first --follow: exit code %d: %s", code, said)
 	}
@@ -115,11 +116,11 @@ func wipedAtOnce(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	settled(t, n)
 	closed()
 	stopLoad()
-	names := []watchdog.Step{}
+	names := []state.Step{}
 	for _, s := range r.Steps {
 		names = append(names, s.Name)
 	}
-	if i := slices.Index(names, watchdog.StepWipe); i < 0 || slices.Index(names, watchdog.StepStage) != i+1 {
+	if i := slices.Index(names, state.StepWipe); i < 0 || slices.Index(names, state.StepStage) != i+1 {
 		t.Errorf("steps %v", names)
 	}
 	if r.OutageSeconds == nil || r.By == "" {
@@ -254,7 +255,7 @@ func isWiped(t *testing.T, n *lab.Node) {
 func saysWiped(t *testing.T, n *lab.Node) {
 	t.Helper()
 	for _, args := range [][]string{{"status"}, {"plan"}} {
-		want := map[string]string{"status": string(watchdog.ReasonWiped), "plan": "no data here since"}[args[0]]
+		want := map[string]string{"status": string(state.WipedFirst), "plan": "no data here since"}[args[0]]
 		must(t, lab.WaitFor(t.Context(), time.Minute, args[0]+" to say that there are no data", func(context.Context) (bool, string) {
 			code, said := resilver(t, n, args...)
 			return code == 0 && strings.Contains(said, want), said
@@ -331,7 +332,7 @@ func refusesToWipe(t *testing.T, c *lab.Cluster, n, other *lab.Node) {
 	must(t, other.StartSidecar())
 	together(t, c)
 	breakIt(t, c, other, "row-missing")
-	diagnosed(t, other, watchdog.ClassDivergent)
+	diagnosed(t, other, state.ClassDivergent)
 	refusesWipe(t, n, "fewer than two other nodes", "--override", "keep-serving")
 	cli(t, other, 0, "rebuild", "--override", "keep-serving")
 	healed(t, other, 1)

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // observed is a line of the record: what a replica said of a fault.
@@ -33,11 +33,11 @@ type observed struct {
 }
 
 type observedThread struct {
-	Running watchdog.Thread `json:"running"`
-	State   string          `json:"state"`
-	Errno   int             `json:"errno"`
-	Message string          `json:"message"`
-	GTID    string          `json:"gtid"`
+	Running state.Thread `json:"running"`
+	State   string       `json:"state"`
+	Errno   int          `json:"errno"`
+	Message string       `json:"message"`
+	GTID    string       `json:"gtid"`
 }
 
 // telling are the faults that are recorded in other languages too: one of each
@@ -132,7 +132,7 @@ func record(ctx context.Context, c *lab.Cluster, fault string) (*observed, error
 	if source == nil {
 		return nil, fmt.Errorf("it sees no source: %s", o.Err)
 	}
-	plain := func(s watchdog.ThreadStatus) observedThread {
+	plain := func(s state.ThreadStatus) observedThread {
 		return observedThread{s.Running, s.State, s.Errno, plainly(c, s.Message), plainly(c, s.GTID)}
 	}
 	version, _, _ := strings.Cut(o.Version, "-") // without the distribution's

@@ -14,6 +14,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // TestHeal takes one cluster of each server through what resilver is for: its
@@ -60,7 +61,7 @@ func heal(t *testing.T, c *lab.Cluster) {
 	}
 	before.unchanged(t, n)
 	quarantined(t, n, before, r.ID)
-	if r.Cause.Class != watchdog.ClassDivergent || r.Cause.Reason != "row-missing" || r.Trigger != "auto" {
+	if r.Cause.Class != state.ClassDivergent || r.Cause.Reason != "row-missing" || r.Trigger != "auto" {
 		t.Errorf("cause %+v, trigger %s", r.Cause, r.Trigger)
 	}
 	if len(r.Steps) < 11 || len(r.Guards) == 0 {

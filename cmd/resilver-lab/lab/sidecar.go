@@ -13,6 +13,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 const commandDeadline = 30 * time.Second
@@ -91,10 +92,10 @@ func (n *Node) Scan(ctx context.Context) (watchdog.Scan, error) {
 	return askAdmin(ctx, n, (*admin.Client).Scan)
 }
 
-func isCure(r watchdog.Record) bool { return watchdog.Rung(r.Method).Mild() }
+func isCure(r watchdog.Record) bool { return state.Rung(r.Method).Mild() }
 
 // StepSeconds is how long these steps of a rebuild took.
-func StepSeconds(r *watchdog.Record, steps ...watchdog.Step) float64 {
+func StepSeconds(r *watchdog.Record, steps ...state.Step) float64 {
 	sum := 0.0
 	for _, took := range r.Steps {
 		if slices.Contains(steps, took.Name) {
@@ -146,16 +147,16 @@ func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 		return "no leader"
 	}
 	for _, n := range c.Nodes {
-		seen, want := NodeIn(s, n.Name), watchdog.RoleReplica
+		seen, want := NodeIn(s, n.Name), state.RoleReplica
 		if n == primary {
-			want = watchdog.RolePrimary
+			want = state.RolePrimary
 		}
 		switch {
 		case seen == nil:
 			return n.Name + " is missing"
 		case seen.Role != want:
 			return fmt.Sprintf("%s is %s, health %s", n.Name, seen.Role, seen.Health)
-		case seen.Health != watchdog.HealthHealthy:
+		case seen.Health != state.HealthHealthy:
 			return fmt.Sprintf("%s is %s: %s", n.Name, seen.Health, seen.Reason)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // Half is a rebuild that stands where its machine went away.
@@ -20,7 +21,7 @@ type Half struct {
 
 // New makes a live datadir and a staged copy, told apart by a file which
 // in each.
-func New(t *testing.T, step watchdog.Step, done bool) Half {
+func New(t *testing.T, step state.Step, done bool) Half {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {

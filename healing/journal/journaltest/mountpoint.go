@@ -8,7 +8,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // MountPoint is New for a datadir that is a mount point, with the system
@@ -16,7 +16,7 @@ import (
 // does not matter once its place is known.
 func MountPoint(t *testing.T, home bool) (h Half, logs string) {
 	t.Helper()
-	h = New(t, watchdog.StepSwap, false)
+	h = New(t, state.StepSwap, false)
 	live := h.J.Live.Path
 	area := filepath.Join(live, ".resilver")
 	logs = filepath.Join(filepath.Dir(live), "logs")

@@ -10,14 +10,14 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/healing/layout"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // WithLogs is New with binary logs elsewhere, old ones in service
 // and new ones placed, beside a file that is not the server's.
 func WithLogs(t *testing.T) (h Half, logs string) {
 	t.Helper()
-	h = New(t, watchdog.StepSwap, false)
+	h = New(t, state.StepSwap, false)
 	logs = filepath.Join(filepath.Dir(h.J.Live.Path), "logs")
 	h.Do(t, os.Mkdir(logs, 0o700),
 		os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600),

@@ -11,11 +11,12 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // half brings the machine to where a rebuild stands at a step: two datadirs
 // that say which they are, the marker, and a journal. The server is ended.
-func (m *machine) half(step watchdog.Step, done bool) {
+func (m *machine) half(step state.Step, done bool) {
 	m.t.Helper()
 	m.sql("CREATE DATABASE IF NOT EXISTS t; CREATE OR REPLACE TABLE t.w (w TEXT) ENGINE=InnoDB; INSERT INTO t.w VALUES ('copy')")
 	m.drives("shutdown")
@@ -26,7 +27,7 @@ func (m *machine) half(step watchdog.Step, done bool) {
 	m.drives("kill")
 	m.mark(live)
 	j := journal.Journal{Version: 1, Step: step, Done: done, Live: m.ref(live), Staged: m.ref(staging + "/new"),
-		Record: watchdog.Record{ID: "r1", Node: "db1", Started: watchdog.StampOf(time.Now())}}
+		Record: watchdog.Record{ID: "r1", Node: "db1", Started: state.StampOf(time.Now())}}
 	j.Was = datadir.Dir{Ref: j.Live}
 	m.save(j)
 }
@@ -48,26 +49,26 @@ func (m *machine) save(j journal.Journal) {
 	m.t.Helper()
 	text, err := json.Marshal(j)
 	m.must(err)
-	m.must(m.Write(m.t.Context(), state+"/journal.json", "600", string(text)))
+	m.must(m.Write(m.t.Context(), stateDir+"/journal.json", "600", string(text)))
 }
 
 func (m *machine) journal() journal.Journal {
 	m.t.Helper()
 	var j journal.Journal
-	m.must(json.Unmarshal([]byte(m.sh("cat "+state+"/journal.json")), &j))
+	m.must(json.Unmarshal([]byte(m.sh("cat "+stateDir+"/journal.json")), &j))
 	return j
 }
 
 // settled ends the rebuild of half.
 func (m *machine) settled() {
 	m.t.Helper()
-	m.sh(fmt.Sprintf("rm -rf %s/journal.json %s %s/%s", state, staging, live, datadir.MarkerName))
+	m.sh(fmt.Sprintf("rm -rf %s/journal.json %s %s/%s", stateDir, staging, live, datadir.MarkerName))
 }
 
 // reboots: the power goes away between `stop` and `swap`, and the server comes
 // up by itself on the finished new data (B4, P33). TestHeal cuts it elsewhere.
 func reboots(m *machine) {
-	m.half(watchdog.StepStop, true)
+	m.half(state.StepStop, true)
 	m.sh("sync")
 	m.must(m.Cut(m.t.Context()))
 	m.must(m.Boot(m.t.Context()))
@@ -75,7 +76,7 @@ func reboots(m *machine) {
 	if got := m.sql("SELECT w FROM t.w"); got != "copy" {
 		m.t.Errorf("the server came up with the %s data", got)
 	}
-	if j := m.journal(); j.Step != watchdog.StepStart || j.Done {
+	if j := m.journal(); j.Step != state.StepStart || j.Done {
 		m.t.Errorf("the journal stands in %s", j.Step)
 	}
 	m.settled()
@@ -86,16 +87,16 @@ func reboots(m *machine) {
 // finishBeforeStart: without a reboot, too, a start completes the swap where
 // no sidecar is there to do it, and leaves it to one that is.
 func (m *machine) finishBeforeStart() {
-	m.half(watchdog.StepSwap, false)
+	m.half(state.StepSwap, false)
 	m.sh("systemd-run --unit=sidecar driver lock")
-	m.wait("the sidecar has its lock", func() bool { _, code := m.try("flock -n " + state + "/lock true"); return code != 0 })
+	m.wait("the sidecar has its lock", func() bool { _, code := m.try("flock -n " + stateDir + "/lock true"); return code != 0 })
 	if out, code := m.try("systemctl start " + unit); code == 0 || !strings.Contains(out, "dependency") {
 		m.t.Errorf("started beside the sidecar that swaps: %d %s", code, out)
 	}
 	if r := m.drive("start"); r.Error == "" || m.show(unit, "ActiveState") == "active" {
 		m.t.Errorf("our own start: %q", r.Error)
 	}
-	if got := m.journal(); got.Step != watchdog.StepSwap {
+	if got := m.journal(); got.Step != state.StepSwap {
 		m.t.Errorf("the journal stands in %s", got.Step)
 	}
 	m.sh("systemctl stop sidecar; systemctl start " + unit)
@@ -108,7 +109,7 @@ func (m *machine) finishBeforeStart() {
 
 // finishFails: with the copy gone nothing is started.
 func (m *machine) finishFails() {
-	m.half(watchdog.StepSwap, false)
+	m.half(state.StepSwap, false)
 	m.sh("mv " + staging + " " + staging + ".gone")
 	if _, code := m.try("systemctl start " + unit); code == 0 {
 		m.t.Error("started although the swap cannot be finished")
@@ -125,7 +126,7 @@ func guardRefuses(m *machine) {
 	// finish would complete the swap: here it is not installed.
 	m.sh("systemctl disable resilver-finish.service")
 	defer m.sh("systemctl enable resilver-finish.service")
-	m.half(watchdog.StepSwap, false)
+	m.half(state.StepSwap, false)
 	out, code := m.try("systemctl start " + unit)
 	if code != 0 {
 		m.t.Errorf("systemctl start: %d %s", code, out)

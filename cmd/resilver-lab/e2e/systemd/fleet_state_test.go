@@ -132,7 +132,7 @@ func (f *fleet) breaks(node int) {
 func (m *machine) copying() {
 	m.t.Helper()
 	m.sh(`for i in $(seq 1200); do
-if grep -q '"step": *"stage"' ` + state + `/journal.json 2>/dev/null && test $(du -s --block-size=1M ` + m.staging + `/new | cut -f1) -gt 1; then exit; fi
+if grep -q '"step": *"stage"' ` + stateDir + `/journal.json 2>/dev/null && test $(du -s --block-size=1M ` + m.staging + `/new | cut -f1) -gt 1; then exit; fi
 sleep 0.05; done; echo no copy is made; exit 1`)
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/testmachine"
-	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // later are machines that a cluster may get afterwards.
@@ -51,7 +51,7 @@ func (f *fleet) leave(nodes ...*machine) {
 	f.t.Helper()
 	for _, m := range nodes {
 		m.sh("resilver uninstall --purge")
-		if out := m.sh("ls -d " + staging + " " + state + " /etc/resilver 2>/dev/null || true"); out != "" {
+		if out := m.sh("ls -d " + staging + " " + stateDir + " /etc/resilver 2>/dev/null || true"); out != "" {
 			f.t.Errorf("after a purge there is still %s", out)
 		}
 		f.nodes[0].wait("it can be removed", func() bool {
@@ -103,7 +103,7 @@ func (f *fleet) counts(n int) {
 	f.t.Helper()
 	f.nodes[0].wait("all nodes are well", func() bool {
 		s := status(f.nodes[0])
-		return len(s.Nodes) == n && !slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Health != string(watchdog.HealthHealthy) })
+		return len(s.Nodes) == n && !slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Health != string(state.HealthHealthy) })
 	})
 }
 

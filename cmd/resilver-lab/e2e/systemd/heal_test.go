@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // part is one of those that a fleet goes through, each with the load on it.
@@ -78,7 +79,7 @@ func (f *fleet) whole(m *machine, r watchdog.Record, old string, l *load) {
 // settles waits until the sidecar has nothing left to do for a rebuild.
 func (m *machine) settles() {
 	m.t.Helper()
-	m.wait("the rebuild has ended", func() bool { _, code := m.try("test -e " + state + "/journal.json"); return code == 1 })
+	m.wait("the rebuild has ended", func() bool { _, code := m.try("test -e " + stateDir + "/journal.json"); return code == 1 })
 }
 
 func (m *machine) inode() string { m.t.Helper(); return m.sh("stat -c %i " + m.live) }
@@ -107,7 +108,7 @@ func deadServer(f *fleet, l *load) {
 	// Where the socket is active, systemd starts it again and again.
 	m.wait("its sidecar has noticed", func() bool {
 		p, _ := ask[planResult](m, "plan")
-		return p.Diagnosis.Class == string(watchdog.ClassUnreachable)
+		return p.Diagnosis.Class == string(state.ClassUnreachable)
 	})
 	// While it does so, nobody can tell whether the server is dead, and a rebuild is refused.
 	m.wait("the dead server is rebuilt", func() bool {
@@ -116,7 +117,7 @@ func deadServer(f *fleet, l *load) {
 		return code == 0
 	})
 	r := f.healed(m, began)
-	if r.Trigger != watchdog.TriggerManual || r.Cause.Class != watchdog.ClassUnreachable {
+	if r.Trigger != state.TriggerManual || r.Cause.Class != state.ClassUnreachable {
 		m.t.Errorf("healed by %s, for %+v", r.Trigger, r.Cause)
 	}
 	f.whole(m, r, old, l)

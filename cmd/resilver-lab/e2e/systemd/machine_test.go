@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	unit    = "mariadb.service"
-	live    = "/var/lib/mysql"
-	staging = "/var/lib/mysql.resilver"
-	state   = "/var/lib/resilver"
-	deploy  = "../../../../deploy/systemd"
+	unit     = "mariadb.service"
+	live     = "/var/lib/mysql"
+	staging  = "/var/lib/mysql.resilver"
+	stateDir = "/var/lib/resilver"
+	deploy   = "../../../../deploy/systemd"
 )
 
 // machine is a test machine with resilver installed as deploy/systemd says.
@@ -80,7 +80,7 @@ func newMachine(t *testing.T) *machine {
 			m.sh("cd /root/systemd && " + command)
 		}
 	}
-	m.sh("mkdir -m 700 " + state)
+	m.sh("mkdir -m 700 " + stateDir)
 	return m
 }
 

@@ -77,9 +77,9 @@ func startsClosed(m *machine) {
 	if !m.drives("status").Status.Closes {
 		m.t.Error("the unit is not known to start the server closed")
 	}
-	file := service.ClosedPath(state)
+	file := service.ClosedPath(stateDir)
 	for _, c := range []struct{ command, readOnly string }{
-		{"mkdir -p " + state + " && echo " + strings.TrimSpace(service.ClosedText) + " > " + file, "1"},
+		{"mkdir -p " + stateDir + " && echo " + strings.TrimSpace(service.ClosedText) + " > " + file, "1"},
 		{"rm " + file, "0"},
 	} {
 		m.sh(c.command + " && systemctl reset-failed " + unit + " && systemctl restart " + unit)

@@ -312,7 +312,7 @@ func (f *fleet) uninstall(l *load, command string) {
 	m := f.nodes[1]
 	pid := m.show(m.engine.unit, "MainPID")
 	out := m.sh(command)
-	for _, kept := range []string{m.staging, state, "/etc/resilver"} {
+	for _, kept := range []string{m.staging, stateDir, "/etc/resilver"} {
 		if !strings.Contains(out, "rm -r "+kept) {
 			f.t.Errorf("%s is not named: %s", kept, out)
 		}

@@ -1,0 +1,58 @@
+package watchdog
+
+import (
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// Report is what this node tells the others now.
+func (l *Loop) Report() state.Report {
+	progress, log := l.o.Healer.Progress(), ""
+	if l.o.Log != nil {
+		log = l.o.Log()
+	}
+	var purges map[string]state.Stamp
+	if l.o.Purges != nil {
+		purges = l.o.Purges()
+	}
+	var proven state.Stamp
+	if l.o.RowsProven != nil {
+		proven = l.o.RowsProven()
+	}
+	noData := l.noData()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.seq++
+	r := l.memory.Report(l.state, progress, l.obs, l.lastSeen, time.Now())
+	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
+	r.Log, r.Purges, r.NoData = log, purges, noData && !r.Reachable
+	if progress == nil {
+		r.Outlook = l.outlook(time.Now())
+	}
+	if r.Channels == 1 {
+		r.RowsProven = proven
+	}
+	return r
+}
+
+// Serving judges by the last look at which the server answered, unless it is down. A
+// look that takes too long under heavy load, or an account of the watchdog's own that
+// is refused, says nothing of what clients find.
+func (l *Loop) Serving() state.Serving {
+	view, progress, group := l.o.Cluster.View(), l.o.Healer.Progress(), LeaseState{}
+	recorded := view.Primary.Names(view.Nodes[l.o.Node])
+	if recorded {
+		group = l.o.Leases.State()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := state.Serving{Node: l.o.Node, Now: time.Now(), Fresh: l.o.Policy().Fresh, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
+	if l.state.Is(state.Unanswered) && !l.state.Is(state.Dead) {
+		s.Observation, s.State = l.lastSeen, l.lastState
+	}
+	if recorded {
+		s.State = s.State.With(l.outdated(view, group)...)
+	}
+	return s.Asked(l.obs.Trouble, progress)
+}

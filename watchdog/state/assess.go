@@ -1,0 +1,150 @@
+package state
+
+import (
+	"slices"
+	"time"
+)
+
+// Looks is all that is known of this node at one pass.
+type Looks struct {
+	Own Observation
+	// Last is the last look before at which the server answered, maybe of an earlier process.
+	Last   Observation
+	View   View
+	Group  Group
+	Doubts []Doubt
+	// LeftClosed is the id of a rebuild that failed and left the server closed to clients.
+	LeftClosed string
+	// NoData says that there never were any here, Wiped that an operator had them removed.
+	NoData, Wiped bool
+	// Booted is when this machine was started, or the container that it is; zero: not known.
+	Booted time.Time
+	Limits
+}
+
+// Limits are what this node's own sidecar measures it by.
+type Limits struct {
+	// Fresh is how old a report may be and still count.
+	Fresh time.Duration
+	// MaxLag is how far a healthy replica may be behind; a configured delay
+	// is added to it. Zero or less: lag is not judged.
+	MaxLag time.Duration
+	// Stable is how long both threads must have run for a fault to be over
+	// where nothing is applied that would prove it sooner.
+	Stable time.Duration
+	// Errors are the cures that an operator has set for error numbers.
+	Errors map[int]Rung
+	// Follows says that a node which was left behind follows the primary by itself, after FollowsAfter.
+	Follows      bool
+	FollowsAfter time.Duration
+}
+
+// Group is what the group has on record, as far as it says what this node is.
+type Group struct {
+	Quorum  bool
+	Primary *PrimaryRecord
+	Former  []string // the ids of all servers that were the primary before
+	// CameHome says that this node was the primary before, though its server has got another id
+	// since: it has when it was rebuilt to follow the next one.
+	CameHome bool
+	// HalfRewound says that its last rebuild took back what only it had, and did not come to its
+	// end: its server follows nobody since, maybe by another id.
+	HalfRewound bool
+}
+
+// Doubt is a condition that was found in a node's data, though it may replicate without an
+// error. healing/census finds tables that are missing, healing/scan rows that differ, and
+// healing/witness history that was lost.
+type Doubt struct {
+	ID     ID
+	Since  Stamp
+	Detail string
+	WayOut string // what ends it, where it does not end by itself
+}
+
+// Memory is what Assess must know of the past. The zero Memory is that of a server never seen
+// before.
+type Memory struct {
+	replication faultMemory
+	was         []Condition // of the last pass
+	run         run
+	promotion   promotion
+	catchingUp  bool // from a healed rebuild until the replica is in time
+}
+
+// MemoryOf is what is left of an earlier process, which saw its server last so.
+func MemoryOf(seen Observation) (m Memory) {
+	if src := seen.Source(); src != nil {
+		m.replication.behind.before = src.Lag.Behind
+	}
+	m.promotion = promotion{closed: seen.Reachable && !seen.Writable(), below: seen.Attached}
+	return m
+}
+
+// Rebuilt notes that the server has a new copy, of which the old fault is not.
+func (m *Memory) Rebuilt() { m.replication, m.was, m.catchingUp = faultMemory{}, nil, true }
+
+// Closed notes that the server, as it was seen, has been closed to writers: it may be promoted
+// again before the next look.
+func (m *Memory) Closed(obs Observation) { m.promotion = promotion{closed: true, below: obs.Attached} }
+
+// Assess says what this node is. It is pure: keep the Memory that it returns, and hand it in with
+// the next looks.
+func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
+	m := was
+	m.run = m.run.next(&in.Last, &in.Own, in.Booted)
+	m.promotion.follow(in.View, in.Group.Former, &in.Own, in.Fresh)
+
+	role := RoleOf(in.View, in.View.Self, in.Fresh)
+	seen, left := in.Own.leading(role.Role)
+	if left != nil {
+		m.replication.fault = Stamp{}
+	}
+	s := m.replication.assess(&seen, primaryFacts(in.View, role), in.Limits, now)
+	s.Role = role.Role
+	if left != nil {
+		s = s.With(Condition{ID: SourceLeft, Source: left.Address()})
+	}
+	s = s.With(in.found(s.Role)...).With(m.station(&in, s.Role, now)...)
+
+	if m.catchingUp = m.catchingUp && !s.InTime(); m.catchingUp && (s.Replicates() || s.class() == ClassUnknown) {
+		s = s.With(Condition{ID: CatchingUp})
+	}
+	for i, c := range s.Conditions {
+		if c.Since.IsZero() {
+			s.Conditions[i].Since = m.began(c, now)
+		}
+	}
+	m.was = s.Conditions
+	return m.replication.turn(s, &in), m
+}
+
+// found are the conditions that the sidecar has found beside the server. What a primary has
+// otherwise than itself is nothing, but for what changes its class as a replica.
+func (in *Looks) found(role Role) (is []Condition) {
+	for _, d := range in.Doubts {
+		if role != RolePrimary || d.ID.row().class != noClass {
+			is = append(is, Condition{ID: d.ID, Since: d.Since})
+		}
+	}
+	switch {
+	case in.Own.Reachable && in.Own.OfflineMode && in.LeftClosed != "":
+		is = append(is, Condition{ID: LeftClosed, Object: in.LeftClosed})
+	case in.Own.Reachable:
+	case in.NoData:
+		is = append(is, Condition{ID: NoData})
+	case in.Wiped:
+		is = append(is, Condition{ID: WipedFirst})
+	}
+	return is
+}
+
+// began is since when the node has been in a condition. To be left behind by one primary is one,
+// whatever its source does meanwhile.
+func (m *Memory) began(c Condition, now time.Time) Stamp {
+	behind := func(c Condition) bool { return c.Is(between) && c.ID.Cures() != nil }
+	if i := slices.IndexFunc(m.was, func(o Condition) bool { return o.Node == c.Node && (o.ID == c.ID || behind(o) && behind(c)) }); i >= 0 {
+		return m.was[i].Since
+	}
+	return StampOf(now)
+}

@@ -1,0 +1,31 @@
+package state
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestAReplicaThatWasForgotten: it still follows the former primary, and seems to be well.
+func TestAReplicaThatWasForgotten(t *testing.T) {
+	for name, c := range map[string]struct {
+		happens func(v View)
+		want    string
+	}{
+		"all is well":            {func(View) {}, ""},
+		"below another replica":  {func(v View) { attachTo(v, "db2", "db3") }, ""},
+		"below a former primary": {func(v View) { attachTo(v, "db2", "db3"); comesBack(v, "db3") }, "it replicates from db3, but the primary is db1"},
+		"the primary is dead":    {func(v View) { attachTo(v, "db2", "db3"); comesBack(v, "db3"); lose(v, "db1") }, ""},
+		"its source is elsewhere": {func(v View) {
+			change(v, "db2", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-x", "10.0.9.9:3306" })
+		}, ""},
+	} {
+		v := agreed()
+		c.happens(v)
+		d, _ := assess(Memory{}, Looks{Own: replicaObservation(), View: v, Group: Group{Quorum: true}, Limits: Limits{Fresh: time.Minute}}, now)
+		if d.Plain != cmp.Or(c.want, "both threads run") || c.want != "" && !strings.Contains(d.WayOut, "`resilver rejoin` there has it follow db1") {
+			t.Errorf("%s: %q -> %q", name, d.Plain, d.WayOut)
+		}
+	}
+}

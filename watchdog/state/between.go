@@ -1,0 +1,167 @@
+package state
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// This file finds where a server stands that is between two roles. What is not certain is none
+// of these conditions: nothing is done then.
+
+// station finds the condition of this node's server, if it has one.
+func (m *Memory) station(in *Looks, role Role, now time.Time) []Condition {
+	v, obs := in.View, &in.Own
+	var c Condition
+	switch {
+	case !obs.Reachable, obs.GroupMember, !in.Group.Quorum:
+		return nil
+	case obs.Writable():
+		c = v.open(in.Group, obs, m.promotion.overtaken(in.Group), in.Fresh)
+	default:
+		c = v.shut(in.Group, obs, now.Sub(m.replication.fault.Time), in.Fresh)
+	}
+	if c.ID == "" {
+		c = v.astray(obs, in.Fresh)
+	}
+	if c.ID == "" && obs.Writable() && role != RolePrimary && v.Primary != nil {
+		c = Condition{ID: v.opened(v.Nodes[v.Self], in.Fresh), Node: v.Primary.Node}
+	}
+	if c.ID == "" {
+		return nil
+	}
+	return []Condition{c}
+}
+
+// astray is the condition of a server that somebody may have left so on purpose.
+func (v View) astray(obs *Observation, fresh time.Duration) Condition {
+	if !v.PrimaryServes(fresh) || v.Primary.Node == v.Self {
+		return Condition{}
+	}
+	s := Condition{Node: v.Primary.Node}
+	if obs.Source() == nil {
+		if len(obs.Sources) == 0 && !obs.Writable() && obs.Executed != "" { // an empty one is to be provisioned
+			s.ID = Unattached
+		}
+	} else if head, known := v.headOf(v.Nodes[v.Self]); known && !v.Primary.Names(head) {
+		s.ID, s.Source = OtherSource, head.Node
+	}
+	return s
+}
+
+// headOf is the node at which a replica's chain of sources ends; false where it leaves the
+// cluster, or is a circle.
+func (v View) headOf(n NodeView) (NodeView, bool) {
+	for range v.Nodes {
+		next, ok := sourceOf(v, n)
+		if !ok || v.heads(next) {
+			return next, ok
+		}
+		n = next
+	}
+	return NodeView{}, false
+}
+
+// open is the condition of a server that accepts writes. It is to be closed where it was the primary
+// before, or stood beside the one that an operator has named, and the other is alive and writable;
+// whether anybody follows that yet says nothing, as its replicas may be off, or still follow this
+// one. A server that a statement has opened is being promoted, whatever it was before, unless it is
+// overtaken.
+func (v View) open(l Group, obs *Observation, overtaken bool, fresh time.Duration) Condition {
+	if obs.Opened && !overtaken || !succeeded(v, l, obs) {
+		return Condition{}
+	}
+	if src := obs.Source(); src != nil && src.UUID != l.Primary.Server { // else its option file is still a primary's
+		if head, known := v.headOf(v.Nodes[v.Self]); !known || !l.Primary.Names(head) {
+			return Condition{}
+		}
+	} else if len(obs.Sources) > 1 {
+		return Condition{}
+	}
+	primary := v.Nodes[l.Primary.Node]
+	if primary.ServerUUID != l.Primary.Server || !v.leads(primary, fresh) {
+		return Condition{}
+	}
+	if obs.Opened {
+		return Condition{ID: Overtaken, Node: primary.Node}
+	}
+	return Condition{ID: Returned, Node: primary.Node}
+}
+
+// succeeded says that the group holds another node for the primary, and this node's server for one
+// that was it before.
+func succeeded(v View, l Group, obs *Observation) bool {
+	return l.Primary != nil && l.Primary.Node != v.Self && l.Primary.Server != "" && l.Primary.Server != obs.ServerUUID &&
+		obs.ServerUUID != "" && (slices.Contains(l.Former, obs.ServerUUID) || l.CameHome)
+}
+
+// shut is the condition of a server that accepts no writes. A chain of replicas that works is
+// somebody's plan, and replication that an operator has stopped stays so.
+func (v View) shut(l Group, obs *Observation, lasted time.Duration, fresh time.Duration) Condition {
+	if len(obs.Sources) > 1 || !v.PrimaryServes(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
+		return Condition{}
+	}
+	src := obs.Source()
+	if src == nil {
+		if slices.Contains(l.Former, obs.ServerUUID) || l.HalfRewound {
+			return Condition{ID: FormerPrimary, Node: v.Primary.Node}
+		}
+		return Condition{}
+	}
+	s := v.below(l, src, fresh)
+	if s.ID != Detached && !obs.NeverStarted() && src.StoppedByOperator(lasted) {
+		return Condition{}
+	}
+	return s
+}
+
+// below is the condition of a replica by its source, from which it may get nothing more: that is
+// another primary's replica, or the primary, or only out of reach where it has none.
+func (v View) below(l Group, src *SourceStatus, fresh time.Duration) Condition {
+	source, known := sourceOf(v, v.Nodes[v.Self])
+	receives := src.Receiver.Running == ThreadRunning
+	former := slices.Contains(l.Former, src.UUID)
+	s := Condition{Node: v.Primary.Node, Source: source.Node}
+	switch {
+	case src.detached():
+		s.ID = Detached
+	case !src.AutoPosition:
+	case !known:
+		if former && !receives {
+			s.ID, s.Source = Forgotten, src.Address()
+		}
+	case v.Primary.Names(source):
+		if !receives && threadFault(source.Flavor, receiver, &src.Receiver).ID == Ahead {
+			s.ID = AheadOfPrimary
+		}
+	case !receives && (!source.Fresh(fresh) && !source.Alive || source.Fresh(fresh) && source.Told().Is(Dead)):
+		s.ID = Orphaned
+	case former && source.Fresh(fresh) && source.Reachable && source.Channels == 0 && !source.Writable:
+		s.ID = BelowClosed
+	}
+	return s
+}
+
+// opened says of any node whether a statement has opened it, and if so whether that made it the
+// next primary, by what the reports say.
+func (v View) opened(n NodeView, fresh time.Duration) ID {
+	if v.Primary.Names(n) || !v.promoted(n, fresh) {
+		return ""
+	}
+	was, followed := v.Nodes[v.Primary.Node], len(v.followersNow(n, fresh)) > 0
+	gone := v.goneFor(was, fresh)
+	beside := n.Open > 0 && n.ago(n.Open) > gone+heirAfter // it may lack all that was written since
+	takes := followed || !beside && (v.alone(n, fresh) || n.Channels == 0 && gone >= heirAfter && !v.feeds(was, fresh))
+	if v.PrimaryServes(fresh) { // its replicas may have found it again before the others heard of n
+		came := v.Nodes[v.Self].Time.Add(-was.ago(was.Up)) // before the record, if an operator has named it since
+		takes = followed && len(v.followersNow(was, fresh)) == 0 || n.Channels == 0 && n.inAbsenceOf(was) && !v.Primary.Since.After(came)
+	}
+	if takes {
+		return Heir
+	}
+	return Rival
+}
+
+// detached says that a failover tool has taken a replica off its source: orchestrator writes
+// such an address.
+func (s *SourceStatus) detached() bool { return strings.HasPrefix(s.Host, "//") }

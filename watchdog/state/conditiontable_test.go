@@ -1,0 +1,109 @@
+package state
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// fitFor names the uses of a replica that a state allows.
+func fitFor(s State) string {
+	var may []string
+	for i, word := range []string{"read", "write", "count", "give", "rely", "lead", "prefer"} {
+		if s.May(Use(1<<i)) == Yes {
+			may = append(may, word)
+		}
+	}
+	return strings.Join(may, " ")
+}
+
+// TestWhatAConditionForbids: each by itself, and by each use.
+func TestWhatAConditionForbids(t *testing.T) {
+	for id, want := range map[ID]string{
+		SourceLeft:           "read write count give rely lead prefer",
+		Behind:               "read write give rely lead prefer",
+		NoProgress:           "read write give lead prefer",
+		Recovering:           "read write give lead prefer",
+		RowsSurplus:          "read write count rely lead prefer",
+		OwnTransactions:      "read write count give lead prefer",
+		RowsAlike:            "read write count lead prefer",
+		RowsUnproven:         "read write count lead prefer",
+		RowsDiffer:           "read write count lead",
+		ObjectsMissing:       "read write lead",
+		Filtered:             "read write count lead",
+		Delayed:              "read write count rely lead",
+		HistoryLost:          "read write prefer",
+		OtherHistory:         "read write prefer",
+		HalfRepaired:         "write prefer",
+		OtherSource:          "read write count give prefer",
+		Rival:                "read write prefer",
+		Returned:             "read prefer",
+		SourceUnreachable:    "read write lead prefer",
+		AccessDenied:         "read write lead",
+		Standstill:           "write prefer",
+		NoAnswer:             "read write lead",
+		Rebuilding:           "read write rely prefer",
+		Drilling:             "read write count rely lead prefer",
+		Offline:              "",
+		ServerDown:           "",
+		WipedFirst:           "",
+		"of a later release": "",
+	} {
+		if got := fitFor(State{Role: RoleReplica, Direct: true}.With(Condition{ID: id})); got != want {
+			t.Errorf("%s: %q, want %q", id, got, want)
+		}
+	}
+}
+
+// TestEveryConditionHasItsRow: whoever adds one has to say what it means for a node's data.
+func TestEveryConditionHasItsRow(t *testing.T) {
+	file, err := parser.ParseFile(token.NewFileSet(), "conditions.go", nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := 0
+	ast.Inspect(file, func(n ast.Node) bool {
+		if text, ok := n.(*ast.BasicLit); ok {
+			id, err := strconv.Unquote(text.Value)
+			if found++; err != nil || ID(id).row() == &laterRow {
+				t.Errorf("%s is not in the table: %v", text.Value, err)
+			}
+		}
+		return true
+	})
+	if found != len(table) || len(gravities) != len(table) {
+		t.Errorf("%d conditions, %d rows, of %d ids", found, len(table), len(gravities))
+	}
+}
+
+// TestRowsAreWhole: nothing that a receiver or a setting says leads to a copy, but for logs that
+// the source has no more and files of this node that are damaged; and traits go with the class.
+func TestRowsAreWhole(t *testing.T) {
+	for _, r := range table {
+		if words := (Condition{ID: r.id}).Words(); words == "" || strings.Contains(words, "{") {
+			t.Errorf("%s says %q", r.id, words)
+		}
+		if r.class != noClass && !slices.Contains(Classes(), r.class) || r.reason != same && r.reason != unsaid && r.reason.reason() != r.reason {
+			t.Errorf("%s is offered as %s (%s)", r.id, r.class, r.reason)
+		}
+		if r.id.Is(NeedsCopy) != r.class.Curable() || r.id.Is(OfLogin) != (r.class == ClassCredential) || r.id.Is(Dead) && r.class != ClassUnreachable {
+			t.Errorf("%s is %s, and its traits say otherwise", r.id, r.class)
+		}
+		if i := slices.Index(r.cures, RungRebuild); i >= 0 && i != len(r.cures)-1 {
+			t.Errorf("%s: a copy is the last cure: %v", r.id, r.cures)
+		}
+		if !r.id.Is(OfThread) {
+			continue
+		}
+		if copies := slices.Contains(r.cures, RungRebuild); copies != (r.class.Curable() || r.class == ClassRelayLog) || r.way == "" {
+			t.Errorf("%s is %s; a copy may cure it: %t, else %q", r.id, r.class, copies, r.way)
+		}
+		if r.forbids&unfed != unfed {
+			t.Errorf("%s leaves data to a replica that does not replicate", r.id)
+		}
+	}
+}

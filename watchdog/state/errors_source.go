@@ -1,0 +1,64 @@
+package state
+
+// sourceErrors are what the source's dump thread says last. Its number is 13114 on
+// MySQL and 1236 on MariaDB whatever it is, so that its words decide: they are the
+// same in every language.
+var sourceErrors = []errorRow{
+	{receiver, mysql, 13114, "purged required binary logs", Purged, observed, "the source has purged logs that this node needs"},
+	{receiver, mysql, 13114, "while looking for the oldest", SourceDamaged, observed, "the source's list of its logs, or the first event of one, is damaged"},
+	{receiver, mysql, 13114, "Could not find first log file name", Purged, listed, "the source has purged logs that this node needs"},
+	{receiver, mysql, 13114, "more GTIDs than the", Ahead, observed, "this node has transactions that the source lacks"},
+	{receiver, mysql, 13114, "could not find next log", Ahead, observed, "the source's logs were reset"},
+	{receiver, mysql, 13114, "to start replication from position", Ahead, listed, "the source's log ends before the place where this node stands"},
+
+	{receiver, mysql, 13114, "Could not open log file", SourceDamaged, observed, "a log file of the source is gone"},
+	{receiver, mysql, 13114, "truncated in the middle of event", SourceDamaged, observed, "a log file of the source is cut off"},
+	{receiver, mysql, 13114, "bad magic number", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mysql, 13114, "log event entry exceeded", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mysql, 13114, "Event too big", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mysql, 13114, "data in log event", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mysql, 13114, "crc check", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mysql, 13114, "I/O error reading", SourceDamaged, observed, "a log file of the source cannot be read"},
+	{receiver, mysql, 13114, "format_description_event", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mysql, 13114, "Found invalid", SourceDamaged, listed, "a log file of the source is damaged"},
+
+	{receiver, mysql, 13114, "file password", Configuration, listed, "the source has not the key to its logs"},
+	{receiver, mysql, 13114, "encrypted log files", Configuration, listed, "the source has not the key to its logs"},
+	{receiver, mysql, 13114, "Failed to decrypt", Configuration, listed, "the source has not the key to its logs"},
+	{receiver, mysql, 13114, "same server_uuid/server_id", Configuration, observed, "another replica has this one's server_uuid or server_id"},
+	{receiver, mysql, 13114, "anonymous transaction", Configuration, observed, "the source writes transactions without GTIDs"},
+	{receiver, mysql, 13114, "GTID_MODE =", Configuration, listed, "gtid_mode is off at the source"},
+	{receiver, mysql, 13114, "can not handle replication events", Configuration, listed, "the source writes checksums, for which this node did not ask"},
+	{receiver, mysql, 13114, "Binary log is not open", Configuration, listed, "the source has no binary log"},
+	{receiver, mysql, 13114, "server_id is 0", Configuration, listed, "the source has no server_id"},
+	{receiver, mysql, 13114, "memory allocation failed", Interrupted, listed, "the source is out of memory"},
+
+	{receiver, mariadb, 1236, "Could not find GTID state requested by slave", Purged, observed, "the source has purged logs that this node needs"},
+	{receiver, mariadb, 1236, "Could not find first log file name", Purged, listed, "the source has purged logs that this node needs"},
+	{receiver, mariadb, 1236, "which is not in the master's binlog", Ahead, observed, "this node has transactions that the source lacks"},
+	{receiver, mariadb, 1236, "The binlog on the master is missing the GTID", Ahead, observed, "the source's logs have a hole where this node stands"},
+	{receiver, mariadb, 1236, "could not find next log", Ahead, observed, "the source's logs were reset"},
+	{receiver, mariadb, 1236, "requested master to start", Ahead, listed, "the source's log ends before the place where this node stands"},
+
+	{receiver, mariadb, 1236, "Could not open log file", SourceDamaged, listed, "a log file of the source is gone"},
+	{receiver, mariadb, 1236, "Failed to determine binlog file name", SourceDamaged, listed, "the source's list of its logs is damaged"},
+	{receiver, mariadb, 1236, "Could not read GTID list event", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "Could not read format description", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "Failed to find format descriptor", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "Corrupt Format_description", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "truncated in the middle of event", SourceDamaged, observed, "a log file of the source is cut off"},
+	{receiver, mariadb, 1236, "bad magic number", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "log event entry exceeded", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "data in log event", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "crc check", SourceDamaged, observed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "error reading", SourceDamaged, observed, "a log file of the source cannot be read"},
+	{receiver, mariadb, 1236, "corrupt binlog", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "corrupt event", SourceDamaged, listed, "a log file of the source is damaged"},
+	{receiver, mariadb, 1236, "too small event", SourceDamaged, listed, "a log file of the source is damaged"},
+
+	{receiver, mariadb, 1236, "decrypt", Configuration, listed, "the source has not the key to its logs"},
+	{receiver, mariadb, 1236, "can not handle replication events", Configuration, listed, "the source writes checksums, for which this node did not ask"},
+	{receiver, mariadb, 1236, "Binary log is not open", Configuration, observed, "the source has no binary log"},
+	{receiver, mariadb, 1236, "Failed to load replication slave GTID state", Registration, listed, "the source cannot read its own mysql.gtid_slave_pos"},
+	{receiver, mariadb, 1236, "memory", Interrupted, listed, "the source is out of memory"},
+}

@@ -1,0 +1,41 @@
+package state
+
+import (
+	"fmt"
+	"testing"
+)
+
+// TestErrorTable: every line has a reason that stands in the table of reasons, words
+// for the manual, and is the only one of its kind.
+func TestErrorTable(t *testing.T) {
+	lines := map[string]bool{}
+	for _, r := range errorTable() {
+		key := fmt.Sprint(r.at, r.engine, r.errno, r.text)
+		if lines[key] || r.engine != either && lines[fmt.Sprint(r.at, either, r.errno, r.text)] {
+			t.Errorf("%d at the %s, %q, is there twice", r.errno, r.at, r.text)
+		}
+		lines[key] = true
+		if !r.reason.Is(OfThread) || r.when == "" {
+			t.Errorf("%d at the %s: reason %q, %q", r.errno, r.at, r.reason, r.when)
+		}
+	}
+}
+
+// TestDamagedLogsAreCopied: however a source words it that its log cannot be read, another
+// node's copy cures it; what it lacks itself, as memory or a key, a copy does not.
+func TestDamagedLogsAreCopied(t *testing.T) {
+	for text, want := range map[string]ID{
+		"bogus data in log event": SourceDamaged, "event read from binlog did not pass crc check": SourceDamaged,
+		"I/O error reading log event": SourceDamaged, "I/O error reading the header from the binary log": SourceDamaged,
+		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source": SourceDamaged,
+		"Could not find first log file name in binary log index file":                        Purged,
+		"memory allocation failed reading log event":                                         Interrupted,
+	} {
+		for engine, errno := range map[string]int{mysql: 13114, mariadb: 1236} {
+			message := "Got fatal error 1236 from source when reading data from binary log: '" + text + "; the first event '' at 4'"
+			if got := recognise(engine, receiver, errno, message); got != want {
+				t.Errorf("%s, %s: %s, want %s", engine, text, got, want)
+			}
+		}
+	}
+}

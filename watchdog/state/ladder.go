@@ -1,0 +1,224 @@
+package state
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// How often a cure is tried before the next one has its turn, and how long the
+// tries wait: the first for a fault that clears by itself, each further one twice as
+// long. The last cure of a fault that no copy ends is tried for as long as it lasts.
+const (
+	restartTries = 2
+	refetchTries = 2
+	firstCure    = 5 * time.Second
+	longestCure  = 2 * time.Minute
+)
+
+// Tries are the cures that were tried against the present fault.
+type Tries struct {
+	Restart, Refetch int
+	Last             Stamp
+	// Until then nobody looks again whether the cause of this reason is gone. Another
+	// one does not wait for that.
+	Until  Stamp
+	Reason ID
+}
+
+// of is how often a cure was tried, and how often it is before the next one.
+func (t Tries) of(r Rung) (times, limit int) {
+	switch r {
+	case RungRestart:
+		return t.Restart, restartTries
+	case RungRefetch:
+		return t.Refetch, refetchTries
+	}
+	return 0, 1
+}
+
+// climb is the mildest of the cures that is not used up, and when it is due.
+func (t Tries) climb(cures []Rung, since time.Time) (Rung, Stamp) {
+	for i, r := range cures {
+		times, limit := t.of(r)
+		if times >= limit && i < len(cures)-1 {
+			continue
+		}
+		if !r.Mild() {
+			return r, Stamp{}
+		}
+		from := since
+		if t.Last.After(from) {
+			from = t.Last.Time
+		}
+		return r, StampOf(from.Add(min(firstCure<<min(times, 10), longestCure)))
+	}
+	return RungWait, Stamp{}
+}
+
+// due is when a mild cure of a reason is tried that has its turn at a time.
+func (t Tries) due(reason ID, turn Stamp) Stamp {
+	if t.Reason == reason && !turn.IsZero() && t.Until.After(turn.Time) {
+		return t.Until
+	}
+	return turn
+}
+
+// afterStall is when a receiver that was started anew is started again, each time twice as
+// late: a single event of a large row shows only once all of it is there.
+func (t Tries) afterStall(turn Stamp) Stamp {
+	if n := t.Restart + t.Refetch; n > 0 {
+		return StampOf(t.Last.Add(stallAfter << min(n, 7)))
+	}
+	return turn
+}
+
+// Turn is where a node stands on the ladder.
+type Turn struct {
+	// Cures are what may end the fault without an operator, mildest first, Tries how
+	// often each was tried. Rung is the one whose turn it is, Due when it is tried.
+	Cures []Rung `json:"cures,omitempty"`
+	Tries Tries  `json:"-"`
+	Rung  Rung   `json:"rung,omitempty"`
+	Due   Stamp  `json:"-"`
+	// Follows is the primary, where the server is to follow it and does not, by itself or not.
+	Follows string `json:"-"`
+}
+
+// deciding is the condition that says what is done; one without an id where nothing is to do.
+func (s State) deciding() Condition {
+	return s.first(func(c Condition) bool {
+		r := c.ID.row()
+		return (r.class != noClass || r.cures != nil || c.Is(holds)) && !s.spares(c)
+	})
+}
+
+// setCures are the conditions that the values of policy.errors lead to.
+var setCures = map[Rung]ID{RungWait: SetToWait, RungRestart: SetToRestart, RungRefetch: SetToRefetch, RungRebuild: SetToRebuild}
+
+// setCure finds what an operator has said of the cure of a fault: by policy.errors, or by
+// stopping a thread, which is then not started.
+func (m *faultMemory) setCure(s State, fault Condition, obs *Observation, errors map[int]Rung, now time.Time) (is []Condition) {
+	// These two are read from the text of whatever number.
+	if id := setCures[errors[fault.Errno]]; id != "" && fault.Errno != 0 && fault.ID != Ownership && fault.ID != Resource {
+		is = append(is, Condition{ID: id, Errno: fault.Errno})
+	}
+	cures := s.With(is...).deciding().ID.Cures()
+	if len(cures) > 0 && cures[0].Mild() && !obs.NeverStarted() && obs.Source().StoppedByOperator(now.Sub(m.fault.Time)) {
+		is = append(is, Condition{ID: HeldByHand})
+	}
+	return is
+}
+
+// turn finds the cure whose turn it is, and since when it is called for.
+func (m *faultMemory) turn(s State, in *Looks) State {
+	c := s.deciding()
+	cures := c.ID.Cures()
+	switch {
+	case s.InTime() && cures == nil:
+		s.Turn = Turn{Rung: RungNone}
+	case c.Is(OfData):
+		s.Since, s.Turn.Cures = c.Since, cures
+		s.Turn.Rung, _ = Tries{}.climb(cures, c.Since.Time)
+	case c.Is(between) && !in.Follows:
+		s.Since, s.Turn = c.Since, Turn{Rung: RungWait, Follows: c.Node}
+	case c.Is(between):
+		wait := in.FollowsAfter
+		if len(Followers(in.View, in.View.Self)) > 0 { // these go first, or they would be left in a chain
+			wait *= 2
+		}
+		s.Since, s.Turn = c.Since, Turn{Cures: cures, Rung: RungFollow, Due: StampOf(c.Since.Add(wait)), Follows: c.Node}
+	default:
+		rung, due := m.tries.climb(cures, m.fault.Time)
+		if due = m.tries.due(s.Fault().ID, due); s.Fault().ID == Stalled {
+			due = m.tries.afterStall(due)
+		}
+		s.Turn = Turn{Cures: cures, Tries: m.tries, Rung: rung, Due: due}
+	}
+	return s
+}
+
+// Tried notes that a cure has just been tried.
+func (m *Memory) Tried(r Rung, now time.Time) {
+	switch r {
+	case RungRestart:
+		m.replication.tries.Restart++
+	case RungRefetch:
+		m.replication.tries.Refetch++
+	}
+	m.replication.tries.Last = StampOf(now)
+}
+
+// Postponed notes that the cause of a reason was still there.
+func (m *Memory) Postponed(reason ID, until time.Time) {
+	m.replication.tries.Reason, m.replication.tries.Until = reason, StampOf(until)
+}
+
+// Ladder says in words what is tried against a fault, in which order; empty where
+// nothing is.
+func (d Turn) Ladder() (text string) {
+	for i, r := range d.Cures {
+		if i > 0 {
+			text += ", then "
+		}
+		text += string(r)
+		if times, _ := d.Tries.of(r); times > 0 {
+			text += fmt.Sprintf(" (tried %d times)", times)
+		}
+	}
+	return text
+}
+
+// Mild says that a rung needs no copy, and so neither lease nor donor.
+func (r Rung) Mild() bool { return slices.Contains([]Rung{RungRestart, RungRefetch}, r) }
+
+// Weighed says that servers are asked before a rung is climbed.
+func (r Rung) Weighed() bool { return r == RungRebuild || r == RungFollow }
+
+// StoppedByOperator says, of a fault that has lasted for so long, that one of the
+// threads has stopped without having had to: without an error, or with attempts left
+// to reach its source.
+func (s *SourceStatus) StoppedByOperator(lasted time.Duration) bool {
+	for _, t := range []*ThreadStatus{&s.Receiver, &s.Applier} {
+		if t.Running == ThreadStopped && t.Errno == 0 && t.Message == "" {
+			return true
+		}
+	}
+	return s.Receiver.Running == ThreadStopped && attemptsLeft(s.Receiver.Message, lasted)
+}
+
+// How receivers count their attempts to connect; neither text is ever translated.
+// MySQL says which attempt the last one was, MariaDB only how long all would take.
+var (
+	attemptOf = regexp.MustCompile(` This was attempt (\d+)/(\d+), `)
+	retriesOf = regexp.MustCompile(` retry-time: (\d+) +maximum-retries: (\d+) `)
+)
+
+// attemptsLeft says that a receiver that has tried for so long had not given up.
+func attemptsLeft(message string, lasted time.Duration) bool {
+	number := func(text string) int { n, _ := strconv.Atoi(text); return n }
+	if m := attemptOf.FindStringSubmatch(message); m != nil {
+		return number(m[1]) < number(m[2])
+	}
+	if m := retriesOf.FindStringSubmatch(message); m != nil {
+		return lasted < time.Duration(number(m[1])*(number(m[2])-1))*time.Second
+	}
+	return false
+}
+
+// Rung is one step of the healing ladder.
+type Rung string
+
+// The rungs, from the mildest cure.
+const (
+	RungNone    Rung = ""
+	RungWait    Rung = "wait"            // an operator's work, or passes by itself
+	RungRestart Rung = "restart-threads" // start replication again
+	RungRefetch Rung = "refetch"         // have the relay logs sent anew
+	RungFollow  Rung = "follow"          // have it follow the primary, where its source is gone
+	RungRebuild Rung = "rebuild"
+	// RungRollback is not on the ladder: only an operator asks for it.
+	RungRollback Rung = "rollback"
+)

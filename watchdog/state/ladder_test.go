@@ -1,0 +1,143 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+func gaveUp(o *Observation) {
+	onReceiver(ThreadStopped, 2003, "Error connecting to source 'repl@db1:3306'. This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Can't connect")(o)
+}
+
+// TestCures: what is tried first against what a server shows, and what only an
+// operator ends.
+func TestCures(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*Observation)
+		errors map[int]Rung
+		want   string
+	}{
+		{"healthy", func(*Observation) {}, nil, "[] "},
+		{"data", onApplier(1062, worker("Duplicate entry '1'")), nil, "[rebuild] rebuild"},
+		{"data, in German", onApplier(1062, worker("Doppelter Eintrag '1'")), nil, "[rebuild] rebuild"},
+		{"a lock", onApplier(1205, ""), nil, "[restart-threads] restart-threads"},
+		{"relay log", onApplier(13121, ""), nil, "[restart-threads refetch rebuild] restart-threads"},
+		{"still trying", onReceiver(ThreadConnecting, 2003, ""), nil, "[] wait"},
+		{"given up", gaveUp, nil, "[restart-threads] restart-threads"},
+		{"stopped while trying", onReceiver(ThreadStopped, 2003, connecting("Can't connect")), nil, "[] wait"},
+		{"given up, then stopped", func(o *Observation) { gaveUp(o); onApplier(0, "")(o) }, nil, "[] wait"},
+		{"stopped", func(o *Observation) { onReceiver(ThreadStopped, 0, "")(o); onApplier(0, "")(o) }, nil, "[] wait"},
+		{"stopped, MariaDB", onMariaDB(func(o *Observation) { mariaConnecting(2003, "")(o); o.Sources[0].Receiver.Running = ThreadStopped }), nil, "[] wait"},
+		{"data, an operator waits", onApplier(1062, ""), map[int]Rung{1062: RungWait}, "[wait] wait"},
+		{"unknown number", onApplier(4711, ""), nil, "[] wait"},
+		{"unknown number, an operator knows it", onApplier(4711, ""), map[int]Rung{4711: RungRebuild}, "[rebuild] rebuild"},
+		{"a full disk, whatever the number", onApplier(4711, "No space left on device"), map[int]Rung{4711: RungRebuild}, "[restart-threads] restart-threads"},
+	} {
+		d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{Errors: c.errors})
+		if got := fmt.Sprint(d.Cures, " ", d.Rung); got != c.want {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+// TestClimb: mild cures are tried a few times with growing pauses, then the next has
+// its turn; the clock of a rebuild begins only then.
+func TestClimb(t *testing.T) {
+	var m Memory
+	var story []string
+	broken := seen(onApplier(13121, ""))
+	for second := range 200 {
+		d, after := diagnose(m, broken, PrimaryFacts{}, clock(second), Limits{})
+		m = after
+		switch {
+		case d.Rung == RungRebuild:
+			story = append(story, fmt.Sprintf("%d: rebuild, since %d", second, d.Since.Second()+60*(d.Since.Minute()-4)))
+		case !clock(second).Before(d.Due.Time):
+			story = append(story, fmt.Sprintf("%d: %s", second, d.Rung))
+			m.Tried(d.Rung, clock(second))
+			continue
+		default:
+			continue
+		}
+		break
+	}
+	want := []string{"5: restart-threads", "15: restart-threads", "20: refetch", "30: refetch", "31: rebuild, since 31"}
+	if !slices.Equal(story, want) {
+		t.Errorf("%q, want %q", story, want)
+	}
+}
+
+// TestMendedFaultsBeginAnew: an applier that got past what it stood at and stands at
+// another transaction has another fault; other errors at the same one are the same.
+func TestMendedFaultsBeginAnew(t *testing.T) {
+	at := func(gtid, executed string, errno int) Observation {
+		return seen(onApplier(errno, "x"), func(o *Observation) { o.Sources[0].Applier.GTID, o.Executed = gtid, executed })
+	}
+	maria := func(message, executed string) Observation {
+		return seen(onMariaDB(onApplier(1062, message)), func(o *Observation) { o.Executed = executed })
+	}
+	for _, c := range []struct {
+		name          string
+		first, second Observation
+		anew          bool
+	}{
+		{"another error at the same transaction", at("u:11", "u:1-10", 1062), at("u:11", "u:1-10:13", 1032), false},
+		{"another worker stands as well", at("u:11", "u:1-10", 1062), at("u:12", "u:1-10:13", 1062), false},
+		{"the first was mended", at("u:11", "u:1-10", 1062), at("u:12", "u:1-11", 1062), true},
+		{"mended, with a tag", at("u:tag:11", "u:1-10:tag:1-10", 1062), at("u:tag:12", "u:1-10:tag:1-11", 1062), true},
+		{"MariaDB, the same", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 5", "0-1-10"), false},
+		{"MariaDB, mended", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 9", "0-1-11"), true},
+	} {
+		first, m := diagnose(Memory{}, c.first, PrimaryFacts{}, clock(0), Limits{Stable: time.Minute})
+		if !first.Since.Equal(clock(0)) {
+			t.Errorf("%s: begins at %s", c.name, first.Since)
+		}
+		_, m = diagnose(m, seen(), PrimaryFacts{}, clock(10), Limits{Stable: time.Minute})
+		d, _ := diagnose(m, c.second, PrimaryFacts{}, clock(11), Limits{Stable: time.Minute})
+		if anew := d.Since.Equal(clock(11)); anew != c.anew {
+			t.Errorf("%s: since %s", c.name, d.Since)
+		}
+	}
+}
+
+// TestNotStarted: threads that are to start with their server, and that nobody has
+// stopped, did not come up; others are left alone, also where START met an error.
+func TestNotStarted(t *testing.T) {
+	for starts, reason := range map[bool]ID{true: NotStarted, false: ThreadsStopped} {
+		obs := seen(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = starts })
+		d, m := diagnose(Memory{}, obs, PrimaryFacts{}, clock(0), Limits{})
+		if d.Reason != reason || d.Rung.Mild() != starts {
+			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.Rung)
+		}
+		obs.Sources[0].Applier.Errno = 13124 // START says why
+		if d, _ = diagnose(m, obs, PrimaryFacts{}, clock(1), Limits{}); d.Rung.Mild() != starts {
+			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.Rung)
+		}
+	}
+}
+
+// TestPostponed: while a cause is still there, its cure waits; another fault, which may
+// need another cure, does not wait with it.
+func TestPostponed(t *testing.T) {
+	refused := seen(onReceiver(ThreadStopped, 1045, "This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Access denied"))
+	d, m := diagnose(Memory{}, refused, PrimaryFacts{}, clock(0), Limits{})
+	m.Postponed(d.Reason, clock(600))
+	for _, c := range []struct {
+		name string
+		seen Observation
+		due  int
+	}{
+		{"the same", refused, 600},
+		{"a lock", seen(onApplier(1205, "")), 5},
+	} {
+		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.Due.Equal(clock(c.due)) {
+			t.Errorf("%s: due %s, want second %d", c.name, d.Due, c.due)
+		}
+	}
+	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.Rung != RungRebuild || !d.Due.IsZero() {
+		t.Errorf("a copy is due %s, rung %s", d.Due, d.Rung)
+	}
+}

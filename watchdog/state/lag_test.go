@@ -1,0 +1,204 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// moment is what is known at a second: of this server, and of the primary's last number.
+type moment struct {
+	at      int
+	seen    Observation
+	primary int
+	class   Class
+	reason  ID
+	lag     int
+}
+
+func (l moment) facts() PrimaryFacts {
+	return PrimaryFacts{Node: "db1", Server: "u", Newest: fmt.Sprintf("u:%d", l.primary)}
+}
+
+func having(n int) func(*Observation) {
+	return func(o *Observation) { o.Executed = fmt.Sprintf("u:1-%d", n) }
+}
+
+// received: the receiver has come that far, and has read on in the source's log.
+func received(n, read int) func(*Observation) {
+	return func(o *Observation) {
+		o.Sources[0].Retrieved, o.Sources[0].Read = fmt.Sprintf("u:11-%d", n), fmt.Sprintf("binlog.000001:%d", read)
+	}
+}
+
+func estimate(d time.Duration) func(*Observation) {
+	return func(o *Observation) { o.Sources[0].Lag.Behind = d }
+}
+
+func byPosition(o *Observation) { o.Sources[0].AutoPosition, o.Executed = false, "" }
+
+func delayed(d time.Duration) func(*Observation) {
+	return func(o *Observation) { o.Sources[0].Delay = d }
+}
+
+// TestBehind: how far a replica is behind is told by what the primary had, whatever its own
+// estimate says, and a replica that nothing reaches is told from one that has work to do.
+func TestBehind(t *testing.T) {
+	for name, story := range map[string][]moment{
+		"an idle primary": {{0, seen(), 10, ClassHealthy, "", 0}, {9999, seen(), 10, ClassHealthy, "", 0}},
+		"a replica that keeps up": {
+			{0, seen(having(10)), 11, ClassHealthy, "", 0}, {1, seen(having(11)), 12, ClassHealthy, "", 0}, {2, seen(having(12)), 13, ClassHealthy, "", 0}},
+		"one that follows at a distance": {
+			{0, seen(having(10)), 20, ClassHealthy, "", 0}, {20, seen(having(11)), 40, ClassLagging, Behind, 20},
+			{40, seen(having(20)), 60, ClassLagging, Behind, 20}, {60, seen(having(60)), 60, ClassHealthy, "", 0}},
+		"the sidecar starts when it has happened": {
+			{0, seen(), 300, ClassHealthy, "", 0}, {29, seen(), 300, ClassLagging, Behind, 29}, {30, seen(), 300, ClassTransient, Stalled, 30}},
+		"a write after an hour of silence": {
+			{0, seen(), 10, ClassHealthy, "", 0}, {3600, seen(), 11, ClassHealthy, "", 0}, {3605, seen(), 11, ClassHealthy, "", 5}, {3606, seen(having(11)), 11, ClassHealthy, "", 0}},
+		"a transaction of gigabytes is on its way": {
+			{0, seen(received(10, 1)), 11, ClassHealthy, "", 0}, {31, seen(received(10, 2)), 11, ClassLagging, Behind, 31}, {60, seen(received(10, 3)), 11, ClassLagging, Behind, 60}},
+		"a long ALTER": {
+			{0, seen(received(11, 2)), 11, ClassHealthy, "", 0},
+			{60, seen(received(11, 2), estimate(time.Minute)), 12, ClassLagging, NoProgress, 60},
+			{61, seen(received(12, 2), having(12)), 12, ClassHealthy, "", 0}},
+		"the primary's numbers went back": {
+			{0, seen(having(290)), 300, ClassHealthy, "", 0}, {5, seen(having(290)), 300, ClassHealthy, "", 5},
+			{9, seen(having(3)), 3, ClassHealthy, "", 0}, {60, seen(having(3)), 3, ClassHealthy, "", 0}},
+		"set up by a position, after the last write": {
+			{0, seen(byPosition), 10, ClassHealthy, "", 0}, {60, seen(byPosition), 10, ClassHealthy, "", 0},
+			{61, seen(byPosition), 11, ClassHealthy, "", 0}, {100, seen(byPosition), 11, ClassTransient, Stalled, 39}},
+		"delayed on purpose": {
+			{0, seen(received(11, 2), delayed(time.Hour)), 11, ClassHealthy, "", 0}, {3600, seen(received(11, 2), delayed(time.Hour)), 11, ClassHealthy, "", 3600}},
+		"delayed, and nothing comes": {
+			{0, seen(received(10, 2), delayed(time.Hour)), 11, ClassHealthy, "", 0}, {60, seen(received(10, 2), delayed(time.Hour)), 11, ClassTransient, Stalled, 60}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var m Memory
+			for _, s := range story {
+				var d assessed
+				d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
+				if d.Class != s.class || d.Reason != s.reason || d.Lag != (Lag{time.Duration(s.lag) * time.Second, true}) {
+					t.Errorf("second %d: %s/%s, %s behind; wanted %s/%s, %d", s.at, d.Class, d.Reason, d.Lag.Behind, s.class, s.reason, s.lag)
+				}
+			}
+		})
+	}
+}
+
+// TestBehindThroughAReplica: a replica of a replica does not stall while its source lacks
+// the same, and is never less behind than that says of itself.
+func TestBehindThroughAReplica(t *testing.T) {
+	known := func(d time.Duration) Lag { return Lag{Behind: d, Known: true} }
+	for name, c := range map[string]struct {
+		source Lag
+		reason ID
+		lag    time.Duration
+		words  string
+	}{
+		"its source has it":                   {known(0), Stalled, 40 * time.Second, "nothing has come for 40s"},
+		"its source lacks it, too":            {known(40 * time.Second), Behind, 40 * time.Second, "its source db2 is 40s behind itself"},
+		"its source is further back by far":   {known(time.Hour), Behind, time.Hour, "db2 is 1h0m0s behind itself"},
+		"what its source has is not known":    {Lag{}, Behind, 40 * time.Second, "db2 does not replicate"},
+		"its source had it a few seconds ago": {known(20 * time.Second), Behind, 40 * time.Second, "its source db2"},
+	} {
+		var d assessed
+		var m Memory
+		for _, at := range []int{0, 40} {
+			p := moment{primary: 11}.facts()
+			p.Through, p.SourceLag = "db2", c.source
+			d, m = diagnose(m, seen(), p, clock(at), Limits{MaxLag: 10 * time.Second})
+		}
+		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.Plain, c.words) {
+			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.Plain)
+		}
+	}
+}
+
+// TestBehindForLong: what is remembered of hours is bounded, and the oldest is kept.
+func TestBehindForLong(t *testing.T) {
+	var b behind
+	obs := seen()
+	for at := range 10000 {
+		b = b.follow(&obs, PrimaryFacts{Server: "u", Newest: fmt.Sprintf("u:%d", 11+at)}, clock(at))
+	}
+	if len(b.lacks) > mostSights || b.lag(clock(10000)) != 10000*time.Second {
+		t.Errorf("%d sights, %s behind", len(b.lacks), b.lag(clock(10000)))
+	}
+	having(5000)(&obs)
+	if b = b.follow(&obs, PrimaryFacts{Server: "u", Newest: "u:10010"}, clock(10000)); b.lag(clock(10000)) > 5100*time.Second || b.lag(clock(10000)) < 4000*time.Second {
+		t.Errorf("half-way it is %s behind", b.lag(clock(10000)))
+	}
+	if b = b.follow(&obs, PrimaryFacts{Server: "v", Newest: "v:1"}, clock(10001)); b.lag(clock(10002)) != time.Second {
+		t.Errorf("behind a new primary by %s", b.lag(clock(10002)))
+	}
+}
+
+// TestNewestOf: of a set as its server writes it, and what a replica must have of that.
+func TestNewestOf(t *testing.T) {
+	for _, c := range []struct {
+		set, server, newest string
+		has, lacks          Observation
+	}{
+		{"u:1-5:7-9,v:1-3", "u", "u:5,u:9", Observation{Executed: "u:1-9"}, Observation{Executed: "u:1-8,v:1-9"}},
+		{"u:1-5:7-9", "u", "u:5,u:9", Observation{Executed: "u:1-5:9"}, Observation{Executed: "u:1-4:7-9"}},
+		{"u:1-5:tag:1-2:4,v:1", "U", "u:5,u:tag:2,u:tag:4", Observation{Executed: "u:1-5:tag:1-2:4"}, Observation{Executed: "u:1-5:tag:1-2"}},
+		{"v:1-3", "u", "", Observation{}, Observation{}},
+		{"0-1-17,0-2-300,1-2-5", "server-id:2", "0-2-300,1-2-5", Observation{Flavor: mariadb, Executed: "0-2-300,1-2-5"}, Observation{Flavor: mariadb, Executed: "0-1-17,1-2-5", Replicated: "0-1-17,1-2-5"}},
+		{"0-1-300", "server-id:1", "0-1-300", Observation{Flavor: mariadb, Executed: "0-2-301", Replicated: "0-2-301"}, Observation{Flavor: mariadb, Executed: "0-1-17,0-3-999", Replicated: "0-1-17"}},
+		{"0-1-300,7-1-3", "server-id:1", "0-1-300,7-1-3", Observation{Flavor: mariadb, Executed: "0-1-300", Replicated: "0-1-300"}, Observation{Flavor: mariadb}},
+	} {
+		if Holds(c.set, "") || Holds(c.set, "nonsense") {
+			t.Errorf("%s has a transaction without a name", c.set)
+		}
+		if got := NewestOf(c.set, c.server); got != c.newest {
+			t.Errorf("the newest of %s in %s: %q, want %q", c.server, c.set, got, c.newest)
+		}
+		if c.newest != "" && (!c.has.hasAll(c.newest) || c.lacks.hasAll(c.newest)) {
+			t.Errorf("%s: had by %+v %t, by %+v %t", c.newest, c.has, c.has.hasAll(c.newest), c.lacks, c.lacks.hasAll(c.newest))
+		}
+	}
+}
+
+// TestBehindAfterARestart: a new process goes on from what the last one knew, until the
+// replica has what it lacked.
+func TestBehindAfterARestart(t *testing.T) {
+	m := MemoryOf(seen(estimate(time.Minute)))
+	for _, s := range []moment{{0, seen(), 11, "", "", 60}, {5, seen(), 12, "", "", 65}, {6, seen(having(11)), 12, "", "", 1}, {7, seen(having(12)), 12, "", "", 0}} {
+		var d assessed
+		if d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{}); d.Lag.Behind != time.Duration(s.lag)*time.Second {
+			t.Errorf("second %d: %s behind, want %d s", s.at, d.Lag.Behind, s.lag)
+		}
+	}
+}
+
+// TestStalledIsNotHurried: each new connection has twice as long to bring a large event.
+func TestStalledIsNotHurried(t *testing.T) {
+	var m Memory
+	var tries []int
+	for at := range 1000 {
+		var d assessed
+		d, m = diagnose(m, seen(), moment{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
+		if d.Rung.Mild() && !d.Due.After(clock(at)) {
+			m.Tried(d.Rung, clock(at))
+			tries = append(tries, at)
+		}
+	}
+	if want := []int{35, 95, 215, 455, 935}; !slices.Equal(tries, want) {
+		t.Errorf("tried at %v, want %v", tries, want)
+	}
+}
+
+// TestLeftOut: what a replica of MariaDB passes over on purpose makes it no older.
+func TestLeftOut(t *testing.T) {
+	for filters, want := range map[string]bool{
+		"": false, "Replicate_Ignore_Domain_Ids=7, 2": true, "Replicate_Ignore_Domain_Ids=3": false, "Replicate_Do_Domain_Ids=1,3": true,
+		"Replicate_Do_DB=x; Replicate_Do_Domain_Ids=2": false, "Replicate_Ignore_Server_Ids=1": true,
+	} {
+		o := Observation{Flavor: mariadb, Replicated: "2-1-5", Sources: []SourceStatus{{Filters: filters}}}
+		if got := o.hasAll("2-1-9"); got != want {
+			t.Errorf("%s: %t", filters, got)
+		}
+	}
+}

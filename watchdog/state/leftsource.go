@@ -1,0 +1,84 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+
+	"resilver/config/quote"
+)
+
+// A failover by hand often leaves the old source configured on the new primary.
+// Its replicas then seem to stand in a circle, or below a server that is gone.
+
+// leftOver says that n is the primary, and its source is configured from before it
+// became that: its own threads are stopped, and the server that it names is
+// read-only and follows it. Where that one's threads are stopped too, either may be
+// the primary, unless a rebuild has stopped them.
+func leftOver(n, source NodeView) bool {
+	follows := !source.Halted || source.Progress != nil && !source.Progress.Drill()
+	return n.Writable && n.Halted && n.Channels == 1 && source.Reachable && !source.Writable && follows && pointsTo(n, source) && pointsTo(source, n)
+}
+
+// headed says that n is the primary by what the group has agreed on, and only has a
+// source left from before.
+func (v View) headed(n NodeView) bool { return v.Primary.Names(n) && n.Writable && n.Halted }
+
+// heads says that n replicates from nothing.
+func (v View) heads(n NodeView) bool {
+	if n.Channels == 0 || v.headed(n) {
+		return true
+	}
+	for _, other := range v.Nodes {
+		if other.Node != n.Node && leftOver(n, other) {
+			return true
+		}
+	}
+	return false
+}
+
+// ifPrimary names the statement that ends the doubt about a writable node that has
+// a source.
+func ifPrimary(n NodeView) string {
+	if !n.Writable {
+		return ""
+	}
+	return fmt.Sprintf("; if %s is the primary, run there: %s", n.Node, detach(n))
+}
+
+// detach are the statements that end a node's replication for good.
+func detach(n NodeView) string {
+	src, stop := SourceStatus{Channel: n.Channel}, "STOP REPLICA"
+	if n.Flavor == "mariadb" && n.Channel != "" {
+		stop += " " + quote.Literal(n.Channel)
+	}
+	return stop + "; " + src.forgetting(n.Flavor)
+}
+
+// forgetting is the statement that removes a source. MariaDB's, without the name
+// of a connection that has one, succeeds and removes nothing (tried on 10.11).
+func (s *SourceStatus) forgetting(flavor string) string {
+	if flavor == "mariadb" && s.Channel != "" {
+		return "RESET REPLICA " + quote.Literal(s.Channel) + " ALL"
+	}
+	return "RESET REPLICA ALL"
+}
+
+// removal says what removes a source. A name with a backquote would end the command in
+// which it stands.
+func (s *SourceStatus) removal(flavor string) string {
+	if strings.Contains(s.Channel, "`") {
+		return "remove that source, by the name of its connection"
+	}
+	return "`" + s.forgetting(flavor) + "` removes it"
+}
+
+// leading is the observation of the primary without a source that was left
+// configured on it, and is not its fault.
+func (o Observation) leading(role Role) (_ Observation, left *SourceStatus) {
+	src := o.Source()
+	if role != RolePrimary || src == nil || !o.Writable() || !src.Halted() {
+		return o, nil
+	}
+	o.Sources = nil
+	return o, src
+}

@@ -1,0 +1,195 @@
+package state
+
+import (
+	"slices"
+	"strings"
+)
+
+// Shown is the state that one look at a server shows by itself, without the past and the others.
+func Shown(obs Observation) State { return State{Role: RoleUnknown, Direct: true}.With(look(&obs)...) }
+
+// look finds the conditions that one observation shows.
+func look(obs *Observation) []Condition {
+	if !obs.Reachable {
+		return unanswered(obs)
+	}
+	var is []Condition
+	if obs.OfflineMode {
+		is = append(is, Condition{ID: Offline})
+	}
+	if obs.Full() {
+		is = append(is, Condition{ID: Crowded})
+	}
+	if slices.ContainsFunc(obs.Sources, func(src SourceStatus) bool { return standsStill(obs.Flavor, &src) }) {
+		is = append(is, Condition{ID: Standstill})
+	}
+	switch {
+	case obs.Flavor != mysql && obs.Flavor != mariadb:
+		return append(is, Condition{ID: OtherFlavor, Object: obs.Flavor})
+	case obs.GroupMember:
+		return append(is, Condition{ID: GroupMember})
+	case len(obs.Sources) > 1:
+		return append(is, Condition{ID: ManySources})
+	case len(obs.Sources) == 1:
+		return append(is, replication(obs)...)
+	case !obs.Writable():
+		return append(is, Condition{ID: NoSource})
+	}
+	if disk := obs.Around.disk(); disk != "" {
+		is = append(is, Condition{ID: disk}, Condition{ID: CommitsWait})
+	}
+	return is
+}
+
+// unanswered is why a server does not answer, as far as its machine tells.
+func unanswered(obs *Observation) []Condition {
+	c, disk := Condition{ID: obs.Trouble.condition(), Quoted: obs.Err}, obs.Around.disk()
+	switch {
+	case disk != "" && c.Is(Dead):
+		return []Condition{{ID: disk}, {ID: DownForDisk}}
+	case disk != "":
+		return []Condition{{ID: disk}, c}
+	case c.Is(Dead):
+		c.ID = obs.Around.managed()
+	}
+	return []Condition{c}
+}
+
+// condition is that of a server that could not be looked at.
+func (t Trouble) condition() ID {
+	switch t {
+	case TroubleDown:
+		return ServerDown
+	case TroubleHung:
+		return NoAnswer
+	case TroubleDenied:
+		return OwnAccount
+	case TroubleFull:
+		return ServerFull
+	case TroubleVersion:
+		return Unsupported
+	}
+	return NotObserved
+}
+
+// replication finds the conditions of a replica of one source.
+func replication(obs *Observation) []Condition {
+	src := obs.Source()
+	is := threads(obs.Flavor, src)
+	if len(is) > 0 {
+		fault := &is[0]
+		if fault.ID == ThreadsStopped && obs.NeverStarted() {
+			fault.ID, fault.Thread = NotStarted, receiver
+		}
+		t := src.thread(fault.Thread)
+		if disk := obs.Around.disk(); disk != "" && fault.Is(OfFiles) {
+			is = append(is, Condition{ID: disk}) // nothing helps before there is room
+		} else if t.waitsForRoom() || t.Running == ThreadConnecting && fault.ID != Connecting {
+			is = append(is, Condition{ID: GoesOn})
+		}
+	}
+	if src.Filters != "" {
+		is = append(is, Condition{ID: Filtered, Object: src.Filters})
+	}
+	if src.Delay > 0 {
+		is = append(is, Condition{ID: Delayed, Span: src.Delay})
+	}
+	return is
+}
+
+// threads are the faults of the two threads, the graver first.
+func threads(flavor string, src *SourceStatus) []Condition {
+	rx, ap := threadFault(flavor, receiver, &src.Receiver), threadFault(flavor, applier, &src.Applier)
+	switch {
+	case rx.ID == "" && ap.ID == "":
+		return nil
+	case rx.ID == ReceiverStopped && ap.ID == ApplierStopped:
+		return []Condition{{ID: ThreadsStopped, Thread: receiver}}
+	case ap.ID == "" || ap.ID == rx.ID:
+		return []Condition{rx}
+	case rx.ID == "":
+		return []Condition{ap}
+	case ap.ID.gravity() > rx.ID.gravity():
+		return []Condition{ap, rx}
+	}
+	return []Condition{rx, ap}
+}
+
+// threadFault judges one thread by its own state and error; without an id where it runs.
+func threadFault(flavor string, at place, t *ThreadStatus) Condition {
+	c := Condition{Thread: at, Errno: t.Errno, GTID: t.GTID, Quoted: t.Message}
+	switch {
+	case t.waitsForRoom():
+		c.ID = Resource
+	case t.Running == ThreadRunning:
+		return Condition{}
+	case t.Running == ThreadUnknown:
+		c.ID = Unrecognised
+	case t.failed():
+		c.ID = recognise(flavor, at, t.Errno, t.Message)
+	case t.Running == ThreadConnecting:
+		c.ID = Connecting
+	case at == receiver:
+		c.ID = ReceiverStopped
+	default:
+		c.ID = ApplierStopped
+	}
+	return c
+}
+
+func (s *SourceStatus) thread(at place) *ThreadStatus {
+	if at == applier {
+		return &s.Applier
+	}
+	return &s.Receiver
+}
+
+func (t *ThreadStatus) failed() bool { return t.Errno != 0 || t.Message != "" }
+
+func (t *ThreadStatus) waitsForRoom() bool { return t.State != "" && resourceText.MatchString(t.State) }
+
+// standsStill says that replication would not run even if its source were there: after some
+// attempts to reach that, MySQL's receiver gives up.
+func standsStill(flavor string, src *SourceStatus) bool {
+	switch {
+	case src.Applier.Running != ThreadRunning:
+		return true
+	case src.Receiver.Running == ThreadStopped:
+		return !threadFault(flavor, receiver, &src.Receiver).Is(cutOff)
+	}
+	return src.Receiver.Running != ThreadRunning && src.Receiver.Running != ThreadConnecting
+}
+
+// receiving is the fault of the receiver alone, whatever that of the applier is.
+func (o *Observation) receiving() Condition {
+	if src := o.Source(); src != nil {
+		return threadFault(o.Flavor, receiver, &src.Receiver)
+	}
+	return Condition{}
+}
+
+// Refused is how the source refuses the account of this replica now, in the words of its
+// receiver; empty where it does not.
+func Refused(obs Observation) string {
+	if c := obs.receiving(); c.Is(OfLogin) {
+		detail, _ := threadWords(c, &obs)
+		return detail
+	}
+	return ""
+}
+
+// Disconnected says that the receiver does not get through to its source, or has
+// given up after it did not.
+func Disconnected(obs Observation) bool { return obs.receiving().Is(cutOff) }
+
+// maxDetail bounds Diagnosis.Detail, in bytes: messages quote statements.
+const maxDetail = 400
+
+// Short makes one short line of a message.
+func Short(text string) string {
+	text = strings.Join(strings.Fields(text), " ")
+	if len(text) > maxDetail {
+		text = strings.ToValidUTF8(text[:maxDetail], "") + "…"
+	}
+	return text
+}

@@ -1,0 +1,93 @@
+package state
+
+import (
+	"bufio"
+	"encoding/json"
+	"maps"
+	"os"
+	"slices"
+	"testing"
+)
+
+// recorded is what a real server showed of a fault that `resilver-lab break` knows.
+type recorded struct {
+	Fault, Engine, Version, Locale string
+	Receiver, Applier              ThreadStatus
+}
+
+func recordedFaults(t *testing.T) []recorded {
+	t.Helper()
+	f, err := os.Open("testdata/observed.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	var out []recorded
+	for s := bufio.NewScanner(f); s.Scan(); {
+		var r recorded
+		if err := json.Unmarshal(s.Bytes(), &r); err != nil {
+			t.Fatalf("%s: %v", s.Text(), err)
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+func (r recorded) observation() Observation {
+	return Observation{Reachable: true, Flavor: r.Engine, Version: r.Version, ReadOnly: true, Executed: "u:1-10",
+		Sources: []SourceStatus{{Host: "10.0.0.1", Port: 3306, AutoPosition: true, Receiver: r.Receiver, Applier: r.Applier}}}
+}
+
+// expected is what a fault is to be taken for at one look, by its name, or by name and
+// engine where these differ.
+type expected struct {
+	Reason ID   `json:"reason"`
+	Cure   Rung `json:"cure"`
+}
+
+func expectedOf(t *testing.T) map[string]expected {
+	t.Helper()
+	text, err := os.ReadFile("testdata/faults.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out map[string]expected
+	if err := json.Unmarshal(text, &out); err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// TestRecordedFaults: what real servers showed of each fault, in several languages, has
+// its reason and its first cure.
+func TestRecordedFaults(t *testing.T) {
+	all, met := expectedOf(t), map[string]bool{}
+	for _, r := range recordedFaults(t) {
+		name := r.Fault + " " + r.Engine
+		if _, ok := all[name]; !ok {
+			name = r.Fault
+		}
+		met[name] = true
+		d, _ := diagnose(Memory{}, r.observation(), PrimaryFacts{}, clock(0), Limits{})
+		if got := (expected{d.Reason, d.Rung}); got != all[name] {
+			t.Errorf("%s, %s %s, %s: %+v, want %+v: %s", r.Fault, r.Engine, r.Version, r.Locale, got, all[name], d.Detail)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if !met[name] {
+			t.Errorf("%s was never recorded", name)
+		}
+	}
+}
+
+// TestRecordedIsObserved: the manual does not call an error merely listed that was
+// brought about.
+func TestRecordedIsObserved(t *testing.T) {
+	for _, r := range recordedFaults(t) {
+		for at, thread := range map[place]ThreadStatus{receiver: r.Receiver, applier: r.Applier} {
+			if row := rowOfError(r.Engine, at, thread.Errno, thread.Message); thread.Message != "" && (row == nil || !row.seen) {
+				t.Errorf("%s: %d at the %s of %s is not said to be observed: %s", r.Fault, thread.Errno, at, r.Engine, thread.Message)
+			}
+		}
+	}
+}

@@ -1,0 +1,28 @@
+package state
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestAppointable(t *testing.T) {
+	for want, change := range map[string]func(n *NodeView){
+		"":                  func(*NodeView) {},
+		"start its sidecar": func(n *NodeView) { n.Age = time.Hour },
+		"start it first":    func(n *NodeView) { n.Reachable = false },
+		"STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only=OFF": func(n *NodeView) { n.Channels, n.Writable, n.SourceAddress = 1, false, "db1:3306" },
+		"run there first: SET GLOBAL read_only=OFF":                 func(n *NodeView) { n.Writable = false },
+	} {
+		n := NodeView{Alive: true, Heard: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true}}
+		change(&n)
+		err := Appointable(View{Nodes: map[string]NodeView{"db2": n}}, "db2", time.Second)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+	left := NodeView{Alive: true, Heard: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true, Channels: 1, Halted: true}}
+	if err := Appointable(View{Nodes: map[string]NodeView{"db2": left}}, "db2", time.Second); err != nil {
+		t.Errorf("with a source left over: %v", err)
+	}
+}

@@ -1,0 +1,309 @@
+package state
+
+import (
+	"testing"
+	"time"
+)
+
+// What happens to the nodes of cluster(), whose primary db1 the group has recorded.
+func agreed() View {
+	v := cluster()
+	v.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-db1", Since: StampOf(now)}
+	return v
+}
+
+func promote(v View, name string) {
+	change(v, name, func(n *NodeView) {
+		n.Writable, n.Promoted, n.Channels, n.SourceAddress, n.SourceUUID, n.Halted = true, true, 0, "", "", false
+	})
+}
+
+func attachTo(v View, name, source string) {
+	change(v, name, func(n *NodeView) {
+		n.Writable, n.Promoted, n.Halted = false, false, false
+		n.Channels, n.SourceAddress, n.SourceUUID = 1, v.Nodes[source].SQLAddress, "uuid-"+source
+	})
+}
+
+// silence makes a server one that its sidecar cannot ask.
+func silence(v View, name string, why ID, since time.Duration) {
+	change(v, name, func(n *NodeView) {
+		n.Reachable, n.Writable, n.Promoted, n.Class, n.Reason, n.Time, n.Since = false, false, false, ClassUnknown, why, StampOf(now), StampOf(now.Add(-since))
+	})
+}
+
+func lose(v View, name string) { change(v, name, func(n *NodeView) { n.Alive = false }) }
+
+// comesBack is an old primary after a restart: it accepts writes, as its option file says.
+func comesBack(v View, name string) {
+	change(v, name, func(n *NodeView) {
+		n.Alive, n.Writable, n.Promoted, n.Channels, n.SourceUUID, n.SourceAddress = true, true, false, 0, "", ""
+	})
+}
+
+// away has the primary gone for half a minute, its machine or mysqld alone; db3 still follows it.
+func away(v View, db3 Class, mysqld time.Duration) {
+	change(v, "db1", func(n *NodeView) {
+		if n.Reachable, n.Writable, n.Time = false, false, StampOf(now); mysqld > 0 {
+			n.Class, n.Since = ClassUnreachable, StampOf(now.Add(-mysqld))
+			return
+		}
+		n.Alive, n.Gone = false, StampOf(now.Add(-30*time.Second))
+	})
+	for name, class := range map[string]Class{"db2": ClassHealthy, "db3": db3} {
+		change(v, name, func(n *NodeView) { n.Time, n.Class = StampOf(now), class })
+	}
+}
+
+// TestNextPrimary: the record moves with a promotion, and with nothing else.
+func TestNextPrimary(t *testing.T) {
+	const fresh = 8 * time.Second
+	for name, c := range map[string]struct {
+		happens func(v View)
+		want    string // the node that is recorded anew, empty: none
+	}{
+		"nothing": {func(View) {}, ""},
+		"the primary dies, another is promoted, nobody follows it yet": {func(v View) { lose(v, "db1"); promote(v, "db2") }, ""},
+		"and it stays away, while its replica is forgotten":            {func(v View) { away(v, ClassTransient, 0); promote(v, "db2") }, "db2"},
+		"a copy that was detached and opened days before": {func(v View) {
+			away(v, ClassTransient, 0)
+			promote(v, "db2")
+			change(v, "db2", func(n *NodeView) { n.Open = 200000 })
+		}, ""},
+		"and no other server answers": {func(v View) {
+			lose(v, "db1")
+			lose(v, "db3")
+			promote(v, "db2")
+			change(v, "db2", func(n *NodeView) { n.Open = 200000 })
+		}, ""},
+		"only its sidecar stays away": {func(v View) { away(v, ClassHealthy, 0); promote(v, "db2") }, ""},
+		"a replica is opened that keeps its source": {func(v View) {
+			away(v, ClassTransient, 0)
+			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.Halted = true, true, true })
+		}, ""},
+		"its mysqld alone stays away": {func(v View) { away(v, ClassTransient, time.Minute); promote(v, "db2") }, "db2"},
+		"and is followed":             {func(v View) { lose(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
+		"or is the only one left":     {func(v View) { lose(v, "db1"); lose(v, "db3"); promote(v, "db2") }, "db2"},
+		"it is promoted with its old source left": {func(v View) {
+			lose(v, "db1")
+			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.Halted = true, true, true })
+			attachTo(v, "db3", "db2")
+		}, "db2"},
+		"a replica was writable since its start": {func(v View) { lose(v, "db1"); comesBack(v, "db2"); attachTo(v, "db3", "db2") }, ""},
+		"mysqld of the primary dies alone": {func(v View) {
+			change(v, "db1", func(n *NodeView) { n.Reachable, n.Writable = false, false })
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+		}, "db2"},
+		"a planned switch": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2"); attachTo(v, "db1", "db2") }, "db2"},
+		"a switch while the old one is closed": {func(v View) {
+			change(v, "db1", func(n *NodeView) { n.Writable = false })
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+		}, "db2"},
+		"a second server accepts writes":       {func(v View) { promote(v, "db2") }, ""},
+		"all followers leave a living primary": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
+		"one of two followers leaves": {func(v View) {
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+			v.Nodes["db4"] = v.Nodes["db3"]
+			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
+			attachTo(v, "db4", "db1")
+		}, ""},
+		"two are promoted": {func(v View) { lose(v, "db1"); promote(v, "db2"); promote(v, "db3") }, ""},
+		"two are promoted, and one is followed": {func(v View) {
+			lose(v, "db1")
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+			v.Nodes["db4"] = v.Nodes["db2"]
+			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
+		}, "db2"},
+		"a replica is opened, and the primary is slow for a moment": {func(v View) {
+			lose(v, "db3")
+			promote(v, "db2")
+			silence(v, "db1", NoAnswer, time.Second)
+		}, ""},
+		"or full for an hour": {func(v View) {
+			lose(v, "db3")
+			promote(v, "db2")
+			silence(v, "db1", ServerFull, time.Hour)
+		}, ""},
+		"the primary hangs": {func(v View) {
+			silence(v, "db1", NoAnswer, time.Minute)
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+		}, "db2"},
+		"a full one is left": {func(v View) {
+			silence(v, "db1", ServerFull, time.Hour)
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+		}, "db2"},
+		"an operator named another one than all follow": {func(v View) {
+			v.Primary.By = "ann"
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+		}, ""},
+		"and that is followed by now": {func(v View) { v.Primary.By = "ann" }, "db1"},
+		"and that dies": {func(v View) {
+			v.Primary.By = "ann"
+			lose(v, "db1")
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+		}, "db2"},
+		"a replica is writable by mistake": {func(v View) {
+			lose(v, "db1")
+			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted = true, true })
+		}, ""},
+		"the primary got another id and feeds on": {func(v View) {
+			change(v, "db1", func(n *NodeView) { n.ServerUUID = "new" })
+			for _, r := range []string{"db2", "db3"} {
+				change(v, r, func(n *NodeView) { n.SourceUUID = "new" })
+			}
+		}, "db1"},
+		"the server_id of a MariaDB server is changed while it runs": {func(v View) {
+			change(v, "db1", func(n *NodeView) { n.Flavor, n.ServerUUID = mariadb, "server-id:7" })
+		}, "db1"},
+		"it comes back before its replica was moved, and another was opened meanwhile": {func(v View) {
+			promote(v, "db2")
+			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 3, 12 })
+			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
+		}, "db2"},
+		"or that was named by an operator since": {func(v View) {
+			promote(v, "db2")
+			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 3, 12 })
+			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Second)) })
+		}, ""},
+		"it has come back long ago": {func(v View) {
+			promote(v, "db2")
+			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 86400, 12 })
+			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 86405, StampOf(now.Add(48*time.Hour)) })
+		}, ""},
+		"a replica was opened before it stopped": {func(v View) {
+			promote(v, "db2")
+			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 3, 12 })
+			change(v, "db2", func(n *NodeView) { n.Open = 60 })
+		}, ""},
+		"a replica was opened after it had come back": {func(v View) {
+			promote(v, "db2")
+			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 30, 12 })
+			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
+		}, ""},
+		"a statement has opened both, the old one later": {func(v View) {
+			promote(v, "db2")
+			change(v, "db1", func(n *NodeView) { n.Up, n.Away, n.Open = 3, 12, 1 })
+			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
+		}, ""},
+		"another machine came by its name": {func(v View) { comesBack(v, "db1"); change(v, "db1", func(n *NodeView) { n.ServerUUID = "new" }) }, ""},
+	} {
+		v := agreed()
+		c.happens(v)
+		got := ""
+		if next := NextPrimary(v, []string{"db1", "db2", "db3"}, fresh); next != nil {
+			got = next.Node
+			if next.Server != v.Nodes[got].ServerUUID {
+				t.Errorf("%s: the record names %s for %s", name, next.Server, got)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: the record moves to %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// TestWhoseServerIsAsked: that of a primary whose sidecar is silent, before a server takes its place
+// that nobody follows.
+func TestWhoseServerIsAsked(t *testing.T) {
+	next := &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+	for name, c := range map[string]struct {
+		happens func(v View)
+		next    *PrimaryRecord
+		want    string
+	}{
+		"nobody follows the next": {func(v View) { lose(v, "db1"); promote(v, "db2") }, next, "10.0.0.1:3306"},
+		"its sidecar knows":       {func(v View) { promote(v, "db2") }, next, ""},
+		"a replica has followed":  {func(v View) { lose(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, next, ""},
+		"and another goes on": {func(v View) {
+			lose(v, "db1")
+			promote(v, "db2")
+			v.Nodes["db4"] = v.Nodes["db3"]
+			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
+			attachTo(v, "db4", "db2")
+		}, next, "10.0.0.1:3306"},
+		"nothing is to change": {func(v View) { lose(v, "db1") }, nil, ""},
+	} {
+		v := agreed()
+		if c.happens(v); v.Unheard(c.next, time.Minute) != c.want {
+			t.Errorf("%s: asked is %q", name, v.Unheard(c.next, time.Minute))
+		}
+	}
+}
+
+// TestOldPrimaryReturns: the record stands, and so do the roles of all others.
+func TestOldPrimaryReturns(t *testing.T) {
+	v := cluster()
+	lose(v, "db1")
+	promote(v, "db2")
+	attachTo(v, "db3", "db2")
+	v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+	comesBack(v, "db1")
+	if next := NextPrimary(v, []string{"db1", "db2", "db3"}, time.Minute); next != nil {
+		t.Errorf("the record moves to %+v", next)
+	}
+	for node, want := range map[string]Role{"db1": RoleUnknown, "db2": RolePrimary, "db3": RoleReplica} {
+		if got := RoleOf(v, node, time.Minute); got.Role != want {
+			t.Errorf("%s is %+v, want %s", node, got, want)
+		}
+	}
+	attachTo(v, "db1", "db2")
+	if got := RoleOf(v, "db1", time.Minute); got.Role != RoleReplica || got.Primary != "db2" {
+		t.Errorf("once it follows it is %+v", got)
+	}
+}
+
+// TestFirstPrimary: nothing is recorded before all members were seen, nor from a doubt.
+func TestFirstPrimary(t *testing.T) {
+	members := []string{"db1", "db2", "db3"}
+	if next := NextPrimary(cluster(), members, time.Minute); next == nil || next.Node != "db1" {
+		t.Errorf("recorded is %+v", next)
+	}
+	for name, happens := range map[string]func(View){
+		"a member was never heard":  func(v View) { change(v, "db3", func(n *NodeView) { n.Heard = false }) },
+		"a member is not in gossip": func(v View) { delete(v.Nodes, "db3") },
+		"two accept writes":         func(v View) { comesBack(v, "db2") },
+		"the primary is closed":     func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) },
+		"it has no id":              func(v View) { change(v, "db1", func(n *NodeView) { n.ServerUUID = "" }) },
+	} {
+		v := cluster()
+		happens(v)
+		if next := NextPrimary(v, members, time.Minute); next != nil {
+			t.Errorf("%s: recorded is %+v", name, next)
+		}
+	}
+}
+
+// TestReplicaThatIsLookedAfter: its threads are stopped, and it is opened, as before a change
+// of its tables. Its own replicas, which stay, do not make it the primary.
+func TestReplicaThatIsLookedAfter(t *testing.T) {
+	const fresh = time.Minute
+	for name, c := range map[string]struct {
+		happens func(v View, obs *Observation)
+		want    bool
+	}{
+		"looked after":                   {func(View, *Observation) {}, false},
+		"the primary is slow meanwhile":  {func(v View, _ *Observation) { silence(v, "db1", NoAnswer, time.Second) }, false},
+		"the primary dies":               {func(v View, _ *Observation) { lose(v, "db1") }, true},
+		"the primary is closed":          {func(v View, _ *Observation) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, true},
+		"its source is removed":          {func(_ View, obs *Observation) { obs.Sources = nil }, true},
+		"another replica is moved below": {func(_ View, obs *Observation) { obs.Attached = []string{"uuid-db3", "uuid-db4"} }, true},
+	} {
+		v, r := agreed(), promotion{}
+		attachTo(v, "db3", "db2")
+		obs := Observation{Reachable: true, ServerUUID: "uuid-db2", ReadOnly: true, Sources: make([]SourceStatus, 1), Attached: []string{"uuid-db3"}}
+		r.promotes(v, nil, &obs, fresh)
+		obs.ReadOnly, obs.Opened = false, true
+		c.happens(v, &obs)
+		if got := r.promotes(v, nil, &obs, fresh); got != c.want {
+			t.Errorf("%s: promoted is %t", name, got)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package state
+
+import (
+	"testing"
+	"time"
+)
+
+// TestAFormerPrimaryIsPromotedAgain: but not for what a statement did in its first promotion.
+func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
+	open := Observation{Reachable: true, ServerUUID: "uuid-db1", Opened: true}
+	closed := Observation{Reachable: true, ServerUUID: "uuid-db1", ReadOnly: true}
+	follows, halted := open, open
+	follows.Sources = replicaObservation().Sources
+	halted.Sources = []SourceStatus{{Receiver: ThreadStatus{Running: ThreadStopped}, Applier: ThreadStatus{Running: ThreadStopped}}}
+	for name, c := range map[string]struct {
+		since []Observation
+		want  bool
+	}{
+		"open all the while":                   {nil, false},
+		"with a source from before":            {[]Observation{halted}, false},
+		"closed since":                         {[]Observation{closed}, true},
+		"a replica since, though never closed": {[]Observation{follows}, true},
+	} {
+		var r promotion
+		v, former := agreed(), []string{"uuid-db1"}
+		r.promotes(v, nil, &open, time.Minute)
+		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+		for _, obs := range c.since {
+			r.promotes(v, former, &obs, time.Minute)
+		}
+		if got := r.promotes(v, former, &open, time.Minute); got != c.want {
+			t.Errorf("%s: promoted is %t", name, got)
+		}
+	}
+}
+
+// TestOvertaken: whether a server that a statement has opened is to be closed beside the primary.
+func TestOvertaken(t *testing.T) {
+	open := Observation{Reachable: true, ServerUUID: "uuid-db1", Opened: true}
+	closed := Observation{Reachable: true, ServerUUID: "uuid-db1", ReadOnly: true}
+	former := []string{"uuid-db1"}
+	for name, c := range map[string]struct {
+		before, since []Observation // another took its place, or was named
+		by            string        // the operator who named that
+		want          bool
+	}{
+		"open all the while":                           {[]Observation{open}, []Observation{open}, "", true},
+		"opened again since":                           {[]Observation{open}, []Observation{open, closed, open}, "", false},
+		"nobody saw when it was opened":                {nil, []Observation{open}, "", false},
+		"nor that, but an operator named the other":    {nil, []Observation{open}, "ann", true},
+		"an operator did, and it was opened since":     {[]Observation{open}, []Observation{closed, open}, "ann", false},
+		"a replica that was opened beside the primary": {[]Observation{closed, open}, []Observation{open}, "ann", true},
+	} {
+		var r promotion
+		v := agreed()
+		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2", By: c.by}
+		for _, obs := range c.before {
+			r.promotes(v, nil, &obs, time.Minute)
+		}
+		promoted := false
+		for _, obs := range c.since {
+			promoted = r.promotes(v, former, &obs, time.Minute)
+		}
+		if got := r.overtaken(Group{Primary: v.Primary}); got != c.want || got && promoted {
+			t.Errorf("%s: overtaken %t, promoted %t", name, got, promoted)
+		}
+	}
+}

@@ -1,0 +1,209 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// State is what a node is. Assess makes that of this node, once a pass; View.StateOf and
+// PeerState.State make those of the others. Who decides goes by May, by traits and by Turn;
+// class, reason and health are for who speaks (diagnosis.go).
+type State struct {
+	Role Role
+	// Conditions are all that is not as it should be, the gravest first.
+	Conditions []Condition
+	// Since is when that began which Turn is about; of a node that is well, since when it is.
+	Since Stamp
+	// Lag is how far it is behind; unknown where replication stands still. Who asks has the limit.
+	Lag Lag
+	// Turn is the cure whose turn it is; only the node itself knows that.
+	Turn Turn
+	// Direct says that the node has told this itself, just now. Gossip alone destroys nothing.
+	Direct bool
+}
+
+// Condition is one thing that is so of a node. Other nodes are told which, and since when.
+type Condition struct {
+	ID    ID    `json:"id"`
+	Since Stamp `json:"since,omitzero"`
+
+	Node   string        `json:"-"` // the primary, or who may be that
+	Source string        `json:"-"` // whom it replicates from
+	Object string        `json:"-"` // what it is about: filters, a rebuild, its trigger
+	Step   Step          `json:"-"` // of that rebuild
+	Span   time.Duration `json:"-"`
+	// Thread is the one that stands, at an error with that number, in that transaction.
+	Thread place  `json:"-"`
+	Errno  int    `json:"-"`
+	GTID   string `json:"-"`
+	// Quoted is what the server says. It may hold rows, and is for operators only.
+	Quoted string `json:"-"`
+}
+
+// Is says that it has one of these traits.
+func (c Condition) Is(t Trait) bool { return c.ID.Is(t) }
+
+// Same says that two are one fault, seen at two looks.
+func (c Condition) Same(o Condition) bool {
+	return c.ID == o.ID && c.Errno == o.Errno && c.GTID == o.GTID && c.Since.Equal(o.Since.Time)
+}
+
+// Words say what is so, and quote nobody.
+func (c Condition) Words() string {
+	return strings.NewReplacer("{node}", cmp.Or(c.Node, "another node"), "{source}", cmp.Or(c.Source, "another server"), "{object}", cmp.Or(c.Object, "?"),
+		"{step}", string(c.Step), "{span}", seconds(c.Span), "{errno}", strconv.Itoa(c.Errno)).Replace(c.ID.row().words)
+}
+
+// With is the state with further conditions.
+func (s State) With(more ...Condition) State {
+	if len(more) > 0 {
+		s.Conditions = slices.Concat(s.Conditions, more)
+		slices.SortStableFunc(s.Conditions, func(a, b Condition) int { return b.ID.gravity() - a.ID.gravity() })
+	}
+	return s
+}
+
+// During is the state of a node whose sidecar has come so far with a rebuild or a drill, which
+// goes on between two passes.
+func (s State) During(p *Progress) State {
+	if p == nil || p.Drill() && p.Step == StepSettle { // all that is left is to remove its copy, without the lease
+		return s
+	}
+	if p.Drill() {
+		return s.With(Condition{ID: Drilling})
+	}
+	s = s.With(Condition{ID: Rebuilding, Object: p.Trigger, Step: p.Step})
+	if p.Leaving() {
+		return s.With(Condition{ID: Leaving, Object: p.Trigger, Step: p.Step})
+	}
+	return s
+}
+
+// first is the gravest condition of which is holds; one without an id where there is none.
+func (s State) first(is func(Condition) bool) Condition {
+	if i := slices.IndexFunc(s.Conditions, is); i >= 0 {
+		return s.Conditions[i]
+	}
+	return Condition{}
+}
+
+// Find is the gravest condition that has one of these traits; one without an id where there is none.
+func (s State) Find(t Trait) Condition { return s.first(func(c Condition) bool { return c.Is(t) }) }
+
+// Is says that a condition has one of these traits.
+func (s State) Is(t Trait) bool { return s.Find(t).ID != "" }
+
+// Get is that condition; one without an id where the node is not in it.
+func (s State) Get(id ID) Condition { return s.first(func(c Condition) bool { return c.ID == id }) }
+
+// Has says that the node is in that condition.
+func (s State) Has(id ID) bool { return s.Get(id).ID != "" }
+
+// Chief is the condition that is offered as the reason, and that a lease is granted for; one
+// without an id where the node is well. What allows more than usual goes by this one alone.
+func (s State) Chief() Condition {
+	return s.first(func(c Condition) bool { return c.ID.reason() != unsaid })
+}
+
+// Fault is the gravest condition that keeps it from replicating, or from doing so in time; one
+// without an id where there is none.
+func (s State) Fault() Condition {
+	return s.first(func(c Condition) bool { return c.ID.row().class != noClass && !s.spares(c) })
+}
+
+// spares says that a condition changes neither a node's class nor what is done to it. The primary
+// serves, and is never rebuilt, whatever was found in its data; and a server without a source
+// has no replication that a disk could hold up.
+func (s State) spares(c Condition) bool {
+	return s.Role == RolePrimary && c.Is(OfData) || c.Is(OfMachine) && s.Has(CommitsWait)
+}
+
+// Replicates says that both threads run, or that there is none to run; it may be behind.
+func (s State) Replicates() bool { return s.class().Replicates() }
+
+// InTime says that it replicates, and is no further behind than its own sidecar allows.
+func (s State) InTime() bool { return s.class() == ClassHealthy }
+
+// Flaw is what is wrong with its data, which would be everybody's if it became the primary; one
+// without an id where nothing is known to be.
+func (s State) Flaw() Condition {
+	return s.first(func(c Condition) bool {
+		return (c.Is(OfData) || c.ID == Filtered || c.ID == Delayed) && c.ID.row().forbids&(Lead|Prefer) != 0
+	})
+}
+
+// Divergence is the condition in which its data are not its source's, for a cause that may be
+// upstream; one without an id where there is none, or an operator has given these data up.
+func (s State) Divergence() Condition {
+	if s.Has(OtherHistory) {
+		return Condition{}
+	}
+	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.spares(c) })
+}
+
+// Purged says that its source can no longer give it what it lacks.
+func (s State) Purged() bool { return s.Has(Purged) || s.Has(SourceDamaged) }
+
+// WasPrimary says that the server was the primary before another, and does not follow that.
+func (s State) WasPrimary() bool { return s.Has(FormerPrimary) || s.Is(Closes) }
+
+// Fitness is the answer to whether a node may be used for something.
+type Fitness int
+
+// The three answers. Whatever is done to data wants Yes.
+const (
+	NotKnown Fitness = iota
+	No
+	Yes
+)
+
+// Against are the conditions that forbid one of these uses, the gravest first.
+func (s State) Against(u Use) (out []Condition) {
+	for _, c := range s.Conditions {
+		if s.forbidden(c)&u != 0 {
+			out = append(out, c)
+		}
+	}
+	if !s.Direct && Hearsay.row().forbids&u != 0 {
+		out = append(out, Condition{ID: Hearsay})
+	}
+	return out
+}
+
+// forbidden is what a condition forbids this node. The primary's data are those that the others
+// are held against, so that it gives what it has for as long as its server can.
+func (s State) forbidden(c Condition) Use {
+	forbids := c.ID.row().forbids
+	switch {
+	case s.Role != RolePrimary, c.Is(Unanswered | ofServer):
+		return forbids
+	case c.Is(between): // which is older than the record
+		return 0
+	case s.spares(c):
+		return forbids & (Rely | Lead)
+	}
+	return forbids &^ Give
+}
+
+// May says whether the node may be used for all of these.
+func (s State) May(u Use) Fitness {
+	against := s.Against(u)
+	switch {
+	case len(against) == 0:
+		return Yes
+	case slices.ContainsFunc(against, func(c Condition) bool { return !c.Is(unsure) }):
+		return No
+	}
+	return NotKnown
+}
+
+// WhyNot says why May is not Yes, in words that quote nobody; empty where it is.
+func (s State) WhyNot(u Use) string {
+	if against := s.Against(u); len(against) > 0 {
+		return s.Says(against[0])
+	}
+	return ""
+}

@@ -1,0 +1,242 @@
+package state
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+)
+
+// world is what db2 knows beside a look at its server, in a cluster whose primary is db1.
+func world(obs Observation, doubts ...ID) Looks {
+	v := agreed()
+	in := Looks{Own: obs, View: v, Group: Group{Quorum: true, Primary: v.Primary}, LeftClosed: "r1",
+		Limits: Limits{Fresh: time.Minute, MaxLag: 10 * time.Second, Follows: true, FollowsAfter: time.Minute}}
+	in.Own.At, in.Own.ServerUUID = now, "uuid-db2"
+	for _, id := range doubts {
+		in.Doubts = append(in.Doubts, Doubt{ID: id, Since: StampOf(now.Add(-time.Hour)), Detail: "found"})
+	}
+	return in
+}
+
+// below has db2 replicate from db3, which was the primary before, and is closed.
+func below(in Looks) Looks {
+	attachTo(in.View, "db2", "db3")
+	change(in.View, "db3", func(n *NodeView) { n.Channels, n.SourceUUID, n.SourceAddress = 0, "", "" })
+	in.Group.Former, in.Own.Sources[0].UUID = []string{"uuid-db3"}, "uuid-db3"
+	return in
+}
+
+// opened has db2 accept writes, without a source.
+func opened(in Looks) Looks {
+	in.Own.Sources, in.Own.ReadOnly, in.Own.SuperReadOnly = nil, false, false
+	change(in.View, in.View.Self, func(n *NodeView) { n.Channels, n.SourceUUID, n.SourceAddress, n.Writable = 0, "", "", true })
+	return in
+}
+
+// answer is what a node tells who asks it.
+type answer struct {
+	Report      Report
+	Observation Observation
+	Diagnosis   Diagnosis
+}
+
+func (a *answer) State(name, primary string) State {
+	return Asked(a.Report, a.Diagnosis, &a.Observation, name, primary)
+}
+
+// known is a node's state as it knows that itself, as the others hear it, and as who asks is told.
+func known(t *testing.T, in Looks) (own, heard, asked State) {
+	t.Helper()
+	own, m := Assess(Memory{}, in, now)
+	sent, err := json.Marshal(answer{Report: m.Report(own, nil, in.Own, in.Own, now), Observation: in.Own, Diagnosis: Diagnose(own, in)})
+	var got answer
+	if err != nil || json.Unmarshal(sent, &got) != nil {
+		t.Fatalf("%s: %v", sent, err)
+	}
+	self := in.View.Self
+	v := View{Nodes: map[string]NodeView{self: {Report: got.Report, Alive: true, Heard: true}}}
+	return own, v.StateOf(self, "db1", time.Minute), got.State(self, "db1")
+}
+
+// TestNoConditionHidesAnother: class and reason tell of one thing each. What is done to data goes by
+// all that is so.
+func TestNoConditionHidesAnother(t *testing.T) {
+	late := func(o *Observation) { o.Sources[0].Lag.Behind = time.Minute }
+	offline := func(o *Observation) { o.OfflineMode = true }
+	full := func(o *Observation) { o.Around = &Surroundings{Disks: []Disk{{Path: "/srv"}}} }
+	primary := func(in Looks) Looks { in.View.Self, in.Own.ServerUUID = "db1", "uuid-db1"; return in }
+	elsewhere := func(in Looks) Looks { attachTo(in.View, "db2", "db3"); comesBack(in.View, "db3"); return in }
+	for name, c := range map[string]struct {
+		in      Looks
+		offered string // health, class, reason and rung
+		fit     string // as who asks it is told
+	}{
+		"well":                              {world(seen()), "healthy: healthy, ", "read write count give rely lead prefer"},
+		"behind, and lacks a table":         {world(seen(late), ObjectsMissing), "broken: lagging (objects-missing), wait", "read write lead"},
+		"behind, and left closed":           {world(seen(late, offline)), "broken: lagging (left-closed), wait", ""},
+		"own transactions, and rows beyond": {world(seen(), OwnTransactions, RowsSurplus), "healthy: healthy (rows-surplus), ", "read write count lead prefer"},
+		"left behind, and half repaired":    {below(world(seen(), HalfRepaired)), "broken: divergent (other-source), follow", "write prefer"},
+		"left behind, and lacks a table":    {below(world(seen(), ObjectsMissing)), "broken: healthy (other-source), follow", "read write"},
+		"left behind, and history lost":     {below(world(seen(), HistoryLost)), "unknown: unknown (history-lost), wait", "read write prefer"},
+		"left behind, on a full disk":       {below(world(seen(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
+		"elsewhere, and behind":             {elsewhere(world(seen(late))), "lagging: lagging (lag), wait", "read write give prefer"},
+		"elsewhere, and rows beyond":        {elsewhere(world(seen(), RowsSurplus)), "healthy: healthy (rows-surplus), ", "read write count prefer"},
+		"hangs, and is to be rebuilt":       {world(Observation{Trouble: TroubleHung}, OtherHistory), "unknown: unknown (no-answer), wait", "read write"},
+		"a member of a group":               {world(seen(func(o *Observation) { o.GroupMember = true })), "unknown: unknown (group-member), wait", "read write lead"},
+		"open beside the primary":           {opened(world(seen())), "healthy: healthy, ", "read write prefer"},
+		"that, a full disk, history lost":   {opened(world(seen(full), HistoryLost)), "unknown: unknown (disk-full), wait", "read write prefer"},
+		"the primary, on a full disk":       {opened(primary(world(seen(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
+		"the primary, history lost":         {opened(primary(world(seen(), HistoryLost))), "healthy: healthy (history-lost), ", "read write count give prefer"},
+	} {
+		own, heard, asked := known(t, c.in)
+		if got := string(own.Health()) + ": " + own.Cause().Words() + ", " + string(own.Turn.Rung); got != c.offered {
+			t.Errorf("%s: %s, want %s", name, got, c.offered)
+		}
+		if got := fitFor(asked); got != c.fit {
+			t.Errorf("%s: it is fit to %q, want %q: %+v", name, got, c.fit, asked.Conditions)
+		}
+		if got, want := fitFor(heard), strings.NewReplacer(" give", "", " rely", "").Replace(c.fit); got != want {
+			t.Errorf("%s: by gossip it is fit to %q, want %q", name, got, want)
+		}
+	}
+}
+
+// TestGossipAloneDestroysNothing: it can say no, and else that it is not known.
+func TestGossipAloneDestroysNothing(t *testing.T) {
+	_, heard, asked := known(t, world(seen()))
+	_, broken, _ := known(t, world(seen(onApplier(1062, ""))))
+	silent := change(cluster(), "db3", func(n *NodeView) { n.Age = time.Hour }).StateOf("db3", "db1", time.Minute)
+	for _, u := range []Use{Give, Rely} {
+		for name, c := range map[string]struct {
+			s    State
+			want Fitness
+		}{"asked": {asked, Yes}, "heard": {heard, NotKnown}, "heard to be broken": {broken, No}, "silent": {silent, NotKnown}, "never assessed": {State{}, NotKnown}} {
+			if got := c.s.May(u); got != c.want || (got == Yes) != (c.s.WhyNot(u) == "") {
+				t.Errorf("%s, use %d: %d, want %d: %q", name, u, got, c.want, c.s.WhyNot(u))
+			}
+		}
+	}
+}
+
+// TestAnUnknownConditionForbidsEverything: of a later release, also behind a reason that is known,
+// and also at the primary.
+func TestAnUnknownConditionForbidsEverything(t *testing.T) {
+	for _, name := range []string{"db1", "db3"} {
+		p := answer{Observation: seen(), Report: Report{Class: ClassHealthy, Conditions: []Condition{{ID: "brand-new"}}}}
+		if s := p.State(name, "db1"); fitFor(s) != "" || !strings.Contains(s.WhyNot(Give), "does not know (brand-new)") {
+			t.Errorf("%s is fit to %q: %s", name, fitFor(s), s.WhyNot(Give))
+		}
+	}
+}
+
+// TestWhoAsksGoesByTheNewestLook: the sidecar has not made its next pass yet.
+func TestWhoAsksGoesByTheNewestLook(t *testing.T) {
+	for name, c := range map[string]struct {
+		was, is Observation
+		want    string
+	}{
+		"it has just stopped":         {seen(), seen(onApplier(0, "")), "write"},
+		"its source is just back":     {seen(onReceiver(ThreadConnecting, 2003, "")), seen(), "read write give lead prefer"},
+		"it runs for a moment again":  {seen(onApplier(1062, "")), seen(), "read write lead"},
+		"it has just been opened too": {seen(), opened(world(seen())).Own, "read write prefer"},
+	} {
+		s, m := Assess(Memory{}, world(c.was), now)
+		p := answer{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose(s, world(c.was))}
+		if got := fitFor(p.State("db2", "db1")); got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+	if s := (&answer{Observation: seen()}).State("db2", "db1"); s.May(Give) != NotKnown || !s.Is(Passes) {
+		t.Errorf("its sidecar has not looked yet, and knows of no doubt: %+v", s)
+	}
+}
+
+// TestEarlierReleasesAreUnderstood: each class and reason that a node can offer comes back as they
+// were, and allows no more than the node's own conditions.
+func TestEarlierReleasesAreUnderstood(t *testing.T) {
+	for _, r := range table {
+		if r.id.reason() == unsaid || r.id == NoReport {
+			continue
+		}
+		own := State{Role: RoleReplica, Direct: true}.With(Condition{ID: r.id})
+		back := own.Cause().State()
+		back.Role, back.Direct = RoleReplica, true
+		if !back.Cause().Same(own.Cause()) && r.id != Unattached && r.id != AheadOfPrimary { // which never come alone
+			t.Errorf("%s: %s comes back as %s", r.id, own.Cause().Words(), back.Cause().Words())
+		}
+		for _, u := range []Use{Count, Give, Rely} {
+			if back.May(u) == Yes && own.May(u) != Yes {
+				t.Errorf("%s: use %d is allowed by class and reason", r.id, u)
+			}
+		}
+	}
+}
+
+// TestEachConditionHasItsOwnBeginning: what a client reads ages from when the source went away, not
+// from when another one became the primary; and a divergence is one, whatever is graver.
+func TestEachConditionHasItsOwnBeginning(t *testing.T) {
+	in := world(seen(onReceiver(ThreadConnecting, 2003, "")))
+	attachTo(in.View, "db2", "db3")
+	_, m := Assess(Memory{}, in, now.Add(-time.Minute))
+	lose(in.View, "db3")
+	s, _ := Assess(m, in, now)
+	serving := Serving{Now: now, Fresh: time.Minute, Observation: in.Own, State: s}
+	if no := serving.NotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "1m0s behind") {
+		t.Errorf("left behind since %s: %q: %+v", s.Since, no, s.Conditions)
+	}
+
+	_, m = Assess(Memory{}, world(seen(onApplier(1062, ""))), now.Add(-time.Minute))
+	s, _ = Assess(m, world(seen(onApplier(1062, ""), onReceiver(ThreadStopped, 13117, ""))), now)
+	if c := s.Divergence(); s.Fault().ID != Configuration || c.ID != DuplicateKey || !c.Since.Equal(now.Add(-time.Minute)) {
+		t.Errorf("behind a fault of the receiver: %+v", s.Conditions)
+	}
+
+	in = world(seen(), HalfRepaired)
+	in.Doubts[0].Since = Stamp{} // its note cannot be read
+	_, m = Assess(Memory{}, in, now.Add(-time.Minute))
+	if s, _ = Assess(m, in, now); !s.Since.Equal(now.Add(-time.Minute)) || s.Turn.Rung != RungRebuild {
+		t.Errorf("a doubt that does not say since when: %s, %s", s.Since, s.Turn.Rung)
+	}
+}
+
+// TestAssessIsPure: to look again before something is done changes nothing that is remembered.
+func TestAssessIsPure(t *testing.T) {
+	first, m := Assess(Memory{}, world(seen(onApplier(1062, "")), RowsDiffer), now)
+	before, _ := json.Marshal(first)
+	Assess(m, below(world(seen(onApplier(1205, "")))), now.Add(time.Second))
+	again, _ := Assess(m, world(seen(onApplier(1062, "")), RowsDiffer), now)
+	for _, s := range []State{first, again} {
+		if after, _ := json.Marshal(s); string(after) != string(before) {
+			t.Errorf("%s, before %s", after, before)
+		}
+	}
+}
+
+// TestWhatIsOfferedOfADoubt: class and reason tell the gravest; the doubt is there behind it.
+func TestWhatIsOfferedOfADoubt(t *testing.T) {
+	lost, missing, own := HistoryLost, ObjectsMissing, OwnTransactions
+	runs, diverged, leads := seen(), seen(onApplier(1062, "")), seen(func(o *Observation) { o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false })
+	for _, c := range []struct {
+		name, self string
+		obs        Observation
+		by         ID
+		want       string
+		kept       bool
+	}{
+		{"a broken replica waits too", "db2", diverged, lost, "unknown (history-lost)", true},
+		{"the primary serves", "db1", leads, lost, "healthy (history-lost)", true},
+		{"one that is down is down", "db2", seen(down), lost, "unreachable (server-down)", true},
+		{"a table is missing", "db2", runs, missing, "healthy (objects-missing)", true},
+		{"a primary that lacks a table is the measure itself", "db1", leads, missing, "healthy", false},
+		{"it has transactions of its own", "db2", runs, own, "healthy (errant)", true},
+		{"a table is missing, and more is wrong", "db2", diverged, missing, "divergent (duplicate-key)", true},
+	} {
+		v := cluster()
+		v.Self = c.self
+		s, _ := Assess(Memory{}, Looks{Own: c.obs, View: v, Doubts: []Doubt{{ID: c.by}}}, now)
+		if got := s.Cause().Words(); got != c.want || s.Has(c.by) != c.kept {
+			t.Errorf("%s: %s, want %s: %+v", c.name, got, c.want, s.Conditions)
+		}
+	}
+}

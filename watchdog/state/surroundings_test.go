@@ -1,0 +1,57 @@
+package state
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestStandstillIsNamed: what file systems and the manager tell of a server that does not
+// answer, or of a thread that stands still, is its reason; no copy is made for that.
+func TestStandstillIsNamed(t *testing.T) {
+	full := Disk{Path: "/srv/relay", Holds: []string{"relay logs"}, Free: 4096, Size: 20 << 30}
+	frozen := Disk{Path: "/srv/db", Holds: []string{"the data"}, ReadOnly: true}
+	disks := func(d ...Disk) *Surroundings { return &Surroundings{Disks: d} }
+	manager := func(m Managed) *Surroundings { return &Surroundings{Manager: &m} }
+	down, hung := Observation{Trouble: TroubleDown, Err: "refused"}, Observation{Trouble: TroubleHung, Err: "late"}
+	torn := seen(onApplier(1594, "Relay log read failure"))
+	for _, c := range []struct {
+		name   string
+		obs    Observation
+		around *Surroundings
+		class  Class
+		reason ID
+		words  string
+	}{
+		{"hangs on a full disk", hung, disks(full), ClassResource, DiskFull, "/srv/relay (relay logs) is full: 4.0 KiB free of 20.0 GiB"},
+		{"died on a full disk", down, disks(full), ClassUnreachable, DiskFull, "is full"},
+		{"a primary whose commits wait", Observation{Reachable: true, Flavor: "mysql"}, disks(full), ClassHealthy, DiskFull, "is full"},
+		{"the graver of two", hung, disks(frozen, full), ClassResource, DiskReadOnly, "is full"},
+		{"no inode", hung, disks(Disk{Path: "/srv", NoInodes: true}), ClassResource, DiskFull, "no inode left"},
+		{"a dead file server", hung, disks(Disk{Path: "/srv", Silent: true}), ClassResource, DiskSilent, "does not answer"},
+		{"a thread on a read-only disk", torn, disks(frozen), ClassResource, DiskReadOnly, "Relay log read failure"},
+		{"lost rows beside a full disk", seen(onApplier(1032, "Can't find record in 'a'")), disks(full), ClassDivergent, RowMissing, "record"},
+		{"hangs for another reason", hung, disks(), ClassUnknown, NoAnswer, "late"},
+		{"killed for want of memory", down, manager(Managed{OutOfMemory: true, LastExit: "signal: killed"}), ClassUnreachable, OutOfMemory, "want of memory"},
+		{"refused its start", down, manager(Managed{Refused: "half a swap"}), ClassUnreachable, StartRefused, "half a swap"},
+		{"dies at each start", down, manager(Managed{PID: 7, Deaths: 3, LastExit: "exit status 1", Said: "unknown variable"}), ClassUnreachable, ServerDies, "(exit status 1), 3 times in a row; unknown variable"},
+		{"was shut down", down, manager(Managed{Left: "mysql.service was stopped", LastExit: "exit status 0"}), ClassUnreachable, ServerDown, "mysql.service was stopped"},
+		{"is held", down, manager(Managed{Held: true, LastExit: "signal: killed"}), ClassUnreachable, ServerDown, "held down"},
+		{"is starting", down, manager(Managed{PID: 7, Deaths: 1}), ClassUnreachable, ServerDown, "process 7"},
+		{"nobody knows", down, manager(Managed{}), ClassUnreachable, ServerDown, "refused"},
+	} {
+		if !c.obs.Puzzling() && c.reason != RowMissing {
+			t.Errorf("%s: nobody would look", c.name)
+		}
+		c.obs.Around = c.around
+		d, _ := diagnose(Memory{}, c.obs, PrimaryFacts{}, now, Limits{})
+		if d.Class != c.class || d.Reason != c.reason || !strings.Contains(d.Detail, c.words) {
+			t.Errorf("%s: %s %s: %s", c.name, d.Class, d.Reason, d.Detail)
+		}
+		if c.reason != RowMissing && (len(d.Cures) > 0 || d.Way() == "") {
+			t.Errorf("%s: cures %v, way on %q", c.name, d.Cures, d.Way())
+		}
+	}
+	if o := seen(func(*Observation) {}); o.Puzzling() {
+		t.Error("a server that is well is looked at twice")
+	}
+}

@@ -1,0 +1,169 @@
+package state
+
+import (
+	"slices"
+	"time"
+)
+
+// This file is the door by which the states of other nodes, and of the past, come in. Nowhere
+// else is a class or a reason read back.
+
+// StateOf is a node's state by gossip, for one who takes that node for the primary; empty: he
+// does not know which it is.
+func (v View) StateOf(name, primary string, fresh time.Duration) State {
+	n := v.Nodes[name]
+	s := n.Told()
+	if !n.Fresh(fresh) {
+		s = s.With(Condition{ID: NoReport})
+	}
+	if primary == "" {
+		s.Role = RoleOf(v, name, fresh).Role
+		return s
+	}
+	return s.as(name, primary, v.leads(n, fresh))
+}
+
+// as is the state of a node beside a primary; open: it accepts writes, and follows nobody.
+func (s State) as(name, primary string, open bool) State {
+	if name == primary {
+		s.Role = RolePrimary
+		return s
+	}
+	if s.Role = RoleReplica; !open {
+		return s
+	}
+	s.Role = RoleUnknown
+	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(c Condition) bool { return c.ID == Rival })
+	return s.With(Condition{ID: Rival, Node: primary})
+}
+
+// Told is the state that a report tells, however old that is, and without a role.
+func (r *Report) Told() State {
+	s := State{Role: RoleUnknown, Since: r.Since}.With(r.Conditions...)
+	if len(r.Conditions) == 0 {
+		s = r.offered()
+	}
+	if i := slices.IndexFunc(s.Conditions, func(c Condition) bool { return c.Is(OfThread) }); i >= 0 {
+		s.Conditions[i].GTID = r.FaultGTID
+	}
+	if r.LagSeconds != nil {
+		s.Lag = Lag{Behind: time.Duration(*r.LagSeconds * float64(time.Second)), Known: true}
+	}
+	return s.During(r.Progress)
+}
+
+// offered is the state by a report that lists no conditions: of a node that is well, or of an
+// earlier release.
+func (r *Report) offered() State {
+	s := Offered(r.Class, r.Reason, r.Since)
+	if doubt := named(noClass, r.Doubt); doubt != "" && !s.Has(doubt) {
+		s = s.With(Condition{ID: doubt})
+	}
+	if r.Offline {
+		s = s.With(Condition{ID: Offline})
+	}
+	switch {
+	case r.Reachable || s.Is(Unanswered):
+		return s
+	case r.Class == ClassUnknown || r.Class == ClassResource:
+		return s.With(Condition{ID: NoAnswer, Since: r.Since})
+	}
+	return s.With(Condition{ID: ServerDown, Since: r.Since})
+}
+
+// Offered is the state that a class and a reason stand for, as earlier releases tell them, and
+// as records keep them.
+func Offered(class Class, reason ID, since Stamp) State {
+	s := State{Role: RoleUnknown, Since: since}
+	if id := named(class, reason); id != "" {
+		s = s.With(Condition{ID: id, Since: since})
+	}
+	if class == ClassHealthy && s.Is(OfMachine) {
+		s = s.With(Condition{ID: CommitsWait, Since: since})
+	}
+	if id := hidden[class]; id != "" && s.class() != class {
+		s = s.With(Condition{ID: id, Since: since})
+	}
+	if fault := s.Find(OfThread); fault.ID != "" && !fault.Is(cutOff) {
+		s = s.With(Condition{ID: Standstill, Since: since})
+	}
+	return s
+}
+
+// named is the condition that is offered as a reason. Where the reason is also that of a thread's
+// fault, the class tells them apart.
+func named(class Class, reason ID) ID {
+	switch {
+	case reason == Errant && class != ClassErrant:
+		return OwnTransactions
+	case reason == FormerPrimary && class == ClassHealthy:
+		return Returned
+	}
+	return reason
+}
+
+// hidden are the conditions that stand for a class of which the reason does not tell, as another
+// condition took its place.
+var hidden = map[Class]ID{
+	noClass: NotLookedAt, ClassLagging: Behind, ClassTransient: SourceUnreachable, ClassCredential: AccessDenied,
+	ClassDivergent: OtherOutcome, ClassPurged: Purged, ClassErrant: Errant, ClassStopped: ThreadsStopped,
+	ClassRelayLog: RelayLog, ClassResource: Resource, ClassConfiguration: Configuration,
+	ClassUnreachable: ServerDown, ClassUnknown: Unrecognised,
+}
+
+// Asked is the state of a node which was asked itself, for one who takes that node for the primary.
+// What a look shows by itself is taken from the one that was made for the asker; the rest is as
+// its sidecar knew it a moment before.
+func Asked(r Report, d Diagnosis, obs *Observation, name, primary string) State {
+	if len(r.Conditions) == 0 {
+		r.Class, r.Reason, r.Since, r.Reachable = d.Class, d.Reason, d.Since, true
+	}
+	r.FaultGTID = d.Evidence.GTID
+	was, role := r.Told(), RoleReplica
+	if name == primary {
+		role = RolePrimary
+	}
+	seen, _ := obs.leading(role)
+	s := Shown(seen)
+	for i, c := range s.Conditions {
+		s.Conditions[i].Since = was.began(c, StampOf(obs.At))
+	}
+	if was.Is(OfThread) && !s.Is(OfThread|Unanswered) {
+		s = s.With(Condition{ID: Recovering, Since: was.Since})
+	}
+	for _, c := range was.Conditions { // threads that run for a moment do not end what takes a copy
+		if !c.Is(shown) || c.Is(NeedsCopy) && !s.Has(c.ID) {
+			s = s.With(c)
+		}
+	}
+	if s.Since, s.Lag = was.Since, (Lag{}); obs.Source() != nil && obs.Source().Lag.Known {
+		s.Lag = Lag{Behind: max(obs.Source().Lag.Behind, was.Lag.Behind), Known: true}
+	}
+	return s.as(name, primary, primary != "" && obs.Writable() && (len(obs.Sources) == 0 || obs.Sources[0].Halted()))
+}
+
+// began is since when a node has been in a condition, by its state before; else now.
+func (s State) began(c Condition, now Stamp) Stamp {
+	if was := s.first(func(o Condition) bool {
+		return o.ID == c.ID || o.Is(Unanswered) && c.Is(Unanswered)
+	}); was.ID != "" {
+		return was.Since
+	}
+	return now
+}
+
+// State is the one that a rebuild was begun for, as far as its record tells.
+func (c Cause) State() State {
+	r := Report{Class: c.Class, Reason: c.Reason, Since: c.Since, FaultGTID: c.GTID, Reachable: true}
+	return r.Told()
+}
+
+// NeedsCopy says that a node is in a condition which only a copy ends, by its last report.
+func (v View) NeedsCopy(name string) bool {
+	n := v.Nodes[name]
+	s := n.Told()
+	if v.Primary.Names(n) {
+		s.Role = RolePrimary
+	}
+	return s.first(func(c Condition) bool { return c.Is(NeedsCopy) && !s.spares(c) }).ID != ""
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+)
+
+// Writes says where the cluster's writes go, in words that quote nobody.
+type Writes struct {
+	Node   string // that takes them; empty: none does
+	Reason string // why none does, or why there may be another one, too; empty: all is well
+	Cure   string
+}
+
+// WritesOf finds the node that load balancers send writes to.
+func WritesOf(v View, l Group, fresh time.Duration) Writes {
+	takes := v.Which(func(name string, n NodeView) bool {
+		return (n.Fresh(fresh) && n.Writable || v.Primary.Names(n) && n.Unseen(fresh)) && RoleOf(v, name, fresh).Role == RolePrimary
+	})
+	if len(takes) == 0 {
+		return v.noWrites(l.Former, fresh)
+	}
+	w := Writes{Node: takes[0]}
+	beside := v.openBeside(w.Node, fresh)
+	switch {
+	case v.Primary == nil:
+	case !l.Quorum:
+		w.Reason = fmt.Sprintf("%s was the primary when a majority of the sidecars last agreed; if another node has been promoted since, there are two", w.Node)
+		w.Cure = "start the sidecars that are silent, or mend the network"
+	case len(beside) > 0: // where there are more, the next is named after it
+		n, followers := v.Nodes[beside[0]], v.followersNow(v.Nodes[beside[0]], fresh)
+		w.Reason = n.Node + " accepts writes, too, and no replica follows it"
+		if len(followers) > 0 {
+			w.Reason = fmt.Sprintf("%s accepts writes, too, and %s follows it", n.Node, strings.Join(followers, ", "))
+		}
+		w.Cure = v.ClosingBeside(n, fresh)
+	}
+	return w
+}
+
+// ClosingBeside is what ends it that a node accepts writes beside the primary.
+func (v View) ClosingBeside(n NodeView, fresh time.Duration) string {
+	cure := "`SET GLOBAL read_only=ON` there"
+	if n.Promoted || len(v.followersNow(n, fresh)) > 0 {
+		cure += ", or " + accepting(n.Node) + " if it is to be the primary"
+	}
+	return cure
+}
+
+// accepting is the command by which an operator says who the primary is.
+func accepting(node string) string {
+	return "`resilver accept --role-only " + quote.Shell(node) + "`"
+}
+
+// noWrites is why no node takes writes. resilver makes none the primary: it says who can. One
+// that was it before lacks what the present one has written: it is not to be opened while that
+// may come back.
+func (v View) noWrites(former []string, fresh time.Duration) Writes {
+	open := v.Which(func(_ string, n NodeView) bool { return v.leads(n, fresh) })
+	switch {
+	case v.Primary == nil && len(open) > 1:
+		return Writes{Reason: strings.Join(open, " and ") + " accept writes, and which of them is the primary is not known",
+			Cure: "`SET GLOBAL read_only=ON` on all but the primary"}
+	case v.Primary == nil:
+		return Writes{Reason: "no node is known to be the primary", Cure: "`resilver plan` on a replica says what is in doubt"}
+	}
+	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.ails(fresh))}
+	back := v.back(fresh)
+	closed := v.Which(func(_ string, n NodeView) bool {
+		return !v.Primary.Names(n) && n.Fresh(fresh) && n.Reachable && !n.Writable && n.Channels == 0 && len(v.followersNow(n, fresh)) > 0 &&
+			(back == "" || !slices.Contains(former, n.ServerUUID))
+	})
+	switch {
+	case len(closed) == 1:
+		w.Reason += fmt.Sprintf("; %s is followed, but read-only", closed[0])
+		w.Cure, back = "`SET GLOBAL read_only=OFF` on "+closed[0], ""
+	case len(open) == 1:
+		w.Reason += fmt.Sprintf("; %s accepts writes, but %s", open[0], v.unproven(v.Nodes[open[0]], fresh))
+		w.Cure = accepting(open[0]) + " if its data count"
+	case len(open) > 1:
+		w.Reason += "; " + strings.Join(open, " and ") + " accept writes"
+		w.Cure, back = accepting(open[0])+", or another one of them, says whose data count", ""
+	default:
+		w.Cure = "have your failover tool promote a replica"
+	}
+	if back != "" {
+		w.Cure = back + ", or " + w.Cure
+	}
+	return w
+}
+
+// back is what has the recorded primary take writes again; empty where it has left for good.
+func (v View) back(fresh time.Duration) string {
+	switch n, member := v.Nodes[v.Primary.Node]; {
+	case !member, !v.Primary.Names(n):
+		return ""
+	case !n.Fresh(fresh), !n.Reachable:
+		return "start " + n.Node
+	case n.Channels == 0:
+		return "`SET GLOBAL read_only=OFF` on " + n.Node
+	}
+	return ""
+}
+
+// ails is why the recorded primary takes no writes.
+func (v View) ails(fresh time.Duration) string {
+	switch n, member := v.Nodes[v.Primary.Node]; {
+	case !member:
+		return "was removed"
+	case !n.Fresh(fresh):
+		return "is not heard"
+	case !n.Reachable:
+		return "does not answer"
+	case !v.Primary.Names(n):
+		return "is another server now"
+	case n.Channels > 0 && !n.Halted:
+		return "was made a replica of " + SourceName(v, n.Node)
+	}
+	return "is read-only"
+}
+
+// unproven is why a server that accepts writes is not taken for the new primary.
+func (v View) unproven(n NodeView, fresh time.Duration) string {
+	if !n.Promoted && n.Open > 0 {
+		return "a statement may have opened it before another took its place"
+	}
+	if !n.Promoted {
+		return "has done so since its start, as an old primary does"
+	}
+	if len(v.followersNow(n, fresh)) == 0 {
+		return "no replica follows it"
+	}
+	return "it was not recorded yet"
+}

@@ -1,0 +1,80 @@
+package state
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestWritesOf: where no node takes writes it is said why, with the command that ends it.
+func TestWritesOf(t *testing.T) {
+	for name, c := range map[string]struct {
+		happens      func(v View)
+		lost         bool // the majority of the sidecars
+		node         string
+		reason, cure string
+	}{
+		"all is well":               {func(View) {}, false, "db1", "", ""},
+		"a majority is lost":        {func(v View) { lose(v, "db2"); lose(v, "db3") }, true, "db1", "there are two", "start the sidecars"},
+		"its watchdog is refused":   {func(v View) { silence(v, "db1", OwnAccount, time.Hour) }, false, "db1", "", ""},
+		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 accepts writes, too, and db3 follows it", "resilver accept --role-only db2"},
+		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is not heard", "promote a replica"},
+		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "SET GLOBAL read_only=OFF"},
+		"an old one boots first": {func(v View) { lose(v, "db1"); comesBack(v, "db2") }, false, "",
+			"db1 is not heard; db2 accepts writes, but has done so since its start", "resilver accept --role-only db2"},
+		"promoted, and nobody follows":   {func(v View) { lose(v, "db1"); promote(v, "db2") }, false, "", "no replica follows it", "resilver accept --role-only db2"},
+		"two are promoted":               {func(v View) { lose(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 accept writes", "resilver accept --role-only db2"},
+		"a switch that stopped half-way": {func(v View) { attachTo(v, "db1", "db2") }, false, "", "db1 was made a replica of db2", "promote a replica"},
+		"promoted, but left closed": {func(v View) {
+			attachTo(v, "db1", "db2")
+			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
+		}, false, "", "db1 was made a replica of db2; db2 is followed, but read-only", "`SET GLOBAL read_only=OFF` on db2"},
+		"and an older primary comes back": {func(v View) {
+			attachTo(v, "db1", "db2")
+			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
+			comesBack(v, "db3")
+		}, false, "", "db2 is followed, but read-only", "`SET GLOBAL read_only=OFF` on db2"},
+		"promoted beside a closed primary, and nobody follows": {func(v View) {
+			change(v, "db1", func(n *NodeView) { n.Writable = false })
+			promote(v, "db2")
+		}, false, "", "no replica follows it", "`SET GLOBAL read_only=OFF` on db1, or `resilver accept --role-only db2`"},
+		"promoted beside the primary":                {func(v View) { promote(v, "db2") }, false, "db1", "db2 accepts writes, too, and no replica follows it", "read_only=ON` there, or `resilver accept --role-only db2`"},
+		"an old one comes back":                      {func(v View) { comesBack(v, "db2") }, false, "db1", "db2 accepts writes, too", "SET GLOBAL read_only=ON"},
+		"the primary was removed":                    {func(v View) { delete(v.Nodes, "db1") }, false, "", "db1 was removed", "promote a replica"},
+		"nothing is recorded, and two accept writes": {func(v View) { v.Nodes["none"] = NodeView{}; comesBack(v, "db2") }, false, "", "db1 and db2 accept writes", "read_only=ON"},
+	} {
+		v := agreed()
+		c.happens(v)
+		if _, none := v.Nodes["none"]; none {
+			delete(v.Nodes, "none")
+			v.Primary = nil
+		}
+		got := WritesOf(v, Group{Quorum: !c.lost}, time.Minute)
+		if got.Node != c.node || (got.Reason == "") != (c.reason == "") || !strings.Contains(got.Reason, c.reason) || !strings.Contains(got.Cure, c.cure) {
+			t.Errorf("%s: %+v, want %q, %q, %q", name, got, c.node, c.reason, c.cure)
+		}
+	}
+}
+
+// TestNoFormerPrimaryIsToBeOpened: it lacks what the present one has written, which may come back.
+func TestNoFormerPrimaryIsToBeOpened(t *testing.T) {
+	for name, c := range map[string]struct {
+		happens func(v View)
+		opens   bool
+	}{
+		"the present one is dead":        {func(v View) { lose(v, "db2") }, false},
+		"it came up closed":              {func(v View) { change(v, "db2", func(n *NodeView) { n.Writable = false }) }, false},
+		"it was removed from the group":  {func(v View) { delete(v.Nodes, "db2") }, true},
+		"its machine has another server": {func(v View) { change(v, "db2", func(n *NodeView) { n.ServerUUID = "new" }) }, true},
+	} {
+		v := agreed()
+		promote(v, "db2")
+		change(v, "db1", func(n *NodeView) { n.Writable = false }) // db3 still follows it
+		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+		c.happens(v)
+		w := WritesOf(v, Group{Quorum: true, Former: []string{"uuid-db1"}}, time.Minute)
+		if opens := strings.Contains(w.Cure, "on db1"); opens != c.opens || w.Cure == "" {
+			t.Errorf("%s: %s -> %s", name, w.Reason, w.Cure)
+		}
+	}
+}
