@@ -51,6 +51,7 @@ func TestServing(t *testing.T) {
 		"a healthy replica":            {replica(nil), yes, "not the primary: replicates from db1"},
 		"the primary":                  {primary(nil), "not a replica", yes},
 		"a primary that is read-only":  {primary(func(s *asked) { s.Observation.ReadOnly = true }), "read-only", "read-only"},
+		"that, as a member of a group": {primary(func(s *asked) { s.Observation.ReadOnly, s.Observation.GroupMember = true, true }), "not a replica", "read-only"},
 		"two writable nodes":           {primary(func(s *asked) { s.beside = true }), "not a replica", "several nodes"},
 		"an old look":                  {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not answered for 30s", "not answered for 30s"},
 		"a dead server":                {replica(func(s *asked) { down(&s.Observation) }), "does not answer", "does not answer"},

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"resilver/watchdog"
-	"resilver/watchdog/state"
 )
 
 // looseGuards are those that keep data from being lost with a swap; where an
@@ -15,7 +14,7 @@ var looseGuards = []string{"local-objects", "not-systemic", "engines", "same-fil
 // existsOnlyThere is what, as far as can be known, exists in the old datadir alone, empty
 // for nothing. It decides whether that may be let go while it is the newest.
 func (r *Rebuild) existsOnlyThere() string {
-	f, cause := r.facts, r.j.Record.Cause.State().Chief()
+	f, cause := r.facts, r.j.Record.Cause
 	switch {
 	case !r.mode().archives || !f.Local.Asked:
 		return "it was not looked for"
@@ -27,8 +26,8 @@ func (r *Rebuild) existsOnlyThere() string {
 		return "transactions that the primary lacked"
 	case f.Local.Err != "" || len(f.Local.Objects) > 0:
 		return "objects made there alone: " + cmp.Or(f.Local.Err, watchdog.Few(f.Local.Objects))
-	case cause.ID != "" && !cause.Is(state.Lacking):
-		return "rows or objects of its own, as its fault was " + string(r.j.Record.Cause.Reason)
+	case !cause.State().OnlyLacks():
+		return "rows or objects of its own, as its fault was " + string(cause.Reason)
 	}
 	for _, id := range looseGuards {
 		if slices.Contains(r.j.Override, id) {

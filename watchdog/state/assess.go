@@ -116,14 +116,17 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 		}
 	}
 	m.was = s.Conditions
+	if station := (State{Conditions: was.was}).Find(between); !in.Own.Reachable && station.ID != "" {
+		m.was = append(slices.Clip(m.was), station) // a look that fails does not begin the wait to follow anew
+	}
 	return m.replication.turn(s, &in), m
 }
 
-// found are the conditions that the sidecar has found beside the server. What a primary has
-// otherwise than itself is nothing, but for what changes its class as a replica.
+// found are the conditions that the sidecar has found beside the server. A primary cannot differ
+// from itself: of its doubts only those count that would stop a replica.
 func (in *Looks) found(role Role) (is []Condition) {
 	for _, d := range in.Doubts {
-		if role != RolePrimary || d.ID.row().class != noClass {
+		if role != RolePrimary || d.ID.isFault() {
 			is = append(is, Condition{ID: d.ID, Since: d.Since})
 		}
 	}

@@ -82,6 +82,7 @@ const (
 	Filtered    ID = "filtered"
 	Delayed     ID = "delayed"
 	Offline     ID = "offline"     // offline_mode
+	ReadOnly    ID = "read-only"   // of the primary
 	Crowded     ID = "crowded"     // it has as many connections as it may
 	LeftClosed  ID = "left-closed" // a rebuild that failed left it closed to clients
 	SourceLeft  ID = "source-left" // of the primary: it was a replica, and its source is still configured
@@ -130,7 +131,7 @@ const (
 // that gets what that one writes. between.go finds them.
 const (
 	Heir           ID = "heir"             // a statement has opened it in the primary's place
-	Rival          ID = "rival"            // it accepts writes beside the primary, and never was that
+	Rival          ID = "rival"            // it accepts writes beside the primary, and follows nobody
 	Returned       ID = "returned"         // it was the primary, and accepts writes as it is started
 	Overtaken      ID = "overtaken"        // it has accepted writes since before another took its place
 	FormerPrimary  ID = "former-primary"   // it was the primary, accepts no writes and has no source

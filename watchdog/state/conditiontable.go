@@ -34,11 +34,12 @@ const (
 	Differs                      // a comparison has found rows that are not the primary's
 	Diverged                     // its data are not its source's: where several have that, the cause is upstream
 	NeedsCopy                    // a copy cures it, and mostly nothing milder
-	Lacking                      // the node lacks something, and has nothing that its source has not
 	OfLogin                      // the source refuses the account
 	Unanswered                   // the server does not answer its sidecar
 	Dead                         // as it is down
 	Closes                       // the server is to be closed to writers
+	lacking                      // the node lacks something, and has nothing that its source has not
+	late                         // both threads run, and are behind
 	cutOff                       // at a receiver: it would run if its source were there
 	between                      // the server is between two roles
 	holds                        // no cure is tried against what is less grave
@@ -111,11 +112,12 @@ var table = []row{
 	{Rival, unsaid, noClass, byClass, beside, nil, between, "it accepts writes and follows nobody, but the primary is {node}", ""},
 	{JustBack, unsaid, noClass, byClass, Write, nil, unsure, "mysqld has just come back, and a statement has opened {node}, which may be the primary now", ""},
 	{Unconfirmed, unsaid, noClass, byClass, Write, nil, unsure | Passes, "mysqld was started, and no majority of the sidecars has said since that it is still the primary", ""},
+	{ReadOnly, unsaid, noClass, byClass, Write, nil, 0, "the primary, but read-only", ""},
 	{Removed, unsaid, noClass, byClass, Write, nil, 0, "this node was removed from the cluster", ""},
 	// Both threads run, or there is none to run.
 	{OtherSource, same, noClass, byClass, Rely | Lead, nil, between, "it replicates from {source}, but the primary is {node}", ""},
-	{Behind, same, ClassLagging, byClass, Count, nil, Passes | Lacking, "it is behind", ""},
-	{NoProgress, same, ClassLagging, byClass, Count | Rely, nil, Lacking, "it has applied nothing for a while", ""},
+	{Behind, same, ClassLagging, byClass, Count, nil, late | Passes | lacking, "it is behind", ""},
+	{NoProgress, same, ClassLagging, byClass, Count | Rely, nil, late | lacking, "it has applied nothing for a while", ""},
 	{SourceLeft, same, noClass, byClass, 0, nil, 0, "the source {source} is left configured on this primary, which a restart makes replicate", ""},
 	{LeftClosed, same, noClass, HealthBroken, Count | Rely | Lead, nil, 0, "it replicates, but rebuild {object} failed and left it closed to clients", "`resilver rebuild`, or turn offline_mode off"},
 	// A replica whose rows differ goes on serving, as others may be no better; one that lacks a table,
@@ -127,7 +129,7 @@ var table = []row{
 	{RowsAlike, same, noClass, byClass, Give | Rely, nil, OfData | Differs, "it has rows that are not the primary's, as other replicas do", ""},
 	{RowsUnproven, same, noClass, byClass, Give | Rely, nil, OfData | Passes, "it has tables that are still being compared with the primary's", ""},
 	{RowsDiffer, same, noClass, byClass, Give | Rely | Prefer, nil, OfData | Differs, "it has rows that are not the primary's", ""},
-	{ObjectsMissing, same, noClass, HealthBroken, Count | Give | Rely | Prefer, nil, OfData | Lacking, "it lacks tables, indexes or routines of the primary", ""},
+	{ObjectsMissing, same, noClass, HealthBroken, Count | Give | Rely | Prefer, nil, OfData | lacking, "it lacks tables, indexes or routines of the primary", ""},
 	{Recovering, same, ClassUnknown, byClass, Count | Rely, nil, unsure | Passes, "threads run again; it is not proven yet that the fault is over", "passes by itself"},
 	// A thread stands still. What forbids a copy comes after what calls for one.
 	{ReceiverStopped, same, ClassStopped, byClass, faulty, nil, seenAt, stands, startsAgain},
@@ -146,13 +148,13 @@ var table = []row{
 	{Authentication, same, ClassCredential, byClass, faulty, byRestart, seenAt | OfLogin, stands, "give replication TLS or GET_SOURCE_PUBLIC_KEY=1, or the account a plugin that this server has"},
 	{TLS, same, ClassCredential, byClass, faulty, byRestart, seenAt | OfLogin, stands, "mend certificates and SOURCE_SSL options of this replica"},
 	{Unrecognised, same, ClassUnknown, byClass, faulty, nil, seenAt | OfFiles, stands, "mend it, or `resilver rebuild`; `policy.errors` says what to do with that number from now on"},
-	{Purged, same, ClassPurged, byClass, faulty, byCopy, seenAt | NeedsCopy | Lacking, stands, byHand},
+	{Purged, same, ClassPurged, byClass, faulty, byCopy, seenAt | NeedsCopy | lacking, stands, byHand},
 	{SourceDamaged, same, ClassPurged, byClass, faulty, byCopy, seenAt | NeedsCopy, stands, byHand},
-	{RowMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges | OfRows | Lacking, stands, byHand},
+	{RowMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges | OfRows | lacking, stands, byHand},
 	{DuplicateKey, same, ClassDivergent, byClass, faulty, byCopy, diverges | OfRows, stands, byHand},
 	{ExtraRow, same, ClassDivergent, byClass, faulty, byCopy, diverges, stands, byHand},
-	{TableMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges | OfFiles | Lacking, stands, byHand},
-	{DatabaseMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges | Lacking, stands, byHand},
+	{TableMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges | OfFiles | lacking, stands, byHand},
+	{DatabaseMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges | lacking, stands, byHand},
 	{ObjectExists, same, ClassDivergent, byClass, faulty, byCopy, diverges, stands, byHand},
 	{ObjectMissing, same, ClassDivergent, byClass, faulty, byCopy, diverges, stands, byHand},
 	{SchemaMismatch, same, ClassDivergent, byClass, faulty, byCopy, diverges, stands, byHand},
@@ -260,6 +262,9 @@ var laterRow = row{reason: same, class: ClassUnknown, forbids: everything, is: u
 
 // Is says that the condition has one of these traits.
 func (id ID) Is(t Trait) bool { return id.row().is&t != 0 }
+
+// isFault says that it keeps a node from replicating, or from doing so in time, as far as is known.
+func (id ID) isFault() bool { return id.row().class != noClass || id == NotLookedAt }
 
 // Cures are what may end it without an operator, the mildest first.
 func (id ID) Cures() []Rung { return id.row().cures }

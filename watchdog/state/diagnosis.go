@@ -7,7 +7,7 @@ import (
 )
 
 // This file is what is said of a state: to people, and to programs that know classes and
-// reasons. Nothing is decided by it.
+// reasons. Only the breaker goes by these, as records keep nothing else: see Cause.Same.
 
 // Class is what kind of state a replica is in.
 type Class string
@@ -34,9 +34,6 @@ const (
 func (c Class) Curable() bool {
 	return c == ClassDivergent || c == ClassPurged || c == ClassErrant
 }
-
-// Replicates says that both threads run, or that there is none to run; the data may be in doubt.
-func (c Class) Replicates() bool { return c == ClassHealthy || c == ClassLagging }
 
 // Classes are all classes, for metrics and for checking configuration.
 func Classes() []Class {
@@ -68,10 +65,10 @@ func (c Class) health() Health {
 
 // class is that of its fault; empty before the first look.
 func (s State) class() Class {
-	if s.Has(NotLookedAt) {
-		return noClass
+	if fault := s.Fault(); fault.ID != "" {
+		return fault.ID.row().class
 	}
-	return cmp.Or(s.Fault().ID.row().class, ClassHealthy)
+	return ClassHealthy
 }
 
 // Health is the severity of the gravest condition that has one.

@@ -81,7 +81,7 @@ func (m *faultMemory) dated(s State, now time.Time) State {
 			if !c.Is(NeedsCopy) {
 				s.Conditions[i].Since = m.fault
 			}
-		case c.ID.row().class != noClass:
+		case c.ID.isFault():
 			s.Conditions[i].Since = s.Since
 		}
 	}

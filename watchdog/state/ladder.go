@@ -90,8 +90,7 @@ type Turn struct {
 // deciding is the condition that says what is done; one without an id where nothing is to do.
 func (s State) deciding() Condition {
 	return s.first(func(c Condition) bool {
-		r := c.ID.row()
-		return (r.class != noClass || r.cures != nil || c.Is(holds)) && !s.spares(c)
+		return (c.ID.isFault() || c.ID.Cures() != nil || c.Is(holds)) && !s.spares(c)
 	})
 }
 

@@ -28,6 +28,9 @@ func (s Serving) Asked(trouble Trouble, progress *Progress) Serving {
 	s.OwnRole = roleForWriters(s.View, s.Node, s.Fresh, s.Observation.Writable())
 	s.State.Role = s.OwnRole.Role
 	s.State = s.State.During(progress)
+	if s.State.Role == RolePrimary && !s.Observation.Writable() {
+		s.State = s.State.With(Condition{ID: ReadOnly})
+	}
 	if trouble == TroubleFull {
 		s.State = s.State.With(Condition{ID: Crowded})
 	}
@@ -93,7 +96,7 @@ func (s *Serving) NotCandidate(limit time.Duration) string {
 	if no := s.State.WhyNot(Lead); no != "" {
 		return no + ": `resilver status` names what ends that"
 	}
-	switch flaw, better := s.State.WhyNot(Prefer), s.better(limit); {
+	switch flaw, better := s.Flaw(), s.better(limit); {
 	case flaw != "" && better != "":
 		return fmt.Sprintf("%s: make %s the primary", flaw, better)
 	case s.lacksIt():

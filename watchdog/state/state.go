@@ -111,7 +111,7 @@ func (s State) Chief() Condition {
 // Fault is the gravest condition that keeps it from replicating, or from doing so in time; one
 // without an id where there is none.
 func (s State) Fault() Condition {
-	return s.first(func(c Condition) bool { return c.ID.row().class != noClass && !s.spares(c) })
+	return s.first(func(c Condition) bool { return c.ID.isFault() && !s.spares(c) })
 }
 
 // spares says that a condition changes neither a node's class nor what is done to it. The primary
@@ -122,10 +122,10 @@ func (s State) spares(c Condition) bool {
 }
 
 // Replicates says that both threads run, or that there is none to run; it may be behind.
-func (s State) Replicates() bool { return s.class().Replicates() }
+func (s State) Replicates() bool { return s.InTime() || s.Fault().Is(late) }
 
 // InTime says that it replicates, and is no further behind than its own sidecar allows.
-func (s State) InTime() bool { return s.class() == ClassHealthy }
+func (s State) InTime() bool { return s.Fault().ID == "" }
 
 // Flaw is what is wrong with its data, which would be everybody's if it became the primary; one
 // without an id where nothing is known to be.
@@ -142,6 +142,12 @@ func (s State) Divergence() Condition {
 		return Condition{}
 	}
 	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.spares(c) })
+}
+
+// OnlyLacks says that nothing is known of it but that it lacks something: it has nothing that its
+// source has not.
+func (s State) OnlyLacks() bool {
+	return s.first(func(c Condition) bool { return c.ID.reason() != unsaid && !c.Is(lacking) }).ID == ""
 }
 
 // Purged says that its source can no longer give it what it lacks.
@@ -180,8 +186,10 @@ func (s State) forbidden(c Condition) Use {
 	switch {
 	case s.Role != RolePrimary, c.Is(Unanswered | ofServer):
 		return forbids
-	case c.Is(between): // which is older than the record
-		return 0
+	case c.Is(Closes): // its record or the asker's is out of date
+		return forbids & (Count | Rely)
+	case c.Is(between):
+		return forbids & Rely
 	case s.spares(c):
 		return forbids & (Rely | Lead)
 	}

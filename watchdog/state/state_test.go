@@ -80,6 +80,7 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		"left behind, and lacks a table":    {below(world(seen(), ObjectsMissing)), "broken: healthy (other-source), follow", "read write"},
 		"left behind, and history lost":     {below(world(seen(), HistoryLost)), "unknown: unknown (history-lost), wait", "read write prefer"},
 		"left behind, on a full disk":       {below(world(seen(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
+		"stands on a full disk":             {world(seen(onApplier(13121, ""), full)), "broken: resource (disk-full), wait", "write"},
 		"elsewhere, and behind":             {elsewhere(world(seen(late))), "lagging: lagging (lag), wait", "read write give prefer"},
 		"elsewhere, and rows beyond":        {elsewhere(world(seen(), RowsSurplus)), "healthy: healthy (rows-surplus), ", "read write count prefer"},
 		"hangs, and is to be rebuilt":       {world(Observation{Trouble: TroubleHung}, OtherHistory), "unknown: unknown (no-answer), wait", "read write"},
@@ -95,6 +96,11 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		}
 		if got := fitFor(asked); got != c.fit {
 			t.Errorf("%s: it is fit to %q, want %q: %+v", name, got, c.fit, asked.Conditions)
+		}
+		short := (&Memory{}).Report(own, nil, c.in.Own, c.in.Own, now)
+		short.Conditions = nil // as an earlier release tells it, and as a packet may
+		if fault := own.Find(OfThread); fault.ID != "" && short.Told().May(Count|Read) == Yes {
+			t.Errorf("%s: by class and reason alone it serves", name)
 		}
 		if got, want := fitFor(heard), strings.NewReplacer(" give", "", " rely", "").Replace(c.fit); got != want {
 			t.Errorf("%s: by gossip it is fit to %q, want %q", name, got, want)
@@ -138,6 +144,7 @@ func TestWhoAsksGoesByTheNewestLook(t *testing.T) {
 	}{
 		"it has just stopped":         {seen(), seen(onApplier(0, "")), "write"},
 		"its source is just back":     {seen(onReceiver(ThreadConnecting, 2003, "")), seen(), "read write give lead prefer"},
+		"it answers again":            {Observation{Trouble: TroubleHung}, seen(), "read write give lead prefer"},
 		"it runs for a moment again":  {seen(onApplier(1062, "")), seen(), "read write lead"},
 		"it has just been opened too": {seen(), opened(world(seen())).Own, "read write prefer"},
 	} {
@@ -184,6 +191,14 @@ func TestEachConditionHasItsOwnBeginning(t *testing.T) {
 	serving := Serving{Now: now, Fresh: time.Minute, Observation: in.Own, State: s}
 	if no := serving.NotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "1m0s behind") {
 		t.Errorf("left behind since %s: %q: %+v", s.Since, no, s.Conditions)
+	}
+
+	_, m = Assess(Memory{}, below(world(seen())), now.Add(-time.Minute))
+	for range 2 {
+		_, m = Assess(m, world(Observation{Trouble: TroubleHung}), now.Add(-time.Second))
+	}
+	if s, _ = Assess(m, below(world(seen())), now); !s.Turn.Due.Equal(now) {
+		t.Errorf("after looks that failed it follows at %s", s.Turn.Due)
 	}
 
 	_, m = Assess(Memory{}, world(seen(onApplier(1062, ""))), now.Add(-time.Minute))
@@ -238,5 +253,13 @@ func TestWhatIsOfferedOfADoubt(t *testing.T) {
 		if got := s.Cause().Words(); got != c.want || s.Has(c.by) != c.kept {
 			t.Errorf("%s: %s, want %s: %+v", c.name, got, c.want, s.Conditions)
 		}
+	}
+}
+
+// TestAPrimaryThatKnowsBetter: the asker's record may be the older one.
+func TestAPrimaryThatKnowsBetter(t *testing.T) {
+	p := answer{Observation: opened(world(seen())).Own, Report: Report{Conditions: []Condition{{ID: Overtaken}}}}
+	if s := p.State("db1", "db1"); s.May(Rely) != No || s.May(Count) != No {
+		t.Errorf("it says that another has taken its place, and is fit to %q", fitFor(s))
 	}
 }

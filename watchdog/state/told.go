@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// This file is the door by which the states of other nodes, and of the past, come in. Nowhere
-// else is a class or a reason read back.
+// This file is the door by which the states of other nodes, and of the past, come in: classes
+// and reasons become conditions here.
 
 // StateOf is a node's state by gossip, for one who takes that node for the primary; empty: he
 // does not know which it is.
@@ -78,8 +78,8 @@ func Offered(class Class, reason ID, since Stamp) State {
 	if id := named(class, reason); id != "" {
 		s = s.With(Condition{ID: id, Since: since})
 	}
-	if class == ClassHealthy && s.Is(OfMachine) {
-		s = s.With(Condition{ID: CommitsWait, Since: since})
+	if id := behindDisk[class]; id != "" && s.Is(OfMachine) {
+		s = s.With(Condition{ID: id, Since: since})
 	}
 	if id := hidden[class]; id != "" && s.class() != class {
 		s = s.With(Condition{ID: id, Since: since})
@@ -101,6 +101,9 @@ func named(class Class, reason ID) ID {
 	}
 	return reason
 }
+
+// behindDisk are the conditions that a disk has brought about, of which only the class tells.
+var behindDisk = map[Class]ID{ClassHealthy: CommitsWait, ClassResource: Resource, ClassUnreachable: ServerDown}
 
 // hidden are the conditions that stand for a class of which the reason does not tell, as another
 // condition took its place.
@@ -128,7 +131,7 @@ func Asked(r Report, d Diagnosis, obs *Observation, name, primary string) State 
 	for i, c := range s.Conditions {
 		s.Conditions[i].Since = was.began(c, StampOf(obs.At))
 	}
-	if was.Is(OfThread) && !s.Is(OfThread|Unanswered) {
+	if was.Is(OfThread|Unanswered) && !s.Is(OfThread|Unanswered) { // nobody has seen yet how far it is behind
 		s = s.With(Condition{ID: Recovering, Since: was.Since})
 	}
 	for _, c := range was.Conditions { // threads that run for a moment do not end what takes a copy

@@ -20,10 +20,11 @@ import (
 const offers = "resilver/watchdog/state"
 
 // mayAsk are the sources that may go by a class, a reason or a word of health. None of them
-// decides what is done to data, or where clients are sent.
+// decides by these what is done to data, or where clients are sent; but the breaker knows a fault
+// that comes back by its record (Cause.Same).
 var mayAsk = []string{
 	// They make these of conditions, or conditions of them.
-	"watchdog/state/conditiontable.go", "watchdog/state/state.go", "watchdog/state/assess.go", "watchdog/state/fault.go", "watchdog/state/ladder.go",
+	"watchdog/state/conditiontable.go", "watchdog/state/assess.go", "watchdog/state/fault.go",
 	"watchdog/state/diagnosis.go", "watchdog/state/told.go",
 	// They speak.
 	"watchdog/outlook.go", "watchdog/events/", "watchdog/admin/", "cmd/internal/cli/", "cmd/internal/sidecar/status.go", "cmd/internal/sidecar/metrics.go",
