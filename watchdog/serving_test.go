@@ -174,7 +174,7 @@ func TestServingSaysNothingOfTheData(t *testing.T) {
 	l.obs.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
 	l.assess(l.obs, time.Now())
 	s := l.Serving()
-	if got := s.NotReplica(time.Minute); got != "its replication does not run (duplicate-key)" {
+	if got := s.NotReplica(time.Minute); got != "replication does not run: divergent (duplicate-key)" {
 		t.Error(got)
 	}
 }

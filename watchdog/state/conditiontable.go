@@ -106,7 +106,7 @@ var table = []row{
 	{Hearsay, unsaid, noClass, byClass, Give | Rely, nil, unsure, "it was not asked itself", ""},
 	{Delayed, unsaid, noClass, byClass, Give | Prefer, nil, shown, "it is behind on purpose (delayed)", ""},
 	{Filtered, unsaid, noClass, byClass, Give | Rely | Prefer, nil, shown, "it has replication filters, so its data are not whole (filtered)", ""},
-	{Standstill, unsaid, noClass, byClass, Read | Count | Give | Rely | Lead, nil, shown, stands, ""},
+	{Standstill, unsaid, noClass, byClass, Read | Count | Give | Rely | Lead, nil, shown, "replication does not run", ""},
 	{Drilling, unsaid, noClass, byClass, Give, nil, Passes, "it is being drilled", ""},
 	{Heir, unsaid, noClass, byClass, beside, nil, between | Passes, "a statement has opened it, and the group does not hold it for the primary yet", ""},
 	{Rival, unsaid, noClass, byClass, beside, nil, between, "it accepts writes and follows nobody, but the primary is {node}", ""},

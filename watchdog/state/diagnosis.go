@@ -100,14 +100,13 @@ func (c Cause) Words() string {
 
 // Says is what is so in one of its conditions, with the reason under which the manual has that.
 func (s State) Says(c Condition) string {
-	reason := c.ID.reason()
-	if c.ID == Standstill {
-		reason = s.Find(OfThread).ID
+	switch reason := c.ID.reason(); {
+	case c.ID == Standstill:
+		return c.Words() + ": " + s.Cause().Words()
+	case reason != unsaid && reason != NoReport:
+		return fmt.Sprintf("%s (%s)", c.Words(), reason)
 	}
-	if reason == unsaid || reason == NoReport {
-		return c.Words()
-	}
-	return fmt.Sprintf("%s (%s)", c.Words(), reason)
+	return c.Words()
 }
 
 // Evidence is what a diagnosis rests on.

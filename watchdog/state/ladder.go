@@ -22,10 +22,10 @@ const (
 type Tries struct {
 	Restart, Refetch int
 	Last             Stamp
-	// Until then nobody looks again whether the cause of this reason is gone. Another
+	// Until then nobody looks again whether the cause of this fault is gone. Another
 	// one does not wait for that.
-	Until  Stamp
-	Reason ID
+	Until Stamp
+	Fault ID
 }
 
 // of is how often a cure was tried, and how often it is before the next one.
@@ -58,9 +58,9 @@ func (t Tries) climb(cures []Rung, since time.Time) (Rung, Stamp) {
 	return RungWait, Stamp{}
 }
 
-// due is when a mild cure of a reason is tried that has its turn at a time.
-func (t Tries) due(reason ID, turn Stamp) Stamp {
-	if t.Reason == reason && !turn.IsZero() && t.Until.After(turn.Time) {
+// due is when a mild cure of a fault is tried that has its turn at a time.
+func (t Tries) due(fault ID, turn Stamp) Stamp {
+	if t.Fault == fault && !turn.IsZero() && t.Until.After(turn.Time) {
 		return t.Until
 	}
 	return turn
@@ -150,9 +150,9 @@ func (m *Memory) Tried(r Rung, now time.Time) {
 	m.replication.tries.Last = StampOf(now)
 }
 
-// Postponed notes that the cause of a reason was still there.
-func (m *Memory) Postponed(reason ID, until time.Time) {
-	m.replication.tries.Reason, m.replication.tries.Until = reason, StampOf(until)
+// Postponed notes that the cause of a fault was still there.
+func (m *Memory) Postponed(fault ID, until time.Time) {
+	m.replication.tries.Fault, m.replication.tries.Until = fault, StampOf(until)
 }
 
 // Ladder says in words what is tried against a fault, in which order; empty where
