@@ -19,6 +19,12 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassUnreachable, Since: state.StampOf(now.Add(-ago))}
 		}
 	}
+	unfed := func(ago time.Duration) func(*Input) {
+		return func(in *Input) {
+			db3(in).Observation.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 2003}
+			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassTransient, Reason: state.SourceUnreachable, Since: state.StampOf(now.Add(-ago))}
+		}
+	}
 	fault := func(ago time.Duration, times int) func(*Input) {
 		return func(in *Input) {
 			for range times {
@@ -45,6 +51,8 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 			away(10 * time.Second)(in)
 			change(in.View, "db3", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 		}, "db1", "connection refused"},
+		{"its source has just gone", unfed(10 * time.Second), "", "source-unreachable"},
+		{"its source is gone for long", unfed(2 * time.Minute), "db1", "source-unreachable"},
 		{"down for long", away(2 * time.Minute), "db1", "connection refused"},
 		{"hangs for long", func(in *Input) {
 			away(2 * time.Minute)(in)

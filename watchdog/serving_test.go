@@ -350,3 +350,16 @@ func TestNoCandidateThatLacksData(t *testing.T) {
 		}
 	}
 }
+
+// TestARefusedLoginIsNoFlawOfTheData: such a replica leaves it to no other one, which might
+// refuse for its logs.
+func TestARefusedLoginIsNoFlawOfTheData(t *testing.T) {
+	l := pairOf("db2", func(nodes map[string]state.NodeView) {
+		nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Class: state.ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
+	})
+	l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
+	l.assess(l.obs, time.Now())
+	if s := l.Serving(); !s.State.Has(state.AccessDenied) || s.NotCandidate(time.Minute) != "" {
+		t.Errorf("%q: %+v", s.NotCandidate(time.Minute), s.State.Conditions)
+	}
+}

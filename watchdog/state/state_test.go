@@ -66,6 +66,11 @@ func TestNoConditionHidesAnother(t *testing.T) {
 	offline := func(o *Observation) { o.OfflineMode = true }
 	full := func(o *Observation) { o.Around = &Surroundings{Disks: []Disk{{Path: "/srv"}}} }
 	primary := func(in Looks) Looks { in.View.Self, in.Own.ServerUUID = "db1", "uuid-db1"; return in }
+	leftOn := func(in Looks) Looks {
+		in.Own.ReadOnly, in.Own.SuperReadOnly = false, false
+		in.Own.Sources[0].Receiver.Running, in.Own.Sources[0].Applier.Running = ThreadStopped, ThreadStopped
+		return in
+	}
 	elsewhere := func(in Looks) Looks { attachTo(in.View, "db2", "db3"); comesBack(in.View, "db3"); return in }
 	for name, c := range map[string]struct {
 		in      Looks
@@ -88,6 +93,7 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		"open beside the primary":           {opened(world(seen())), "healthy: healthy, ", "read write prefer"},
 		"that, a full disk, history lost":   {opened(world(seen(full), HistoryLost)), "unknown: unknown (disk-full), wait", "read write prefer"},
 		"the primary, on a full disk":       {opened(primary(world(seen(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
+		"that, and a source left":           {leftOn(primary(world(seen(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
 		"the primary, history lost":         {opened(primary(world(seen(), HistoryLost))), "healthy: healthy (history-lost), ", "read write count give prefer"},
 	} {
 		own, heard, asked := known(t, c.in)
@@ -261,5 +267,14 @@ func TestAPrimaryThatKnowsBetter(t *testing.T) {
 	p := answer{Observation: opened(world(seen())).Own, Report: Report{Conditions: []Condition{{ID: Overtaken}}}}
 	if s := p.State("db1", "db1"); s.May(Rely) != No || s.May(Count) != No {
 		t.Errorf("it says that another has taken its place, and is fit to %q", fitFor(s))
+	}
+}
+
+// TestNoOldDatadirGoesForAFilteredReplica: its own sidecar asks that of the state.
+func TestNoOldDatadirGoesForAFilteredReplica(t *testing.T) {
+	for filters, want := range map[string]Fitness{"": Yes, "replicate-do-db=a": No} {
+		if own, _, _ := known(t, world(seen(func(o *Observation) { o.Sources[0].Filters = filters }))); own.May(Rely) != want {
+			t.Errorf("filters %q: %d, want %d", filters, own.May(Rely), want)
+		}
 	}
 }
