@@ -77,22 +77,19 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 		rep.Time = state.StampOf(now)
 	}
 	r.own = rep
-	s := said{Life: r.life, Origin: r.origin, Report: rep}
-	b, err := json.Marshal(s)
-	for _, leaveOut := range []func(){
-		func() {
-			s.Report.Newest, s.Report.Executed = state.NewestOf(s.Report.Executed, s.Report.ServerUUID), ""
-		},
-		func() { s.Report.Detail = s.Report.Plain }, // a statement that it quotes may be all signs that JSON writes at length
-		func() { s.Report.Conditions = nil },        // class and reason tell the gravest
-	} {
-		if err == nil && len(b) > r.limit {
-			leaveOut()
-			b, err = json.Marshal(s)
-		}
+	s, others := said{Life: r.life, Origin: r.origin}, false
+	for node, h := range r.byNode { // whose sidecars may have no words for its conditions
+		others = others || node != r.self && !h.Report.Worded()
 	}
-	if err != nil {
-		return nil, fmt.Errorf("encode a report: %w", err)
+	var b []byte
+	for s.Report = range rep.Forms(others) {
+		var err error
+		if b, err = json.Marshal(s); err != nil {
+			return nil, fmt.Errorf("encode a report: %w", err)
+		}
+		if len(b) <= r.limit {
+			break
+		}
 	}
 	r.byNode[r.self] = heard{said: s, made: now}
 	if len(b) > r.limit {

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -37,18 +38,60 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
+// broken is the report of a replica whose server quotes that, and which a guard keeps from its cure.
+func broken(message, executed string) state.Report {
+	obs := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, ServerUUID: "3e11fa47-71ca-11e1-9e33-c80aa9429562", Address: "10.0.0.2:3306", Executed: executed,
+		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, UUID: "3e11fa47-71ca-11e1-9e33-c80aa9429561", Receiver: state.ThreadStatus{Running: state.ThreadRunning},
+			Applier: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: message, GTID: "3e11fa47-71ca-11e1-9e33-c80aa9429561:1234"}}}}
+	s, m := state.Assess(state.Memory{}, state.Looks{Own: obs}, time.Now())
+	r := m.Report(s, nil, obs, obs, time.Now())
+	r.Log, r.Outlook = "binlog.000012@2026-01-02T02:04:09.005Z", []state.Condition{{ID: state.NotRebuilt, Object: "paused", Quoted: "paused by ann: " + message[:20], Way: "`resilver resume`"}}
+	return r
+}
+
+// sent is a report as it arrives.
+func sent(t *testing.T, r *reports, rep state.Report) state.Report {
+	t.Helper()
+	b, err := r.publish(rep)
+	var s said
+	if err != nil || json.Unmarshal(b, &s) != nil {
+		t.Fatalf("%s, %v", b, err)
+	}
+	return s.Report
+}
+
 // TestAnyMessageFitsAPacket: a node whose server quotes a long statement is heard all the
-// same, whatever JSON makes of its signs.
+// same, whatever JSON makes of its signs; beside an earlier release, too.
 func TestAnyMessageFitsAPacket(t *testing.T) {
 	r := newReports("db2", packet-headroom)
-	said := state.Outlook{Detail: "applier error 1064: " + strings.Repeat("<&>", 130), Plain: "applier error 1064", Cure: "mend it"}
-	b, err := r.publish(state.Report{Health: state.HealthBroken, ServerUUID: "u", Executed: strings.Repeat("v:1-5,", 500) + "u:1-7", Outlook: said})
-	for _, want := range []string{`"detail":"applier error 1064"`, `"cure":"mend it"`, `"newest":"u:7"`} {
-		if err != nil || !strings.Contains(string(b), want) {
-			t.Errorf("%s, %v; want %s", b, err, want)
+	rep := broken(strings.Repeat("<&>", 130), strings.Repeat("v:1-5,", 500)+"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-7")
+	for range 2 {
+		got := sent(t, r, rep)
+		if said := got.Say(); said.Plain != rep.Say().Plain || said.Cure != "`resilver resume`" || !strings.HasSuffix(got.Newest, ":7") || !got.Told().Has(state.DuplicateKey) {
+			t.Errorf("%+v", got)
 		}
+		if r.own.Say() != rep.Say() {
+			t.Errorf("its own node lacks it: %+v", r.own.Say())
+		}
+		r.take(said{Report: state.Report{Node: "db1"}}, time.Now())
 	}
-	if r.own.Detail != said.Detail {
-		t.Errorf("full exchanges lack it: %q", r.own.Detail)
+}
+
+// TestSentencesOnlyForWhoHasNoWords: conditions travel; a sidecar with another table, or none, gets
+// them in words too, and its own words are printed as they come.
+func TestSentencesOnlyForWhoHasNoWords(t *testing.T) {
+	r := newReports("db2", packet-headroom)
+	rep := broken("Worker 1 failed executing transaction '3e11fa47-71ca-11e1-9e33-c80aa9429561:1234' at source log binlog.000012, end_log_pos 8664; Could not execute Write_rows event on table shop.orders; "+
+		"Duplicate entry '7' for key 'orders.PRIMARY', Error_code: 1062; handler error HA_ERR_FOUND_DUPP_KEY; the event's source log binlog.000012, end_log_pos 8664", "3e11fa47-71ca-11e1-9e33-c80aa9429561:1-1233")
+	same := rep
+	same.Node = "db3"
+	r.take(said{Report: same}, time.Now())
+	if got := sent(t, r, rep); got.Sentences != (state.Sentences{}) || !strings.Contains(got.Say().Detail, "Duplicate entry '7'") || got.Executed != rep.Executed {
+		t.Errorf("among its like: %+v", got)
+	}
+	earlier := state.Report{Node: "db1", Class: state.ClassStopped, Sentences: state.Sentences{Detail: "its words", Plain: "its", Cure: "its cure"}}
+	r.take(said{Report: earlier}, time.Now())
+	if got := sent(t, r, rep); !strings.Contains(got.Detail, "Duplicate entry '7'") || got.Plain != rep.Say().Plain || got.Cure != "`resilver resume`" || earlier.Say() != earlier.Sentences {
+		t.Errorf("beside an earlier release: %+v", got)
 	}
 }

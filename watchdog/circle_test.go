@@ -54,11 +54,10 @@ func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 		"no source":    seen(func(o *state.Observation) { o.Sources = nil }),
 	} {
 		in := broken()
-		said := once(o)
-		in.State = said.State
+		in.State = once(o).State
 		in.Facts = nil
-		text := line(outlook(in.State, said.Diagnosis, Decide(in, now), in.Policy.BrokenFor))
-		if strings.Contains(text, "`resilver rebuild`") || said.Reason.Way() == "" || !strings.Contains(text, said.Reason.Way()) {
+		text, way := line(said(looping(in, Decide(in, now)))), in.State.Chief().Cure()
+		if strings.Contains(text, "`resilver rebuild`") || way == "" || !strings.Contains(text, way) {
 			t.Errorf("%s: %q", name, text)
 		}
 	}

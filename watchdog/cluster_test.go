@@ -48,11 +48,11 @@ type assessed struct {
 
 func assess(m state.Memory, in state.Looks, at time.Time) (assessed, state.Memory) {
 	s, m := state.Assess(m, in, at)
-	return assessed{state.Diagnose(s, in), s, s.Lag}, m
+	return assessed{state.Diagnose(s, nil), s, s.Lag}, m
 }
 
 // once assesses a server that was never seen before.
-func once(obs state.Observation, doubts ...state.Doubt) assessed {
+func once(obs state.Observation, doubts ...state.Condition) assessed {
 	d, _ := assess(state.Memory{}, state.Looks{Own: obs, Doubts: doubts}, now)
 	return d
 }

@@ -46,7 +46,7 @@ func (c Cures) ended(r Result, why string, now time.Time) Cures {
 
 // settled says what came of the last cure: replication is well again, or something
 // else is wrong, or is tried.
-func (c Cures) settled(s state.State, detail string, now time.Time) Cures {
+func (c Cures) settled(s state.State, now time.Time) Cures {
 	switch {
 	case len(c) == 0 || c[0].Outcome != "":
 		return c
@@ -57,7 +57,7 @@ func (c Cures) settled(s state.State, detail string, now time.Time) Cures {
 	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Turn.Rung) == c[0].Method:
 		return c
 	}
-	return c.ended(Failed, state.Short(detail), now)
+	return c.ended(Failed, state.Short(s.Say().Detail), now)
 }
 
 // Curer carries out cures that need no copy: package healing/threads.

@@ -203,7 +203,7 @@ func TestDonors(t *testing.T) {
 		{"lag unknown", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Lag.Known = false }, "db1", "lag is unknown"},
 		{"threads off", func(in *Input) {
 			in.Facts.Donors[1].State.Observation.Sources[0].Applier.Running = state.ThreadStopped
-		}, "db1", "does not run"},
+		}, "db1", "applier is stopped"},
 		{"delayed", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Delay = time.Minute }, "db1", "delayed"},
 		{"filtered", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Filters = "REPLICATE_DO_DB=a" }, "db1", "not whole"},
 		{"other engines", func(in *Input) { in.Facts.Donors[1].State.Contents.Engines = []string{"a.t (MyISAM)"} }, "db1", "a.t (MyISAM)"},

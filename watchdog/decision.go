@@ -50,13 +50,13 @@ type Decision struct {
 	Donor    string // the best fitting candidate
 	Warnings []string
 	Method   string
-	Repairs  bool   // single rows are repaired first, and maybe nothing is copied
-	Already  bool   // they are as the primary has them by now, and no others may be touched: other replicas stand alike
-	Rewinds  bool   // nothing is copied: what only this node has is taken back, and it follows the primary
-	Copies   string // why a fault of single rows costs a copy all the same; empty for others
-	Bytes    int64  // estimate of the copy, 0: unknown
-	Unlogged string // that the primary has what it can give to no replica; empty where it has not
-	Weighed  bool   // all facts were asked for; else it is a first, cheap look
+	Repairs  bool            // single rows are repaired first, and maybe nothing is copied
+	Already  bool            // they are as the primary has them by now, and no others may be touched: other replicas stand alike
+	Rewinds  bool            // nothing is copied: what only this node has is taken back, and it follows the primary
+	Copies   string          // why a fault of single rows costs a copy all the same; empty for others
+	Bytes    int64           // estimate of the copy, 0: unknown
+	Unlogged state.Condition // that the primary has what it can give to no replica; without an id where it has not
+	Weighed  bool            // all facts were asked for; else it is a first, cheap look
 }
 
 // Failing returns the guards that do not pass.

@@ -50,7 +50,7 @@ func (w *weighing) judge(n state.NodeView, f DonorFacts) Candidate {
 	switch w.node(n); {
 	case !n.Fresh(w.in.Policy.Fresh):
 	case w.in.Facts == nil: // gossip can only say no
-		w.unfit(s, s.Says)
+		w.unfit(s)
 	case w.answered(f):
 		s = f.State.State(n.Node, w.primary)
 		w.answer(n, s, f)
@@ -71,7 +71,7 @@ func (w *weighing) judge(n state.NodeView, f DonorFacts) Candidate {
 // node judges by what gossip and raft say.
 func (w *weighing) node(n state.NodeView) {
 	if !n.Fresh(w.in.Policy.Fresh) {
-		w.no("no fresh report")
+		w.no("%s", state.Condition{ID: state.NoReport}.Words())
 		return
 	}
 	if !n.MayDonate {
@@ -99,21 +99,25 @@ func (w *weighing) answered(f DonorFacts) bool {
 
 // unfit notes the conditions that keep a node from giving a copy, of several of one kind the
 // gravest. A server that is restarted is back in a moment, or not at all.
-func (w *weighing) unfit(s state.State, says func(state.Condition) string) {
+func (w *weighing) unfit(s state.State) {
 	for _, c := range s.Against(state.Give) {
+		says := s.Says(c)
+		if c.Quoted != "" && !c.Is(state.OfThread) { // which `status` has, and a record need not keep
+			says += ": " + c.Quoted
+		}
 		switch soon := c.Is(state.Unanswered|state.Passes) && !c.Is(state.OfData) && w.now.Sub(c.Since.Time) <= restartTime; {
 		case c.ID == state.Hearsay, c.ID == state.Standstill && s.Is(state.OfThread), c.Is(state.OfThread) && c != s.Find(state.OfThread):
 		case soon:
-			w.yet("%s", says(c))
+			w.yet("%s", says)
 		default:
-			w.no("%s", says(c))
+			w.no("%s", says)
 		}
 	}
 }
 
 // answer judges the candidate's own answer.
 func (w *weighing) answer(n state.NodeView, s state.State, f DonorFacts) {
-	w.unfit(s, func(c state.Condition) string { return f.State.Says(s, c) })
+	w.unfit(s)
 	obs, contents := f.State.Observation, f.State.Contents
 	if !obs.Reachable {
 		w.lasts = w.lasts || s.Role != state.RolePrimary && n.Channels == 0 // a former primary would be no donor then either

@@ -40,14 +40,12 @@ func (in Input) wantsProof() string {
 // ProvesHow ends that.
 const ProvesHow = "`resilver drill --follow`"
 
-// proofOutlook is what is shown of a healthy replica that a copy would not heal yet.
-func (l *Loop) proofOutlook() state.Outlook {
-	what, waits := l.proven.Lacks(&l.obs)
-	if !waits || l.obs.Source() == nil {
-		return state.Outlook{}
+// unproven is that outlook, where a copy would not heal this replica by itself yet; else it has no id.
+func (l *Loop) unproven(id state.ID, obs *state.Observation) state.Condition {
+	if _, waits := l.proven.Lacks(obs); !waits || id == state.NotProven && obs.Source() == nil {
+		return state.Condition{}
 	}
-	what += ": a copy heals this node by itself only once a drill has passed on it"
-	return state.Outlook{Detail: what, Plain: what, Cure: ProvesHow + " there"}
+	return state.Condition{ID: id, Object: series.Name(obs.Flavor, obs.VersionNumber)}
 }
 
 // provesAgain is how long this node leaves a drill alone that it began by itself and that
@@ -62,7 +60,7 @@ func (l *Loop) WantsProof() bool {
 	defer l.mu.Unlock()
 	l.proven = proven
 	failed := last != nil && last.Outcome == Failed && time.Since(last.Ended.Time) < provesAgain
-	return l.proofOutlook() != state.Outlook{} && !failed
+	return l.unproven(state.NotProven, &l.obs).ID != "" && !failed
 }
 
 // Unproven is what Proven.Lacks says of this node's server.
@@ -70,15 +68,4 @@ func (l *Loop) Unproven() (what string, waits bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.proven.Lacks(&l.lastSeen)
-}
-
-// byCopy adds to what becomes of a broken node that a copy is not made by itself yet.
-func (l *Loop) byCopy(o state.Outlook) state.Outlook {
-	what, waits := l.proven.Lacks(&l.lastSeen)
-	if !waits || l.state.Turn.Rung != state.RungRebuild || o.Cure != "" {
-		return o
-	}
-	o = o.And("by a copy only on an operator's word: " + what)
-	o.Cure = "`resilver rebuild --follow` there"
-	return o
 }

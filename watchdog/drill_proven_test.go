@@ -102,12 +102,12 @@ func TestOnlyADrillProves(t *testing.T) {
 func TestWantsProof(t *testing.T) {
 	var proven Proven
 	leases := &pastAlone{}
-	l := &Loop{o: LoopOptions{Node: "db2", Proven: func() Proven { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
+	l := &Loop{o: LoopOptions{Node: "db2", Policy: fixed(Policy{}), Proven: func() Proven { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
 	if l.WantsProof() {
 		t.Error("the primary wants a drill")
 	}
 	l.obs.Sources = []state.SourceStatus{{}}
-	if o := l.proofOutlook(); !l.WantsProof() || o.Cure != ProvesHow+" there" || !strings.Contains(o.Plain, "MySQL 8.0") {
+	if o := said(l); !l.WantsProof() || o.Cure != ProvesHow+" there" || !strings.Contains(o.Plain, "MySQL 8.0") {
 		t.Errorf("it says %+v", o)
 	}
 	for ago, wants := range map[time.Duration]bool{time.Hour: false, 8 * 24 * time.Hour: true} {
@@ -117,10 +117,10 @@ func TestWantsProof(t *testing.T) {
 		}
 	}
 	l.lastSeen, l.state = l.obs, inState(state.RowMissing)
-	if o := l.byCopy(state.Outlook{Plain: soon}); !strings.Contains(o.Plain, "only on an operator's word") || !strings.Contains(o.Cure, "resilver rebuild") {
+	if o := said(l); !strings.Contains(o.Plain, "only on an operator's word") || !strings.Contains(o.Cure, "resilver rebuild") {
 		t.Errorf("of a broken node it says %+v", o)
 	}
-	if proven = (Proven{"MySQL 8.0": "a"}); l.WantsProof() || l.byCopy(state.Outlook{Plain: soon}).Plain != soon {
+	if proven = (Proven{"MySQL 8.0": "a"}); l.WantsProof() || said(l).Cure != "" {
 		t.Error("a drill has passed")
 	}
 }

@@ -37,7 +37,7 @@ func (s Strays) words() string {
 
 // Doubt is what follows for a replica that replicates with them: nothing is done by itself,
 // and reads go on. nil where there are none with data.
-func (s Strays) Doubt(primary string, since state.Stamp) *state.Doubt {
+func (s Strays) Doubt(primary string, since state.Stamp) *state.Condition {
 	if s.GTIDs == "" || s.Harmless && s.Err == "" {
 		return nil
 	}
@@ -45,8 +45,7 @@ func (s Strays) Doubt(primary string, since state.Stamp) *state.Doubt {
 	if s.Err != "" {
 		what = s.GTIDs + "; what they do is not known: " + s.Err
 	}
-	return &state.Doubt{ID: state.OwnTransactions, Since: since, Detail: fmt.Sprintf("it has transactions of its own, which the primary %s lacks: %s", primary, what),
-		WayOut: "replay them at the primary, or `resilver rejoin` here, which keeps them in an archive (docs/errant.md)"}
+	return &state.Condition{ID: state.OwnTransactions, Since: since, Node: primary, Quoted: what}
 }
 
 // errant are the transactions that only this node has, with what they do where

@@ -127,8 +127,8 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 	if f.Down != nil {
 		source = nil // as it was last seen
 	}
-	if text := cmp.Or(in.unloggedWords(primary), purgeWords(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.State, source, now)); text != "" {
-		out = append(out, text)
+	if c := cmp.Or(in.unloggedAt(primary), purging(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.State, source, now)); c.ID != "" {
+		out = append(out, c.Detail())
 	}
 	if f.Extensions.Err != "" {
 		out = append(out, "the copy keeps the donor's plugins: those that were installed here are not known: "+f.Extensions.Err)

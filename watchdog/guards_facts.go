@@ -106,8 +106,8 @@ func (g *guards) primaryAlive() {
 	case f.PrimaryErr != "":
 		g.unknown(id, f.PrimaryErr)
 	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(state.HalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
-		g.put(id, Fail, string(state.HalfRepaired), fmt.Sprintf("%s was made the primary in the middle of an older release's repair, and may lack rows: %s", g.ownRole.Primary, f.Primary.Diagnosis.Detail)).
-			Cure = HalfRepairedPrimary(g.ownRole.Primary)
+		c := state.Condition{ID: state.RepairAtPrimary, Node: g.ownRole.Primary, Quoted: f.Primary.Diagnosis.Detail}
+		g.put(id, Fail, string(state.HalfRepaired), c.Detail()).Cure = c.Cure()
 	case f.Primary != nil:
 		o := f.Primary.Observation
 		g.add(id, o.Writable(), fmt.Sprintf("reachable %t, writable %t", o.Reachable, o.Writable()), "the primary's own sidecar does not find it writable")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"resilver/config/quote"
 	"resilver/watchdog/state"
 )
 
@@ -31,19 +30,16 @@ func (a *Accepted) String() string {
 	return fmt.Sprintf("%s has accepted the data of %s at %s", a.By, a.Node, a.At)
 }
 
-// Doubt words what follows from a loss. Until an operator has decided nothing is
+// Doubt is what follows from a loss. Until an operator has decided nothing is
 // rebuilt: these data may be the only copy of what the primary lost. now is the
 // present primary, empty where that is not known.
-func (l *Loss) Doubt(now string) *state.Doubt {
+func (l *Loss) Doubt(now string) *state.Condition {
 	what := l.What
 	if l.GTIDs != "" {
 		what += ", and lacks " + l.GTIDs
 	}
 	if l.Settled != "" {
-		return &state.Doubt{ID: state.OtherHistory, Since: l.Since,
-			Detail: fmt.Sprintf("%s; %s: this node is rebuilt", what, l.Settled)}
+		return &state.Condition{ID: state.OtherHistory, Since: l.Since, Quoted: what + "; " + l.Settled}
 	}
-	return &state.Doubt{ID: state.HistoryLost, Since: l.Since,
-		Detail: what + "; nothing is rebuilt until an operator says which data count",
-		WayOut: fmt.Sprintf("`resilver accept %s` rebuilds the others from it; to keep another node's data, promote that node first and accept it", quote.Shell(cmp.Or(now, l.Primary)))}
+	return &state.Condition{ID: state.HistoryLost, Since: l.Since, Node: cmp.Or(now, l.Primary), Quoted: what}
 }

@@ -14,11 +14,11 @@ func TestLostHistoryWaitsForAnOperator(t *testing.T) {
 	loss := Loss{Primary: "db1", What: "db1's binary logs were reset", Since: state.StampOf(now.Add(-time.Hour))}
 	in, said := broken(), once(replicaObservation(), *loss.Doubt("db1"))
 	in.State = said.State
-	if d := Decide(in, now); d.WouldAct || d.Rung != state.RungWait || !strings.Contains(said.WayOut, "`resilver accept db1`") {
+	if d := Decide(in, now); d.WouldAct || d.Rung != state.RungWait || !strings.Contains(said.Cure, "`resilver accept db1`") {
 		t.Errorf("undecided: rung %s, would act %t, %q", d.Rung, d.WouldAct, said.Detail)
 	}
-	if d := loss.Doubt(""); !strings.Contains(d.WayOut, "`resilver accept db1`") {
-		t.Errorf("while no primary is known: %q", d.WayOut)
+	if d := loss.Doubt(""); !strings.Contains(d.Cure(), "`resilver accept db1`") {
+		t.Errorf("while no primary is known: %q", d.Cure())
 	}
 	accepted := Accepted{Node: "db1", By: "ann", At: state.StampOf(now)}
 	loss.Settled = accepted.String()

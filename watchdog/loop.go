@@ -84,7 +84,7 @@ type LoopOptions struct {
 	Observed func(state.Observation, state.State, Decision) // for metrics; may be nil
 	// Doubts are what was found in this node's data; Log names its newest binary log. Both may
 	// be nil.
-	Doubts func() []state.Doubt
+	Doubts func() []state.Condition
 	Log    func() string
 	// Held says that the applier stands for a moment because this sidecar repairs rows; it may
 	// be nil.
@@ -112,7 +112,6 @@ type Loop struct {
 	memory        state.Memory
 	obs           state.Observation
 	state         state.State
-	diag          state.Diagnosis   // state in words
 	lastSeen      state.Observation // the last one in which the server answered,
 	lastState     state.State       // and what it was then
 	decision      Decision
@@ -184,7 +183,7 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	l.closeFormer(ctx, attempts)
 	d := l.decideCheaply(now)
 	if l.o.Observed != nil {
-		obs, _, last := l.Seen()
+		obs, last := l.Seen()
 		l.o.Observed(obs, l.State(), last)
 	}
 	if !l.due(d, now) {
@@ -213,10 +212,14 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 	if l.o.Doubts != nil {
 		in.Doubts = l.o.Doubts()
 	}
-	if !obs.Reachable {
-		in.NoData, in.Wiped = l.noData(), l.o.Healer.Wiped() != nil
-	} else if obs.OfflineMode {
+	switch wiped := l.o.Healer.Wiped(); {
+	case obs.Reachable && obs.OfflineMode:
 		in.LeftClosed = l.o.Healer.LeftClosed(obs.Datadir)
+	case obs.Reachable:
+	case l.noData():
+		in.Empty.ID = state.NoData
+	case wiped != nil:
+		in.Empty = wiped.Condition()
 	}
 	return in
 }
@@ -237,6 +240,7 @@ func (l *Loop) assess(obs state.Observation, now time.Time) {
 		l.after(last, now)
 	}
 	in.Last = l.lastSeen
+	before := l.state
 	l.state, l.memory = state.Assess(l.memory, in, now)
 	if obs.Source() != nil && l.state.Lag.Known {
 		obs.Sources[0].Lag = l.state.Lag
@@ -245,8 +249,20 @@ func (l *Loop) assess(obs state.Observation, now time.Time) {
 	if obs.Reachable {
 		l.remember()
 	}
-	l.diagnose(in)
+	l.logChange(before)
 	l.settleCure(now)
+}
+
+// logChange logs the present state where it is another.
+func (l *Loop) logChange(before state.State) {
+	s, level := l.state, slog.LevelInfo
+	if s.Chief().ID == before.Chief().ID && s.Fault().ID == before.Fault().ID {
+		return
+	}
+	if !s.Replicates() {
+		level = slog.LevelWarn
+	}
+	l.o.Logger.Log(context.Background(), level, "diagnosis", "class", s.Cause().Class, "reason", s.Cause().Reason, "detail", s.Say().Detail, "was", before.Cause().Class, "since", s.Since.String())
 }
 
 // lookAgain is the state by a look of this moment, right before something is done. Nothing is kept of it.
@@ -303,11 +319,18 @@ func (l *Loop) input() Input {
 	return Input{Upstream: upstream, Wish: Wish{Rejoin: s.Turn.Follows != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
 }
 
-// Seen is the present observation, diagnosis and last decision.
-func (l *Loop) Seen() (state.Observation, state.Diagnosis, Decision) {
+// Seen is the present observation, and the last decision.
+func (l *Loop) Seen() (state.Observation, Decision) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.obs, l.diag, l.decision
+	return l.obs, l.decision
+}
+
+// Diagnosis is that of the last pass.
+func (l *Loop) Diagnosis() state.Diagnosis {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return state.Diagnose(l.state, l.outlook(time.Now()))
 }
 
 // State is what this node is, as of the last pass.

@@ -40,7 +40,7 @@ func patience(s state.State, now time.Time) time.Duration {
 
 // settleCure is called with each new state.
 func (l *Loop) settleCure(now time.Time) {
-	if after := l.cures.settled(l.state, l.diag.Detail, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
+	if after := l.cures.settled(l.state, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
 		l.cures = after
 		l.keepCures()
 	}

@@ -39,7 +39,8 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	}
 	l.former.looks++
 	if !closes && l.former.looks == closeLooks {
-		l.o.Logger.Warn("a former primary accepts writes", "detail", l.diag.Detail, "way_out", l.diag.WayOut)
+		said := l.state.Say()
+		l.o.Logger.Warn("a former primary accepts writes", "detail", said.Detail, "way_out", said.Cure)
 	}
 	if !closes || l.former.closes || l.former.looks < closeLooks {
 		return

@@ -47,8 +47,7 @@ func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	l.assess(f.obs, now)
 	l.closeFormer(t.Context(), &attempts)
 	attempts.Wait()
-	_, diag, _ := l.Seen()
-	return diag
+	return l.Diagnosis()
 }
 
 func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
@@ -78,7 +77,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		if f.closed != c.want {
 			t.Errorf("%s: closed %d times, want %d", name, f.closed, c.want)
 		}
-		if says := d.Reason == state.FormerPrimary && d.Plain != "" && d.WayOut != ""; says == f.obs.Opened {
+		if says := d.Reason == state.FormerPrimary && d.Detail != "" && d.Cure != ""; says == f.obs.Opened {
 			t.Errorf("%s: it says %+v", name, d)
 		}
 	}

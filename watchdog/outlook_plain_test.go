@@ -36,8 +36,8 @@ func answers(v reflect.Value, a Answer) {
 // TestPlainQuotesNobody: what everybody may read of a node, and what ends its fault, have
 // nothing that a server, a tool or an operator has said, whatever the fault is.
 func TestPlainQuotesNobody(t *testing.T) {
-	const said = "Duplicate entry 'bob -> `rm -rf /`' for key"
-	quotes := func(o state.Outlook) bool {
+	const message = "Duplicate entry 'bob -> `rm -rf /`' for key"
+	quotes := func(o state.Sentences) bool {
 		return strings.Contains(o.Plain+o.Cure, "bob") || strings.Contains(o.Cure, "rm -rf")
 	}
 	told := 0
@@ -45,8 +45,8 @@ func TestPlainQuotesNobody(t *testing.T) {
 		t.Helper()
 		seen := once(obs)
 		in.State = seen.State
-		for _, d := range []Decision{{}, Decide(in, now), {Rung: seen.Rung, Guards: []Guard{{ID: "paused", Verdict: Fail, Reason: said}}}} {
-			o := outlook(seen.State, seen.Diagnosis, d, time.Minute)
+		for _, d := range []Decision{{}, Decide(in, now), {Rung: seen.State.Turn.Rung, Guards: []Guard{{ID: "paused", Verdict: Fail, Reason: message}}}} {
+			o := said(looping(in, d))
 			if strings.Contains(o.Detail, "bob") {
 				told++
 			}
@@ -54,7 +54,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 				t.Errorf("%s: %+v", what, o)
 			}
 			for _, g := range Failing(d.Guards) {
-				if o := refusedBy("not rebuilt", g); quotes(o) {
+				if o := in.State.Say(unless([]Guard{g}, state.Condition{ID: state.NotRebuilt}, state.Condition{})); quotes(o) {
 					t.Errorf("%s: guard %s: %+v", what, g.ID, o)
 				}
 			}
@@ -64,7 +64,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 		for _, flavor := range []string{"mysql", "mariadb"} {
 			in, obs := broken(), replicaObservation()
 			obs.Flavor = flavor
-			failed := state.ThreadStatus{Running: state.ThreadStopped, Errno: e.Errno, Message: e.Text + said, State: said}
+			failed := state.ThreadStatus{Running: state.ThreadStopped, Errno: e.Errno, Message: e.Text + message, State: message}
 			if obs.Sources[0].Applier = failed; e.Thread == "receiver" {
 				obs.Sources[0].Receiver = failed
 			}
@@ -72,16 +72,16 @@ func TestPlainQuotesNobody(t *testing.T) {
 		}
 	}
 	for _, trouble := range []state.Trouble{state.TroubleDown, state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
-		look(string(trouble), broken(), state.Observation{Err: said, Trouble: trouble})
+		look(string(trouble), broken(), state.Observation{Err: message, Trouble: trouble})
 	}
-	for _, a := range []Answer{{Asked: true, Text: said}, {Asked: true, Err: said}} {
+	for _, a := range []Answer{{Asked: true, Text: message}, {Asked: true, Err: message}} {
 		in := broken()
 		answers(reflect.ValueOf(in.Facts).Elem(), a)
-		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = said, Breaker{Open: true, Reason: said}, []Pause{{By: said, Reason: said}}
-		look("facts", in, seen(onApplier(1032, said)))
+		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, Breaker{Open: true, Reason: message}, []Pause{{By: message, Reason: message}}
+		look("facts", in, seen(onApplier(1032, message)))
 	}
-	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, diag: worded(broken().State, ""), decision: Decide(broken(), now), gaveUp: said, notBefore: now.Add(time.Minute)}
-	if o := l.outlook(now); quotes(o) || !strings.Contains(o.Detail, "bob") {
+	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, decision: Decide(broken(), now), gaveUp: message, notBefore: now.Add(time.Minute)}
+	if o := said(l); quotes(o) || !strings.Contains(o.Detail, "bob") {
 		t.Errorf("given up: %+v", o)
 	}
 	if told < 100 {

@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -8,76 +9,68 @@ import (
 	"resilver/watchdog/state"
 )
 
-// line is an outlook as a terminal shows it.
-func line(o state.Outlook) string { return strings.TrimSuffix(o.Detail+" -> "+o.Cure, " -> ") }
+// line is what is said of a node, as a terminal shows it.
+func line(s state.Sentences) string { return strings.TrimSuffix(s.Detail+" -> "+s.Cure, " -> ") }
 
-// worded is a diagnosis of a state, with that detail.
-func worded(s state.State, detail string) state.Diagnosis {
-	c := s.Cause()
-	return state.Diagnosis{Class: c.Class, Reason: c.Reason, Detail: detail, Since: s.Since, Turn: s.Turn}
+// looping is a loop that has come to that decision.
+func looping(in Input, d Decision) *Loop {
+	return &Loop{o: LoopOptions{Node: in.View.Self, Policy: fixed(in.Policy)}, state: in.State, decision: d}
 }
 
-// TestOutlook: `status` says in one line why a node that is not well is not being
+// said is what `status` says of a loop's node.
+func said(l *Loop) state.Sentences { return l.state.Say(l.outlook(now)...) }
+
+// TestOutlook: `status` says in one line what is wrong with a node, why it is not being
 // rebuilt, and what ends that.
 func TestOutlook(t *testing.T) {
-	var detail, way string
-	is := func(in *Input, id state.ID, words string) { in.State, detail = inState(id), words }
-	dies := func(in *Input, last state.Observation) {
-		d, _ := assess(state.Memory{}, state.Looks{Own: seen(down), Last: last}, now)
-		in.State, detail, way = d.State, "refused", d.WayOut
-	}
+	const fault = "a row of its source is missing; "
+	var last state.Observation
+	dies := func(in *Input, was state.Observation) { in.State, last = once(seen(down)).State, was }
 	for _, c := range []struct {
 		name  string
 		spoil func(*Input)
-		want  string
+		want  string // all of it, but where it has …
 	}{
-		{"nothing in the way", func(*Input) {}, "it is rebuilt in a moment"},
-		{"healthy", func(in *Input) { is(in, "", "both threads run") }, ""},
-		{"lagging", func(in *Input) { is(in, state.Behind, "behind") }, "behind"},
-		{"too early", func(in *Input) { in.State.Since = state.StampOf(now) }, "it is rebuilt at " + state.StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
+		{"nothing in the way", func(*Input) {}, fault + "it is rebuilt in a moment"},
+		{"healthy", func(in *Input) { in.State = inState("") }, ""},
+		{"lagging", func(in *Input) { in.State = inState("").With(state.Condition{ID: state.Behind, Lag: 90, Limit: 30}) }, "1m30s behind, allowed are 30s"},
+		{"too early", func(in *Input) { in.State.Since = state.StampOf(now) }, fault + "it is rebuilt at " + state.StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
 		{"too early, and a guard", func(in *Input) {
 			in.State.Since, in.Lease.Breaker = state.StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
-		}, "not rebuilt: breaker: "},
-		{"a guard", func(in *Input) { in.Lease.Breaker = Breaker{Open: true, Reason: "db3 failed"} }, "not rebuilt: breaker: "},
-		{"its way out", func(in *Input) { in.Lease.Breaker = Breaker{Open: true, Reason: "db3 failed"} }, " -> read `resilver history`, then `resilver ack`"},
-		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "(and 1 more, see `resilver plan` there)"},
-		{"no copy cures it", func(in *Input) {
-			is(in, state.ThreadsStopped, "both threads are stopped without an error")
-		}, "both threads are stopped without an error -> `START REPLICA` lets it go on"},
-		{"it recovers", func(in *Input) {
-			is(in, state.Recovering, "threads run again")
-		}, "threads run again -> passes by itself"},
+		}, fault + "not rebuilt: breaker: …db3 failed -> read `resilver history`, then `resilver ack`…"},
+		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "…(and 1 more, see `resilver plan` there)"},
+		{"no copy cures it", func(in *Input) { in.State = inState(state.ThreadsStopped) }, "both threads are stopped without an error -> `START REPLICA` lets it go on"},
+		{"it recovers", func(in *Input) { in.State = inState(state.Recovering) }, "threads run again… -> passes by itself"},
 		{"a dead primary", func(in *Input) {
 			in.View.Self = "db1"
-			is(in, state.ServerDown, "connection refused")
-		}, "connection refused; this is the primary, which is never rebuilt -> mend it"},
-		{"a closed primary", func(in *Input) {
-			in.View.Self = "db1"
-			is(in, state.NoSource, "read-only")
-		}, "this is the primary, which is never rebuilt -> `SET GLOBAL read_only=OFF` there"},
+			dies(in, state.Observation{Reachable: true})
+		}, "mysqld does not answer: connection refused; this is the primary, which is never rebuilt -> mend it, or make another node the primary first"},
+		{"a primary that hangs", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoAnswer) }, "…never rebuilt -> its error log and `SHOW PROCESSLIST`…"},
+		{"a closed primary", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoSource) }, "…this is the primary, which is never rebuilt -> `SET GLOBAL read_only=OFF` there…"},
+		{"a half-repaired primary", func(in *Input) {
+			in.View.Self, in.State = "db1", inState(state.HalfRepaired)
+			in.State.Role = state.RolePrimary
+		}, "…then `resilver accept db1`"},
 		{"a former primary, by an older record", func(in *Input) {
-			is(in, state.FormerPrimary, "closed")
-			in.View.Self, in.State.Turn, way = "db1", state.Turn{Rung: state.RungWait}, "join"
-		}, "closed -> join"},
+			in.View.Self, in.State = "db1", inState(state.FormerPrimary)
+			in.State.Turn = state.Turn{Rung: state.RungWait}
+		}, "…has no source -> `resilver rejoin` there…"},
 		{"a dead former primary", func(in *Input) {
 			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			dies(in, state.Observation{Reachable: true})
-		}, "refused -> start mysqld; where it does not come up, initialise an empty server"},
-		{"a dead replica", func(in *Input) {
-			dies(in, replicaObservation())
-		}, "refused -> start mysqld; where it does not come up, `resilver rebuild`"},
+		}, "…-> start mysqld; where it does not come up, initialise an empty server…"},
+		{"a dead replica", func(in *Input) { dies(in, replicaObservation()) }, "…refused -> start mysqld; where it does not come up, `resilver rebuild`…"},
 		{"no room", func(in *Input) {
-			is(in, state.Resource, "disk full")
+			in.State = inState(state.Resource)
 			in.State.Turn = state.Turn{Rung: state.RungWait}
-		}, "disk full -> free some room"},
+		}, "…-> free some room"},
 	} {
 		in := broken()
-		detail, way = "", ""
+		last = state.Observation{}
 		c.spoil(&in)
-		diag := worded(in.State, detail)
-		diag.WayOut = way
-		got := line(outlook(in.State, diag, Decide(in, now), in.Policy.BrokenFor))
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		l := looping(in, Decide(in, now))
+		l.lastSeen = last
+		if got := line(said(l)); !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(c.want), "…", ".*") + "$").MatchString(got) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -92,28 +85,22 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 	} {
 		in := broken()
 		in.State = inState(reason)
-		d, diag := Decide(in, now), worded(in.State, "it fails")
-		got := outlook(in.State, diag, d, in.Policy.BrokenFor)
-		if !strings.Contains(got.Detail, "replication is started again") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || diag.Cure(d.Rung) != got.Cure {
-			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, diag.Cure(d.Rung), want)
+		l := looping(in, Decide(in, now))
+		if got := said(l); !strings.Contains(got.Detail, "replication is started again") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || l.Diagnosis().Cure != got.Cure {
+			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, l.Diagnosis().Cure, want)
 		}
 	}
 }
 
-// TestOutlookWhileACureIsTried: the decision is still that of the fault, and says nothing
-// of threads that run again.
-func TestOutlookWhileACureIsTried(t *testing.T) {
-	s := inState(state.Recovering)
-	if got := line(outlook(s, worded(s, "threads run again"), Decision{Rung: state.RungRefetch}, time.Minute)); got != "threads run again -> passes by itself" {
+// TestOutlookOfAnOlderDecision: it says nothing of threads that run again, and a fault that is to be
+// rebuilt is not said to need mending by hand before anything was decided.
+func TestOutlookOfAnOlderDecision(t *testing.T) {
+	in := broken()
+	if got := line(said(looping(in, Decision{}))); got != "a row of its source is missing; what is done about it is being decided" {
 		t.Error(got)
 	}
-}
-
-// TestOutlookBeforeTheFirstDecision: a fault that is to be rebuilt is not said to need
-// mending by hand before anything was decided.
-func TestOutlookBeforeTheFirstDecision(t *testing.T) {
-	s := broken().State
-	if got := line(outlook(s, worded(s, "a row is missing"), Decision{Rung: state.RungNone}, time.Minute)); got != "a row is missing" {
+	in.State = inState(state.Recovering)
+	if got := line(said(looping(in, Decision{Rung: state.RungRefetch}))); got != "threads run again; it is not proven yet that the fault is over -> passes by itself" {
 		t.Error(got)
 	}
 }
@@ -137,8 +124,8 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
-	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, diag: worded(broken().State, ""), decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
-	if got, want := line(l.outlook(now)), "it is tried again at "+state.StampOf(l.notBefore).String()+": the last rebuild was given up: a session is in the way"; got != want {
+	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
+	if got, want := line(said(l)), "a row of its source is missing; it is tried again at "+state.StampOf(l.notBefore).String()+": the last rebuild was given up: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

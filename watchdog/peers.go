@@ -55,16 +55,3 @@ type Peers interface {
 	// with that id, is not in what primary has.
 	GTIDBeyond(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error)
 }
-
-// Says is State.Says, with what only an operator is told.
-func (p *PeerState) Says(s state.State, c state.Condition) string {
-	switch {
-	case c.Is(state.OfData) && c.ID == s.Chief().ID && p.Diagnosis.Detail != "":
-		return p.Diagnosis.Detail
-	case c.Is(state.Unanswered):
-		return c.Words() + ": " + p.Observation.Err
-	case c.ID == state.Filtered:
-		return c.Words() + ": " + c.Object
-	}
-	return s.Says(c)
-}

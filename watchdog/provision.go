@@ -42,7 +42,7 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback || g.in.WipeFirst:
 		return "only a rebuild that an operator asks for may provision, and without --wipe-first", true
 	case g.in.Wiped != nil:
-		return g.in.Wiped.Words() + "; run `resilver rebuild` without --provision", true
+		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` without --provision", true
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld does not answer, so whether it is empty is not known", true
 	case len(f.Self.Sources) > 0:

@@ -3,8 +3,6 @@ package watchdog
 import (
 	"fmt"
 	"strings"
-
-	"resilver/config/quote"
 )
 
 // MethodRepair is the method of a rebuild that copied nothing.
@@ -53,12 +51,6 @@ func (r *Repaired) String() string {
 		return "nothing"
 	}
 	return strings.Join(parts, "; ")
-}
-
-// HalfRepairedPrimary is what ends the doubt in a primary that was one of the replicas in
-// the middle of a repair. Logged, the rows would meet those of the other nodes.
-func HalfRepairedPrimary(node string) string {
-	return fmt.Sprintf("copy the rows that it lacks from a node that has them, with `SET SESSION sql_log_bin=0`, then `resilver accept %s`", quote.Shell(node))
 }
 
 // Rows is a number of rows in words.

@@ -2,7 +2,6 @@ package watchdog
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -68,34 +67,21 @@ func PurgedAt(v state.View, node string, fresh time.Duration) state.Stamp {
 	return primary.Purges[node]
 }
 
-// purgeWords say what follows from that for a node in this state, with this source;
-// nothing where it has come to it already. A node that still receives has what it
-// lacks in its relay logs.
-func purgeWords(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) string {
-	if at.IsZero() || s.Purged() {
-		return ""
-	}
-	what, then := "the primary's binary logs that it needs", "a whole copy is due"
+// purging is what follows from that for a node in this state, with this source; it has no id
+// where it has come to it already.
+func purging(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) state.Condition {
+	going, gone := state.LogsGoing, state.LogsGone
 	if src != nil && src.Receiver.Running == state.ThreadRunning {
-		what, then = "the primary's binary logs of what it has yet to apply", "if it must receive that anew, a whole copy is due"
+		going, gone = state.UnappliedGoing, state.UnappliedGone
 	}
 	switch left := at.Sub(now); {
+	case at.IsZero() || s.Purged():
+		return state.Condition{}
 	case at.Unix() <= 0:
-		return fmt.Sprintf("%s are purged already: %s", what, then)
-	case left <= 0:
-		return fmt.Sprintf("%s may be purged any moment: %s then", what, then)
+		return state.Condition{ID: gone}
+	case left >= 2*time.Minute:
+		return state.Condition{ID: going, At: at, Span: state.SecondsOf(left.Truncate(time.Minute))}
 	default:
-		return fmt.Sprintf("%s are purged at %s, in %s: %s then", what, at, roughly(left), then)
+		return state.Condition{ID: going, At: at, Span: state.SecondsOf(left)}
 	}
-}
-
-// roughly is a time to go by, such as 3h or 25m.
-func roughly(d time.Duration) string {
-	switch {
-	case d >= 2*time.Hour:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	case d >= 2*time.Minute:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	}
-	return fmt.Sprintf("%ds", d/time.Second)
 }

@@ -63,12 +63,12 @@ func TestPurgesAreTold(t *testing.T) {
 		runs state.Thread
 		want string
 	}{
-		"in time":      {at, state.ThreadsStopped, state.ThreadStopped, needs + "are purged at " + at.String() + ", in 3h" + due + " then"},
-		"late":         {state.StampOf(now.Add(-time.Second)), state.ThreadsStopped, state.ThreadStopped, needs + "may be purged any moment" + due + " then"},
+		"in time":      {at, state.ThreadsStopped, state.ThreadStopped, needs + "are purged from " + at.String() + " on, in 3h01m" + due + " then"},
+		"late":         {state.StampOf(now.Add(-time.Second)), state.ThreadsStopped, state.ThreadStopped, needs + "are purged from " + state.StampOf(now.Add(-time.Second)).String() + " on" + due + " then"},
 		"too late":     {state.StampOf(time.Unix(0, 0)), state.ThreadsStopped, state.ThreadStopped, needs + "are purged already" + due},
 		"known by now": {state.StampOf(time.Unix(0, 0)), state.Purged, state.ThreadStopped, ""},
-		"it still receives": {at, state.Behind, state.ThreadRunning, "the primary's binary logs of what it has yet to apply are purged at " + at.String() +
-			", in 3h: if it must receive that anew, a whole copy is due then"},
+		"it still receives": {at, state.Behind, state.ThreadRunning, "the primary's binary logs of what it has yet to apply are purged from " + at.String() +
+			" on, in 3h01m: if it must receive that anew, a whole copy is due then"},
 		"nothing": {state.Stamp{}, state.ThreadsStopped, state.ThreadStopped, ""},
 	} {
 		in := broken()
@@ -82,8 +82,8 @@ func TestPurgesAreTold(t *testing.T) {
 		if got := strings.Join(Decide(in, now).Warnings, "|"); got != c.want {
 			t.Errorf("%s: plan warns %q, want %q", name, got, c.want)
 		}
-		l := &Loop{o: LoopOptions{Policy: fixed(in.Policy)}, state: in.State, diag: worded(in.State, ""), obs: in.Facts.Self, purged: PurgedAt(in.View, "db2", in.Policy.Fresh)}
-		if got := l.outlook(now).Detail; !strings.HasSuffix(got, c.want) {
+		l := &Loop{o: LoopOptions{Policy: fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purged: PurgedAt(in.View, "db2", in.Policy.Fresh)}
+		if got := said(l).Detail; !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}
 	}

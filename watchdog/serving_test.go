@@ -14,7 +14,7 @@ import (
 func TestServing(t *testing.T) {
 	type asked struct {
 		Observation state.Observation
-		Doubts      []state.Doubt
+		Doubts      []state.Condition
 		Progress    *state.Progress
 		since       time.Duration // it has been seen so
 		beside      bool          // another node accepts writes
@@ -65,17 +65,17 @@ func TestServing(t *testing.T) {
 		"behind when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Lag = state.Lag{Behind: time.Minute, Known: true}
-		}), "1m0s behind", "not the primary"},
+		}), "1m behind", "not the primary"},
 		"delayed when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Delay = time.Hour
-		}), "1h0m0s behind", "not the primary"},
+		}), "1h behind", "not the primary"},
 		"a receiver that gave up its source": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 2003, Message: "error connecting to source"}
 		}), yes, "not the primary"},
 		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "does not run", "not the primary"},
-		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Doubt{{ID: state.HalfRepaired}} }), "half repaired", "not the primary"},
+		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Condition{{ID: state.HalfRepaired}} }), "half repaired", "not the primary"},
 		"copying":                             {replica(step(state.TriggerAuto, state.StepStage, "")), yes, "not the primary"},
 		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepRehearse, "")), "exchanged", "exchanged"},
 		"a finished copy that waits":          {replica(step(state.TriggerManual, state.StepStop, "no quorum")), yes, "not the primary"},
@@ -157,7 +157,7 @@ func TestWhoIsBetter(t *testing.T) {
 			c.change(&n)
 			nodes["db3"] = n
 		})
-		l.o.Doubts = fixed([]state.Doubt{{ID: state.RowsDiffer}})
+		l.o.Doubts = fixed([]state.Condition{{ID: state.RowsDiffer}})
 		l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting} // the primary is dead
 		l.assess(l.obs, time.Now())
 		s := l.Serving()
@@ -306,7 +306,7 @@ func TestNoCandidateThatLacksData(t *testing.T) {
 		var nodes map[string]state.NodeView
 		l := pairOf("db2", func(known map[string]state.NodeView) { nodes = known })
 		if c.found != "" {
-			l.o.Doubts = fixed([]state.Doubt{{ID: c.found, Detail: "secret"}})
+			l.o.Doubts = fixed([]state.Condition{{ID: c.found, Quoted: "secret"}})
 		}
 		l.o.Log = fixed("binlog.000001")
 		for _, away := range []bool{false, true} {

@@ -184,7 +184,7 @@ func (n *simServer) follow(source *simServer) {
 func (n *simServer) mend(r state.Rung, primary string) {
 	s := n.sim
 	if n.isPrimary() || n.has(simStopped) || n.has(simDown) {
-		s.t.Errorf("%s: %s of %s, which is the primary (%t) or was stopped by an operator: %+v", s.now, r, n.name, n.isPrimary(), n.diag)
+		s.t.Errorf("%s: %s of %s, which is the primary (%t) or was stopped by an operator: %+v", s.now, r, n.name, n.isPrimary(), n.state)
 	}
 	away := n.has(simCut) || n.source.has(simCut) || n.source.has(simDown)
 	if n.receiver.Running != state.ThreadRunning && (away || n.has(simRefused)) || r == state.RungRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
@@ -204,7 +204,7 @@ func (n *simServer) mend(r state.Rung, primary string) {
 func (n *simServer) rebuild() {
 	s := n.sim
 	if n.real == "" || n.isPrimary() || s.now.Sub(n.broke) < simPolicy.BrokenFor {
-		s.t.Errorf("%s: %s would be rebuilt for nothing, or too soon after %q since %s: %+v", s.now, n.name, n.real, n.broke, n.diag)
+		s.t.Errorf("%s: %s would be rebuilt for nothing, or too soon after %q since %s: %+v", s.now, n.name, n.real, n.broke, n.state)
 	}
 	s.count["rebuilt"]++
 	s.changed = s.now

@@ -127,8 +127,8 @@ func (s *succession) sentences() (out []sentence) {
 		}
 	}
 	for _, n := range s.nodes {
-		if r := n.reports[n.name]; n.gone.IsZero() && r.Cure != "" {
-			out = append(out, sentence{r.Cure, n.name})
+		if r := n.reports[n.name]; n.gone.IsZero() && r.Say().Cure != "" {
+			out = append(out, sentence{r.Say().Cure, n.name})
 		}
 	}
 	return out

@@ -294,8 +294,7 @@ func (n *heirServer) Gather(_ context.Context, v state.View, w Wish) Facts {
 
 // answer is what its sidecar tells who asks.
 func (n *heirServer) answer() *PeerState {
-	_, diag, _ := n.loop.Seen()
-	return &PeerState{Report: n.loop.Report(), Observation: n.Observe(context.Background()), Diagnosis: diag, Contents: Contents{Bytes: 1}}
+	return &PeerState{Report: n.loop.Report(), Observation: n.Observe(context.Background()), Diagnosis: n.loop.Diagnosis(), Contents: Contents{Bytes: 1}}
 }
 
 // What it does to its server.

@@ -85,11 +85,11 @@ func (s *simulation) pass() {
 	s.agree()
 	quiet := true
 	for _, n := range s.nodes {
-		if !n.well() || n.has(simHung) || n.diag.Class != state.ClassHealthy || s.now.Sub(n.looked) >= simRare || s.now.Sub(s.changed) <= time.Second {
+		if !n.well() || n.has(simHung) || n.state.Cause().Class != state.ClassHealthy || s.now.Sub(n.looked) >= simRare || s.now.Sub(s.changed) <= time.Second {
 			n.look()
 		}
 		n.judged()
-		quiet = quiet && n.well() && n.diag.Class == state.ClassHealthy
+		quiet = quiet && n.well() && n.state.Cause().Class == state.ClassHealthy
 	}
 	switch {
 	case s.now.Sub(s.changed) < simAlert:
@@ -155,8 +155,7 @@ func (n *simServer) look() {
 	ownRole := state.RoleOf(view, n.name, simPolicy.Fresh)
 	looks := state.Looks{Own: n.observe(), Last: n.lastSeen, View: view, Group: state.Group{Former: s.former}, Limits: state.Limits{Fresh: simPolicy.Fresh, MaxLag: 30 * time.Second, Stable: 10 * time.Second}}
 	n.state, n.memory = state.Assess(n.memory, looks, s.now)
-	n.diag = state.Diagnose(n.state, looks)
-	if r := n.diag.Rung; r == state.RungNone || r == state.RungWait {
+	if r := n.state.Turn.Rung; r == state.RungNone || r == state.RungWait {
 		return
 	}
 	in := Input{State: n.state, View: view, Lease: LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
@@ -207,6 +206,6 @@ func (n *simServer) judged() {
 		limit += max(time.Minute, min(n.free.Sub(n.ill), longestPause))
 	}
 	if waits := s.now.Sub(n.free); waits > limit {
-		s.t.Errorf("%s: %s stands still since %s, since %s nothing hinders it (slow: %t, real: %q), which may last %s; refused by %q: %+v", s.now, n.name, n.ill, n.free, n.slow, n.real, limit, n.refused, n.diag)
+		s.t.Errorf("%s: %s stands still since %s, since %s nothing hinders it (slow: %t, real: %q), which may last %s; refused by %q: %+v", s.now, n.name, n.ill, n.free, n.slow, n.real, limit, n.refused, n.state)
 	}
 }

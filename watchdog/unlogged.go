@@ -1,6 +1,6 @@
 package watchdog
 
-import "fmt"
+import "resilver/watchdog/state"
 
 // unlogged says that the primary has transactions which it can give to no replica, and which this
 // node has neither executed nor received. mysqldump's own way leaves such behind: its rows are in
@@ -12,10 +12,10 @@ func (in Input) unlogged() bool {
 	return !at.IsZero() && at.Unix() <= 0
 }
 
-// unloggedWords name that cause, empty where it is none, or the node's own diagnosis.
-func (in Input) unloggedWords(primary string) string {
+// unloggedAt is that cause; it has no id where it is none, or the node's own diagnosis.
+func (in Input) unloggedAt(primary string) state.Condition {
 	if in.Facts == nil || in.Facts.Unlogged.Text == "" || in.State.Purged() {
-		return ""
+		return state.Condition{}
 	}
-	return fmt.Sprintf("%s has %s, which its binary logs do not have, as after a dump with SET GTID_PURGED was restored there: only a copy brings that, and takes over all other data of %[1]s too", primary, in.Facts.Unlogged.Text)
+	return state.Condition{ID: state.Unlogged, Node: primary, Quoted: in.Facts.Unlogged.Text}
 }

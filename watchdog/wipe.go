@@ -16,9 +16,9 @@ type Wiped struct {
 	Since   state.Stamp `json:"since"`
 }
 
-// Words are one line for the operator.
-func (w *Wiped) Words() string {
-	return fmt.Sprintf("no data here since %s: wiped by %s (rebuild %s)", w.Since, orText(w.By), w.Rebuild)
+// Condition is what the node is in.
+func (w *Wiped) Condition() state.Condition {
+	return state.Condition{ID: state.WipedFirst, At: w.Since, By: w.By, Object: w.Rebuild}
 }
 
 // Wipe is what only a rebuild that wipes first must know.
@@ -77,7 +77,7 @@ func (g *guards) unwipeable(f *Facts) string {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback:
 		return "only a rebuild that an operator asks for may wipe"
 	case g.in.Wiped != nil:
-		return g.in.Wiped.Words() + "; run `resilver rebuild` without --wipe-first"
+		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` without --wipe-first"
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld does not answer, so what exists only here is not known"
 	case g.ownRole.Role != state.RoleReplica:

@@ -109,7 +109,7 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 		{"it follows another server", func(s *PeerState) { s.Diagnosis.Reason = state.OtherSource }, "db3: it replicates from another server"},
 		{"a reason of a later release", func(s *PeerState) { s.Diagnosis.Reason = "brand-new" }, "does not know (brand-new)"},
 		{"another history", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassDivergent, state.OtherHistory }, "given up"},
-		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Behind }, "db3: it is behind"},
+		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Behind }, "db3: too far behind"},
 		{"filtered", func(s *PeerState) {
 			s.Observation.Sources = []state.SourceStatus{s.Observation.Sources[0]}
 			s.Observation.Sources[0].Filters = "replicate-do-db=a"

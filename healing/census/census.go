@@ -3,11 +3,8 @@ package census
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -131,22 +128,11 @@ func (c *Census) found(data, primary string, missing []string) {
 }
 
 // Doubt is what the last look found missing, nil for nothing.
-func (c *Census) Doubt() *state.Doubt {
+func (c *Census) Doubt() *state.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.missing) == 0 || c.data != c.o.Data() {
 		return nil
 	}
-	// A table that is made again by hand is empty, which would not show.
-	cure := "`resilver rebuild` brings it back"
-	if !slices.ContainsFunc(c.missing, holdsRows) {
-		cure = "make it here with SET sql_log_bin = 0, or `resilver rebuild`"
-	}
-	return &state.Doubt{ID: state.ObjectsMissing, Since: c.since, WayOut: cure + " (verify.primary_only, where that is on purpose)",
-		Detail: fmt.Sprintf("it does not have all that %s has: %s", c.primary, watchdog.Few(c.missing))}
-}
-
-// holdsRows says of something missing that rows went with it.
-func holdsRows(missing string) bool {
-	return strings.HasPrefix(missing, "schema ") || strings.HasPrefix(missing, "table ")
+	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: watchdog.Few(c.missing)}
 }

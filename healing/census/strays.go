@@ -119,7 +119,7 @@ func (s *Strays) tell(at place, found watchdog.Strays) {
 func (s *Strays) Forget() { s.tell(place{}, watchdog.Strays{}) }
 
 // Doubt is what the last look found, nil for nothing, or nothing with data.
-func (s *Strays) Doubt() *state.Doubt {
+func (s *Strays) Doubt() *state.Condition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.at.data != s.o.Data() {

@@ -54,7 +54,7 @@ func (r *Rebuild) conclude(err error) {
 			rec.Error = "the network was cut: " + rec.Error
 		}
 		if w := r.o.Wiped(); w != nil && err != nil {
-			rec.Error += "; " + w.Words() + ": the next rebuild goes on, by itself where policy.mode is heal and the breaker is closed, else at `resilver rebuild`"
+			rec.Error += "; " + w.Condition().Words() + ": the next rebuild goes on, by itself where policy.mode is heal and the breaker is closed, else at `resilver rebuild`"
 		}
 		if rec.Outcome == watchdog.Failed {
 			switch {

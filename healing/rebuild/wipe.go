@@ -109,7 +109,7 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: guard wipe-first: %w", errCancelled, err)
 	}
-	placeholder, err := r.place.Placeholder(by.Words(), belongings)
+	placeholder, err := r.place.Placeholder(by.Condition().Words(), belongings)
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func newWipeCase(t *testing.T) *wipeCase {
 func (c *wipeCase) placeholder(t *testing.T) {
 	t.Helper()
 	by := c.r.wipedBy()
-	placeholder, err := c.r.place.Placeholder(by.Words(), c.r.o.Preserve)
+	placeholder, err := c.r.place.Placeholder(by.Condition().Words(), c.r.o.Preserve)
 	must(t, err)
 	must(t, c.r.note(func(j *journal.Journal) { j.Placeholder = placeholder }))
 	last := mysqld.Last{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}

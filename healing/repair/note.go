@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"resilver/config/quote"
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
@@ -137,24 +136,21 @@ func (n *note) add(tables []watchdog.Traced) {
 // Doubt is why the data of a server may not be the primary's, nil for nothing: the tables of
 // a repair were not compared yet. An older release may have left rows out, and a note that
 // cannot be read may say that.
-func Doubt(dir string) *state.Doubt {
+func Doubt(dir string) *state.Condition {
 	n, err := noted(dir)
 	switch {
 	case err == nil && n == nil:
 		return nil
 	case err != nil || n.Version == notePassed:
-		d := &state.Doubt{ID: state.HalfRepaired,
-			Detail: "an older release has begun to repair rows, and has not come to its end",
-			WayOut: fmt.Sprintf("a copy; or, where you have mended them yourself, `rm %s`", quote.Shell(filepath.Join(dir, datadir.RepairName)))}
+		d := &state.Condition{ID: state.HalfRepaired, Path: filepath.Join(dir, datadir.RepairName)}
 		if err != nil {
-			d.Detail = "what was repaired here is not known: " + err.Error()
+			d.Quoted = "what was repaired here is not known: " + err.Error()
 		} else {
-			d.Since, d.Detail = n.Since, d.Detail+": "+watchdog.Few(namesOf(n.Tables))
+			d.Since, d.Quoted = n.Since, watchdog.Few(namesOf(n.Tables))
 		}
 		return d
 	case len(n.Tables) > 0:
-		return &state.Doubt{ID: state.RowsUnproven, Since: n.Since,
-			Detail: "rows have differed, and their tables are being compared with the primary's: " + watchdog.Few(namesOf(n.Tables))}
+		return &state.Condition{ID: state.RowsUnproven, Since: n.Since, Quoted: watchdog.Few(namesOf(n.Tables))}
 	}
 	return nil
 }

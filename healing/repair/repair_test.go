@@ -184,7 +184,7 @@ func TestOlderNotes(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := Doubt(dir)
-		if d == nil || d.ID != state.HalfRepaired || !strings.Contains(d.WayOut, filepath.Join(dir, datadir.RepairName)) {
+		if d == nil || d.ID != state.HalfRepaired || !strings.Contains(d.Cure(), filepath.Join(dir, datadir.RepairName)) {
 			t.Errorf("%s: %+v", text, d)
 		}
 		synctest.Test(t, func(t *testing.T) {

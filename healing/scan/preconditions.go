@@ -56,7 +56,7 @@ func (s *Scanner) disturbs() error {
 		return fmt.Errorf("%s has the lease, for a %s", l.Holder, l.Trigger)
 	}
 	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == state.HalfRepaired {
-		return errors.New(d.Detail)
+		return errors.New(d.Detail())
 	}
 	return nil
 }

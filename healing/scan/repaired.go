@@ -181,7 +181,7 @@ func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*diff
 
 // Unproven is the doubt in rows that were repaired in a datadir, and not compared since; nil for
 // none.
-func (s *Scanner) Unproven(dir string) *state.Doubt {
+func (s *Scanner) Unproven(dir string) *state.Condition {
 	d := repair.Doubt(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,11 +192,11 @@ func (s *Scanner) Unproven(dir string) *state.Doubt {
 	if left, now := s.unprovenTables(); why == "" && len(left) > len(now) {
 		i := slices.IndexFunc(left, func(t *table) bool { return t.Failed != "" })
 		if why = left[max(i, 0)].Failed; left[max(i, 0)].other {
-			d.WayOut = "it passes where the primary has renamed or dropped it; else drop it here, or name it in verify.exclude"
+			d.ID = state.RowsUnprovable
 		}
 	}
 	if why != "" {
-		d.Detail += "; not now: " + why
+		d.Quoted += "; not now: " + why
 	}
 	return d
 }

@@ -114,7 +114,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 			m.noteRepair()
 		})
 		later()
-		if d := s.Unproven(dir); d == nil || d.ID != state.RowsUnproven || !strings.Contains(d.Detail, "db1 does not answer") {
+		if d := s.Unproven(dir); d == nil || d.ID != state.RowsUnproven || !strings.Contains(d.Detail(), "db1 does not answer") {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(comparetest.Rows) { m.dark = "" })
@@ -289,7 +289,7 @@ func TestNoProofWithoutTheTable(t *testing.T) {
 					m.noteRepair()
 				})
 				later()
-				if d := s.Unproven(filepath.Join(m.dir, "data")); d == nil || !strings.Contains(d.Detail, c.says) {
+				if d := s.Unproven(filepath.Join(m.dir, "data")); d == nil || !strings.Contains(d.Detail(), c.says) {
 					t.Errorf("%+v", d)
 				}
 				m.change(func(comparetest.Rows) { m.nodes[c.node][still] = rows })

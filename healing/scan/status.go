@@ -73,7 +73,7 @@ func (s *Scanner) Proven() state.Stamp {
 // Doubt is what was found to differ, nil for nothing. The replica goes on serving: other
 // replicas may be no better. It does not ask for the last look at the server, which waits for
 // the answer.
-func (s *Scanner) Doubt() *state.Doubt {
+func (s *Scanner) Doubt() *state.Condition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.is.Data != s.o.Data() {
@@ -84,12 +84,12 @@ func (s *Scanner) Doubt() *state.Doubt {
 		return nil
 	}
 	gravest := slices.MaxFunc(left, func(a, b *difference) int { return cmp.Compare(a.gravity(), b.gravity()) })
-	d := &state.Doubt{ID: conditions[gravest.gravity()], Since: gravest.Since, WayOut: gravest.Cure, Detail: "rows are not the primary's, in " + gravest.TableDiffer.String()}
+	d := &state.Condition{ID: conditions[gravest.gravity()], Since: gravest.Since, Way: gravest.Cure, Quoted: gravest.TableDiffer.String()}
 	if gravest.Why != "" {
-		d.Detail += "; " + gravest.Why
+		d.Quoted += "; " + gravest.Why
 	}
 	if more := len(left) - 1; more > 0 {
-		d.Detail += fmt.Sprintf("; and in %d more tables (`resilver scan --status`)", more)
+		d.Quoted += fmt.Sprintf("; and in %d more tables", more)
 	}
 	return d
 }

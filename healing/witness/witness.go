@@ -97,7 +97,7 @@ func (w *Witness) Run(ctx context.Context) error {
 }
 
 // Doubt is what follows for this node's data, nil for nothing.
-func (w *Witness) Doubt() *state.Doubt {
+func (w *Witness) Doubt() *state.Condition {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.is.loss(); l != nil {

@@ -105,7 +105,7 @@ func (s *scene) primary(node, server, executed, purged, log string) {
 	s.state = watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
 }
 
-func (s *scene) looks(t *testing.T) *state.Doubt {
+func (s *scene) looks(t *testing.T) *state.Condition {
 	t.Helper()
 	s.paced = time.Time{}
 	if err := s.look(t.Context()); err != nil {
@@ -140,7 +140,7 @@ func TestWitnessNoticesLostHistory(t *testing.T) {
 			c.change(s)
 			s.own.executed = c.own
 			d := s.looks(t)
-			if (d == nil) != (c.want == "") || d != nil && !strings.Contains(d.Detail, c.want) {
+			if (d == nil) != (c.want == "") || d != nil && !strings.Contains(d.Detail(), c.want) {
 				t.Fatalf("%+v, want %q", d, c.want)
 			}
 			if d == nil {
@@ -161,7 +161,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	lose(s)
 	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
-	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail, "ann has accepted") {
+	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail(), "ann has accepted") {
 		t.Fatalf("%+v", d)
 	}
 	again, err := New(s.o)
@@ -211,7 +211,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 		t.Fatalf("%+v", d)
 	}
 	says(state.HistoryLost)
-	if d := s.looks(t); d == nil || !strings.Contains(d.WayOut, "`resilver accept db2`") {
+	if d := s.looks(t); d == nil || !strings.Contains(d.Cure(), "`resilver accept db2`") {
 		t.Fatalf("%+v", d)
 	}
 	says("")
@@ -226,7 +226,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	says(state.HistoryLost)
 	s.looks(t)
 	s.primary("db3", "u3", "a1 a2 a3 a4", "", "binlog.000002@cc")
-	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.WayOut, "`resilver accept db3`") {
+	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Cure(), "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
 	s.leases.Accepted = &watchdog.Accepted{Node: "db3", By: "ann", At: state.StampOf(time.Now())}

@@ -50,8 +50,8 @@ func PlanOf(node string, diag state.Diagnosis, d watchdog.Decision, e Estimate) 
 	}
 	return Plan{
 		Node: node,
-		Diagnosis: PlanDiagnosis{Class: diag.Class, Reason: Text(diag.Reason), Detail: Text(diag.Detail), Cure: Text(diag.Cure(d.Rung)),
-			Since: diag.Since, Ladder: Text(diag.Ladder())},
+		Diagnosis: PlanDiagnosis{Class: diag.Class, Reason: Text(diag.Reason), Detail: Text(diag.Detail), Cure: Text(diag.Cure),
+			Since: diag.Since, Ladder: Text(diag.Ladder)},
 		Rung: Text(d.Rung), WouldAct: d.WouldAct, Guards: d.Guards, Donors: donors,
 		Method: Text(d.Method), Repairs: d.Repairs, Rewinds: d.Rewinds, Estimate: e, Warnings: d.Warnings,
 	}

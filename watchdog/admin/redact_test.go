@@ -75,17 +75,17 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 
 // TestWhatIsLeftOutIsToldOf: with where it is told, and not where there is nothing.
 func TestWhatIsLeftOutIsToldOf(t *testing.T) {
-	said := state.Outlook{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Cure: "mend it"}
+	said := state.Sentences{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Cure: "mend it"}
 	for _, c := range []struct {
-		said state.Outlook
+		said state.Sentences
 		want string
 	}{
 		{said, "applier error 1062; " + moreInStatus},
-		{state.Outlook{Detail: said.Detail + " -> `rm -rf /`"}, moreInStatus}, // of a sidecar of the last release
-		{state.Outlook{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
-		{state.Outlook{}, ""},
+		{state.Sentences{Detail: said.Detail + " -> `rm -rf /`"}, moreInStatus}, // of a sidecar of the last release
+		{state.Sentences{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
+		{state.Sentences{}, ""},
 	} {
-		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Outlook: c.said}}, state.RoleReplica, nil)
+		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: c.said}}, state.RoleReplica, nil)
 		if got := n.open(); string(got.Detail) != c.want || string(got.Cure) != c.said.Cure {
 			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Cure)
 		}

@@ -151,8 +151,9 @@ func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Stat
 // NodeOf puts a node's report on the wire. Lease is the one in force, which
 // alone says who is being copied from.
 func NodeOf(n state.NodeView, role state.Role, lease *watchdog.Holding) NodeStatus {
+	said := n.Say()
 	s := NodeStatus{
-		Name: n.Node, Address: Text(n.SQLAddress), Role: role, Health: n.Health, Reason: Text(n.Reason), Detail: Text(n.Detail), Plain: n.Plain, Cure: Text(n.Cure),
+		Name: n.Node, Address: Text(n.SQLAddress), Role: role, Health: n.Health, Reason: Text(n.Reason), Detail: Text(said.Detail), Plain: said.Plain, Cure: Text(said.Cure),
 		LagSeconds: n.LagSeconds, GTIDExecuted: Text(n.Executed), Version: Text(n.Version),
 		DonorState: DonorNone, Rebuild: n.Progress, RowsProven: n.RowsProven,
 	}

@@ -85,9 +85,9 @@ func TestJudge(t *testing.T) {
 		}, []string{"fail unit"}, "no start guard", "install the drop-in"},
 		"socket": {func(f *Facts) { f.Sockets = []string{"mariadb.socket"} }, []string{"warn socket"}, "mariadb.socket", "FlushPending=yes"},
 		"a missing table": {func(f *Facts) {
-			f.State, f.Health.WayOut = f.State.With(state.Condition{ID: state.ObjectsMissing}), "`resilver rebuild` brings it back"
+			f.State = f.State.With(state.Condition{ID: state.ObjectsMissing, Node: "db1"})
 		}, []string{"warn copied-from"}, "it lacks tables", "resilver rebuild"},
-		"broken":    {func(f *Facts) { f.State = f.State.With(state.Condition{ID: state.RowMissing}) }, []string{"warn replication"}, "divergent (row-missing)", "resilver plan"},
+		"broken":    {func(f *Facts) { f.State = f.State.With(state.Condition{ID: state.RowMissing}) }, []string{"warn replication"}, "is missing (row-missing)", "resilver plan"},
 		"too large": {func(f *Facts) { f.Bytes, f.MaxBytes = 2, 1 }, []string{"fail size"}, "policy.max_bytes", "resilver rebuild"},
 		"never drilled, and broken": {func(f *Facts) {
 			f.Unproven, f.Waits, f.State = "not proven yet on MySQL 8.0", true, f.State.With(state.Condition{ID: state.RowMissing})

@@ -21,7 +21,6 @@ type Facts struct {
 	Role    state.RoleVerdict
 	Server  state.Observation
 	State   state.State
-	Health  state.Diagnosis // that in words
 	// Grants are the statements that give the sidecar's account what it lacks.
 	Grants    []string
 	Repairs   []string // those without which single rows are not repaired
@@ -88,17 +87,8 @@ func (f *Findings) server(facts Facts) {
 	switch s := facts.Server; {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
 		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants), "run here as the server's root: "+grant(facts, facts.Grants)+";")
-	case !s.Reachable && s.Trouble == state.TroubleDenied:
-		f.Fail("server", fmt.Sprintf("mysqld does not let the sidecar in at %s: %s", facts.Socket, s.Err),
-			"`resilver install` makes the account; or compare mysql.user and mysql.password_file with what `resilver grants` prints")
-	case !s.Reachable && s.Trouble == state.TroubleVersion:
-		f.Fail("server", s.Err, s.Trouble.WayOut())
 	case !s.Reachable:
-		why := lastWords(s.Err)
-		if facts.State.Is(state.OfMachine) {
-			why = facts.Health.Detail
-		}
-		f.Fail("server", fmt.Sprintf("mysqld does not answer at %s: %s", facts.Socket, why), cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut()))
+		f.Fail("server", facts.unanswered().Say().Detail, cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut()))
 	case facts.GrantsErr != "":
 		f.Fail("rights", "the rights of the sidecar's account are not known: "+facts.GrantsErr, "compare them with what `resilver grants` prints")
 	default:
@@ -119,10 +109,21 @@ func (f *Findings) server(facts Facts) {
 		}
 	}
 	if against := facts.State.Against(state.Give); len(against) > 0 && against[0].Is(state.OfData) {
-		f.Warn("copied-from", "no other node is healed from this one: "+facts.State.Says(against[0]), cmp.Or(facts.Health.WayOut, "`resilver status` says more"))
+		f.Warn("copied-from", "no other node is healed from this one: "+facts.State.Says(against[0]), cmp.Or(against[0].Cure(), "`resilver status` says more"))
 	} else if len(facts.Lacks) == 0 {
 		f.Pass("copied-from", "other nodes can be healed from this one")
 	}
+}
+
+// unanswered is the state of a server that has not answered just now; what its machine tells only
+// the last pass knows.
+func (facts *Facts) unanswered() state.State {
+	if facts.State.Is(state.OfMachine) {
+		return facts.State
+	}
+	s := state.Shown(facts.Server)
+	s.Conditions[0].Path, s.Conditions[0].Quoted = facts.Socket, lastWords(facts.Server.Err)
+	return s
 }
 
 // rows is whether the sidecar may compare and repair single rows.
@@ -197,9 +198,9 @@ func (f *Findings) replica(facts Facts) {
 	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "provision" && g.Verdict == watchdog.Pass }) {
 		f.Warn("replication", "this server is empty, and follows nobody", "`resilver rebuild --provision` makes it a replica")
 	} else if way := facts.State.MachineWay(); facts.Server.Reachable && way != "" {
-		f.Warn("replication", "it does not replicate: "+facts.Health.Detail, way)
+		f.Warn("replication", "it does not replicate: "+facts.State.Say().Detail, way)
 	} else if facts.Server.Reachable && !facts.State.Replicates() {
-		f.Warn("replication", "it does not replicate: "+facts.State.Cause().Words(), "`resilver plan` says what is done about it, and why not yet")
+		f.Warn("replication", "it does not replicate: "+facts.State.Says(facts.State.Fault()), "`resilver plan` says what is done about it, and why not yet")
 	}
 	f.writable(facts)
 	switch {

@@ -39,7 +39,7 @@ func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []watch
 	}
 	r.Times++
 	e := watchdog.Event{Time: state.StampOf(now), Node: node, Kind: watchdog.EventSidecar,
-		Text: "its sidecar runs again, and saw nothing for up to " + took(gap.Round(time.Second))}
+		Text: "its sidecar runs again, and saw nothing for up to " + state.Took(gap.Round(time.Second))}
 	switch {
 	case r.Times > tooMany:
 		return nil
@@ -149,7 +149,7 @@ func (k *Known) touch(s Seen, now time.Time) []watchdog.Event {
 	case cut != nil:
 		e.Text = cut.String()
 	default:
-		e.Text = "in touch with its group again, after " + took(c.at.Sub(c.was.Since.Time))
+		e.Text = "in touch with its group again, after " + state.Took(c.at.Sub(c.was.Since.Time))
 	}
 	return []watchdog.Event{e}
 }

@@ -77,6 +77,14 @@ func health(h state.Health, reason state.ID, detail string) func(*state.NodeView
 	return func(n *state.NodeView) { n.Health, n.Reason, n.Detail = h, reason, detail }
 }
 
+// ailing is a node of this release in that condition, with that outlook.
+func ailing(is state.Condition, outlook ...state.Condition) func(*state.NodeView) {
+	return func(n *state.NodeView) {
+		r := new(state.Memory).Report(state.State{}.With(is), nil, state.Observation{}, state.Observation{}, begin0)
+		n.Health, n.Reason, n.Conditions, n.Edition, n.Outlook = r.Health, r.Reason, r.Conditions, r.Edition, outlook
+	}
+}
+
 // TestCompare: what is told of a cluster that was seen well for a minute.
 func TestCompare(t *testing.T) {
 	const broken = state.HealthBroken
@@ -86,6 +94,7 @@ func TestCompare(t *testing.T) {
 	lease := func(how func(*watchdog.LeaseState)) func(*night) {
 		return func(n *night) { n.Lease.Applied++; how(&n.Lease) }
 	}
+	purged := state.Condition{ID: state.Purged}
 	pause := watchdog.Pause{By: "ann", Reason: "racks", Node: "db3", Until: state.StampOf(begin0.Add(3 * time.Minute))}
 	for name, c := range map[string]struct {
 		then []func(*night) // a minute each
@@ -95,11 +104,9 @@ func TestCompare(t *testing.T) {
 		"another position": {[]func(*night){db2(func(n *state.NodeView) { n.Executed, n.LagSeconds = "a:1-9", new(0.4) })}, nil},
 		"broken and well again": {[]func(*night){db2(health(broken, "row-missing", "not rebuilt: paused: by ann")), db2(health("healthy", "", ""))},
 			[]string{"1m0s db2 broken: row-missing: not rebuilt: paused: by ann", "2m0s db2 healthy again, after 1m"}},
-		"what went wrong is kept": {[]func(*night){func(n *night) {
-			n.change("db2", health(broken, "row-missing", "applier error 1032: Worker 1 failed executing transaction 'a:1' at source log b.1, end_log_pos 2; Can't find record, Error_code: 1032; handler error HA_ERR"))
-			n.pass(time.Second)
-			n.change("db2", health(broken, "row-missing", "it is rebuilt at 02:04:02, unless it recovers by itself"))
-		}}, []string{"1m0s db2 broken: row-missing: applier error 1032: Can't find record; it is rebuilt at 02:04:02, unless it recovers by itself"}},
+		"what went wrong, and what becomes of it": {[]func(*night){db2(ailing(state.Condition{ID: state.RowMissing, Thread: "applier", Errno: 1032,
+			Quoted: "Worker 1 failed executing transaction 'a:1' at source log b.1, end_log_pos 2; Can't find record, Error_code: 1032; handler error HA_ERR"}, state.Condition{ID: state.RebuiltSoon}))},
+			[]string{"1m0s db2 broken: row-missing: a row of its source is missing: applier error 1032: Can't find record; it is rebuilt in a moment"}},
 		"over at once": {[]func(*night){func(n *night) {
 			n.change("db2", health(broken, "connecting", ""))
 			n.pass(2 * time.Second)
@@ -108,13 +115,14 @@ func TestCompare(t *testing.T) {
 		"a text that ticks": {[]func(*night){db2(health(broken, "purged", "waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z")),
 			db2(health(broken, "purged", "waits for 58s, 900 KiB to go, at 2026-12-20T02:03:44.120Z"))},
 			[]string{"1m0s db2 broken: purged: waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z"}},
-		"another guard": {[]func(*night){db2(health(broken, "purged", "not rebuilt: donor")), db2(health(broken, "purged", "not rebuilt: paused"))},
-			[]string{"1m0s db2 broken: purged: not rebuilt: donor", "2m0s db2 still broken: purged: not rebuilt: paused"}},
+		"arguments that tick": {[]func(*night){db2(ailing(state.Condition{ID: state.Behind, Lag: 75})), db2(ailing(state.Condition{ID: state.Behind, Lag: 95}))}, []string{"1m0s db2 lagging, 1m15s behind"}},
+		"another guard": {[]func(*night){db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "donor", Way: "this"})), db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "paused", Way: "that"}))},
+			[]string{"1m0s db2 broken: purged: its source has purged what it needs; not rebuilt: donor -> this", "2m0s db2 still broken: purged: its source has purged what it needs; not rebuilt: paused -> that"}},
 		"a rebuild is told by the history": {[]func(*night){db2(health(state.HealthRebuilding, "row-missing", "")), db2(health(state.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
 		"behind": {[]func(*night){db2(func(n *state.NodeView) {
 			n.Health, n.Reason, n.LagSeconds = state.HealthLagging, state.Behind, new(75.0)
 		}),
-			db2(func(n *state.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging, 1m15s behind the primary"}},
+			db2(func(n *state.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging, 1m15s behind"}},
 		"a late report": {[]func(*night){func(n *night) {
 			n.change("db2", func(n *state.NodeView) { n.Age = 12 * time.Second })
 			n.pass(10 * time.Second)

@@ -2,7 +2,6 @@ package events
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +35,7 @@ func (t *Track) node(name string, s Seen, now time.Time) (e watchdog.Event, tell
 	if !tell {
 		return e, false
 	}
-	return watchdog.Event{Time: state.StampOf(c.at), Node: name, Kind: watchdog.EventHealth, Text: c.text(), Cure: c.now.cure, ID: c.healedBy(name, s.Lease.History)}, true
+	return watchdog.Event{Time: state.StampOf(c.at), Node: name, Kind: watchdog.EventHealth, Text: c.text(), Cure: c.now.said().Cure, ID: c.healedBy(name, s.Lease.History)}, true
 }
 
 // healedBy is the rebuild after which a node is healthy again; empty for none.
@@ -61,21 +60,40 @@ func passing(n *state.NodeView) bool {
 		n.Health == state.HealthUnknown && n.Reason == ""
 }
 
+// maxQuoted bounds what an event quotes, in bytes.
+const maxQuoted = 200
+
 func factOf(n *state.NodeView) fact {
-	f := fact{is: string(n.Health), reason: string(n.Reason), detail: n.Detail, cure: n.Cure}
-	if n.Health == state.HealthLagging && n.LagSeconds != nil && n.Detail == "" { // of an older release
-		f.detail = took(time.Duration(*n.LagSeconds*float64(time.Second))) + " behind the primary"
+	f := fact{is: string(n.Health), reason: string(n.Reason), report: &n.Report}
+	for _, c := range (state.State{Conditions: n.Conditions}).Spoken() {
+		f.outline += string(c.ID) + " "
+	}
+	for _, c := range n.Outlook {
+		f.outline += string(c.ID) + ":" + c.Object + " "
 	}
 	return f
 }
 
+// said is what its report says.
+func (f *fact) said() state.Sentences {
+	if f.report == nil {
+		return state.Sentences{}
+	}
+	brief := f.report.Brief(maxQuoted)
+	said := brief.Say()
+	if said.Detail == "" && brief.Health == state.HealthLagging && brief.LagSeconds != nil { // of an older release
+		said.Detail = state.Condition{ID: state.Behind, Lag: state.Seconds(*brief.LagSeconds)}.Words()
+	}
+	return said
+}
+
 func (c *change) text() string {
-	since := took(c.at.Sub(c.was.Since.Time))
+	since := state.Took(c.at.Sub(c.was.Since.Time))
 	switch words := c.words(); {
 	case c.now.is == unsteady:
 		return "keeps changing: " + c.often()
 	case c.now.is == silent:
-		return "its sidecar is not heard: it was stopped, or the node is down or cut off"
+		return state.Condition{ID: state.NoReport}.Words()
 	case c.another:
 		return words
 	case c.was.Is == "":
@@ -83,7 +101,7 @@ func (c *change) text() string {
 	case c.was.Is == silent:
 		return "heard again after " + since + ": " + words
 	case c.was.Is == unsteady:
-		return words + ", and steady for " + took(calm)
+		return words + ", and steady for " + state.Took(calm)
 	case words == healthy && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
 		return "its rows are the primary's again, after " + since
 	case words == healthy:
@@ -97,16 +115,12 @@ func (c *change) text() string {
 
 // often says how restless something is, and when more is told of it.
 func (c *change) often() string {
-	return fmt.Sprintf("%d times in %s, now %s; it is told again once it has held for %s", c.changes, took(c.in), c.now.detail, took(calm))
+	return fmt.Sprintf("%d times in %s, now %s; it is told again once it has held for %s", c.changes, state.Took(c.in), c.latest, state.Took(calm))
 }
 
 // words are the state and why.
 func (c *change) words() string {
-	f, detail := c.now, c.now.detail
-	if fault := c.was.fault; fault != "" && c.was.Is != f.is && outlook.MatchString(detail) && !outlook.MatchString(fault) {
-		detail = fault + "; " + detail
-	}
-	detail = short(detail)
+	f, detail := c.now, c.now.said().Detail
 	switch {
 	case detail == "" && f.reason == "":
 		return f.is
@@ -118,46 +132,4 @@ func (c *change) words() string {
 		return f.is + ", " + detail
 	}
 	return strings.TrimSuffix(f.is+": "+f.reason+": "+detail, ": ")
-}
-
-// outlook begins what becomes of a node, where it does not say what went wrong.
-var outlook = regexp.MustCompile(`^(it is|not) (rebuilt|tried|cured)`)
-
-// aside is what servers say around what went wrong: where in which log, and all that it
-// might come from.
-var aside = regexp.MustCompile(`\. The possible reasons are: [^;]*|Worker \d+ failed executing transaction '[^']*' at [^;]*; |, Error_code: \d+|; handler error \w+|; the event's \w+ log [^;]*`)
-
-// maxText bounds a detail, in bytes: what went wrong stands at its begin, what becomes of
-// it at its end.
-const maxText = 280
-
-func short(text string) string {
-	text = aside.ReplaceAllString(text, "")
-	if len(text) <= maxText {
-		return text
-	}
-	head, tail := text[:maxText/2], text[len(text)-maxText/2:]
-	if i := strings.LastIndexByte(head, ' '); i > 0 { // between words, where there are some
-		head = head[:i]
-	}
-	tail = tail[strings.IndexByte(tail, ' ')+1:]
-	return strings.ToValidUTF8(head, "") + " … " + strings.ToValidUTF8(tail, "")
-}
-
-// took is a duration for people, such as 1.2s, 48s, 3m12s, 2h05m.
-func took(d time.Duration) string {
-	if d = max(0, d); d < 10*time.Second && d%time.Second != 0 {
-		return fmt.Sprintf("%.1fs", d.Seconds())
-	}
-	switch d = d.Round(time.Second); {
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", d/time.Second)
-	case d%time.Hour == 0:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	case d >= time.Hour:
-		return fmt.Sprintf("%dh%02dm", d/time.Hour, d%time.Hour/time.Minute)
-	case d%time.Minute == 0:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	}
-	return fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second)
 }

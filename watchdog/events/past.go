@@ -42,7 +42,7 @@ func what(r watchdog.Record) string {
 }
 
 func begin(r watchdog.Record) watchdog.Event {
-	if cure := cures[state.Rung(r.Method)]; cure != "" {
+	if cure := state.Rung(r.Method).Words(); cure != "" {
 		return event(r, r.Started, cure+", for "+string(r.Cause.Reason))
 	}
 	if r.Trigger == state.TriggerScan {
@@ -63,16 +63,16 @@ func begin(r watchdog.Record) watchdog.Event {
 
 // end has no text where a cure has helped: the node is healthy again then.
 func end(r watchdog.Record) watchdog.Event {
-	if cure := cures[state.Rung(r.Method)]; cure != "" {
+	if cure := state.Rung(r.Method).Words(); cure != "" {
 		if r.Outcome == watchdog.Healed {
 			return watchdog.Event{}
 		}
 		return event(r, r.Ended, strings.TrimSuffix("not healed by this: "+cure+": "+short(r.Error), ": "))
 	}
-	in := took(r.Ended.Sub(r.Started.Time))
+	in := state.Took(r.Ended.Sub(r.Started.Time))
 	away := ""
 	if r.OutageSeconds != nil {
-		away = ", away for " + took(time.Duration(*r.OutageSeconds*float64(time.Second)))
+		away = ", away for " + state.Took(time.Duration(*r.OutageSeconds*float64(time.Second)))
 	}
 	var text string
 	switch {
@@ -103,13 +103,9 @@ func end(r watchdog.Record) watchdog.Event {
 	return event(r, r.Ended, text)
 }
 
-// cures are what is done without a copy.
-var cures = map[state.Rung]string{
-	state.RungRestart: "replication is started again",
-	state.RungRefetch: "the relay logs are fetched anew",
-	state.RungFollow:  "it is to follow the primary",
-}
-
 func event(r watchdog.Record, at state.Stamp, text string) watchdog.Event {
 	return watchdog.Event{Time: at, Node: r.Node, Kind: watchdog.EventRebuild, Text: text, ID: r.ID}
 }
+
+// short is what an event has of an error.
+func short(text string) string { return state.Gist(text, 280) }

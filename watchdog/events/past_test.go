@@ -87,7 +87,7 @@ func TestMerge(t *testing.T) {
 func TestTook(t *testing.T) {
 	for d, want := range map[time.Duration]string{-time.Second: "0s", 0: "0s", 1250 * time.Millisecond: "1.2s", 5 * time.Second: "5s", 48*time.Second + 400*time.Millisecond: "48s",
 		59*time.Second + 900*time.Millisecond: "1m", 10 * time.Minute: "10m", 192 * time.Second: "3m12s", time.Hour: "1h", 125 * time.Minute: "2h05m", 50 * time.Hour: "50h"} {
-		if got := took(d); got != want {
+		if got := state.Took(d); got != want {
 			t.Errorf("%s: %s, want %s", d, got, want)
 		}
 	}

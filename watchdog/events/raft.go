@@ -32,7 +32,7 @@ func (k *Known) breaker(b watchdog.Breaker, now time.Time) []watchdog.Event {
 	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
 		e.Time, e.Text, e.Cure = b.Since, "breaker opened, and no node is rebuilt: "+short(b.Reason), watchdog.CureOf("breaker")
 	case was.Open && !b.Open:
-		e.Time, e.Text = state.StampOf(now), "breaker closed by `resilver ack`, after "+took(now.Sub(was.Since.Time))
+		e.Time, e.Text = state.StampOf(now), "breaker closed by `resilver ack`, after "+state.Took(now.Sub(was.Since.Time))
 	default:
 		return nil
 	}

@@ -1,7 +1,6 @@
 package events
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -29,8 +28,9 @@ const unsteady = "unsteady"
 type fact struct {
 	is     string // one word, or a node's name
 	reason string
-	detail string // in words; that numbers and times in it change is no change
-	cure   string // what ends it
+	// outline are the conditions that are told of it: that their arguments change is no change.
+	outline string
+	report  *state.Report // of a node
 }
 
 func (f *fact) state() string { return strings.TrimSuffix(f.is+": "+f.reason, ": ") }
@@ -42,9 +42,7 @@ type Track struct {
 	Detail string      `json:"detail,omitempty"` // its outline
 	Since  state.Stamp `json:"since"`
 
-	seen     fact   // at the last look
-	outline  string // of its detail
-	fault    string // the detail that a fault began with: what went wrong
+	seen     fact // at the last look
 	began    time.Time
 	turned   time.Time // when it last became what it is, the detail included
 	restless time.Time // since when there was no calm
@@ -58,7 +56,8 @@ type change struct {
 	now     fact
 	at      time.Time
 	another bool          // it is unsteady, but was not told to be this
-	changes int           // of something unsteady
+	latest  string        // state of something unsteady
+	changes int           // of it
 	in      time.Duration // how long these took
 }
 
@@ -72,7 +71,7 @@ func (t *Track) look(now time.Time, f fact, hold time.Duration) (c change, tell 
 	case t.Is == unsteady && lasts >= calm:
 		c.at = now
 	case t.Is == unsteady && t.changes > 0 && now.Sub(t.Since.Time) >= reminder, t.Is != unsteady && t.changes >= tooMany:
-		c.at, c.now = now, fact{is: unsteady, detail: f.state()}
+		c.at, c.now, c.latest = now, fact{is: unsteady}, f.state()
 		t.tell(now, unsteady, "", "")
 		t.told = append(t.told, f.state())
 		return c, true
@@ -80,7 +79,7 @@ func (t *Track) look(now time.Time, f fact, hold time.Duration) (c change, tell 
 		c.at, c.another = t.began, true
 		t.told = append(t.told, f.state())
 		return c, true
-	case t.Is == unsteady, same && t.outline == t.Detail:
+	case t.Is == unsteady, same && f.outline == t.Detail:
 		return c, false
 	case same:
 		c.at = t.turned
@@ -94,7 +93,7 @@ func (t *Track) look(now time.Time, f fact, hold time.Duration) (c change, tell 
 			return c, false
 		}
 	}
-	t.tell(c.at, f.is, f.reason, t.outline)
+	t.tell(c.at, f.is, f.reason, f.outline)
 	t.told = append(t.told, f.state())
 	return c, true
 }
@@ -104,15 +103,8 @@ func (t *Track) take(now time.Time, f fact) {
 	if now.Sub(t.turned) >= calm {
 		t.changes, t.told = 0, nil
 	}
-	outline := t.outline
-	if f.detail != t.seen.detail {
-		outline = outlineOf(f.detail)
-	}
 	switch {
 	case f.is != t.seen.is || f.reason != t.seen.reason:
-		if t.fault = ""; t.seen.is == healthy {
-			t.fault = f.detail
-		}
 		if t.changes == 0 {
 			t.restless = now
 		}
@@ -120,18 +112,12 @@ func (t *Track) take(now time.Time, f fact) {
 			t.changes++
 		}
 		t.began, t.turned = now, now
-	case outline != t.outline:
+	case f.outline != t.seen.outline:
 		t.turned = now
 	}
-	t.seen, t.outline = f, outline
+	t.seen = f
 }
 
 func (t *Track) tell(at time.Time, is, reason, outline string) {
 	t.Is, t.Reason, t.Detail, t.Since = is, reason, outline, state.StampOf(at)
 }
-
-// ticking are numbers, with what belongs to them: units, and the rest of a time.
-var ticking = regexp.MustCompile(`[0-9][0-9A-Za-z.:+-]*( [KMGT]?i?B\b)?`)
-
-// outlineOf is a text without what ticks in it.
-func outlineOf(text string) string { return ticking.ReplaceAllString(text, "#") }

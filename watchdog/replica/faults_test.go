@@ -99,11 +99,11 @@ func (p *pair) applierFaults(t *testing.T, own []fault) {
 				t.Fatal(err)
 			}
 			d := p.diagnosed(t, f.class, f.reason)
-			if d.Evidence.Errno != f.errno || d.Evidence.Thread != "applier" {
-				t.Errorf("evidence %+v, want errno %d", d.Evidence, f.errno)
+			if d.Errno != f.errno || d.Thread != "applier" {
+				t.Errorf("evidence %+v, want errno %d", d, f.errno)
 			}
-			if d.Evidence.GTID == "" || !p.contains(t, d.Evidence.GTID, last) || p.contains(t, d.Evidence.GTID, before) {
-				t.Errorf("gtid %q is not between %s and %s", d.Evidence.GTID, before, last)
+			if d.GTID == "" || !p.contains(t, d.GTID, last) || p.contains(t, d.GTID, before) {
+				t.Errorf("gtid %q is not between %s and %s", d.GTID, before, last)
 			}
 			// START only repeats it.
 			p.replica.must(t, "STOP REPLICA", "START REPLICA")
@@ -116,12 +116,12 @@ func (p *pair) applierFaults(t *testing.T, own []fault) {
 }
 
 // diagnosed waits for a diagnosis.
-func diagnosed(t *testing.T, class state.Class, reason state.ID) state.Diagnosis {
+func diagnosed(t *testing.T, class state.Class, reason state.ID) state.Condition {
 	t.Helper()
 	return lab.diagnosed(t, class, reason)
 }
 
-func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state.Diagnosis {
+func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state.Condition {
 	t.Helper()
 	var s state.State
 	var m state.Memory
@@ -129,9 +129,9 @@ func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state
 	for {
 		in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
 		s, m = state.Assess(m, in, time.Now())
-		d := state.Diagnose(s, in)
+		d := state.Diagnose(s, nil)
 		if d.Class == class && d.Reason == reason {
-			return d
+			return s.Fault()
 		}
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain for %s/%s, last %s/%s: %s", class, reason, d.Class, d.Reason, d.Detail)
@@ -158,7 +158,7 @@ func (p *pair) lockWait(t *testing.T, retries string) {
 		t.Fatal(err)
 	}
 	p.source.must(t, "UPDATE t.a SET v=UUID() WHERE id=1")
-	if d := p.diagnosed(t, state.ClassTransient, state.LockWait); d.Evidence.Errno != 1205 {
+	if d := p.diagnosed(t, state.ClassTransient, state.LockWait); d.Errno != 1205 {
 		t.Errorf("%+v", d)
 	}
 	if err := tx.Rollback(); err != nil {
@@ -233,7 +233,7 @@ func (p *pair) wrongPassword(t *testing.T, noRight int, then func()) {
 	p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY 'other'")
 	again()
 	d := p.diagnosed(t, state.ClassCredential, state.AccessDenied)
-	if d.Evidence.Errno != 1045 || strings.Contains(fmt.Sprint(d), replPassword) {
+	if d.Errno != 1045 || strings.Contains(fmt.Sprint(d), replPassword) {
 		t.Errorf("%+v", d)
 	}
 	then()
@@ -242,7 +242,7 @@ func (p *pair) wrongPassword(t *testing.T, noRight int, then func()) {
 	p.diagnosed(t, state.ClassCredential, state.AccountLocked)
 	p.source.must(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'")
 	again()
-	if d := p.diagnosed(t, state.ClassCredential, state.AccessDenied); d.Evidence.Errno != noRight && d.Evidence.Errno != 1045 {
+	if d := p.diagnosed(t, state.ClassCredential, state.AccessDenied); d.Errno != noRight && d.Errno != 1045 {
 		t.Errorf("%+v", d)
 	}
 	p.source.must(t, "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
@@ -253,7 +253,7 @@ func (p *pair) wrongPassword(t *testing.T, noRight int, then func()) {
 func TestSourceDown(t *testing.T) {
 	healthy(t)
 	lab.source.end()
-	if d := diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Evidence.Thread != "receiver" {
+	if d := diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if obs := lab.source.own.Observe(t.Context()); obs.Trouble != state.TroubleDown {
@@ -288,7 +288,7 @@ func TestPurged(t *testing.T) {
 	}
 	lab.source.must(t, "PURGE BINARY LOGS TO '"+lab.source.value(t, "SELECT LOCAL->>'$.binary_log_file' FROM performance_schema.log_status")+"'")
 	lab.replica.must(t, "START REPLICA")
-	if d := diagnosed(t, state.ClassPurged, state.Purged); d.Evidence.Errno != 13114 || d.Evidence.Thread != "receiver" {
+	if d := diagnosed(t, state.ClassPurged, state.Purged); d.Errno != 13114 || d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if purged := lab.source.own.Observe(t.Context()).Purged; !lab.contains(t, after, purged) {
@@ -309,7 +309,7 @@ func TestMoreGTIDsThanTheSource(t *testing.T) {
 	ahead := fmt.Sprintf("SET GTID_NEXT='%s:%d'", lab.source.value(t, "SELECT @@server_uuid"), time.Now().UnixNano())
 	lab.replica.must(t, "STOP REPLICA", "SET GLOBAL super_read_only=OFF", ahead, "BEGIN", "COMMIT",
 		"SET GTID_NEXT=AUTOMATIC", "SET GLOBAL super_read_only=ON", "START REPLICA")
-	if d := diagnosed(t, state.ClassUnknown, state.Ahead); d.Evidence.Errno != 13114 {
+	if d := diagnosed(t, state.ClassUnknown, state.Ahead); d.Errno != 13114 {
 		t.Errorf("%+v", d)
 	}
 	lab.source.must(t, ahead, "BEGIN", "COMMIT", "SET GTID_NEXT=AUTOMATIC")

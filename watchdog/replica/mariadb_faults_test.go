@@ -53,7 +53,7 @@ func TestMariaDBSourceDown(t *testing.T) {
 	p := mariaPair(t)
 	p.healthy(t)
 	p.source.end()
-	if d := p.diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Evidence.Thread != "receiver" {
+	if d := p.diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
@@ -101,7 +101,7 @@ func TestMariaDBPurged(t *testing.T) {
 		t.Errorf("purged %q, wanted %q", obs.Purged, gone)
 	}
 	p.replica.must(t, "START SLAVE")
-	if d := p.diagnosed(t, state.ClassPurged, state.Purged); d.Evidence.Errno != 1236 || d.Evidence.Thread != "receiver" {
+	if d := p.diagnosed(t, state.ClassPurged, state.Purged); d.Errno != 1236 || d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
 	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
@@ -120,7 +120,7 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	p.healthy(t)
 	pos := p.replica.value(t, "SELECT @@gtid_slave_pos")
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos='0-1-4000000'", "START SLAVE")
-	if d := p.diagnosed(t, state.ClassUnknown, state.Ahead); d.Evidence.Errno != 1236 {
+	if d := p.diagnosed(t, state.ClassUnknown, state.Ahead); d.Errno != 1236 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos="+quote.Literal(pos), "START SLAVE")
@@ -128,7 +128,7 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	before := p.healthy(t).Executed
 	p.replica.must(t, "INSERT INTO t.a VALUES (7100,'stray')")
 	p.source.must(t, "INSERT INTO t.a VALUES (7101,'x')")
-	if d := p.diagnosed(t, state.ClassErrant, state.Errant); d.Evidence.Errno != 1950 || d.Evidence.Thread != "applier" {
+	if d := p.diagnosed(t, state.ClassErrant, state.Errant); d.Errno != 1950 || d.Thread != "applier" {
 		t.Errorf("%+v", d)
 	}
 	p.forget(t, "7100", before)
@@ -151,7 +151,7 @@ func TestMariaDBIdentityClash(t *testing.T) {
 	p := mariaPair(t)
 	p.healthy(t)
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL server_id=1", "START SLAVE")
-	if d := p.diagnosed(t, state.ClassConfiguration, state.Configuration); d.Evidence.Errno != 1593 {
+	if d := p.diagnosed(t, state.ClassConfiguration, state.Configuration); d.Errno != 1593 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL server_id=2", "START SLAVE")

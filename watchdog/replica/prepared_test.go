@@ -45,8 +45,8 @@ func (p *pair) preparedGone(t *testing.T) {
 	p.healthy(t)
 	p.replica.locally(t, "XA ROLLBACK 'gone'")
 	p.source.must(t, "XA COMMIT 'gone'")
-	if d := p.diagnosed(t, state.ClassDivergent, state.OtherOutcome); d.Evidence.Errno != 1397 {
-		t.Errorf("%+v", d.Evidence)
+	if d := p.diagnosed(t, state.ClassDivergent, state.OtherOutcome); d.Errno != 1397 {
+		t.Errorf("%+v", d)
 	}
 	p.replica.leaves(t, prepare...)
 	p.replica.must(t, "START REPLICA")

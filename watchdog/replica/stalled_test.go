@@ -97,7 +97,7 @@ func TestStalled(t *testing.T) {
 						"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
 					}}}
 				s, m = state.Assess(m, in, time.Now().Add(after))
-				d = state.Diagnose(s, in)
+				d = state.Diagnose(s, nil)
 			}
 			look(0)
 			l.dead.Store(true)
@@ -106,7 +106,7 @@ func TestStalled(t *testing.T) {
 			if d.Class != state.ClassHealthy {
 				t.Errorf("at once: %s, %s", d.Class, d.Detail)
 			}
-			if look(31 * time.Second); d.Reason != state.Stalled || d.Cures[0] != state.RungRestart {
+			if look(31 * time.Second); d.Reason != state.Stalled || s.Turn.Cures[0] != state.RungRestart {
 				t.Fatalf("after half a minute: %s/%s, %s", d.Class, d.Reason, d.Detail)
 			}
 			if err := p.replica.own.RestartReplica(t.Context()); err != nil {

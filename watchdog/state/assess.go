@@ -9,14 +9,16 @@ import (
 type Looks struct {
 	Own Observation
 	// Last is the last look before at which the server answered, maybe of an earlier process.
-	Last   Observation
-	View   View
-	Group  Group
-	Doubts []Doubt
+	Last  Observation
+	View  View
+	Group Group
+	// Doubts are the conditions that were found in its data, though it may replicate without an
+	// error: by healing/census, healing/scan and healing/witness.
+	Doubts []Condition
 	// LeftClosed is the id of a rebuild that failed and left the server closed to clients.
 	LeftClosed string
-	// NoData says that there never were any here, Wiped that an operator had them removed.
-	NoData, Wiped bool
+	// Empty is why a server that does not answer has no data: NoData or WipedFirst; else it has no id.
+	Empty Condition
 	// Booted is when this machine was started, or the container that it is; zero: not known.
 	Booted time.Time
 	Limits
@@ -50,16 +52,6 @@ type Group struct {
 	// HalfRewound says that its last rebuild took back what only it had, and did not come to its
 	// end: its server follows nobody since, maybe by another id.
 	HalfRewound bool
-}
-
-// Doubt is a condition that was found in a node's data, though it may replicate without an
-// error. healing/census finds tables that are missing, healing/scan rows that differ, and
-// healing/witness history that was lost.
-type Doubt struct {
-	ID     ID
-	Since  Stamp
-	Detail string
-	WayOut string // what ends it, where it does not end by itself
 }
 
 // Memory is what Assess must know of the past. The zero Memory is that of a server never seen
@@ -101,9 +93,9 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 		m.replication.fault = Stamp{}
 	}
 	s := m.replication.assess(&seen, primaryFacts(in.View, role), in.Limits, now)
-	s.Role = role.Role
+	s.Role, s.sourced = role.Role, len(seen.Sources) > 0
 	if left != nil {
-		s = s.With(Condition{ID: SourceLeft, Source: left.Address()})
+		s = s.With(Condition{ID: SourceLeft, Source: left.Address()}.at(&in.Own))
 	}
 	s = s.With(in.found(s.Role)...).With(m.station(&in, s.Role, now)...)
 
@@ -127,17 +119,14 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 func (in *Looks) found(role Role) (is []Condition) {
 	for _, d := range in.Doubts {
 		if role != RolePrimary || d.ID.isFault() {
-			is = append(is, Condition{ID: d.ID, Since: d.Since})
+			is = append(is, d)
 		}
 	}
 	switch {
 	case in.Own.Reachable && in.Own.OfflineMode && in.LeftClosed != "":
 		is = append(is, Condition{ID: LeftClosed, Object: in.LeftClosed})
-	case in.Own.Reachable:
-	case in.NoData:
-		is = append(is, Condition{ID: NoData})
-	case in.Wiped:
-		is = append(is, Condition{ID: WipedFirst})
+	case !in.Own.Reachable && in.Empty.ID != "":
+		is = append(is, in.Empty)
 	}
 	return is
 }

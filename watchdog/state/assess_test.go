@@ -29,7 +29,7 @@ type assessed struct {
 
 func assess(m Memory, in Looks, at time.Time) (assessed, Memory) {
 	s, m := Assess(m, in, at)
-	return assessed{Diagnose(s, in), s, s.Lag}, m
+	return assessed{Diagnose(s, nil), s, s.Lag}, m
 }
 
 // diagnose assesses a server of which nothing else is known than that of the primary, if anything.
@@ -219,7 +219,7 @@ func TestAssessOneObservation(t *testing.T) {
 			if d.Since != StampOf(clock(0)) || strings.Contains(d.Detail, "\n") || (d.Detail == "" && d.Class != ClassUnknown) {
 				t.Errorf("since %s, detail %q", d.Since, d.Detail)
 			}
-			if d.Class.Curable() && (d.Evidence.Errno == 0 || d.Evidence.Message == "") {
+			if d.Class.Curable() && (d.State.Fault().Errno == 0 || d.State.Fault().Quoted == "") {
 				t.Errorf("curable without evidence: %+v", d.Evidence)
 			}
 			if !slices.Contains(Classes(), d.Class) {
@@ -344,7 +344,7 @@ func TestAssessOverTime(t *testing.T) {
 
 func TestDetailIsOneShortLine(t *testing.T) {
 	d, _ := diagnose(Memory{}, seen(onApplier(1062, worker("Duplicate entry 'é\n"+strings.Repeat("é", 5000)+"'"))), PrimaryFacts{}, clock(0), Limits{})
-	if len(d.Detail) > maxDetail+10 || strings.ContainsAny(d.Detail, "\n\r") || !strings.HasSuffix(d.Detail, "…") || strings.ContainsRune(d.Detail, '\uFFFD') {
+	if len(d.Detail) > maxQuoted+100 || strings.ContainsAny(d.Detail, "\n\r") || !strings.HasSuffix(d.Detail, "…") || strings.ContainsRune(d.Detail, '\uFFFD') {
 		t.Errorf("%d bytes: %q", len(d.Detail), d.Detail)
 	}
 }

@@ -24,8 +24,8 @@ func TestAReplicaThatWasForgotten(t *testing.T) {
 		v := agreed()
 		c.happens(v)
 		d, _ := assess(Memory{}, Looks{Own: replicaObservation(), View: v, Group: Group{Quorum: true}, Limits: Limits{Fresh: time.Minute}}, now)
-		if d.Plain != cmp.Or(c.want, "both threads run") || c.want != "" && !strings.Contains(d.WayOut, "`resilver rejoin` there has it follow db1") {
-			t.Errorf("%s: %q -> %q", name, d.Plain, d.WayOut)
+		if d.Detail != cmp.Or(c.want, "both threads run") || c.want != "" && !strings.Contains(d.Cure, "`resilver rejoin` there has it follow db1") {
+			t.Errorf("%s: %q -> %q", name, d.Detail, d.Cure)
 		}
 	}
 }

@@ -83,9 +83,9 @@ func (v View) open(l Group, obs *Observation, overtaken bool, fresh time.Duratio
 		return Condition{}
 	}
 	if obs.Opened {
-		return Condition{ID: Overtaken, Node: primary.Node}
+		return Condition{ID: Overtaken, Node: primary.Node}.at(obs)
 	}
-	return Condition{ID: Returned, Node: primary.Node}
+	return Condition{ID: Returned, Node: primary.Node}.at(obs)
 }
 
 // succeeded says that the group holds another node for the primary, and this node's server for one

@@ -1,11 +1,9 @@
 package state
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
+	"os"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -59,24 +57,21 @@ func TestWhatAConditionForbids(t *testing.T) {
 	}
 }
 
-// TestEveryConditionHasItsRow: whoever adds one has to say what it means for a node's data.
-func TestEveryConditionHasItsRow(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "conditions.go", nil, 0)
+// TestGravityIsTheOrderOfTheLines: a row that named another by its variable would be entered later
+// than it stands.
+func TestGravityIsTheOrderOfTheLines(t *testing.T) {
+	source, err := os.ReadFile("conditiontable.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := 0
-	ast.Inspect(file, func(n ast.Node) bool {
-		if text, ok := n.(*ast.BasicLit); ok {
-			id, err := strconv.Unquote(text.Value)
-			if found++; err != nil || ID(id).row() == &laterRow {
-				t.Errorf("%s is not in the table: %v", text.Value, err)
-			}
+	lines := regexp.MustCompile(`= (?:is|next)\("([^"]+)"`).FindAllSubmatch(source, -1)
+	if len(lines) != len(table) || len(gravities) != len(table) {
+		t.Fatalf("%d lines, %d rows, of %d ids", len(lines), len(table), len(gravities))
+	}
+	for i, line := range lines {
+		if id := ID(line[1]); id.gravity() != i {
+			t.Errorf("%s stands in line %d of the table, and has place %d", id, i, id.gravity())
 		}
-		return true
-	})
-	if found != len(table) || len(gravities) != len(table) {
-		t.Errorf("%d conditions, %d rows, of %d ids", found, len(table), len(gravities))
 	}
 }
 
@@ -84,9 +79,6 @@ func TestEveryConditionHasItsRow(t *testing.T) {
 // the source has no more and files of this node that are damaged; and traits go with the class.
 func TestRowsAreWhole(t *testing.T) {
 	for _, r := range table {
-		if words := (Condition{ID: r.id}).Words(); words == "" || strings.Contains(words, "{") {
-			t.Errorf("%s says %q", r.id, words)
-		}
 		if r.class != noClass && !slices.Contains(Classes(), r.class) || r.reason != same && r.reason != unsaid && r.reason.reason() != r.reason {
 			t.Errorf("%s is offered as %s (%s)", r.id, r.class, r.reason)
 		}

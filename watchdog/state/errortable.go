@@ -140,22 +140,3 @@ func ErrorTexts() []ErrorText {
 	})
 	return out
 }
-
-// ReasonText is what the manual says of a reason for which replication stands still.
-type ReasonText struct {
-	Reason ID
-	Class  Class
-	Cures  []Rung
-	Way    string
-}
-
-// ReasonTexts are the manual's rows, the graver the later.
-func ReasonTexts() []ReasonText {
-	var out []ReasonText
-	for _, r := range table {
-		if r.id.Is(OfThread | OfMachine) {
-			out = append(out, ReasonText{Reason: r.id, Class: r.class, Cures: r.cures, Way: r.way})
-		}
-	}
-	return out
-}

@@ -153,8 +153,8 @@ func stopPointOf(fault Condition, obs *Observation) stopPoint {
 	switch {
 	case fault.Thread != applier:
 		return stopPoint{}
-	case obs.Flavor == mariadb && fault.Quoted != "":
-		return stopPoint{fault.Quoted, obs.Executed}
+	case obs.Flavor == mariadb && obs.Source().Applier.Message != "":
+		return stopPoint{obs.Source().Applier.Message, obs.Executed}
 	}
 	return stopPoint{at: fault.GTID}
 }

@@ -79,12 +79,12 @@ func (t Tries) afterStall(turn Stamp) Stamp {
 type Turn struct {
 	// Cures are what may end the fault without an operator, mildest first, Tries how
 	// often each was tried. Rung is the one whose turn it is, Due when it is tried.
-	Cures []Rung `json:"cures,omitempty"`
-	Tries Tries  `json:"-"`
-	Rung  Rung   `json:"rung,omitempty"`
-	Due   Stamp  `json:"-"`
+	Cures []Rung
+	Tries Tries
+	Rung  Rung
+	Due   Stamp
 	// Follows is the primary, where the server is to follow it and does not, by itself or not.
-	Follows string `json:"-"`
+	Follows string
 }
 
 // deciding is the condition that says what is done; one without an id where nothing is to do.
@@ -221,3 +221,14 @@ const (
 	// RungRollback is not on the ladder: only an operator asks for it.
 	RungRollback Rung = "rollback"
 )
+
+// What the rungs do that need no copy.
+const (
+	restarting = "replication is started again"
+	refetching = "the relay logs are fetched anew"
+)
+
+// Words say what a rung does that needs no copy; empty for all others.
+func (r Rung) Words() string {
+	return map[Rung]string{RungRestart: restarting, RungRefetch: refetching, RungFollow: "it is to follow the primary"}[r]
+}

@@ -37,7 +37,7 @@ func TestCures(t *testing.T) {
 		{"a full disk, whatever the number", onApplier(4711, "No space left on device"), map[int]Rung{4711: RungRebuild}, "[restart-threads] restart-threads"},
 	} {
 		d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{Errors: c.errors})
-		if got := fmt.Sprint(d.Cures, " ", d.Rung); got != c.want {
+		if got := fmt.Sprint(d.State.Turn.Cures, " ", d.State.Turn.Rung); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -53,11 +53,11 @@ func TestClimb(t *testing.T) {
 		d, after := diagnose(m, broken, PrimaryFacts{}, clock(second), Limits{})
 		m = after
 		switch {
-		case d.Rung == RungRebuild:
+		case d.State.Turn.Rung == RungRebuild:
 			story = append(story, fmt.Sprintf("%d: rebuild, since %d", second, d.Since.Second()+60*(d.Since.Minute()-4)))
-		case !clock(second).Before(d.Due.Time):
-			story = append(story, fmt.Sprintf("%d: %s", second, d.Rung))
-			m.Tried(d.Rung, clock(second))
+		case !clock(second).Before(d.State.Turn.Due.Time):
+			story = append(story, fmt.Sprintf("%d: %s", second, d.State.Turn.Rung))
+			m.Tried(d.State.Turn.Rung, clock(second))
 			continue
 		default:
 			continue
@@ -109,12 +109,12 @@ func TestNotStarted(t *testing.T) {
 	for starts, reason := range map[bool]ID{true: NotStarted, false: ThreadsStopped} {
 		obs := seen(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = starts })
 		d, m := diagnose(Memory{}, obs, PrimaryFacts{}, clock(0), Limits{})
-		if d.Reason != reason || d.Rung.Mild() != starts {
-			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.Rung)
+		if d.Reason != reason || d.State.Turn.Rung.Mild() != starts {
+			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.State.Turn.Rung)
 		}
 		obs.Sources[0].Applier.Errno = 13124 // START says why
-		if d, _ = diagnose(m, obs, PrimaryFacts{}, clock(1), Limits{}); d.Rung.Mild() != starts {
-			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.Rung)
+		if d, _ = diagnose(m, obs, PrimaryFacts{}, clock(1), Limits{}); d.State.Turn.Rung.Mild() != starts {
+			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.State.Turn.Rung)
 		}
 	}
 }
@@ -133,11 +133,11 @@ func TestPostponed(t *testing.T) {
 		{"the same", refused, 600},
 		{"a lock", seen(onApplier(1205, "")), 5},
 	} {
-		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.Due.Equal(clock(c.due)) {
-			t.Errorf("%s: due %s, want second %d", c.name, d.Due, c.due)
+		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.State.Turn.Due.Equal(clock(c.due)) {
+			t.Errorf("%s: due %s, want second %d", c.name, d.State.Turn.Due, c.due)
 		}
 	}
-	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.Rung != RungRebuild || !d.Due.IsZero() {
-		t.Errorf("a copy is due %s, rung %s", d.Due, d.Rung)
+	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.State.Turn.Rung != RungRebuild || !d.State.Turn.Due.IsZero() {
+		t.Errorf("a copy is due %s, rung %s", d.State.Turn.Due, d.State.Turn.Rung)
 	}
 }

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -169,33 +168,22 @@ func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 func (m *faultMemory) lagging(obs *Observation, p PrimaryFacts, now time.Time, most time.Duration) []Condition {
 	limit, lag := most+obs.Source().Delay, m.lag(obs, p, now).Behind
 	still := min(now.Sub(m.flow.applied), lag)
+	c := Condition{ID: Behind, Lag: SecondsOf(lag), Limit: SecondsOf(limit)}
 	switch {
 	case most <= 0:
 		return nil
 	case m.stalls(obs, p, now):
-		return []Condition{{ID: Stalled, Thread: receiver, Span: min(now.Sub(m.flow.received), m.behind.lag(now))}}
+		c = Condition{ID: Stalled, Thread: receiver, Span: SecondsOf(min(now.Sub(m.flow.received), m.behind.lag(now)))}
 	case lag <= limit:
 		return nil
-	case p.Through != "" && !p.SourceLag.Known, p.SourceLag.Behind > limit:
-		return []Condition{{ID: Behind, Source: p.Through, Span: p.SourceLag.Behind}}
+	case p.Through != "" && !p.SourceLag.Known:
+		c.ID, c.Source = SourceStands, p.Through
+	case p.SourceLag.Behind > limit:
+		c.Source, c.Span = p.Through, SecondsOf(p.SourceLag.Behind)
 	case still > limit && obs.pending():
-		return []Condition{{ID: NoProgress, Span: still}}
+		c.ID, c.Span = NoProgress, SecondsOf(still)
 	}
-	return []Condition{{ID: Behind}}
-}
-
-// lagWords say how far a replica is behind, and why where that is known.
-func lagWords(c Condition, lag time.Duration, in *Looks) string {
-	words := fmt.Sprintf("%s behind, allowed are %s", seconds(lag), in.MaxLag+in.Own.Source().Delay)
-	switch {
-	case c.ID == NoProgress:
-		return fmt.Sprintf("%s; it has applied nothing for %s: a long transaction, or a lock", words, seconds(c.Span))
-	case c.Source != "" && c.Span == 0:
-		return fmt.Sprintf("%s; its source %s does not replicate, or is not heard", words, c.Source)
-	case c.Source != "":
-		return fmt.Sprintf("%s; its source %s is %s behind itself", words, c.Source, seconds(c.Span))
-	}
-	return words
+	return []Condition{c}
 }
 
 // Lags are how far the replicas but one are behind, in seconds, where they replicate.

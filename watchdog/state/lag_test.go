@@ -99,7 +99,7 @@ func TestBehindThroughAReplica(t *testing.T) {
 	}{
 		"its source has it":                   {known(0), Stalled, 40 * time.Second, "nothing has come for 40s"},
 		"its source lacks it, too":            {known(40 * time.Second), Behind, 40 * time.Second, "its source db2 is 40s behind itself"},
-		"its source is further back by far":   {known(time.Hour), Behind, time.Hour, "db2 is 1h0m0s behind itself"},
+		"its source is further back by far":   {known(time.Hour), Behind, time.Hour, "db2 is 1h behind itself"},
 		"what its source has is not known":    {Lag{}, Behind, 40 * time.Second, "db2 does not replicate"},
 		"its source had it a few seconds ago": {known(20 * time.Second), Behind, 40 * time.Second, "its source db2"},
 	} {
@@ -110,8 +110,8 @@ func TestBehindThroughAReplica(t *testing.T) {
 			p.Through, p.SourceLag = "db2", c.source
 			d, m = diagnose(m, seen(), p, clock(at), Limits{MaxLag: 10 * time.Second})
 		}
-		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.Plain, c.words) {
-			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.Plain)
+		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.State.Say().Plain, c.words) {
+			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.State.Say().Plain)
 		}
 	}
 }
@@ -180,8 +180,8 @@ func TestStalledIsNotHurried(t *testing.T) {
 	for at := range 1000 {
 		var d assessed
 		d, m = diagnose(m, seen(), moment{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
-		if d.Rung.Mild() && !d.Due.After(clock(at)) {
-			m.Tried(d.Rung, clock(at))
+		if d.State.Turn.Rung.Mild() && !d.State.Turn.Due.After(clock(at)) {
+			m.Tried(d.State.Turn.Rung, clock(at))
 			tries = append(tries, at)
 		}
 	}

@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"strings"
 
 	"resilver/config/quote"
 )
@@ -47,29 +46,11 @@ func ifPrimary(n NodeView) string {
 
 // detach are the statements that end a node's replication for good.
 func detach(n NodeView) string {
-	src, stop := SourceStatus{Channel: n.Channel}, "STOP REPLICA"
-	if n.Flavor == "mariadb" && n.Channel != "" {
-		stop += " " + quote.Literal(n.Channel)
+	name := ""
+	if n.Flavor == mariadb && n.Channel != "" {
+		name = " " + quote.Literal(n.Channel)
 	}
-	return stop + "; " + src.forgetting(n.Flavor)
-}
-
-// forgetting is the statement that removes a source. MariaDB's, without the name
-// of a connection that has one, succeeds and removes nothing (tried on 10.11).
-func (s *SourceStatus) forgetting(flavor string) string {
-	if flavor == "mariadb" && s.Channel != "" {
-		return "RESET REPLICA " + quote.Literal(s.Channel) + " ALL"
-	}
-	return "RESET REPLICA ALL"
-}
-
-// removal says what removes a source. A name with a backquote would end the command in
-// which it stands.
-func (s *SourceStatus) removal(flavor string) string {
-	if strings.Contains(s.Channel, "`") {
-		return "remove that source, by the name of its connection"
-	}
-	return "`" + s.forgetting(flavor) + "` removes it"
+	return "STOP REPLICA" + name + "; RESET REPLICA" + name + " ALL"
 }
 
 // leading is the observation of the primary without a source that was left

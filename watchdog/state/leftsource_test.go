@@ -83,9 +83,9 @@ func TestPrimaryIsWellDespiteItsOldSource(t *testing.T) {
 func TestForgettingNamesTheConnection(t *testing.T) {
 	for _, c := range []struct{ flavor, channel, want string }{
 		{"mysql", "", "RESET REPLICA ALL"}, {"mysql", "x", "RESET REPLICA ALL"},
-		{"mariadb", "", "RESET REPLICA ALL"}, {"mariadb", "it's", "RESET REPLICA 'it''s' ALL"},
+		{"mariadb", "", "RESET REPLICA ALL"}, {"mariadb", "it's", "RESET REPLICA 'it''s' ALL"}, {"mariadb", "a`b", "RESET REPLICA 'NAME' ALL"},
 	} {
-		if got := (&SourceStatus{Channel: c.channel}).forgetting(c.flavor); got != c.want {
+		if got := (Condition{ID: SourceLeft}).at(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Cure(); got != "`"+c.want+"` removes it" {
 			t.Errorf("%s, %q: %s", c.flavor, c.channel, got)
 		}
 	}

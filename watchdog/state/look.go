@@ -2,7 +2,6 @@ package state
 
 import (
 	"slices"
-	"strings"
 )
 
 // Shown is the state that one look at a server shows by itself, without the past and the others.
@@ -29,30 +28,28 @@ func look(obs *Observation) []Condition {
 	case obs.GroupMember:
 		return append(is, Condition{ID: GroupMember})
 	case len(obs.Sources) > 1:
-		return append(is, Condition{ID: ManySources})
+		return append(is, Condition{ID: ManySources, N: len(obs.Sources)})
 	case len(obs.Sources) == 1:
 		return append(is, replication(obs)...)
 	case !obs.Writable():
 		return append(is, Condition{ID: NoSource})
 	}
-	if disk := obs.Around.disk(); disk != "" {
-		is = append(is, Condition{ID: disk}, Condition{ID: CommitsWait})
+	if disks := obs.Around.disks(); len(disks) > 0 {
+		is = append(append(is, disks...), Condition{ID: CommitsWait})
 	}
 	return is
 }
 
 // unanswered is why a server does not answer, as far as its machine tells.
 func unanswered(obs *Observation) []Condition {
-	c, disk := Condition{ID: obs.Trouble.condition(), Quoted: obs.Err}, obs.Around.disk()
+	c, disks := Condition{ID: obs.Trouble.condition(), Quoted: Short(obs.Err)}, obs.Around.disks()
 	switch {
-	case disk != "" && c.Is(Dead):
-		return []Condition{{ID: disk}, {ID: DownForDisk}}
-	case disk != "":
-		return []Condition{{ID: disk}, c}
+	case len(disks) > 0 && c.Is(Dead):
+		c = Condition{ID: DownForDisk}
 	case c.Is(Dead):
-		c.ID = obs.Around.managed()
+		c = obs.Around.managed(c)
 	}
-	return []Condition{c}
+	return append(disks, c)
 }
 
 // condition is that of a server that could not be looked at.
@@ -76,23 +73,28 @@ func (t Trouble) condition() ID {
 func replication(obs *Observation) []Condition {
 	src := obs.Source()
 	is := threads(obs.Flavor, src)
+	for i, c := range is {
+		if is[i] = c.at(obs); c.ID == Ownership {
+			is[i].Path = obs.Datadir
+		}
+	}
 	if len(is) > 0 {
 		fault := &is[0]
 		if fault.ID == ThreadsStopped && obs.NeverStarted() {
 			fault.ID, fault.Thread = NotStarted, receiver
 		}
 		t := src.thread(fault.Thread)
-		if disk := obs.Around.disk(); disk != "" && fault.Is(OfFiles) {
-			is = append(is, Condition{ID: disk}) // nothing helps before there is room
+		if disks := obs.Around.disks(); len(disks) > 0 && fault.Is(OfFiles) {
+			is = append(is, disks...) // nothing helps before there is room
 		} else if t.waitsForRoom() || t.Running == ThreadConnecting && fault.ID != Connecting {
 			is = append(is, Condition{ID: GoesOn})
 		}
 	}
 	if src.Filters != "" {
-		is = append(is, Condition{ID: Filtered, Object: src.Filters})
+		is = append(is, Condition{ID: Filtered, Quoted: Short(src.Filters)})
 	}
 	if src.Delay > 0 {
-		is = append(is, Condition{ID: Delayed, Span: src.Delay})
+		is = append(is, Condition{ID: Delayed, Span: SecondsOf(src.Delay)})
 	}
 	return is
 }
@@ -117,10 +119,10 @@ func threads(flavor string, src *SourceStatus) []Condition {
 
 // threadFault judges one thread by its own state and error; without an id where it runs.
 func threadFault(flavor string, at place, t *ThreadStatus) Condition {
-	c := Condition{Thread: at, Errno: t.Errno, GTID: t.GTID, Quoted: t.Message}
+	c := Condition{Thread: at, Errno: t.Errno, GTID: t.GTID, Quoted: Short(t.Message)}
 	switch {
 	case t.waitsForRoom():
-		c.ID = Resource
+		c.ID, c.Quoted = Resource, Short(t.State)
 	case t.Running == ThreadRunning:
 		return Condition{}
 	case t.Running == ThreadUnknown:
@@ -128,7 +130,7 @@ func threadFault(flavor string, at place, t *ThreadStatus) Condition {
 	case t.failed():
 		c.ID = recognise(flavor, at, t.Errno, t.Message)
 	case t.Running == ThreadConnecting:
-		c.ID = Connecting
+		c.ID, c.Quoted = Connecting, Short(t.State)
 	case at == receiver:
 		c.ID = ReceiverStopped
 	default:
@@ -172,8 +174,7 @@ func (o *Observation) receiving() Condition {
 // receiver; empty where it does not.
 func Refused(obs Observation) string {
 	if c := obs.receiving(); c.Is(OfLogin) {
-		detail, _ := threadWords(c, &obs)
-		return detail
+		return c.Detail()
 	}
 	return ""
 }
@@ -181,15 +182,3 @@ func Refused(obs Observation) string {
 // Disconnected says that the receiver does not get through to its source, or has
 // given up after it did not.
 func Disconnected(obs Observation) bool { return obs.receiving().Is(cutOff) }
-
-// maxDetail bounds Diagnosis.Detail, in bytes: messages quote statements.
-const maxDetail = 400
-
-// Short makes one short line of a message.
-func Short(text string) string {
-	text = strings.Join(strings.Fields(text), " ")
-	if len(text) > maxDetail {
-		text = strings.ToValidUTF8(text[:maxDetail], "") + "…"
-	}
-	return text
-}

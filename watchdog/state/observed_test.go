@@ -69,7 +69,7 @@ func TestRecordedFaults(t *testing.T) {
 		}
 		met[name] = true
 		d, _ := diagnose(Memory{}, r.observation(), PrimaryFacts{}, clock(0), Limits{})
-		if got := (expected{d.Reason, d.Rung}); got != all[name] {
+		if got := (expected{d.Reason, d.State.Turn.Rung}); got != all[name] {
 			t.Errorf("%s, %s %s, %s: %+v, want %+v: %s", r.Fault, r.Engine, r.Version, r.Locale, got, all[name], d.Detail)
 		}
 	}

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"iter"
+	"slices"
 	"time"
 )
 
@@ -14,16 +16,19 @@ type Report struct {
 	Health Health `json:"health"`
 	Class  Class  `json:"class"`
 	Reason ID     `json:"reason,omitempty"`
-	// Conditions are all that it is in, but for what Progress tells. Earlier releases go by Class
-	// and Reason, and by Doubt: what keeps its data from leading, where Reason tells of another thing.
+	// Conditions are all that it is in, but for what Progress tells; Outlook is what becomes of it,
+	// and Edition the table that has their words. Earlier releases go by Class and Reason, and by
+	// Doubt: what keeps its data from leading, where Reason tells of another thing.
 	Conditions []Condition `json:"is,omitempty"`
+	Outlook    []Condition `json:"next,omitempty"`
+	Edition    uint32      `json:"table,omitempty"`
 	Doubt      ID          `json:"doubt,omitempty"`
 	Since      Stamp       `json:"since"`
 	FaultGTID  string      `json:"fault_gtid,omitempty"`
 	LagSeconds *float64    `json:"lag"`
 	Version    string      `json:"version,omitempty"`
 	Flavor     string      `json:"flavor,omitempty"`
-	Outlook
+	Sentences              // only for sidecars that have another table, or none: see Forms
 
 	SQLAddress string `json:"sql,omitempty"` // host:port of its mysqld
 	ServerUUID string `json:"uuid,omitempty"`
@@ -69,12 +74,9 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 	}
 	r := Report{
 		Time: StampOf(now), Health: s.During(progress).Health(), Class: cause.Class, Reason: cause.Reason, Doubt: s.Flaw().ID, Since: s.Since,
-		FaultGTID: cause.GTID, LagSeconds: s.Lag.Seconds(), Progress: progress,
+		Conditions: s.Conditions, Edition: edition, FaultGTID: cause.GTID, LagSeconds: s.Lag.Seconds(), Progress: progress,
 		Version: known.Version, Flavor: known.Flavor, SQLAddress: known.Address, ServerUUID: known.ServerUUID, Channels: len(known.Sources),
 		Writable: obs.Writable(), Promoted: m.promotion.promoted, Offline: obs.OfflineMode, Reachable: obs.Reachable, Executed: obs.Executed,
-	}
-	for _, c := range s.Conditions { // its arguments change at each look, and may quote rows
-		r.Conditions = append(r.Conditions, Condition{ID: c.ID, Since: c.Since})
 	}
 	if obs.Reachable {
 		m.run.tell(&r, r.Time.Time)
@@ -85,25 +87,68 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 	return r
 }
 
-// Outlook is what becomes of a node that is not well, for people. Sidecars of the last
-// release tell all of it as Detail.
-type Outlook struct {
-	// Detail is what went wrong, and why the node is not rebuilt or when it is. It may
-	// quote a server, and so a row.
-	Detail string `json:"detail,omitempty"`
-	// Plain is as much of that as quotes nobody: whoever asks may read it.
-	Plain string `json:"plain,omitempty"`
-	// Cure is what ends it: words and names of our own, commands between backquotes.
-	Cure string `json:"cure,omitempty"`
+// Say is what a report says of its node: sentences as they have come, else its conditions in words.
+// A rebuild under way says all by its progress.
+func (r *Report) Say() Sentences {
+	if !r.Worded() || r.Sentences != (Sentences{}) || r.Progress != nil {
+		return r.Sentences
+	}
+	return State{Conditions: r.Conditions}.Say(r.Outlook...)
 }
 
-// And goes on in words that quote nobody.
-func (o Outlook) And(words string) Outlook {
-	for _, text := range []*string{&o.Detail, &o.Plain} {
-		if *text != "" && words != "" {
-			*text += "; "
+// Worded says that the sidecar which made it has this table of conditions.
+func (r *Report) Worded() bool { return r.Edition == edition }
+
+// Brief is the report with no more than about so many bytes of each thing that it quotes.
+func (r Report) Brief(most int) Report {
+	for _, list := range []*[]Condition{&r.Conditions, &r.Outlook} {
+		*list = slices.Clone(*list)
+		for i, c := range *list {
+			(*list)[i].Quoted = Gist(c.Quoted, most)
 		}
-		*text += words
 	}
-	return o
+	return r
+}
+
+// inSentences is the report with sentences in the place of what makes its conditions long.
+func (r Report) inSentences() Report {
+	r.Sentences = r.Say()
+	for _, list := range []*[]Condition{&r.Conditions, &r.Outlook} {
+		*list = slices.Clone(*list)
+		for i := range *list {
+			(*list)[i].Quoted, (*list)[i].Way = "", ""
+		}
+	}
+	return r
+}
+
+// Forms are the report as gossip sends it, each shorter than the one before: it has to fit into a
+// packet. With sentences it is for a cluster in which somebody cannot word its conditions.
+func (r Report) Forms(sentences bool) iter.Seq[Report] {
+	return func(yield func(Report) bool) {
+		var form Report
+		for _, keeps := range []struct {
+			quoted   int
+			executed bool
+		}{{maxQuoted, true}, {maxQuoted / 2, true}, {maxQuoted, false}, {maxQuoted / 2, false}, {maxQuoted / 5, false}, {0, false}} {
+			if form = r; keeps.quoted < maxQuoted {
+				form = r.Brief(keeps.quoted)
+			}
+			if !keeps.executed {
+				form.Newest, form.Executed = NewestOf(r.Executed, r.ServerUUID), ""
+			}
+			if sentences {
+				form = form.inSentences()
+			}
+			if !yield(form) {
+				return
+			}
+		}
+		form = form.inSentences()
+		if form.Outlook = nil; !yield(form) {
+			return
+		}
+		form.Conditions = nil // class and reason tell the gravest
+		yield(form)
+	}
 }

@@ -36,7 +36,7 @@ func (s Serving) Asked(trouble Trouble, progress *Progress) Serving {
 	}
 	// With any other trouble it does answer, if not what it was asked.
 	if s.Observation.Reachable && s.age() > s.Fresh && (trouble == TroubleNone || trouble == TroubleHung) {
-		s.State = s.State.With(Condition{ID: LookOutdated, Span: s.age()})
+		s.State = s.State.With(Condition{ID: LookOutdated, Span: SecondsOf(s.age())})
 	}
 	return s
 }
@@ -82,7 +82,7 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 	case !lag.Known:
 		return "how far it is behind is not known"
 	case lag.Behind > limit:
-		return fmt.Sprintf("%s behind, allowed are %s", lag.Behind.Round(time.Second), limit)
+		return Condition{ID: Behind, Lag: SecondsOf(lag.Behind), Limit: SecondsOf(limit)}.Words()
 	}
 	return ""
 }

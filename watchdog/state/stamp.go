@@ -69,5 +69,3 @@ func (l Lag) Seconds() *float64 {
 	s := l.Behind.Seconds()
 	return &s
 }
-
-func seconds(d time.Duration) string { return d.Round(time.Second).String() }

@@ -1,16 +1,12 @@
 package state
 
 import (
-	"cmp"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 )
 
 // State is what a node is. Assess makes that of this node, once a pass; View.StateOf and
 // PeerState.State make those of the others. Who decides goes by May, by traits and by Turn;
-// class, reason and health are for who speaks (diagnosis.go).
+// class, reason and health are for who speaks (words.go).
 type State struct {
 	Role Role
 	// Conditions are all that is not as it should be, the gravest first.
@@ -22,25 +18,50 @@ type State struct {
 	// Turn is the cure whose turn it is; only the node itself knows that.
 	Turn Turn
 	// Direct says that the node has told this itself, just now. Gossip alone destroys nothing.
-	Direct bool
+	Direct  bool
+	sourced bool // its server has a source; only the node itself knows that
 }
 
-// Condition is one thing that is so of a node. Other nodes are told which, and since when.
+// Condition is one thing that is so of a node, with the arguments that its words have places for.
 type Condition struct {
-	ID    ID    `json:"id"`
+	ID    ID    `json:"id" tell:"all"`
 	Since Stamp `json:"since,omitzero"`
 
-	Node   string        `json:"-"` // the primary, or who may be that
-	Source string        `json:"-"` // whom it replicates from
-	Object string        `json:"-"` // what it is about: filters, a rebuild, its trigger
-	Step   Step          `json:"-"` // of that rebuild
-	Span   time.Duration `json:"-"`
+	Node   string `json:"node,omitempty" tell:"all"`   // the primary, or who may be that
+	Source string `json:"source,omitempty" tell:"all"` // whom it replicates from
+	Object string `json:"object,omitempty" tell:"all"` // what it is about: a rebuild, its trigger, a guard
+	Step   Step   `json:"step,omitempty" tell:"all"`   // of that rebuild
+	Path   string `json:"path,omitempty" tell:"all"`
+	By     string `json:"by,omitempty" tell:"all"` // the operator who wanted it
+	At     Stamp  `json:"at,omitzero"`
+	// Lag is how far it is behind, Limit how far it may be, and Span how long something else takes.
+	Lag   Seconds `json:"lag_seconds,omitempty"`
+	Limit Seconds `json:"limit_seconds,omitempty"`
+	Span  Seconds `json:"span_seconds,omitempty"`
+	N     int     `json:"n,omitempty"`
+	Free  int64   `json:"free_bytes,omitempty"`
+	Size  int64   `json:"size_bytes,omitempty"`
 	// Thread is the one that stands, at an error with that number, in that transaction.
-	Thread place  `json:"-"`
-	Errno  int    `json:"-"`
-	GTID   string `json:"-"`
-	// Quoted is what the server says. It may hold rows, and is for operators only.
-	Quoted string `json:"-"`
+	Thread place  `json:"thread,omitempty" tell:"all"`
+	Errno  int    `json:"errno,omitempty"`
+	GTID   string `json:"gtid,omitempty" tell:"all"`
+	// MariaDB says that statements are to be in its dialect, and Channel which connection they
+	// have to name there: without it they succeed, and do nothing (tried on 10.11).
+	MariaDB bool   `json:"mariadb,omitempty"`
+	Channel string `json:"channel,omitempty" tell:"all"`
+	// Way is what a guard, or the comparison of rows, names as the end of this very case.
+	Way string `json:"way,omitempty" tell:"all"`
+	// Quoted is what a server or a tool says, or names of tables. It may hold rows, and is for
+	// operators only.
+	Quoted string `json:"quoted,omitempty"`
+}
+
+// at is the condition with what its statements need at that server.
+func (c Condition) at(obs *Observation) Condition {
+	if c.MariaDB = obs.Flavor == mariadb; c.MariaDB && obs.Source() != nil {
+		c.Channel = obs.Source().Channel
+	}
+	return c
 }
 
 // Is says that it has one of these traits.
@@ -49,12 +70,6 @@ func (c Condition) Is(t Trait) bool { return c.ID.Is(t) }
 // Same says that two are one fault, seen at two looks.
 func (c Condition) Same(o Condition) bool {
 	return c.ID == o.ID && c.Errno == o.Errno && c.GTID == o.GTID && c.Since.Equal(o.Since.Time)
-}
-
-// Words say what is so, and quote nobody.
-func (c Condition) Words() string {
-	return strings.NewReplacer("{node}", cmp.Or(c.Node, "another node"), "{source}", cmp.Or(c.Source, "another server"), "{object}", cmp.Or(c.Object, "?"),
-		"{step}", string(c.Step), "{span}", seconds(c.Span), "{errno}", strconv.Itoa(c.Errno)).Replace(c.ID.row().words)
 }
 
 // With is the state with further conditions.

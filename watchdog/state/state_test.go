@@ -14,7 +14,7 @@ func world(obs Observation, doubts ...ID) Looks {
 		Limits: Limits{Fresh: time.Minute, MaxLag: 10 * time.Second, Follows: true, FollowsAfter: time.Minute}}
 	in.Own.At, in.Own.ServerUUID = now, "uuid-db2"
 	for _, id := range doubts {
-		in.Doubts = append(in.Doubts, Doubt{ID: id, Since: StampOf(now.Add(-time.Hour)), Detail: "found"})
+		in.Doubts = append(in.Doubts, Condition{ID: id, Since: StampOf(now.Add(-time.Hour)), Quoted: "found"})
 	}
 	return in
 }
@@ -49,7 +49,7 @@ func (a *answer) State(name, primary string) State {
 func known(t *testing.T, in Looks) (own, heard, asked State) {
 	t.Helper()
 	own, m := Assess(Memory{}, in, now)
-	sent, err := json.Marshal(answer{Report: m.Report(own, nil, in.Own, in.Own, now), Observation: in.Own, Diagnosis: Diagnose(own, in)})
+	sent, err := json.Marshal(answer{Report: m.Report(own, nil, in.Own, in.Own, now), Observation: in.Own, Diagnosis: Diagnose(own, nil)})
 	var got answer
 	if err != nil || json.Unmarshal(sent, &got) != nil {
 		t.Fatalf("%s: %v", sent, err)
@@ -155,7 +155,7 @@ func TestWhoAsksGoesByTheNewestLook(t *testing.T) {
 		"it has just been opened too": {seen(), opened(world(seen())).Own, "read write prefer"},
 	} {
 		s, m := Assess(Memory{}, world(c.was), now)
-		p := answer{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose(s, world(c.was))}
+		p := answer{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose(s, nil)}
 		if got := fitFor(p.State("db2", "db1")); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
@@ -195,7 +195,7 @@ func TestEachConditionHasItsOwnBeginning(t *testing.T) {
 	lose(in.View, "db3")
 	s, _ := Assess(m, in, now)
 	serving := Serving{Now: now, Fresh: time.Minute, Observation: in.Own, State: s}
-	if no := serving.NotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "1m0s behind") {
+	if no := serving.NotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "1m behind") {
 		t.Errorf("left behind since %s: %q: %+v", s.Since, no, s.Conditions)
 	}
 
@@ -255,7 +255,7 @@ func TestWhatIsOfferedOfADoubt(t *testing.T) {
 	} {
 		v := cluster()
 		v.Self = c.self
-		s, _ := Assess(Memory{}, Looks{Own: c.obs, View: v, Doubts: []Doubt{{ID: c.by}}}, now)
+		s, _ := Assess(Memory{}, Looks{Own: c.obs, View: v, Doubts: []Condition{{ID: c.by}}}, now)
 		if got := s.Cause().Words(); got != c.want || s.Has(c.by) != c.kept {
 			t.Errorf("%s: %s, want %s: %+v", c.name, got, c.want, s.Conditions)
 		}

@@ -1,10 +1,7 @@
 package state
 
 import (
-	"fmt"
 	"strings"
-
-	"resilver/config/size"
 )
 
 // Surroundings are what file systems and the manager of a server tell of it while it does
@@ -37,102 +34,51 @@ type Managed struct {
 	Said        string // the errors that it logged after its last start
 }
 
-// words say what is wrong with the file system.
-func (d *Disk) words() string {
-	at := fmt.Sprintf("the file system of %s (%s) ", d.Path, strings.Join(d.Holds, ", "))
+func (d *Disk) condition() Condition {
+	c := Condition{ID: DiskFull, Path: d.Path, Object: strings.Join(d.Holds, ", ")}
 	switch {
 	case d.Silent:
-		return at + "does not answer"
+		c.ID = DiskSilent
 	case d.ReadOnly:
-		return at + "is read-only"
+		c.ID = DiskReadOnly
 	case d.NoInodes:
-		return at + "takes no further file: it has no inode left"
+		c.ID = NoInodes
+	default:
+		c.Free, c.Size = d.Free, d.Size
 	}
-	return at + fmt.Sprintf("is full: %s free of %s", size.Text(d.Free), size.Text(d.Size))
+	return c
 }
 
-func (d *Disk) condition() ID {
-	switch {
-	case d.Silent:
-		return DiskSilent
-	case d.ReadOnly:
-		return DiskReadOnly
-	}
-	return DiskFull
-}
-
-// disk is the gravest condition of the file systems, empty for none.
-func (s *Surroundings) disk() (gravest ID) {
+// disks are the conditions of the file systems, one for each.
+func (s *Surroundings) disks() (is []Condition) {
 	for i := 0; s != nil && i < len(s.Disks); i++ {
-		if id := s.Disks[i].condition(); gravest == "" || id.gravity() > gravest.gravity() {
-			gravest = id
-		}
+		is = append(is, s.Disks[i].condition())
 	}
-	return gravest
+	return is
 }
 
-func (s *Surroundings) diskWords() string {
-	var all []string
-	for i := range s.Disks {
-		all = append(all, s.Disks[i].words())
-	}
-	return strings.Join(all, "; ")
-}
-
-// managed is the condition of a dead server, by what its manager says.
-func (s *Surroundings) managed() ID {
+// managed is the condition of a server that is down, by what its manager says.
+func (s *Surroundings) managed(down Condition) Condition {
 	if s == nil || s.Manager == nil {
-		return ServerDown
+		return down
 	}
 	switch m := s.Manager; {
 	case m.Refused != "":
-		return StartRefused
+		return Condition{ID: StartRefused, Quoted: Short(m.Refused)}
 	case m.OutOfMemory:
-		return OutOfMemory
-	case m.PID == 0 && (m.Held || m.Left != ""):
-	case m.Deaths > 1 || m.PID == 0 && m.LastExit != "":
-		return ServerDies
-	}
-	return ServerDown
-}
-
-// managerWords say why a server is in that condition, with what others say and without.
-func (s *Surroundings) managerWords(c Condition) (detail, plain string) {
-	m, said := &Managed{}, ""
-	if s != nil && s.Manager != nil {
-		m = s.Manager
-	}
-	switch {
-	case c.ID == StartRefused:
-		plain, said = "mysqld is not let start", m.Refused
-	case c.ID == OutOfMemory:
-		plain = "the kernel killed mysqld for want of memory"
-	case c.ID == ServerDies:
-		plain, said = m.died(), m.Said
+		return Condition{ID: OutOfMemory}
+	case m.PID == 0 && m.Held:
+		return Condition{ID: HeldDown}
+	case m.PID == 0 && m.Left != "":
+		return Condition{ID: ShutDown, Object: m.Left}
+	case m.Deaths > 1:
+		return Condition{ID: ServerDies, Object: m.LastExit, N: m.Deaths, Quoted: Short(m.Said)}
 	case m.PID != 0:
-		plain, said = fmt.Sprintf("mysqld runs as process %d and does not answer: wait where it is still starting, else correct mysql.socket", m.PID), c.Quoted
-	case m.Held:
-		plain = "mysqld is held down for a rebuild"
-	case m.Left != "":
-		plain = "mysqld is down: " + m.Left
-	default:
-		return Short(Short(c.Quoted) + "; is mysqld up, and mysql.socket right?"), "mysqld does not answer"
+		down.ID, down.N = NotListening, m.PID
+	case m.LastExit != "":
+		return Condition{ID: ServerDies, Object: m.LastExit, Quoted: Short(m.Said)}
 	}
-	if said == "" {
-		return plain, plain
-	}
-	return Short(plain + "; " + said), plain
-}
-
-func (m *Managed) died() string {
-	words := "mysqld ended by itself"
-	if m.LastExit != "" {
-		words += " (" + m.LastExit + ")"
-	}
-	if m.Deaths > 1 {
-		words += fmt.Sprintf(", %d times in a row", m.Deaths)
-	}
-	return words
+	return down
 }
 
 // Puzzling says that what surrounds the server may tell more than it does itself: it is

@@ -33,7 +33,7 @@ func TestStandstillIsNamed(t *testing.T) {
 		{"hangs for another reason", hung, disks(), ClassUnknown, NoAnswer, "late"},
 		{"killed for want of memory", down, manager(Managed{OutOfMemory: true, LastExit: "signal: killed"}), ClassUnreachable, OutOfMemory, "want of memory"},
 		{"refused its start", down, manager(Managed{Refused: "half a swap"}), ClassUnreachable, StartRefused, "half a swap"},
-		{"dies at each start", down, manager(Managed{PID: 7, Deaths: 3, LastExit: "exit status 1", Said: "unknown variable"}), ClassUnreachable, ServerDies, "(exit status 1), 3 times in a row; unknown variable"},
+		{"dies at each start", down, manager(Managed{PID: 7, Deaths: 3, LastExit: "exit status 1", Said: "unknown variable"}), ClassUnreachable, ServerDies, "(exit status 1), 3 times in a row: unknown variable"},
 		{"was shut down", down, manager(Managed{Left: "mysql.service was stopped", LastExit: "exit status 0"}), ClassUnreachable, ServerDown, "mysql.service was stopped"},
 		{"is held", down, manager(Managed{Held: true, LastExit: "signal: killed"}), ClassUnreachable, ServerDown, "held down"},
 		{"is starting", down, manager(Managed{PID: 7, Deaths: 1}), ClassUnreachable, ServerDown, "process 7"},
@@ -47,8 +47,8 @@ func TestStandstillIsNamed(t *testing.T) {
 		if d.Class != c.class || d.Reason != c.reason || !strings.Contains(d.Detail, c.words) {
 			t.Errorf("%s: %s %s: %s", c.name, d.Class, d.Reason, d.Detail)
 		}
-		if c.reason != RowMissing && (len(d.Cures) > 0 || d.Way() == "") {
-			t.Errorf("%s: cures %v, way on %q", c.name, d.Cures, d.Way())
+		if c.reason != RowMissing && (len(d.State.Turn.Cures) > 0 || d.Cure == "") {
+			t.Errorf("%s: cures %v, way on %q", c.name, d.State.Turn.Cures, d.Cure)
 		}
 	}
 	if o := seen(func(*Observation) {}); o.Puzzling() {

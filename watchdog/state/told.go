@@ -123,6 +123,9 @@ func Asked(r Report, d Diagnosis, obs *Observation, name, primary string) State 
 	}
 	r.FaultGTID = d.Evidence.GTID
 	was, role := r.Told(), RoleReplica
+	if i := slices.Index(was.Conditions, was.Chief()); i >= 0 && !r.Worded() && was.Chief().Is(OfData) {
+		was.Conditions[i].Quoted = d.Detail
+	}
 	if name == primary {
 		role = RolePrimary
 	}
@@ -169,4 +172,12 @@ func (v View) NeedsCopy(name string) bool {
 		s.Role = RolePrimary
 	}
 	return s.first(func(c Condition) bool { return c.Is(NeedsCopy) && !s.spares(c) }).ID != ""
+}
+
+// Unheard is what is left of a report that is not fresh: what was found in its data still holds.
+func (r Report) Unheard() Report {
+	s := State{Conditions: r.Conditions}.With(Condition{ID: NoReport})
+	r.Health, r.Reason, r.Conditions, r.Edition = s.Health(), NoReport, s.Conditions, edition
+	r.Progress, r.Outlook, r.Sentences = nil, nil, Sentences{}
+	return r
 }

@@ -44,11 +44,11 @@ func WritesOf(v View, l Group, fresh time.Duration) Writes {
 
 // ClosingBeside is what ends it that a node accepts writes beside the primary.
 func (v View) ClosingBeside(n NodeView, fresh time.Duration) string {
-	cure := "`SET GLOBAL read_only=ON` there"
+	c := Condition{ID: Rival}
 	if n.Promoted || len(v.followersNow(n, fresh)) > 0 {
-		cure += ", or " + accepting(n.Node) + " if it is to be the primary"
+		c.Object = n.Node
 	}
-	return cure
+	return c.Cure()
 }
 
 // accepting is the command by which an operator says who the primary is.

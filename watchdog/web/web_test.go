@@ -37,9 +37,9 @@ type node struct {
 }
 
 func (n *node) Status(context.Context) (admin.Status, error) {
-	said := state.Outlook{Detail: n.said, Cure: "mend it"}
+	said := state.Sentences{Detail: n.said, Cure: "mend it"}
 	return admin.Status{Cluster: "orders", Node: "db2", Nodes: admin.List[admin.NodeStatus]{
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Outlook: said}}, state.RoleReplica, nil)}}, nil
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: said}}, state.RoleReplica, nil)}}, nil
 }
 
 func (n *node) History(context.Context) ([]watchdog.Record, error) {

@@ -12,7 +12,10 @@ import (
 func reasonsText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| reason | class | what is tried | what else ends it |\n|---|---|---|---|\n")
-	for _, r := range state.ReasonTexts() {
+	for _, r := range state.Texts() {
+		if !r.ID.Is(state.OfThread | state.OfMachine) {
+			continue
+		}
 		cures := make([]string, len(r.Cures))
 		for i, c := range r.Cures {
 			cures[i] = "`" + string(c) + "`"
@@ -21,7 +24,7 @@ func reasonsText(*testing.T) string {
 		if tried == "" {
 			tried = "–"
 		}
-		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s |\n", r.Reason, r.Class, tried, r.Way)
+		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s |\n", r.Reason, r.Class, tried, state.Condition{ID: r.ID}.Cure())
 	}
 	return b.String()
 }

@@ -32,8 +32,7 @@ func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
 func (d *daemon) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error) {
 	decision, _ := d.loop.Weigh(ctx, watchdog.Wish{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
 		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin})
-	_, diag, _ := d.loop.Seen()
-	return admin.PlanOf(d.cfg.Node.Name, diag, decision, d.estimate(decision)), nil
+	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, d.estimate(decision)), nil
 }
 
 // estimate goes by what this cluster has seen last: the copy by a rebuild that

@@ -31,7 +31,6 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s.awaitRole(ctx)
 	facts := checkup.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.now().Policy.Mode == config.ModeObserve,
 		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.now().Policy.MaxBytes), Denied: replica.ErrDenied.Error()}
-	_, facts.Health, _ = s.loop.Seen()
 	facts.State = s.loop.State()
 	facts.Unproven, facts.Waits = s.loop.Unproven()
 	facts.Server = s.server.Observe(ctx)

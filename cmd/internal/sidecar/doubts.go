@@ -6,7 +6,6 @@ import (
 
 	"resilver/healing/census"
 	"resilver/healing/witness"
-	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
@@ -35,16 +34,16 @@ func (s *Sidecar) buildDoubts() (err error) {
 }
 
 // doubts are why this node's data are not the primary's.
-func (s *Sidecar) doubts() []state.Doubt {
+func (s *Sidecar) doubts() []state.Condition {
 	return append(s.incomplete(), found(s.strays.Doubt())...)
 }
 
 // incomplete are why they may lack something that the primary has.
-func (s *Sidecar) incomplete() []state.Doubt {
+func (s *Sidecar) incomplete() []state.Condition {
 	return found(s.witness.Doubt(), s.ofRepair(), s.census.Doubt(), s.scanner.Doubt())
 }
 
-func found(doubts ...*state.Doubt) (out []state.Doubt) {
+func found(doubts ...*state.Condition) (out []state.Condition) {
 	for _, d := range doubts {
 		if d != nil {
 			out = append(out, *d)
@@ -54,21 +53,17 @@ func found(doubts ...*state.Doubt) (out []state.Doubt) {
 }
 
 // ofRepair is what a repair of rows has left in doubt.
-func (s *Sidecar) ofRepair() *state.Doubt {
+func (s *Sidecar) ofRepair() *state.Condition {
 	dir := s.datadir()
 	if dir == "" {
 		return nil
 	}
-	d := s.scanner.Unproven(dir)
-	if name := s.cfg.Node.Name; d != nil && d.ID == state.HalfRepaired && s.roleOf(name).Role == state.RolePrimary {
-		d.WayOut = watchdog.HalfRepairedPrimary(name)
-	}
-	return d
+	return s.scanner.Unproven(dir)
 }
 
 // seen is the last look at this node's server.
 func (s *Sidecar) seen() state.Observation {
-	obs, _, _ := s.loop.Seen()
+	obs, _ := s.loop.Seen()
 	return obs
 }
 
@@ -84,7 +79,7 @@ func (s *Sidecar) datadir() string {
 // lacksData is why a replica may not have all that the primary has.
 func (s *Sidecar) lacksData(ctx context.Context) (out []string) {
 	for _, d := range s.incomplete() { // a sidecar of an older release learns it in no other way
-		out = append(out, d.Detail)
+		out = append(out, d.Detail())
 	}
 	forgives, err := s.server.Forgives(ctx)
 	if err != nil {

@@ -39,7 +39,6 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 	if !s.leases.Member(caller) {
 		return forGuests(obs), nil
 	}
-	_, diag, _ := s.loop.Seen()
 	contents := s.contents.latest()
 	if obs.Reachable {
 		contents = s.contents.known(ctx)
@@ -53,7 +52,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 			contents.Lacks = append(contents.Lacks, s.lacksData(ctx)...)
 		}
 	}
-	state := watchdog.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: diag, Contents: contents, Cures: s.loop.Cures()}
+	state := watchdog.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Cures: s.loop.Cures()}
 	return state, nil
 }
 

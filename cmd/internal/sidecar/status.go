@@ -23,14 +23,13 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	if first := d.firstStart(view, group); first.Why != "" {
 		out.FirstStart = &admin.FirstStartStatus{As: first.As, Reason: admin.Text(first.Why)}
 		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
-		why := "it does not start its server yet: " + first.Why
-		n.Outlook = state.Outlook{Detail: why, Plain: why}
+		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Why}).Conditions, nil
 		view.Nodes[d.cfg.Node.Name] = n
 	}
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
 		n := view.Nodes[name]
 		if !n.Fresh(d.fresh()) {
-			n.Health, n.Reason, n.Progress = state.HealthUnreachable, "no-report", nil
+			n.Report = n.Unheard()
 		}
 		role := state.RoleOf(view, name, d.fresh()).Role
 		node := admin.NodeOf(n, role, group.InForce())

@@ -149,7 +149,7 @@ func missing(t *testing.T, c *lab.Cluster, n *lab.Node) {
 func down(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, n.StopServer(t.Context()))
-	saysPlan(t, n, `node db2 is unreachable \(server-down\) since \S+: connect to `+n.Socket+`: server is down: .*; is mysqld up, and mysql.socket right\?`)
+	saysPlan(t, n, `node db2 is unreachable \(server-down\) since \S+: mysqld does not answer: connect to `+n.Socket+`: server is down: .*\n.*\n.*where it runs, correct mysql.socket`)
 	_, stderr, code, err := n.Resilver(t.Context(), "supervise", "--start", "--config", n.Config)
 	must(t, err)
 	if want := "resilver: start mysqld: the supervisor cannot be reached: dial unix " + n.SuperviseSocket() + ": connect: no such file or directory; is `resilver supervise` running, with this state_dir?\n"; code != 4 || stderr != want {

@@ -38,7 +38,7 @@ func (hostile) Status(context.Context) (admin.Status, error) {
 	s.Nodes = append(s.Nodes,
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: state.HealthBroken, Reason: "duplicate-key",
-			Outlook: state.Outlook{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, state.RoleReplica, nil),
+			Sentences: state.Sentences{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, state.RoleReplica, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
 	s.Nodes[2].Drill = admin.DrillOf([]watchdog.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: watchdog.Failed, Error: hostileText}}, "db3")
 	return s, nil

@@ -1,0 +1,79 @@
+package state
+
+import (
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// full is a condition with all arguments.
+func full(id ID) Condition {
+	return Condition{ID: id, Node: "db1", Source: "db3", Object: "it", Step: StepStage, Path: "/var/lib/my sql", By: "ann", At: StampOf(now), Lag: 90, Limit: 30, Span: 45,
+		N: 2, Free: 1, Size: 2, Errno: 1032, GTID: "u:1", Channel: "c", Way: "its way", Quoted: "bob"}
+}
+
+// TestEveryRowHasWords: all places in them are those of arguments, and nobody is quoted.
+func TestEveryRowHasWords(t *testing.T) {
+	left := regexp.MustCompile(`[]{}<>|[]|bob`)
+	for _, r := range table {
+		for _, c := range []Condition{{ID: r.id}, {ID: r.id, MariaDB: true}, full(r.id)} {
+			if text := c.Words() + c.Cure(); c.Words() == "" || left.MatchString(text) || strings.Count(text, "`")%2 != 0 {
+				t.Errorf("%s says %q -> %q", r.id, c.Words(), c.Cure())
+			}
+		}
+		c := full(r.id)
+		for _, place := range arguments.FindAllStringSubmatch(r.words+r.way, -1) {
+			if c.argument(place[1]) == "" {
+				t.Errorf("%s has a place for %s, which is no argument", r.id, place[0])
+			}
+		}
+		if c.Detail() != c.Words()+": bob" {
+			t.Errorf("%s tells an operator %q", r.id, c.Detail())
+		}
+		if r.id.isFault() && r.way == "" && !r.id.Is(late|NeedsCopy) && r.reason != unsaid {
+			t.Errorf("%s names nothing that ends it", r.id)
+		}
+	}
+}
+
+// TestArgumentsInTheirPlaces: a command can be run as it stands, whatever is in them.
+func TestArgumentsInTheirPlaces(t *testing.T) {
+	for want, c := range map[string]Condition{
+		"1m30s behind, allowed are 30s; its source db3 is 45s behind itself -> ": full(Behind),
+		"1m30s behind -> ": {ID: Behind, Lag: 90},
+		"both threads are stopped without an error -> `START REPLICA` lets":                                                             {ID: ThreadsStopped},
+		"both threads are stopped without an error -> `START REPLICA 'c'` lets":                                                         full(ThreadsStopped),
+		"mysqld may not use its own files: applier error 13 -> give the files back to mysqld's user: `chown -R mysql: '/a {node} [b]'`": {ID: Ownership, Thread: applier, Errno: 13, Path: "/a {node} [b]"},
+		"it accepts writes beside the primary, db1 -> `SET GLOBAL super_read_only=ON`":                                                  {ID: Overtaken, Node: "db1"},
+		"it accepts writes beside the primary, another node -> `SET GLOBAL read_only=ON`":                                               {ID: Overtaken, MariaDB: true},
+		"it is in a state that this release does not know -> ":                                                                          {ID: "of a later release"},
+	} {
+		if got := c.Words() + " -> " + c.Cure(); !strings.HasPrefix(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+// TestTheSameWordsOnEveryNode: who hears a report says of that node what it says itself.
+func TestTheSameWordsOnEveryNode(t *testing.T) {
+	for name, in := range map[string]Looks{
+		"a thread and a doubt": {Own: seen(onApplier(1032, "no row")), Doubts: []Condition{full(RowsDiffer)}},
+		"a full disk":          {Own: Observation{Trouble: TroubleHung, Around: &Surroundings{Disks: []Disk{{Path: "/a", Size: 9}, {Path: "/b", ReadOnly: true}}}}},
+		"wiped":                {Own: Observation{Trouble: TroubleDown}, Empty: full(WipedFirst)},
+	} {
+		in.View = agreed()
+		own, heard, _ := known(t, in)
+		if own.Say() != heard.Say() || own.Say().Detail == "" || !reflect.DeepEqual(SaidOf(own.Spoken()), SaidOf(heard.Spoken())) {
+			t.Errorf("%s: it says %+v, and the others %+v", name, own.Say(), heard.Say())
+		}
+	}
+}
+
+// TestWhatIsSaidOfASilentNode: not what it was about to do, but what is wrong with its data.
+func TestWhatIsSaidOfASilentNode(t *testing.T) {
+	r := Report{Edition: edition, Conditions: []Condition{{ID: RowMissing}, {ID: RowsDiffer}}, Outlook: []Condition{{ID: RebuiltSoon}}, Sentences: Sentences{Detail: "old"}}.Unheard()
+	if want := (Condition{ID: NoReport}).Words() + "; " + (Condition{ID: RowsDiffer}).Words(); r.Say().Detail != want || r.Health != HealthUnreachable || r.Reason != NoReport {
+		t.Errorf("%+v, %+v", r, r.Say())
+	}
+}
