@@ -168,14 +168,14 @@ type LeftOut struct {
 // Compared is what of a copy was compared with the primary, as history keeps
 // it.
 type Compared struct {
-	Mode     string    `json:"mode"` // sample | full
-	With     string    `json:"with"` // the primary's node
+	Mode     string    `json:"mode" tell:"all"` // sample | full
+	With     string    `json:"with" tell:"all"` // the primary's node
 	Tables   int       `json:"tables"`
 	Chunks   int       `json:"chunks"`
 	Rows     int64     `json:"rows"`
-	Position string    `json:"position"` // of the last comparison
-	LeftOut  []LeftOut `json:"left_out"` // the first ten
-	Omitted  int       `json:"omitted"`  // how many were left out in all
+	Position string    `json:"position" tell:"all"` // of the last comparison
+	LeftOut  []LeftOut `json:"left_out"`            // the first ten
+	Omitted  int       `json:"omitted"`             // how many were left out in all
 }
 
 // Omit notes a table that is not compared.

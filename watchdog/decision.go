@@ -19,15 +19,15 @@ const (
 // Guard is one condition that must hold before an action, with what was seen
 // and what was wanted.
 type Guard struct {
-	ID          string  `json:"id"`
-	Verdict     Verdict `json:"verdict"`
-	Value       string  `json:"value"`
-	Want        string  `json:"want"`
-	Reason      string  `json:"reason"`
+	ID          string  `json:"id" tell:"all"`
+	Verdict     Verdict `json:"verdict" tell:"all"`
+	Value       string  `json:"value" tell:"record"`
+	Want        string  `json:"want" tell:"all"`
+	Reason      string  `json:"reason" tell:"record"`
 	Overridable bool    `json:"overridable"`
 	// Cure is what ends the refusal: a command, a setting, or that it passes by
 	// itself, and when. Empty where the guard passes.
-	Cure string `json:"cure"`
+	Cure string `json:"cure" tell:"all"`
 }
 
 // Candidate is one possible donor and why it does or does not fit.
@@ -35,7 +35,7 @@ type Candidate struct {
 	Name    string   `json:"name"`
 	Score   float64  `json:"score"`
 	Fit     bool     `json:"fit"`
-	Reasons []string `json:"reasons"`
+	Reasons []string `json:"reasons" tell:"always"`
 	// Wait says that only a passing condition keeps it from being fit, such
 	// as a backup it is serving.
 	Wait bool `json:"-"`

@@ -20,9 +20,9 @@ const (
 // Event is one thing that was noticed, decided or done in the cluster.
 type Event struct {
 	Time state.Stamp `json:"time"`
-	Node string      `json:"node,omitempty"` // empty: the whole cluster
+	Node string      `json:"node,omitempty" tell:"always"` // empty: the whole cluster
 	Kind EventKind   `json:"kind"`
-	Text string      `json:"text"`           // for people, in one line
-	Cure string      `json:"cure,omitempty"` // what ends it, commands between backquotes
-	ID   string      `json:"id,omitempty"`   // of the rebuild that it is about
+	Text string      `json:"text"`                         // for people, in one line
+	Cure string      `json:"cure,omitempty" tell:"always"` // what ends it, commands between backquotes
+	ID   string      `json:"id,omitempty" tell:"always"`   // of the rebuild that it is about
 }

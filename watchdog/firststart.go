@@ -13,8 +13,8 @@ import (
 // FirstStart is what becomes of a node whose server has no data at all yet, or data that are not
 // known to be the cluster's.
 type FirstStart struct {
-	As  state.Role // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
-	Why string     // what the role rests on, or what is waited for
+	As  state.Role `json:"as"`                   // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
+	Why string     `json:"reason" tell:"always"` // what the role rests on, or what is waited for
 }
 
 // DataArrived is why a server does not start that has got data while it waited for some: nobody

@@ -72,22 +72,22 @@ type Request struct {
 // Holding is the lease as raft holds it.
 type Holding struct {
 	Token   uint64        `json:"token"`
-	Holder  string        `json:"holder"`
-	Donor   string        `json:"donor"`
-	ID      string        `json:"id"`
-	Trigger string        `json:"trigger"`
-	Phase   Phase         `json:"phase"`
-	Renewed uint64        `json:"renewed"` // raft index of the last acquire, renew or phase change
-	TTL     time.Duration `json:"ttl"`
+	Holder  string        `json:"holder" tell:"all"`
+	Donor   string        `json:"donor" tell:"always,all"`
+	ID      string        `json:"id" tell:"all"`
+	Trigger string        `json:"trigger" tell:"always,all"`
+	Phase   Phase         `json:"phase" tell:"all"`
+	Renewed uint64        `json:"renewed" tell:"-"` // raft index of the last acquire, renew or phase change
+	TTL     time.Duration `json:"ttl" tell:"-"`
 	Since   state.Stamp   `json:"since"`
 }
 
 // Pause stops new rebuilds, of the cluster or of one node.
 type Pause struct {
-	By     string      `json:"by"`
-	Reason string      `json:"reason"`
-	Until  state.Stamp `json:"until"` // absent: until resume
-	Node   string      `json:"node"`  // empty: the whole cluster
+	By     string      `json:"by" tell:"always,all"`
+	Reason string      `json:"reason" tell:"always,all"`
+	Until  state.Stamp `json:"until"`                  // absent: until resume
+	Node   string      `json:"node" tell:"always,all"` // empty: the whole cluster
 }
 
 // Same says that both are one pause, whatever their ends. Who asks does not tell them
@@ -95,7 +95,7 @@ type Pause struct {
 func (p *Pause) Same(o Pause) bool { return p.Node == o.Node && p.By == o.By && p.Reason == o.Reason }
 
 // Cure is what ends the pause.
-func (p *Pause) Cure() string {
+func (p Pause) Cure() string {
 	cure := "`resilver resume`"
 	if p.Node != "" {
 		cure = "`resilver resume --node " + quote.Shell(p.Node) + "`"
@@ -109,8 +109,16 @@ func (p *Pause) Cure() string {
 // Breaker stops all rebuilds until an operator's ack.
 type Breaker struct {
 	Open   bool        `json:"open"`
-	Reason string      `json:"reason"`
+	Reason string      `json:"reason" tell:"always,status"`
 	Since  state.Stamp `json:"since"`
+}
+
+// Cure is what closes the breaker; empty where it is closed.
+func (b Breaker) Cure() string {
+	if !b.Open {
+		return ""
+	}
+	return CureOf("breaker")
 }
 
 // MaxSkew is how far clocks may differ and still be taken as they are.

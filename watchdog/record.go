@@ -35,14 +35,14 @@ func (r *Record) WayOn() string { return "`resilver history " + quote.Shell(r.ID
 
 // StepTime is how long a step took.
 type StepTime struct {
-	Name    state.Step `json:"name"`
+	Name    state.Step `json:"name" tell:"all"`
 	Seconds float64    `json:"seconds"`
 }
 
 // Archive is where what existed only on a node is kept, beside its old datadir.
 type Archive struct {
-	Path         string `json:"path"`
-	GTIDs        string `json:"gtids"` // the first of them, where there are very many
+	Path         string `json:"path" tell:"all"`
+	GTIDs        string `json:"gtids" tell:"all"` // the first of them, where there are very many
 	Transactions int    `json:"transactions"`
 	Bytes        int64  `json:"bytes"`
 	Objects      int    `json:"objects"` // made by SQL there alone, with their definitions
@@ -59,10 +59,10 @@ type Extensions struct {
 // OnlyHere are rows that the primary did not have, and that a copy has taken the place of.
 type OnlyHere struct {
 	Rows   int      `json:"rows"`
-	Tables []string `json:"tables"` // the first of them
-	File   string   `json:"file"`   // gives them to the primary, where it is run there; nothing prunes it
+	Tables []string `json:"tables"`          // the first of them
+	File   string   `json:"file" tell:"all"` // gives them to the primary, where it is run there; nothing prunes it
 	// Unread is why some stand in the old datadir alone; empty: none do.
-	Unread string `json:"unread"`
+	Unread string `json:"unread" tell:"history"`
 }
 
 func (o *OnlyHere) String() string {
@@ -79,51 +79,51 @@ func (o *OnlyHere) String() string {
 // Record is one rebuild as history keeps it. Started is the grant, Ended the
 // release; Outcome is empty while it runs.
 type Record struct {
-	ID            string      `json:"id"`
-	Node          string      `json:"node"`
-	Trigger       string      `json:"trigger"` // auto | manual | drill | backup | rollback
-	By            string      `json:"by"`
-	Cause         state.Cause `json:"cause"`
-	Donor         string      `json:"donor"`
-	Method        string      `json:"method"`
+	ID            string      `json:"id" tell:"all"`
+	Node          string      `json:"node" tell:"all"`
+	Trigger       string      `json:"trigger" tell:"all"` // auto | manual | drill | backup | rollback
+	By            string      `json:"by" tell:"always,all"`
+	Cause         state.Cause `json:"cause" tell:"all"`
+	Donor         string      `json:"donor" tell:"always,all"`
+	Method        string      `json:"method" tell:"always,all"`
 	Token         uint64      `json:"token"`
 	Started       state.Stamp `json:"started"`
 	Ended         state.Stamp `json:"ended"`
-	Outcome       Result      `json:"outcome"`
-	Error         string      `json:"error"`
+	Outcome       Result      `json:"outcome" tell:"always,all"`
+	Error         string      `json:"error" tell:"always,history"`
 	Bytes         int64       `json:"bytes"`
 	OutageSeconds *float64    `json:"outage_seconds"`
-	Steps         []StepTime  `json:"steps"`
-	Guards        []Guard     `json:"guards"`
+	Steps         []StepTime  `json:"steps" tell:"always,all"`
+	Guards        []Guard     `json:"guards" tell:"always,all"`
 	// Joins says that an empty server was made a replica, which is no attempt at healing.
-	Joins bool `json:"joins,omitempty"`
+	Joins bool `json:"joins,omitempty" tell:"-"`
 	// Backup is the directory that a backup was left in.
-	Backup string `json:"backup,omitempty"`
+	Backup string `json:"backup,omitempty" tell:"always,all"`
 	// Archive is what existed only on the node, nil where nothing did.
-	Archive *Archive `json:"archive,omitempty"`
+	Archive *Archive `json:"archive,omitempty" tell:"always,all"`
 	// OnlyHere are the rows that comparisons had found on this replica alone, nil for none.
-	OnlyHere *OnlyHere `json:"only_here,omitempty"`
+	OnlyHere *OnlyHere `json:"only_here,omitempty" tell:"always,all"`
 	// Compared is what of the copy was held against the primary, nil where
 	// nothing was.
-	Compared *Compared `json:"compared,omitempty"`
+	Compared *Compared `json:"compared,omitempty" tell:"always,all"`
 	// Held is what of the copy's structure was held against the primary's, nil
 	// where it did not come to that.
-	Held *Held `json:"held,omitempty"`
+	Held *Held `json:"held,omitempty" tell:"always,all"`
 	// Repaired is what was repaired instead of a copy, or before one; nil where nothing
 	// was tried.
-	Repaired *Repaired `json:"repaired,omitempty"`
+	Repaired *Repaired `json:"repaired,omitempty" tell:"always,all"`
 	// Lost names what statements had set on the old server, and the new one does
 	// not have: no file keeps it. Where that could not be read it is "not known".
-	Lost []string `json:"lost,omitempty"`
+	Lost []string `json:"lost,omitempty" tell:"always"`
 	// Extensions is what the node has kept of its schema mysql, nil where it had nothing
 	// of its own there.
-	Extensions *Extensions `json:"own,omitempty"`
+	Extensions *Extensions `json:"own,omitempty" tell:"always"`
 	// DonorFault is why the copy came to nothing by its donor, which is left
 	// alone for a while.
-	DonorFault string `json:"donor_fault,omitempty"`
+	DonorFault string `json:"donor_fault,omitempty" tell:"always,history"`
 	// DonorPasses says that this passes by itself, such as a restart: the while is a
 	// short one.
-	DonorPasses bool `json:"donor_passes,omitempty"`
+	DonorPasses bool `json:"donor_passes,omitempty" tell:"-"`
 	// Untouched says that this was no attempt: given up before stage, for its donor's
 	// fault, for the network, or because its sidecar was told to end. Its charge on the
 	// budgets is given back. Of a sidecar that died it is never said.

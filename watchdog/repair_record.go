@@ -10,17 +10,17 @@ const MethodRepair = "repair"
 
 // Repaired is what was done to the rows of a replica in place of a copy.
 type Repaired struct {
-	Tables  []string `json:"tables"`  // that were compared in full
-	From    string   `json:"from"`    // the primary's node
-	Passed  int      `json:"passed"`  // transactions that an older release did not apply
-	Removed int      `json:"removed"` // rows,
-	Added   int      `json:"added"`   // those of the primary
-	File    string   `json:"file"`    // has both; empty where no row was changed
+	Tables  []string `json:"tables"`          // that were compared in full
+	From    string   `json:"from" tell:"all"` // the primary's node
+	Passed  int      `json:"passed"`          // transactions that an older release did not apply
+	Removed int      `json:"removed"`         // rows,
+	Added   int      `json:"added"`           // those of the primary
+	File    string   `json:"file" tell:"all"` // has both; empty where no row was changed
 	// Unlogged are the transactions that are in this node's binary logs no more.
-	Unlogged string `json:"unlogged"`
+	Unlogged string `json:"unlogged" tell:"all"`
 	// Followers replicated from this node by then, so that its binary logs were left.
-	Followers []string `json:"followers,omitempty"`
-	GaveUp    string   `json:"gave_up"` // why a copy was made all the same
+	Followers []string `json:"followers,omitempty" tell:"all"`
+	GaveUp    string   `json:"gave_up" tell:"history"` // why a copy was made all the same
 }
 
 func (r *Repaired) String() string {

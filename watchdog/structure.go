@@ -164,9 +164,9 @@ func (s Structure) said(d Definition, there Structure) bool {
 // Held is what of a copy's structure was held against the primary's, as history
 // keeps it.
 type Held struct {
-	With    string `json:"with"`    // the primary's node
-	Objects int    `json:"objects"` // how many were the same there before and after the copy
-	Skipped string `json:"skipped"` // why nothing was held against it; empty: it was
+	With    string `json:"with" tell:"all"`        // the primary's node
+	Objects int    `json:"objects"`                // how many were the same there before and after the copy
+	Skipped string `json:"skipped" tell:"history"` // why nothing was held against it; empty: it was
 }
 
 func (h *Held) String() string {

@@ -8,15 +8,15 @@ import (
 
 // Config are the keys that can be set for all nodes, as each node has them.
 type Config struct {
-	Node  string           `json:"node"` // that answers
-	Nodes List[NodeConfig] `json:"nodes"`
+	Node  string       `json:"node"` // that answers
+	Nodes []NodeConfig `json:"nodes" tell:"always"`
 }
 
 // NodeConfig is what holds at one node.
 type NodeConfig struct {
 	Name string `json:"name"`
 	// Unknown is why nothing is known of it; empty: Settings has all.
-	Unknown Text `json:"unknown"`
+	Unknown string `json:"unknown" tell:"always"`
 	watchdog.Settings
 }
 

@@ -85,21 +85,21 @@ type RebuildRequest struct {
 // RebuildAnswer is the grant.
 type RebuildAnswer struct {
 	ID     string `json:"id"`
-	Donor  Text   `json:"donor"`
-	Method Text   `json:"method"`
+	Donor  string `json:"donor" tell:"always"`
+	Method string `json:"method" tell:"always"`
 	Token  uint64 `json:"token"`
 }
 
 // CancelAnswer says what was cancelled.
 type CancelAnswer struct {
-	UnderWay *bool `json:"under_way"` // false: there was nothing to cancel; nil: an older daemon does not say
-	ID       Text  `json:"id"`        // of the rebuild
+	UnderWay *bool  `json:"under_way"`        // false: there was nothing to cancel; nil: an older daemon does not say
+	ID       string `json:"id" tell:"always"` // of the rebuild
 }
 
 // AckAnswer says what an ack ended.
 type AckAnswer struct {
-	Breaker *BreakerStatus `json:"breaker"` // as it was before; nil: an older daemon does not say
-	Lease   *LeaseStatus   `json:"lease"`   // that was in its critical phase for too long; null: none was
+	Breaker *watchdog.Breaker `json:"breaker"` // as it was before; nil: an older daemon does not say
+	Lease   *watchdog.Holding `json:"lease"`   // that was in its critical phase for too long; null: none was
 }
 
 // PauseRequest stops new rebuilds.
@@ -124,12 +124,12 @@ type ResumeRequest struct {
 // AckOf says what an ack ended, by what raft held before and after it. A critical
 // lease that its holder ended in that moment has another outcome.
 func AckOf(before, after watchdog.LeaseState) AckAnswer {
-	a := AckAnswer{Breaker: new(breakerOf(before.Breaker))}
+	a := AckAnswer{Breaker: new(before.Breaker)}
 	l := before.Lease
 	if l != nil && l.Phase == watchdog.PhaseCritical && slices.ContainsFunc(after.History, func(r watchdog.Record) bool {
 		return r.Token == l.Token && r.Outcome == watchdog.Failed
 	}) {
-		a.Lease = leaseOf(l)
+		a.Lease = l
 	}
 	return a
 }

@@ -7,18 +7,18 @@ type Doctor struct {
 	Node string `json:"node"`
 	OK   bool   `json:"ok"` // nothing keeps the node from being healed
 	// Config is the file that the daemon was started with.
-	Config   Text          `json:"config"`
-	Findings List[Finding] `json:"findings"`
-	Report   *Report       `json:"report"` // null: the server does not answer
+	Config   string    `json:"config" tell:"always"`
+	Findings []Finding `json:"findings" tell:"always"`
+	Report   *Report   `json:"report"` // null: the server does not answer
 }
 
 // Finding is the outcome of one check.
 type Finding struct {
 	ID      string           `json:"id"`
-	Verdict watchdog.Verdict `json:"verdict"` // pass | warn | fail
-	Node    Text             `json:"node"`    // the other one that it is about; null: this one, or the cluster
+	Verdict watchdog.Verdict `json:"verdict"`            // pass | warn | fail
+	Node    string           `json:"node" tell:"always"` // the other one that it is about; null: this one, or the cluster
 	Text    string           `json:"text"`
-	Cure    Text             `json:"cure"` // what ends it; null: nothing has to
+	Cure    string           `json:"cure" tell:"always"` // what ends it; null: nothing has to
 }
 
 // Warn is of what does not keep a node from being healed, but will be missed.
@@ -39,9 +39,9 @@ type Report struct {
 
 // ReportedCopy is how a copy went.
 type ReportedCopy struct {
-	Trigger string                  `json:"trigger"`
-	Method  Text                    `json:"method"`
-	Outcome watchdog.Result         `json:"outcome"`
-	Bytes   int64                   `json:"bytes"`
-	Steps   List[watchdog.StepTime] `json:"steps"` // in their order; the last may have failed
+	Trigger string              `json:"trigger"`
+	Method  string              `json:"method" tell:"always"`
+	Outcome watchdog.Result     `json:"outcome"`
+	Bytes   int64               `json:"bytes"`
+	Steps   []watchdog.StepTime `json:"steps" tell:"always"` // in their order; the last may have failed
 }

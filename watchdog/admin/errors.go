@@ -27,9 +27,9 @@ const (
 // Error is a no, from a Daemon to the server, over the wire, and from a
 // Client to its caller.
 type Error struct {
-	Code    Code                 `json:"code"`
-	Message string               `json:"error"`
-	Guards  List[watchdog.Guard] `json:"guards"` // those that do not pass, where refused
+	Code    Code             `json:"code"`
+	Message string           `json:"error"`
+	Guards  []watchdog.Guard `json:"guards" tell:"always"` // those that do not pass, where refused
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -70,10 +70,10 @@ func errorOf(err error) *Error {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &refusal):
-		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: List[watchdog.Guard]{
+		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []watchdog.Guard{
 			{ID: refusal.Guard, Verdict: watchdog.Fail, Reason: refusal.Reason, Cure: watchdog.CureOf(refusal.Guard)}}}
 	case errors.Is(err, watchdog.ErrNoQuorum):
-		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: List[watchdog.Guard]{
+		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: []watchdog.Guard{
 			{ID: "lease", Verdict: watchdog.Unknown, Want: "a raft leader", Reason: err.Error(), Cure: watchdog.CureOf("lease")}}}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, Message: err.Error()}

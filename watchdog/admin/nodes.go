@@ -9,19 +9,19 @@ import (
 
 // Nodes are the sidecars of the cluster, and those that were taken out of it.
 type Nodes struct {
-	Nodes   List[Member]           `json:"nodes"`
-	Removed List[watchdog.Removal] `json:"removed"` // the oldest first
+	Nodes   []Member           `json:"nodes" tell:"always"`
+	Removed []watchdog.Removal `json:"removed" tell:"always"` // the oldest first
 }
 
 // Member is one sidecar.
 type Member struct {
 	Name    string      `json:"name"`
-	Address Text        `json:"address"` // host:port of its peer port
+	Address string      `json:"address" tell:"always"` // host:port of its peer port
 	Alive   bool        `json:"alive"`
 	Since   state.Stamp `json:"since"`  // it is alive, or is not, as far as this node has seen it
 	Joined  bool        `json:"joined"` // it is one of the group that grants the lease
 	Votes   bool        `json:"votes"`  // and counts for its majority
-	Release Text        `json:"release"`
+	Release string      `json:"release" tell:"always"`
 	// CertificateEnds is null for one that was not met since this node's sidecar started.
 	CertificateEnds state.Stamp `json:"certificate_ends"`
 }

@@ -1,38 +1,25 @@
 package admin
 
 import (
-	"slices"
-
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
 // Plan is what the node's sidecar would do now, and why.
 type Plan struct {
-	Node      string                   `json:"node"`
-	Diagnosis PlanDiagnosis            `json:"diagnosis"`
-	Rung      Text                     `json:"rung"`
-	WouldAct  bool                     `json:"would_act"`
-	Guards    List[watchdog.Guard]     `json:"guards"`
-	Donors    List[watchdog.Candidate] `json:"donors"`
-	Method    Text                     `json:"method"`
+	Node      string               `json:"node"`
+	Diagnosis state.Diagnosis      `json:"diagnosis"`
+	Rung      state.Rung           `json:"rung" tell:"always"`
+	WouldAct  bool                 `json:"would_act"`
+	Guards    []watchdog.Guard     `json:"guards" tell:"always"`
+	Donors    []watchdog.Candidate `json:"donors" tell:"always"`
+	Method    string               `json:"method" tell:"always"`
 	// Repairs says that single rows are repaired first, and maybe nothing is copied.
 	Repairs bool `json:"repairs"`
 	// Rewinds says that nothing is copied: what only this node has is archived and taken back.
-	Rewinds  bool         `json:"rewinds"`
-	Estimate Estimate     `json:"estimate"`
-	Warnings List[string] `json:"warnings"`
-}
-
-// PlanDiagnosis is the judgement that a Plan rests on.
-type PlanDiagnosis struct {
-	Class  state.Class `json:"class"`
-	Reason Text        `json:"reason"`
-	Detail Text        `json:"detail"`
-	Cure   Text        `json:"cure"` // what ends it where nothing is done by itself
-	Since  state.Stamp `json:"since"`
-	// Ladder is what is tried against the fault, in which order.
-	Ladder Text `json:"ladder"`
+	Rewinds  bool     `json:"rewinds"`
+	Estimate Estimate `json:"estimate"`
+	Warnings []string `json:"warnings" tell:"always"`
 }
 
 // Estimate is what a rebuild is expected to take; nil is unknown.
@@ -44,15 +31,9 @@ type Estimate struct {
 
 // PlanOf puts a decision on the wire.
 func PlanOf(node string, diag state.Diagnosis, d watchdog.Decision, e Estimate) Plan {
-	donors := slices.Clone(d.Donors)
-	for i := range donors {
-		donors[i].Reasons = append([]string{}, donors[i].Reasons...)
-	}
 	return Plan{
-		Node: node,
-		Diagnosis: PlanDiagnosis{Class: diag.Class, Reason: Text(diag.Reason), Detail: Text(diag.Detail), Cure: Text(diag.Cure),
-			Since: diag.Since, Ladder: Text(diag.Ladder)},
-		Rung: Text(d.Rung), WouldAct: d.WouldAct, Guards: d.Guards, Donors: donors,
-		Method: Text(d.Method), Repairs: d.Repairs, Rewinds: d.Rewinds, Estimate: e, Warnings: d.Warnings,
+		Node: node, Diagnosis: diag,
+		Rung: d.Rung, WouldAct: d.WouldAct, Guards: d.Guards, Donors: d.Donors,
+		Method: d.Method, Repairs: d.Repairs, Rewinds: d.Rewinds, Estimate: e, Warnings: d.Warnings,
 	}
 }

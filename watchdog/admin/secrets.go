@@ -4,19 +4,19 @@ import "context"
 
 // Secrets are those that the nodes of a cluster of containers have, by fingerprints.
 type Secrets struct {
-	Nodes    List[NodeSecrets] `json:"nodes"` // the one that answers first
-	Findings List[Finding]     `json:"findings"`
+	Nodes    []NodeSecrets `json:"nodes" tell:"always"` // the one that answers first
+	Findings []Finding     `json:"findings" tell:"always"`
 }
 
 // NodeSecrets are those of one node.
 type NodeSecrets struct {
 	Name  string `json:"name"`
-	There bool   `json:"there"` // its sidecar has shown a certificate just now
-	Uses  Text   `json:"uses"`  // null: it is away, or uses one that is not valid here
+	There bool   `json:"there"`              // its sidecar has shown a certificate just now
+	Uses  string `json:"uses" tell:"always"` // null: it is away, or uses one that is not valid here
 	// Valid are those that it is known to accept, the oldest first.
-	Valid List[string] `json:"valid"`
+	Valid []string `json:"valid" tell:"always"`
 	// Pending is what is still made of an ended one there.
-	Pending List[string] `json:"pending"`
+	Pending []string `json:"pending" tell:"always"`
 }
 
 // EndSecretRequest ends all secrets but the newest.

@@ -117,7 +117,7 @@ func (s *Server) routes() http.Handler {
 	})
 	look("/v1/history", func(r *http.Request, _ string) (any, error) {
 		records, err := d.History(r.Context())
-		return recordsOf(records), err
+		return HistoryOf(records), err
 	})
 	look("/v1/events", s.events)
 	look("/v1/lease", func(r *http.Request, _ string) (any, error) {
@@ -161,7 +161,7 @@ func (s *Server) events(r *http.Request, _ string) (any, error) {
 		}
 	}
 	happened, err := s.o.Daemon.Events(r.Context(), since)
-	return eventsOf(happened), err
+	return append([]watchdog.Event{}, happened...), err
 }
 
 // done is the answer of a change that has nothing to tell.
@@ -326,5 +326,5 @@ func answer(w http.ResponseWriter, value any, err error) {
 		e := errorOf(err)
 		status, value = e.httpStatus(), e
 	}
-	unixhttp.WriteJSON(w, status, value)
+	unixhttp.WriteJSON(w, status, Wire(value))
 }

@@ -7,81 +7,68 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A field of `resilver status` is declared here, filled by StatusOf or NodeOf below, or by
-// cmd/internal/sidecar/status.go, and printed by cmd/internal/cli/status.go. What it says of other
-// nodes comes in their state.Report, or from the lease. The status page shows it without a
-// password only once redact.go names it.
+// A field of `resilver status` is declared here, filled by cmd/internal/sidecar/status.go, and printed
+// by cmd/internal/cli/status.go. The status page shows it without a password as its tag says: see
+// wire.go.
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
-	Cluster string           `json:"cluster"`
-	Node    string           `json:"node"` // the one that answers
-	Time    state.Stamp      `json:"time"`
-	Leader  Text             `json:"leader"` // raft's
-	Nodes   List[NodeStatus] `json:"nodes"`
-	Lease   *LeaseStatus     `json:"lease"`
+	Cluster string            `json:"cluster" tell:"all"`
+	Node    string            `json:"node" tell:"all"` // the one that answers
+	Time    state.Stamp       `json:"time"`
+	Leader  string            `json:"leader" tell:"always,all"` // raft's
+	Nodes   []NodeStatus      `json:"nodes" tell:"always,all"`
+	Lease   *watchdog.Holding `json:"lease" tell:"all"`
 	// Paused is the pause that matters most here: the cluster's, this node's,
 	// another's. Pauses are all of them.
-	Paused  *PauseStatus      `json:"paused"`
-	Pauses  List[PauseStatus] `json:"pauses"`
-	Breaker BreakerStatus     `json:"breaker"`
-	Quorum  bool              `json:"quorum"` // without it nothing can be rebuilt
+	Paused  *watchdog.Pause  `json:"paused" tell:"all"`
+	Pauses  []watchdog.Pause `json:"pauses" tell:"always,all"`
+	Breaker watchdog.Breaker `json:"breaker" tell:"all"`
+	Quorum  bool             `json:"quorum"` // without it nothing can be rebuilt
 	// Unheard are the addresses of cluster.join that no sidecar was ever heard from.
-	Unheard List[string] `json:"unheard"`
+	Unheard []string `json:"unheard" tell:"always,all"`
 	// CutOffSince is since when no leader, or no other node, answers this one; null
 	// while it is in touch. Reached and Unreached are the others then.
-	CutOffSince state.Stamp  `json:"cut_off_since"`
-	Reached     List[string] `json:"reached"`
-	Unreached   List[string] `json:"unreached"`
+	CutOffSince state.Stamp `json:"cut_off_since"`
+	Reached     []string    `json:"reached" tell:"always,all"`
+	Unreached   []string    `json:"unreached" tell:"always,all"`
 	// LeaseUnknownSince is when the last lease that was heard of must have expired,
 	// where no leader says what came after it.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 	// Refused is why the others let this node in no more; null while they do.
-	Refused Text `json:"refused"`
+	Refused string `json:"refused" tell:"always"`
 	// Awaited are the nodes whose sidecars do not know the rules of this release yet.
-	Awaited List[string] `json:"awaited"`
+	Awaited []string `json:"awaited" tell:"always"`
 	// Writes is where load balancers send writes; null where an older sidecar answers.
-	Writes *WritesStatus `json:"writes"`
+	Writes *state.Writes `json:"writes" tell:"all"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
-	FirstStart *FirstStartStatus `json:"first_start"`
+	FirstStart *watchdog.FirstStart `json:"first_start"`
 	// Secret is what is amiss with the secret of a cluster of containers, or under way.
-	Secret List[Finding] `json:"secret"`
-}
-
-// FirstStartStatus is what a server without any data is to be, and what it waits for.
-type FirstStartStatus struct {
-	As     state.Role `json:"as"` // unknown: it waits
-	Reason Text       `json:"reason"`
-}
-
-// WritesStatus is which node takes the cluster's writes; null where none does.
-type WritesStatus struct {
-	Node   Text `json:"node"`
-	Reason Text `json:"reason"` // why none does, or why another one might, too
-	Cure   Text `json:"cure"`
+	Secret []Finding `json:"secret" tell:"always"`
 }
 
 // NodeStatus is one node of a Status.
 type NodeStatus struct {
-	Name         string          `json:"name"`
-	Address      Text            `json:"address"` // of its mysqld, host:port
-	Role         state.Role      `json:"role"`
-	Source       Text            `json:"source"` // the node that it replicates from, or the address of one that is none of the cluster
-	Health       state.Health    `json:"health"`
-	Reason       Text            `json:"reason"`
-	Detail       Text            `json:"detail"` // what becomes of a node that is not well: what went wrong, and why it is not rebuilt
-	Cure         Text            `json:"cure"`   // what ends that, commands between backquotes
-	LagSeconds   *float64        `json:"lag_seconds"`
-	GTIDExecuted Text            `json:"gtid_executed"`
-	Version      Text            `json:"version"`
-	DonorState   DonorState      `json:"donor_state"`
-	Rebuild      *state.Progress `json:"rebuild"`
-	Drill        *DrillStatus    `json:"drill"` // the last that passed or failed
+	Name    string       `json:"name" tell:"all"`
+	Address string       `json:"address" tell:"always,all"` // of its mysqld, host:port
+	Role    state.Role   `json:"role" tell:"all"`
+	Source  string       `json:"source" tell:"always,all"` // the node that it replicates from, or the address of one that is none of the cluster
+	Health  state.Health `json:"health" tell:"all"`
+	Reason  state.ID     `json:"reason" tell:"always,all"`
+	// Sentences say in one line what its Conditions and its Outlook are.
+	state.Sentences
+	Conditions   []state.Condition `json:"conditions" tell:"always,all"` // the gravest first
+	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what becomes of it
+	LagSeconds   *float64          `json:"lag_seconds"`
+	GTIDExecuted string            `json:"gtid_executed" tell:"always,all"`
+	Version      string            `json:"version" tell:"always,all"`
+	DonorState   DonorState        `json:"donor_state" tell:"all"`
+	Rebuild      *state.Progress   `json:"rebuild" tell:"all"`
+	Drill        *DrillStatus      `json:"drill" tell:"all"` // the last that passed or failed
 	// RowsProven is since when all rows of a replica are known to be the primary's.
 	RowsProven state.Stamp `json:"rows_proven"`
-	Rows       *RowsStatus `json:"rows"` // of the node that answers, where its rows are compared
-	Plain      string      `json:"-"`    // as much of Detail as quotes nobody
+	Rows       *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
 }
 
 // DonorState says whether a node is being copied from.
@@ -95,55 +82,27 @@ const (
 
 // RowsStatus is what of a replica's rows is compared with the primary's.
 type RowsStatus struct {
-	Oldest  Text                   `json:"oldest"` // the table that was compared longest ago, or never
-	Overdue bool                   `json:"overdue"`
-	LeftOut List[watchdog.LeftOut] `json:"left_out"` // are not compared: the first ten
-	Omitted int                    `json:"omitted"`  // how many these are in all
+	Oldest  string             `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
+	Overdue bool               `json:"overdue"`
+	LeftOut []watchdog.LeftOut `json:"left_out" tell:"always"` // are not compared: the first ten
+	Omitted int                `json:"omitted"`                // how many these are in all
 }
 
 // DrillStatus is how a node's last drill or backup ended.
 type DrillStatus struct {
-	ID      string          `json:"id"`
-	Trigger string          `json:"trigger"`
-	Outcome watchdog.Result `json:"outcome"`
+	ID      string          `json:"id" tell:"all"`
+	Trigger string          `json:"trigger" tell:"all"`
+	Outcome watchdog.Result `json:"outcome" tell:"all"`
 	Ended   state.Stamp     `json:"ended"`
-	Error   Text            `json:"error"`
-	Cure    Text            `json:"cure"` // where more is told of one that failed
-}
-
-// LeaseStatus is the right to rebuild, as raft holds it.
-type LeaseStatus struct {
-	Holder  string         `json:"holder"`
-	Donor   Text           `json:"donor"` // null: of a rollback
-	Token   uint64         `json:"token"`
-	Phase   watchdog.Phase `json:"phase"`
-	ID      string         `json:"id"`
-	Trigger Text           `json:"trigger"`
-	Since   state.Stamp    `json:"since"`
-}
-
-// PauseStatus is a pause in force.
-type PauseStatus struct {
-	By     Text        `json:"by"`
-	Reason Text        `json:"reason"`
-	Until  state.Stamp `json:"until"`
-	Node   Text        `json:"node"` // null: the whole cluster
-	Cure   Text        `json:"cure"`
-}
-
-// BreakerStatus is the breaker.
-type BreakerStatus struct {
-	Open   bool        `json:"open"`
-	Reason Text        `json:"reason"`
-	Since  state.Stamp `json:"since"`
-	Cure   Text        `json:"cure"`
+	Error   string          `json:"error" tell:"always,history"`
+	Cure    string          `json:"cure" tell:"always,all"` // where more is told of one that failed
 }
 
 // StatusOf puts what raft holds on the wire; Nodes are added by the caller.
 func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Status {
 	return Status{
-		Cluster: cluster, Node: node, Time: now, Leader: Text(l.Leader), Quorum: l.Quorum, Lease: leaseOf(l.InForce()),
-		Paused: pausedOf(l.Pauses, node), Pauses: pausesOf(l.Pauses), Breaker: breakerOf(l.Breaker), LeaseUnknownSince: l.Lapsed,
+		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.InForce(),
+		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.Lapsed,
 		Awaited: l.Awaited,
 	}
 }
@@ -151,10 +110,9 @@ func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Stat
 // NodeOf puts a node's report on the wire. Lease is the one in force, which
 // alone says who is being copied from.
 func NodeOf(n state.NodeView, role state.Role, lease *watchdog.Holding) NodeStatus {
-	said := n.Say()
 	s := NodeStatus{
-		Name: n.Node, Address: Text(n.SQLAddress), Role: role, Health: n.Health, Reason: Text(n.Reason), Detail: Text(said.Detail), Plain: said.Plain, Cure: Text(said.Cure),
-		LagSeconds: n.LagSeconds, GTIDExecuted: Text(n.Executed), Version: Text(n.Version),
+		Name: n.Node, Address: n.SQLAddress, Role: role, Health: n.Health, Reason: n.Reason, Sentences: n.Say(), Conditions: n.Conditions, Outlook: n.Outlook,
+		LagSeconds: n.LagSeconds, GTIDExecuted: n.Executed, Version: n.Version,
 		DonorState: DonorNone, Rebuild: n.Progress, RowsProven: n.RowsProven,
 	}
 	if lease != nil && lease.Donor == n.Node {
@@ -172,9 +130,9 @@ func DrillOf(history []watchdog.Record, node string) *DrillStatus {
 	if r == nil {
 		return nil
 	}
-	d := &DrillStatus{ID: r.ID, Trigger: r.Trigger, Outcome: r.Outcome, Ended: r.Ended, Error: Text(r.Error)}
+	d := &DrillStatus{ID: r.ID, Trigger: r.Trigger, Outcome: r.Outcome, Ended: r.Ended, Error: r.Error}
 	if r.Outcome == watchdog.Failed {
-		d.Cure = Text(r.WayOn())
+		d.Cure = r.WayOn()
 	}
 	return d
 }
@@ -184,46 +142,55 @@ func RowsOf(is watchdog.Scan) *RowsStatus {
 	if is.Off != "" {
 		return nil
 	}
-	return &RowsStatus{Oldest: Text(is.Oldest), Overdue: is.Overdue, LeftOut: is.LeftOut[:min(len(is.LeftOut), 10)], Omitted: len(is.LeftOut)}
+	return &RowsStatus{Oldest: is.Oldest, Overdue: is.Overdue, LeftOut: is.LeftOut[:min(len(is.LeftOut), 10)], Omitted: len(is.LeftOut)}
 }
 
-func leaseOf(h *watchdog.Holding) *LeaseStatus {
-	if h == nil {
+func pausedOf(pauses []watchdog.Pause, node string) *watchdog.Pause {
+	if len(pauses) == 0 {
 		return nil
 	}
-	return &LeaseStatus{Holder: h.Holder, Donor: Text(h.Donor), Token: h.Token, Phase: h.Phase, ID: h.ID, Trigger: Text(h.Trigger), Since: h.Since}
+	of := func(node string) int {
+		return slices.IndexFunc(pauses, func(p watchdog.Pause) bool { return p.Node == node })
+	}
+	if i := of(""); i >= 0 {
+		return &pauses[i]
+	}
+	return &pauses[max(0, of(node))]
 }
 
-func pauseOf(p watchdog.Pause) PauseStatus {
-	return PauseStatus{By: Text(p.By), Reason: Text(p.Reason), Until: p.Until, Node: Text(p.Node), Cure: Text(p.Cure())}
+// Primary names the node that the group holds for the primary; null before there is one.
+type Primary struct {
+	Node string `json:"node" tell:"always"`
 }
 
-func pausesOf(ps []watchdog.Pause) List[PauseStatus] {
-	var out List[PauseStatus]
-	for _, p := range ps {
-		out = append(out, pauseOf(p))
+// Lease is what this node's copy of the raft machine says.
+type Lease struct {
+	ClusterID string            `json:"cluster_id" tell:"always"`
+	Quorum    bool              `json:"quorum"`
+	Leader    string            `json:"leader" tell:"always"`
+	Lease     *watchdog.Holding `json:"lease"`
+	Pauses    []watchdog.Pause  `json:"pauses" tell:"always"`
+	Breaker   watchdog.Breaker  `json:"breaker"`
+	LastToken uint64            `json:"last_token"`
+	Voters    []string          `json:"voters" tell:"always"`
+	Applied   uint64            `json:"applied"`
+	// LeaseUnknownSince is as in Status.
+	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
+}
+
+func leaseStateOf(l watchdog.LeaseState) Lease {
+	return Lease{
+		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.InForce(),
+		Pauses: l.Pauses, Breaker: l.Breaker, LastToken: l.LastToken,
+		Voters: l.Voters, Applied: l.Applied, LeaseUnknownSince: l.Lapsed,
+	}
+}
+
+// HistoryOf are records as history shows them.
+func HistoryOf(records []watchdog.Record) []watchdog.Record {
+	out := append([]watchdog.Record{}, records...)
+	for i := range out {
+		out[i].Outcome = out[i].Result()
 	}
 	return out
-}
-
-func pausedOf(ps []watchdog.Pause, node string) *PauseStatus {
-	for _, want := range []string{"", node} {
-		if i := slices.IndexFunc(ps, func(p watchdog.Pause) bool { return p.Node == want }); i >= 0 {
-			p := pauseOf(ps[i])
-			return &p
-		}
-	}
-	if len(ps) > 0 {
-		p := pauseOf(ps[0])
-		return &p
-	}
-	return nil
-}
-
-func breakerOf(b watchdog.Breaker) BreakerStatus {
-	s := BreakerStatus{Open: b.Open, Reason: Text(b.Reason), Since: b.Since}
-	if b.Open {
-		s.Cure = Text(watchdog.CureOf("breaker"))
-	}
-	return s
 }

@@ -1,72 +1,160 @@
 package admin
 
 import (
+	"bytes"
+	"cmp"
+	"encoding"
 	"encoding/json"
-	"fmt"
+	"reflect"
+	"slices"
+	"strings"
 
-	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
-// Text is a string that is null on the wire where it is empty.
-type Text string
+// Values go on the wire as the types that they are. A field's tag `tell` says how that differs from
+// the way in which it is stored, or sent to other sidecars:
+//
+//   - always: it is written where it is empty, too: as null, a list as [].
+//   - "-": it is left out.
+//   - all: everybody may read it. What servers say may quote rows and statements, so that without
+//     this only numbers, times and truths are open: a text that is added later is not.
+//   - status, history, record: everybody is told in its place where more is said; plain: after
+//     the field Plain.
+//
+// A type that has Words or a Cure, which quote nobody, is written with these.
 
-// MarshalJSON writes null for the empty Text.
-func (t Text) MarshalJSON() ([]byte, error) {
-	if t == "" {
-		return []byte("null"), nil
-	}
-	return json.Marshal(string(t))
+// Wire is a value as operators are told it.
+func Wire(value any) json.Marshaler { return wire{value: reflect.ValueOf(value)} }
+
+// Open is a value as it is told to whoever has not proven who he is.
+func Open(value any) json.Marshaler { return wire{value: reflect.ValueOf(value), open: true} }
+
+// elsewhere is where the rest is told, in the place of what is left out.
+var elsewhere = map[string]string{
+	"status":  "more is told by `resilver status`, or here with a password (http.web_config)",
+	"history": "told by `resilver history ID`, or here with a password (http.web_config)",
+	"record":  "see `resilver history ID`",
 }
 
-// UnmarshalJSON reads a string or null.
-func (t *Text) UnmarshalJSON(b []byte) error {
-	var s *string
-	if err := json.Unmarshal(b, &s); err != nil {
-		return fmt.Errorf("read a text: %w", err)
-	}
-	*t = ""
-	if s != nil {
-		*t = Text(*s)
-	}
-	return nil
+type wire struct {
+	value reflect.Value
+	open  bool
 }
 
-// List is a slice that is [] on the wire where it is nil.
-type List[T any] []T
-
-// MarshalJSON writes [] for a nil List.
-func (l List[T]) MarshalJSON() ([]byte, error) {
-	if l == nil {
-		return []byte("[]"), nil
+// MarshalJSON implements json.Marshaler.
+func (w wire) MarshalJSON() ([]byte, error) {
+	if !w.value.IsValid() {
+		return encode(nil)
 	}
-	return json.Marshal([]T(l))
-}
-
-// Primary names the node that the group holds for the primary; null before there is one.
-type Primary struct {
-	Node Text `json:"node"`
-}
-
-// Lease is what this node's copy of the raft machine says.
-type Lease struct {
-	ClusterID Text              `json:"cluster_id"`
-	Quorum    bool              `json:"quorum"`
-	Leader    Text              `json:"leader"`
-	Lease     *LeaseStatus      `json:"lease"`
-	Pauses    List[PauseStatus] `json:"pauses"`
-	Breaker   BreakerStatus     `json:"breaker"`
-	LastToken uint64            `json:"last_token"`
-	Voters    List[string]      `json:"voters"`
-	Applied   uint64            `json:"applied"`
-	// LeaseUnknownSince is as in Status.
-	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
-}
-
-func leaseStateOf(l watchdog.LeaseState) Lease {
-	return Lease{
-		ClusterID: Text(l.ClusterID), Quorum: l.Quorum, Leader: Text(l.Leader), Lease: leaseOf(l.InForce()),
-		Pauses: pausesOf(l.Pauses), Breaker: breakerOf(l.Breaker), LastToken: l.LastToken,
-		Voters: l.Voters, Applied: l.Applied, LeaseUnknownSince: l.Lapsed,
+	switch v := w.value; v.Interface().(type) {
+	case json.Marshaler, encoding.TextMarshaler, []byte:
+	default:
+		switch {
+		case v.Kind() == reflect.Pointer, v.Kind() == reflect.Interface:
+			return wire{v.Elem(), w.open}.MarshalJSON()
+		case v.Kind() == reflect.Struct:
+			return w.object()
+		case v.Kind() == reflect.Slice && !v.IsNil():
+			list := make([]wire, v.Len())
+			for i := range list {
+				list[i] = wire{v.Index(i), w.open}
+			}
+			return encode(list)
+		}
 	}
+	return encode(w.value.Interface())
+}
+
+// member is one of a JSON object.
+type member struct {
+	name  string
+	value any
+}
+
+// object writes a struct, its fields in their order.
+func (w wire) object() ([]byte, error) {
+	var members []member
+	for _, f := range reflect.VisibleFields(w.value.Type()) {
+		if m, written := w.field(f); written {
+			members = append(members, m)
+		}
+	}
+	if is, has := w.value.Interface().(interface{ Words() string }); has {
+		members = append(members, member{"words", orNull(is.Words())})
+	}
+	if is, has := w.value.Interface().(interface{ Cure() string }); has {
+		members = append(members, member{"cure", orNull(is.Cure())})
+	}
+	var parts [][]byte
+	for _, m := range members {
+		value, err := encode(m.value)
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, append([]byte(`"`+m.name+`":`), value...))
+	}
+	return slices.Concat([]byte("{"), bytes.Join(parts, []byte(",")), []byte("}")), nil
+}
+
+// field is one of a struct by its tags.
+func (w wire) field(f reflect.StructField) (_ member, written bool) {
+	name, omits, _ := strings.Cut(f.Tag.Get("json"), ",")
+	tell := strings.Split(f.Tag.Get("tell"), ",")
+	v, err := w.value.FieldByIndexErr(f.Index)
+	if err != nil || f.Anonymous || !f.IsExported() || name == "-" || tell[0] == "-" {
+		return member{}, false
+	}
+	if w.open {
+		v = w.shown(v, tell)
+	}
+	m := member{cmp.Or(name, f.Name), wire{v, w.open}}
+	empty := v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+	switch always := slices.Contains(tell, "always"); {
+	case !empty:
+	case always && v.Kind() == reflect.Slice:
+		m.value = []any{}
+	case always:
+		m.value = nil
+	case omits != "":
+		return m, false
+	}
+	return m, true
+}
+
+// shown is what everybody is told of a field.
+func (w wire) shown(v reflect.Value, tell []string) reflect.Value {
+	switch v.Interface().(type) {
+	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:
+		return v
+	}
+	switch how := tell[len(tell)-1]; {
+	case how == "all", v.IsZero():
+		return v
+	case how == "plain":
+		plain := w.value.FieldByName("Plain")
+		if plain.Len() == v.Len() { // nothing is quoted
+			return plain
+		}
+		return reflect.ValueOf(strings.Join(slices.DeleteFunc([]string{plain.String(), elsewhere["status"]}, func(part string) bool { return part == "" }), "; "))
+	case elsewhere[how] != "":
+		return reflect.ValueOf(elsewhere[how])
+	}
+	return reflect.Zero(v.Type())
+}
+
+func orNull(text string) any {
+	if text == "" {
+		return nil
+	}
+	return text
+}
+
+// encode leaves it to whoever writes the answer whether signs of HTML are escaped.
+func encode(value any) ([]byte, error) {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	err := e.Encode(value)
+	return b.Bytes(), err
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"encoding/json"
 	"path/filepath"
 	"testing"
 	"time"
@@ -22,7 +21,7 @@ func TestShapes(t *testing.T) {
 	holding := &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: watchdog.PhaseCopying, Since: stamp(1)}
 	full := StatusOf("orders", "db2", stamp(9), watchdog.LeaseState{Leader: "db1", Quorum: true, Lease: holding, Awaited: []string{"db1"},
 		Pauses: []watchdog.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
-	full.Unheard = List[string]{"10.0.0.4:7373"}
+	full.Unheard = []string{"10.0.0.4:7373"}
 	full.Nodes = append(full.Nodes,
 		NodeOf(state.NodeView{Address: "db2:7373", Report: state.Report{Node: "db2", SQLAddress: "db2:3306",
 			Health: state.HealthRebuilding, Reason: "row-missing", LagSeconds: ptr(1.5), Version: "9.7.4", Executed: "u:1-5", RowsProven: stamp(3),
@@ -43,12 +42,12 @@ func TestShapes(t *testing.T) {
 			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"writes":null,"first_start":null,"secret":[]}`},
 		"status": {&daemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
-				`{"name":"db2","address":"db2:3306","role":"replica","source":null,"health":"rebuilding","reason":"row-missing","detail":null,"cure":null,"lag_seconds":1.5,"gtid_executed":"u:1-5","version":"9.7.4","donor_state":"NONE",` +
+				`{"name":"db2","address":"db2:3306","role":"replica","source":null,"health":"rebuilding","reason":"row-missing","detail":null,"cure":null,"conditions":[],"outlook":[],"lag_seconds":1.5,"gtid_executed":"u:1-5","version":"9.7.4","donor_state":"NONE",` +
 				`"rebuild":{"id":"r1","trigger":"auto","step":"stage","method":"clone","donor":"db3","bytes":5,"bytes_total":10,"rate":2,"eta_seconds":null},` +
 				`"drill":{"id":"d1","trigger":"backup","outcome":"failed","ended":"2026-01-02T02:04:02.005Z","error":"e","cure":"` + "`resilver history d1`" + ` has its steps"},` +
 				`"rows_proven":"2026-01-02T02:04:03.005Z","rows":{"oldest":"shop.orders","overdue":false,"left_out":[{"table":"shop.log","reason":"r"}],"omitted":1}},` +
-				`{"name":"db3","address":null,"role":"unknown","source":null,"health":"unknown","reason":null,"detail":null,"cure":null,"lag_seconds":null,"gtid_executed":null,"version":null,"donor_state":"BACKUPING","rebuild":null,"drill":null,"rows_proven":null,"rows":null}],` +
-				`"lease":{"holder":"db2","donor":"db3","token":9,"phase":"copying","id":"r1","trigger":"auto","since":"2026-01-02T02:04:01.005Z"},` +
+				`{"name":"db3","address":null,"role":"unknown","source":null,"health":"unknown","reason":null,"detail":null,"cure":null,"conditions":[],"outlook":[],"lag_seconds":null,"gtid_executed":null,"version":null,"donor_state":"BACKUPING","rebuild":null,"drill":null,"rows_proven":null,"rows":null}],` +
+				`"lease":{"token":9,"holder":"db2","donor":"db3","id":"r1","trigger":"auto","phase":"copying","since":"2026-01-02T02:04:01.005Z"},` +
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "`resilver resume`" + `; passes by itself at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "`resilver resume --node db3`" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "`resilver resume`" + `; passes by itself at 2026-01-02T02:04:03.005Z"}],` +
 				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"writes":null,"first_start":null,"secret":[]}`},
@@ -69,11 +68,11 @@ func TestShapes(t *testing.T) {
 		"history": {&daemon{history: []watchdog.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
 			Donor: "db3", Method: "clone", Token: 9, Started: stamp(1), Ended: stamp(4), Outcome: watchdog.Healed, Bytes: 10, OutageSeconds: ptr(1.25),
 			Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
-			`[{"id":"r1","node":"db2","trigger":"auto","by":null,"cause":{"class":"divergent","reason":"row-missing","gtid":null,"since":null},"donor":"db3","method":"clone","token":9,` +
-				`"started":"2026-01-02T02:04:01.005Z","ended":"2026-01-02T02:04:04.005Z","outcome":"healed","error":null,"bytes":10,"outage_seconds":1.25,"backup":null,` +
-				`"steps":[{"name":"stage","seconds":2}],"guards":[],"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"donor_fault":null,"untouched":false},` +
-				`{"id":"r0","node":"db3","trigger":"manual","by":"ann","cause":{"class":null,"reason":null,"gtid":null,"since":null},"donor":null,"method":null,"token":0,` +
-				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"backup":null,"steps":[],"guards":[],"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"donor_fault":null,"untouched":false}]`},
+			`[{"id":"r1","node":"db2","trigger":"auto","by":null,"cause":{"class":"divergent","reason":"row-missing","gtid":null,"since":null,"words":"divergent (row-missing)"},"donor":"db3","method":"clone","token":9,` +
+				`"started":"2026-01-02T02:04:01.005Z","ended":"2026-01-02T02:04:04.005Z","outcome":"healed","error":null,"bytes":10,"outage_seconds":1.25,` +
+				`"steps":[{"name":"stage","seconds":2}],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"donor_fault":null,"untouched":false},` +
+				`{"id":"r0","node":"db3","trigger":"manual","by":"ann","cause":{"class":null,"reason":null,"gtid":null,"since":null,"words":null},"donor":null,"method":null,"token":0,` +
+				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"steps":[],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"donor_fault":null,"untouched":false}]`},
 		"no nodes": {&daemon{}, "nodes", `{"nodes":[],"removed":[]}`},
 		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Votes: true, Release: "v2", CertificateEnds: stamp(2)}, {Name: "db2"}},
 			Removed: []watchdog.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",
@@ -105,13 +104,6 @@ func TestHistoryComesBack(t *testing.T) {
 	got, err := client(t, socket).History(t.Context())
 	if err != nil || len(got) != 2 || got[0].Outcome != watchdog.Failed || got[1].Outcome != "" || got[0].Started != want[0].Started || *got[0].OutageSeconds != 2 {
 		t.Errorf("got %+v, %v", got, err)
-	}
-}
-
-func TestTextComesBack(t *testing.T) {
-	var v struct{ A, B Text }
-	if err := json.Unmarshal([]byte(`{"A":"x","B":null}`), &v); err != nil || v.A != "x" || v.B != "" {
-		t.Errorf("%+v, %v", v, err)
 	}
 }
 

@@ -129,7 +129,7 @@ func TestJudge(t *testing.T) {
 		if ok := len(got) == 0 || !strings.HasPrefix(got[0], "fail"); f.OK() != ok {
 			t.Errorf("%s: ok is %t", name, f.OK())
 		}
-		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(string(first.Cure), c.cure) {
+		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Cure, c.cure) {
 			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Cure)
 		}
 		curable(t, name, f)
@@ -140,7 +140,7 @@ func TestJudge(t *testing.T) {
 func curable(t *testing.T, name string, f Findings) {
 	t.Helper()
 	for _, one := range f {
-		if (one.Cure == "") != (one.Verdict == watchdog.Pass) || strings.Contains(string(one.Cure), "](") || one.Text == "" && one.Verdict != watchdog.Pass {
+		if (one.Cure == "") != (one.Verdict == watchdog.Pass) || strings.Contains(one.Cure, "](") || one.Text == "" && one.Verdict != watchdog.Pass {
 			t.Errorf("%s: %+v", name, one)
 		}
 	}
@@ -181,7 +181,7 @@ func TestPeers(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 			continue
 		}
-		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(string(first.Cure), c.cure) {
+		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Cure, c.cure) {
 			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Cure)
 		}
 		curable(t, name, f)

@@ -14,7 +14,7 @@ import (
 type Findings []admin.Finding
 
 func (f *Findings) add(id string, v watchdog.Verdict, node, text, cure string) {
-	*f = append(*f, admin.Finding{ID: id, Verdict: v, Node: admin.Text(node), Text: text, Cure: admin.Text(cure)})
+	*f = append(*f, admin.Finding{ID: id, Verdict: v, Node: node, Text: text, Cure: cure})
 }
 
 // Pass notes what is fine.

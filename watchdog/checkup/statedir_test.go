@@ -19,7 +19,7 @@ func stateDirSays(t *testing.T, r statedir.Room, spent bool, want ...string) {
 	t.Helper()
 	var f Findings
 	f.StateDir(r, spent)
-	said := string(f[0].Verdict) + ": " + f[0].Text + " -> " + string(f[0].Cure)
+	said := string(f[0].Verdict) + ": " + f[0].Text + " -> " + f[0].Cure
 	for _, part := range want {
 		if len(f) != 1 || !strings.Contains(said, part) {
 			t.Errorf("of %+v no %q in %q", r, part, said)

@@ -45,19 +45,19 @@ const StepWipe Step = "wipe"
 
 // Progress is a rebuild under way.
 type Progress struct {
-	ID         string   `json:"id"`
-	Trigger    string   `json:"trigger"`
-	Step       Step     `json:"step"`
-	Method     string   `json:"method"`
-	Donor      string   `json:"donor"`
+	ID         string   `json:"id" tell:"all"`
+	Trigger    string   `json:"trigger" tell:"all"`
+	Step       Step     `json:"step" tell:"all"`
+	Method     string   `json:"method" tell:"all"`
+	Donor      string   `json:"donor" tell:"all"`
 	Bytes      int64    `json:"bytes"`
 	BytesTotal int64    `json:"bytes_total"`
 	Rate       float64  `json:"rate"` // bytes per second
 	ETASeconds *float64 `json:"eta_seconds"`
 	// Waits names what the rebuild waits for now, empty where it gets on.
-	Waits string `json:"waits,omitempty"`
+	Waits string `json:"waits,omitempty" tell:"status"`
 	// Cure is what ends that, where it does not pass by itself.
-	Cure string `json:"cure,omitempty"`
+	Cure string `json:"cure,omitempty" tell:"all"`
 }
 
 // Leaving says that the server is about to be ended, or is not verified yet: from the

@@ -175,21 +175,6 @@ func (t Trouble) WayOut() string {
 	return Condition{ID: t.condition()}.Cure()
 }
 
-// Said is a condition with its words, for programs that have no table.
-type Said struct {
-	Condition
-	Words string `json:"words" tell:"all"`
-	Cure  string `json:"cure" tell:"always,all"`
-}
-
-// SaidOf words each of these.
-func SaidOf(conditions []Condition) (out []Said) {
-	for _, c := range conditions {
-		out = append(out, Said{c, c.Words(), c.Cure()})
-	}
-	return out
-}
-
 // maxQuoted bounds what is quoted, in bytes: messages quote statements.
 const maxQuoted = 400
 

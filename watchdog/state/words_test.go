@@ -1,8 +1,8 @@
 package state
 
 import (
-	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -64,7 +64,7 @@ func TestTheSameWordsOnEveryNode(t *testing.T) {
 	} {
 		in.View = agreed()
 		own, heard, _ := known(t, in)
-		if own.Say() != heard.Say() || own.Say().Detail == "" || !reflect.DeepEqual(SaidOf(own.Spoken()), SaidOf(heard.Spoken())) {
+		if own.Say() != heard.Say() || own.Say().Detail == "" || !slices.Equal(own.Spoken(), heard.Spoken()) {
 			t.Errorf("%s: it says %+v, and the others %+v", name, own.Say(), heard.Say())
 		}
 	}

@@ -11,9 +11,9 @@ import (
 
 // Writes says where the cluster's writes go, in words that quote nobody.
 type Writes struct {
-	Node   string // that takes them; empty: none does
-	Reason string // why none does, or why there may be another one, too; empty: all is well
-	Cure   string
+	Node   string `json:"node" tell:"always,all"`   // that takes them; empty: none does
+	Reason string `json:"reason" tell:"always,all"` // why none does, or why there may be another one, too; empty: all is well
+	Cure   string `json:"cure" tell:"always,all"`
 }
 
 // WritesOf finds the node that load balancers send writes to.

@@ -17,9 +17,9 @@ type check struct {
 	OK         bool       `json:"ok"`
 	Node       string     `json:"node"`
 	Role       state.Role `json:"role"`
-	LagSeconds *float64   `json:"lag_seconds"`    // null: unknown, or not a replica
-	Reason     admin.Text `json:"reason"`         // why not
-	Flaw       string     `json:"flaw,omitempty"` // of a candidate: what its data lack, though no other replica is better
+	LagSeconds *float64   `json:"lag_seconds"`          // null: unknown, or not a replica
+	Reason     string     `json:"reason" tell:"always"` // why not
+	Flaw       string     `json:"flaw,omitempty"`       // of a candidate: what its data lack, though no other replica is better
 }
 
 // checks are the routes that load balancers ask: 200 where the node may be used as
@@ -49,19 +49,19 @@ func (o Options) checks(mux *http.ServeMux) {
 			}
 			limit, err := limitOf(r.URL.Query().Get("lag"), s.MaxLag)
 			if err != nil {
-				a.Reason = admin.Text("lag: " + err.Error())
-				unixhttp.WriteJSON(w, http.StatusBadRequest, a)
+				a.Reason = "lag: " + err.Error()
+				unixhttp.WriteJSON(w, http.StatusBadRequest, admin.Wire(a))
 				return
 			}
-			a.Reason = admin.Text(not(r.Context(), &s, limit))
+			a.Reason = not(r.Context(), &s, limit)
 			if a.OK = a.Reason == ""; a.OK {
 				if path == "/candidate" {
 					a.Flaw = s.Flaw()
 				}
-				unixhttp.WriteJSON(w, http.StatusOK, a)
+				unixhttp.WriteJSON(w, http.StatusOK, admin.Wire(a))
 				return
 			}
-			unixhttp.WriteJSON(w, http.StatusServiceUnavailable, a)
+			unixhttp.WriteJSON(w, http.StatusServiceUnavailable, admin.Wire(a))
 		}
 		mux.HandleFunc("GET "+path, answer)
 		mux.HandleFunc("OPTIONS "+path, answer)

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
+	"encoding/json"
 	"io/fs"
 	"net/http"
 
@@ -33,9 +34,8 @@ func made(dir fs.FS) string {
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
-// page has the routes of the status page: with all that is known, or with what is open to
-// everybody.
-func (o Options) page(all bool) http.Handler {
+// page has the routes of the status page, which tell as much as admin.Wire or admin.Open does.
+func (o Options) page(tell func(any) json.Marshaler) http.Handler {
 	mux := http.NewServeMux()
 	dir, _ := fs.Sub(files, "page") // it is embedded
 	file, made := http.FileServerFS(dir), made(dir)
@@ -49,20 +49,13 @@ func (o Options) page(all bool) http.Handler {
 	})
 	mux.HandleFunc("GET /status.json", func(w http.ResponseWriter, r *http.Request) {
 		status, err := o.Node.Status(r.Context())
-		if !all {
-			status = status.Open()
-		}
 		w.Header().Set("Page", made)
-		o.answer(w, status, err)
+		o.answer(w, tell(status), err)
 	})
 	mux.HandleFunc("GET /history.json", func(w http.ResponseWriter, r *http.Request) {
 		records, err := o.Node.History(r.Context())
 		w.Header().Set("Page", made)
-		if all {
-			o.answer(w, admin.HistoryOf(records), err)
-		} else {
-			o.answer(w, admin.OpenHistoryOf(records), err)
-		}
+		o.answer(w, tell(admin.HistoryOf(records)), err)
 	})
 	return mux
 }

@@ -110,7 +110,7 @@ func Listen(o Options) (*Web, error) {
 // passwords: collectors and load balancers ask for them.
 func (o Options) handler(l net.Listener) (http.Handler, *tls.Config, error) {
 	o.Logger = connlimit.Logger(o.Logger)
-	page, secure, err := o.protect(l, o.page(false), o.page(true))
+	page, secure, err := o.protect(l, o.page(admin.Open), o.page(admin.Wire))
 	if err != nil {
 		return nil, nil, err
 	}

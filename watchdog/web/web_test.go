@@ -38,7 +38,7 @@ type node struct {
 
 func (n *node) Status(context.Context) (admin.Status, error) {
 	said := state.Sentences{Detail: n.said, Cure: "mend it"}
-	return admin.Status{Cluster: "orders", Node: "db2", Nodes: admin.List[admin.NodeStatus]{
+	return admin.Status{Cluster: "orders", Node: "db2", Nodes: []admin.NodeStatus{
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: said}}, state.RoleReplica, nil)}}, nil
 }
 
@@ -371,7 +371,7 @@ func TestPageIsNamedByWhatItHolds(t *testing.T) {
 		t.Error("the name does not follow the page")
 	}
 	w := httptest.NewRecorder()
-	Options{Node: &node{}}.page(true).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/status.json", nil))
+	Options{Node: &node{}}.page(admin.Wire).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/status.json", nil))
 	if w.Header().Get("Page") == "" {
 		t.Error("the status does not name the page")
 	}

@@ -59,7 +59,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 }
 func (d *daemon) Plan(_ context.Context, w admin.PlanWish) (admin.Plan, error) {
 	if w.Rollback {
-		return admin.Plan{Node: "db2", Rung: admin.Text(state.RungRollback), WouldAct: true, Guards: []watchdog.Guard{{ID: "old-datadir", Verdict: watchdog.Pass, Value: "of rebuild r1"}}}, nil
+		return admin.Plan{Node: "db2", Rung: state.RungRollback, WouldAct: true, Guards: []watchdog.Guard{{ID: "old-datadir", Verdict: watchdog.Pass, Value: "of rebuild r1"}}}, nil
 	}
 	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
 		watchdog.Decision{Rung: state.RungRebuild, Method: "clone", Guards: []watchdog.Guard{
@@ -98,7 +98,7 @@ func (d *daemon) Resume(_ context.Context, node, _ string) error {
 	return d.note("resume node=%s", node)
 }
 func (d *daemon) Ack(context.Context, string) (admin.AckAnswer, error) {
-	return admin.AckAnswer{Breaker: &admin.BreakerStatus{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
+	return admin.AckAnswer{Breaker: &watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
 }
 func (d *daemon) Nodes(context.Context) (admin.Nodes, error) {
 	return admin.Nodes{Nodes: []admin.Member{{Name: "db1", Address: "db1:7374", Alive: true, Joined: true, Votes: true, Release: "v2"}, {Name: "db3"}},
@@ -303,7 +303,7 @@ func TestCommands(t *testing.T) {
 // TestResumeNamesThePauses: those that it ends, which may be another operator's, and those that stay.
 func TestResumeNamesThePauses(t *testing.T) {
 	s := status("", 0)
-	s.Pauses = []admin.PauseStatus{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
+	s.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
 	stdout, _, code := run(t.Context(), "resume", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
 	if want := "the cluster is not paused; ended: the pause of ann (racks); ended: the pause of bob (backup); " +
 		"still paused: db3, by bob, until `resilver resume --node db3`: disk\n"; code != 0 || stdout != want {
@@ -352,11 +352,11 @@ func TestJSONIsThatOfTheWire(t *testing.T) {
 }
 
 func TestAckAndCancelText(t *testing.T) {
-	open := &admin.BreakerStatus{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
-	overdue := &admin.LeaseStatus{Holder: "db2", ID: "r1", Since: at(1)}
+	open := &watchdog.Breaker{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
+	overdue := &watchdog.Holding{Holder: "db2", ID: "r1", Since: at(1)}
 	for want, ended := range map[string]admin.AckAnswer{
 		"the breaker is closed": {}, // by an older daemon
-		"there was nothing to end: the breaker was not open, and no lease was critical for too long": {Breaker: &admin.BreakerStatus{}},
+		"there was nothing to end: the breaker was not open, and no lease was critical for too long": {Breaker: &watchdog.Breaker{}},
 		"the breaker is closed; it was open since 2026-01-02T03:04:05.000Z: db2 has not left its critical phase: rebuild r1\n" +
 			"the lease of db2 is ended, which it held since 2026-01-02T03:04:01.000Z and was critical for too long: rebuild r1": {Breaker: open, Lease: overdue},
 	} {
@@ -406,7 +406,7 @@ func TestPlanTextWhereNothingIsToDo(t *testing.T) {
 		"node db1 is healthy\nnothing to do\n" +
 			"if it broke, it would not be rebuilt: not-primary: because (--all shows every guard)\n": {guard("broken-long-enough"), guard("not-primary"), guard("donor")},
 	} {
-		p := admin.Plan{Node: "db1", Diagnosis: admin.PlanDiagnosis{Class: state.ClassHealthy}, Guards: guards}
+		p := admin.Plan{Node: "db1", Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Guards: guards}
 		var b strings.Builder
 		if planText(&b, p, false); b.String() != want {
 			t.Errorf("got\n%s\nwant\n%s", b.String(), want)

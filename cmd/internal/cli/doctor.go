@@ -38,9 +38,9 @@ func (a *app) doctorCommand() *cobra.Command {
 
 // doctored is the JSON of doctor.
 type doctored struct {
-	Node     string                    `json:"node"`
-	OK       bool                      `json:"ok"`
-	Findings admin.List[admin.Finding] `json:"findings"`
+	Node     string          `json:"node"`
+	OK       bool            `json:"ok"`
+	Findings []admin.Finding `json:"findings" tell:"always"`
 }
 
 // doctor checks this node and prints what it finds, what is fine only if all is
@@ -50,14 +50,14 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 	ctx, cancel := context.WithTimeout(ctx, planAnswer)
 	defer cancel()
 	answer, silence := a.askDoctor(ctx, cmp.Or(file, defaultConfig))
-	file = cmp.Or(file, string(answer.Config), defaultConfig)
+	file = cmp.Or(file, answer.Config, defaultConfig)
 	found, node := checkFile(file)
 	if silence != nil {
 		found = append(found, checkStateDir(file)...)
 	}
 	found = append(found, checkDaemon(ctx, silence)...)
 	found = append(found, answer.Findings...).Sorted()
-	out := doctored{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: admin.List[admin.Finding](found)}
+	out := doctored{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: found}
 	if a.json() {
 		if err := a.printJSON(out); err != nil {
 			return err

@@ -56,7 +56,7 @@ func TestDoctor(t *testing.T) {
 		"state_dir alone":   {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
 		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar gives no answer: on fire", "journalctl -u resilver"}},
 	} {
-		d := &daemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: admin.Text(c.file), Findings: c.found}}
+		d := &daemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: c.file, Findings: c.found}}
 		args := append(strings.Fields("doctor "+c.args), "--socket", serve(t, d))
 		stdout, stderr, code := run(t.Context(), args...)
 		rest := stdout

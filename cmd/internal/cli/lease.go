@@ -61,15 +61,15 @@ func leaseLine(s admin.Status) string {
 	what := "rebuilds"
 	switch l.Trigger {
 	case state.TriggerDrill, state.TriggerBackup:
-		what = "makes a " + string(l.Trigger)
+		what = "makes a " + l.Trigger
 	case state.TriggerRollback:
 		what = "goes back to its old datadir"
 	case state.TriggerScan:
-		what = "repairs rows, as they are at " + string(l.Donor)
+		what = "repairs rows, as they are at " + l.Donor
 	}
 	if l.Trigger != state.TriggerScan { // which copies nothing
 		if l.Donor != "" {
-			what += " from " + string(l.Donor)
+			what += " from " + l.Donor
 		}
 		what += ", " + string(l.Phase)
 	}

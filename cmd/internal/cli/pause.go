@@ -37,7 +37,7 @@ func (a *app) pauseCommand() *cobra.Command {
 			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 				before, _ := daemon.Status(ctx) // for the words alone: another may last longer
 				for _, p := range before.Pauses {
-					if p.Node == "" || string(p.Node) == req.Node {
+					if p.Node == "" || p.Node == req.Node {
 						done += "; also " + pauseText(p)
 					}
 				}
@@ -73,8 +73,8 @@ func (a *app) resumeCommand() *cobra.Command {
 			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 				before, _ := daemon.Status(ctx) // for the words alone
 				for _, p := range before.Pauses {
-					if string(p.Node) == req.Node {
-						done += fmt.Sprintf("; ended: the pause of %s (%s)", orDash(p.By), string(p.Reason))
+					if p.Node == req.Node {
+						done += fmt.Sprintf("; ended: the pause of %s (%s)", orDash(p.By), p.Reason)
 					} else if p.Node == "" || req.Node == "" {
 						done += "; still " + pauseText(p)
 					}

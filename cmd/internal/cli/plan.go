@@ -101,8 +101,8 @@ func verdictText(p admin.Plan) string {
 	if string(p.Rung) == string(state.RungRollback) {
 		text = "would go back"
 	}
-	if state.Rung(p.Rung).Mild() {
-		text = "would " + string(p.Diagnosis.Ladder)
+	if p.Rung.Mild() {
+		text = "would " + p.Diagnosis.Ladder
 	}
 	switch {
 	case string(p.Rung) == string(state.RungFollow):
@@ -114,7 +114,7 @@ func verdictText(p admin.Plan) string {
 			text = "would repair the rows that differ, and only if that fails rebuild"
 		}
 		if p.Method != "" {
-			text += " by " + string(p.Method)
+			text += " by " + p.Method
 		}
 		if e := p.Estimate; e.Bytes != nil {
 			text += ", about " + size.Text(*e.Bytes)

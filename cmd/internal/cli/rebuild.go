@@ -190,7 +190,7 @@ func cancelText(ended admin.CancelAnswer) string {
 	if ended.UnderWay != nil && !*ended.UnderWay {
 		return "there was nothing to cancel: no rebuild of this node is under way"
 	}
-	return "the rebuild of this node is cancelled; `" + quote.Shell(strings.Fields("resilver history "+string(ended.ID))...) + "` has its end"
+	return "the rebuild of this node is cancelled; `" + quote.Shell(strings.Fields("resilver history "+ended.ID)...) + "` has its end"
 }
 
 func (a *app) acceptCommand() *cobra.Command {

@@ -110,6 +110,6 @@ func secretsText(s admin.Secrets) string {
 
 func secretFindings(w io.Writer, found []admin.Finding) {
 	for _, f := range found {
-		say(w, "secret: %s\n", withCure(f.Text, string(f.Cure)))
+		say(w, "secret: %s\n", withCure(f.Text, f.Cure))
 	}
 }

@@ -107,9 +107,9 @@ func statusText(w io.Writer, s admin.Status) {
 	if to := s.Writes; to != nil && to.Reason != "" {
 		what := "NO NODE TAKES WRITES"
 		if to.Node != "" {
-			what = "writes go to " + string(to.Node)
+			what = "writes go to " + to.Node
 		}
-		say(w, "%s: %s\n\n", what, withCure(string(to.Reason), string(to.Cure)))
+		say(w, "%s: %s\n\n", what, withCure(to.Reason, to.Cure))
 	}
 	rows := [][]string{{"NODE", "ROLE", "HEALTH", "LAG", "DONOR", "VERSION", "ADDRESS", "WHAT"}}
 	for _, n := range s.Nodes {
@@ -128,14 +128,14 @@ func statusText(w io.Writer, s admin.Status) {
 	say(w, "\n")
 	for _, n := range s.Nodes {
 		if n.Detail != "" {
-			say(w, "%s: %s\n", n.Name, withCure(string(n.Detail), string(n.Cure)))
+			say(w, "%s: %s\n", n.Name, withCure(n.Detail, n.Cure))
 		}
 	}
 	if l := leaseLine(s); l != "" {
 		say(w, "lease: %s\n", l)
 	}
 	if !s.CutOffSince.IsZero() {
-		say(w, "%s\n", &watchdog.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: string(s.Refused)})
+		say(w, "%s\n", &watchdog.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})
 	} else if s.Leader == "" { // an older daemon does not speak of a quorum
 		say(w, "no quorum: nothing can be rebuilt; a new cluster waits for every node of cluster.join\n")
 	}
@@ -169,17 +169,17 @@ func nodeText(n admin.NodeStatus) string {
 	}
 	if n.Health == state.HealthHealthy {
 		if n.Drill != nil && n.Drill.Outcome == watchdog.Failed {
-			return fmt.Sprintf("%s failed at %s: %s", n.Drill.Trigger, stampText(n.Drill.Ended), string(n.Drill.Error))
+			return fmt.Sprintf("%s failed at %s: %s", n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
 		}
 		return ""
 	}
 	return string(n.Reason)
 }
 
-func pauseText(p admin.PauseStatus) string {
-	until := resumeOf(string(p.Node))
+func pauseText(p watchdog.Pause) string {
+	until := resumeOf(p.Node)
 	if !p.Until.IsZero() {
 		until = p.Until.String()
 	}
-	return fmt.Sprintf("paused: %s, by %s, until %s: %s", cmp.Or(string(p.Node), "the cluster"), orDash(p.By), until, string(p.Reason))
+	return fmt.Sprintf("paused: %s, by %s, until %s: %s", cmp.Or(p.Node, "the cluster"), orDash(p.By), until, p.Reason)
 }

@@ -25,7 +25,7 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 				not = append(not, n.Name)
 			}
 		case n.Rows != nil && n.Rows.Oldest != "":
-			proven = append(proven, fmt.Sprintf("%s at %s (the oldest: %s)", n.Name, n.RowsProven, string(n.Rows.Oldest)))
+			proven = append(proven, fmt.Sprintf("%s at %s (the oldest: %s)", n.Name, n.RowsProven, n.Rows.Oldest))
 		default:
 			proven = append(proven, n.Name+" at "+n.RowsProven.String())
 		}

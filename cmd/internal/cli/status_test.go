@@ -12,8 +12,8 @@ import (
 
 func TestStatusText(t *testing.T) {
 	s := status(state.StepStage, 1<<20)
-	s.Pauses = append(s.Pauses, admin.PauseStatus{By: "ann", Reason: "backup", Node: "db3"}, admin.PauseStatus{By: "bob", Reason: "upgrade\x1b[2J", Until: at(9)})
-	s.Breaker = admin.BreakerStatus{Open: true, Reason: "rolled back", Since: at(2)}
+	s.Pauses = append(s.Pauses, watchdog.Pause{By: "ann", Reason: "backup", Node: "db3"}, watchdog.Pause{By: "bob", Reason: "upgrade\x1b[2J", Until: at(9)})
+	s.Breaker = watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}
 	var b strings.Builder
 	statusText(&b, s)
 	want := `cluster orders, seen by db2 at 2026-01-02T03:04:05.000Z, leader db1

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"resilver/config/quote"
+	"resilver/watchdog/admin"
 )
 
 // terminal is where commands write: text of somebody else's goes through it as text, and no
@@ -78,7 +79,7 @@ func (a *app) printJSON(value any) error {
 	enc := json.NewEncoder(asJSON(a.Stdout))
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	if err := enc.Encode(value); err != nil {
+	if err := enc.Encode(admin.Wire(value)); err != nil {
 		return fmt.Errorf("print the answer: %w", err)
 	}
 	return nil

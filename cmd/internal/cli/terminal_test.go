@@ -49,10 +49,10 @@ func (f full) Doctor(context.Context) (admin.Doctor, error) {
 	return filled(admin.Doctor{Findings: []admin.Finding{{Verdict: watchdog.Fail}, {Verdict: admin.Warn}}}, f.text), f.no
 }
 func (f full) Cancel(context.Context, string) (admin.CancelAnswer, error) {
-	return admin.CancelAnswer{UnderWay: new(true), ID: admin.Text(f.text)}, f.no
+	return admin.CancelAnswer{UnderWay: new(true), ID: f.text}, f.no
 }
 func (f full) Ack(context.Context, string) (admin.AckAnswer, error) {
-	return filled(admin.AckAnswer{Breaker: &admin.BreakerStatus{Open: true}, Lease: &admin.LeaseStatus{}}, f.text), f.no
+	return filled(admin.AckAnswer{Breaker: &watchdog.Breaker{Open: true}, Lease: &watchdog.Holding{}}, f.text), f.no
 }
 func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildAnswer, error) {
 	return filled(admin.RebuildAnswer{}, f.text), f.no
@@ -60,7 +60,7 @@ func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildAnswe
 
 func (f full) status() admin.Status {
 	s := status(state.StepStage, 1<<20)
-	s.Pauses, s.Breaker, s.Unheard = append(s.Pauses, admin.PauseStatus{}), admin.BreakerStatus{Open: true}, append(s.Unheard, "")
+	s.Pauses, s.Breaker, s.Unheard = append(s.Pauses, watchdog.Pause{}), watchdog.Breaker{Open: true}, append(s.Unheard, "")
 	return filled(s, f.text)
 }
 

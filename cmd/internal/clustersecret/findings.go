@@ -21,7 +21,7 @@ func (r *Ring) Findings(others Others) (out []admin.Finding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	say := func(v watchdog.Verdict, node, cure, format string, args ...any) {
-		out = append(out, admin.Finding{ID: FindingID, Verdict: v, Node: admin.Text(node), Text: fmt.Sprintf(format, args...), Cure: admin.Text(cure)})
+		out = append(out, admin.Finding{ID: FindingID, Verdict: v, Node: node, Text: fmt.Sprintf(format, args...), Cure: cure})
 	}
 	oldest, newest, source := r.valid[0], r.valid[len(r.valid)-1], r.o.Source
 	apart := others.Which(func(p Peer) bool { // one that has yet to hear of an end is not

@@ -12,6 +12,7 @@ import (
 	"resilver/healing/boot"
 	"resilver/healing/datadir"
 	"resilver/healing/private"
+	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
@@ -25,7 +26,7 @@ type asked struct {
 
 func (a asked) Status(context.Context) (admin.Status, error) {
 	a.before()
-	return admin.Status{FirstStart: &admin.FirstStartStatus{As: a.role, Reason: "as the test says"}}, nil
+	return admin.Status{FirstStart: &watchdog.FirstStart{As: a.role, Why: "as the test says"}}, nil
 }
 
 // TestDataPutIntoAWaitingVolume: whenever a user puts data into the volume of a node that

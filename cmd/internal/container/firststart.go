@@ -155,7 +155,7 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 			}
 		}
 		first, err := n.askRole(ctx)
-		why := string(first.Reason)
+		why := first.Why
 		if err != nil {
 			why = "the sidecar has not begun yet"
 		}
@@ -174,10 +174,10 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 
 var errNotAsked = errors.New("the sidecar does not know yet that there are no data")
 
-func (n *node) askRole(ctx context.Context) (admin.FirstStartStatus, error) {
+func (n *node) askRole(ctx context.Context) (watchdog.FirstStart, error) {
 	status, err := n.status(ctx)
 	if err != nil || status.FirstStart == nil {
-		return admin.FirstStartStatus{}, errors.Join(err, errNotAsked)
+		return watchdog.FirstStart{}, errors.Join(err, errNotAsked)
 	}
 	return *status.FirstStart, nil
 }

@@ -22,7 +22,7 @@ func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
 		return admin.Primary{}, err
 	}
 	if p := d.leases.Primary(); p != nil {
-		return admin.Primary{Node: admin.Text(p.Node)}, nil
+		return admin.Primary{Node: p.Node}, nil
 	}
 	return admin.Primary{}, nil
 }
@@ -104,7 +104,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	}
 	order.Trigger, order.By, order.Into = r.Trigger, r.By, into
 	if decision.Rung == state.RungFollow {
-		return admin.RebuildAnswer{Donor: admin.Text(order.Primary), Method: admin.Text(state.RungFollow)}, d.loop.Follow(ctx, order)
+		return admin.RebuildAnswer{Donor: order.Primary, Method: string(state.RungFollow)}, d.loop.Follow(ctx, order)
 	}
 	rec, err := d.healer.Begin(ctx, order)
 	if refusal, is := errors.AsType[*watchdog.Refusal](err); is {
@@ -113,9 +113,9 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	if err != nil {
 		return admin.RebuildAnswer{}, err
 	}
-	answer := admin.RebuildAnswer{ID: rec.ID, Donor: admin.Text(rec.Donor), Method: admin.Text(rec.Method), Token: rec.Token}
+	answer := admin.RebuildAnswer{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token}
 	if decision.Rewinds {
-		answer.Donor, answer.Method = admin.Text(order.Primary), watchdog.MethodRewind
+		answer.Donor, answer.Method = order.Primary, watchdog.MethodRewind
 	}
 	return answer, nil
 }
@@ -163,7 +163,7 @@ func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelAnswer, error
 	if running == nil {
 		return admin.CancelAnswer{UnderWay: new(false)}, nil
 	}
-	return admin.CancelAnswer{UnderWay: new(true), ID: admin.Text(running.ID)}, d.healer.Cancel(by)
+	return admin.CancelAnswer{UnderWay: new(true), ID: running.ID}, d.healer.Cancel(by)
 }
 
 // Pause stops new rebuilds.

@@ -64,14 +64,14 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	out := admin.Doctor{Node: facts.Node}
 	if file := s.cfg.File(); file != "" {
 		if path, err := filepath.Abs(file); err == nil {
-			out.Config = admin.Text(path)
+			out.Config = path
 		}
 	}
 	out.Report = s.report(facts)
 	found := checkup.Judge(facts)
 	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
 	found = append(found, s.secret.findingsNow(ctx)...)
-	out.OK, out.Findings = found.OK(), admin.List[admin.Finding](found)
+	out.OK, out.Findings = found.OK(), found
 	return out
 }
 

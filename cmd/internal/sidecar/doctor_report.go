@@ -28,7 +28,7 @@ func (s *Sidecar) report(facts checkup.Facts) *admin.Report {
 	})
 	if i >= 0 {
 		c := history[i]
-		r.Copy = &admin.ReportedCopy{Trigger: c.Trigger, Method: admin.Text(c.Method), Outcome: c.Outcome, Bytes: c.Bytes, Steps: c.Steps}
+		r.Copy = &admin.ReportedCopy{Trigger: c.Trigger, Method: c.Method, Outcome: c.Outcome, Bytes: c.Bytes, Steps: c.Steps}
 	}
 	return r
 }

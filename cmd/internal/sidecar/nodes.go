@@ -39,13 +39,13 @@ func (s *Sidecar) nodes() (out []admin.Member) {
 	group, gone := s.leases.State(), s.leases.Gone()
 	for _, m := range s.gossip.Members() {
 		if !slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Node == m.Name }) {
-			out = append(out, admin.Member{Name: m.Name, Address: admin.Text(m.PeerAddress), Alive: m.Alive,
-				Since: state.StampOf(m.Since), Release: admin.Text(m.Version)})
+			out = append(out, admin.Member{Name: m.Name, Address: m.PeerAddress, Alive: m.Alive,
+				Since: state.StampOf(m.Since), Release: m.Version})
 		}
 	}
 	for _, name := range group.Members { // that were not heard since this sidecar started
 		if !slices.ContainsFunc(out, func(n admin.Member) bool { return n.Name == name }) {
-			out = append(out, admin.Member{Name: name, Address: admin.Text(s.leases.PeerAddress(name))})
+			out = append(out, admin.Member{Name: name, Address: s.leases.PeerAddress(name)})
 		}
 	}
 	for i, n := range out {
@@ -166,7 +166,7 @@ func (s *Sidecar) gossipAddress(n admin.Member) string {
 			return s.gossip.Seed(m.GossipAddress)
 		}
 	}
-	host, _, err := net.SplitHostPort(string(n.Address))
+	host, _, err := net.SplitHostPort(n.Address)
 	if err != nil {
 		return ""
 	}

@@ -164,7 +164,7 @@ func (k *sharedSecret) askEach(ctx context.Context) (out clustersecret.Others) {
 	var addresses []string
 	for _, n := range members {
 		if n.Name != s.cfg.Node.Name {
-			out, addresses = append(out, clustersecret.Peer{Node: n.Name, Votes: n.Votes}), append(addresses, string(n.Address))
+			out, addresses = append(out, clustersecret.Peer{Node: n.Name, Votes: n.Votes}), append(addresses, n.Address)
 		}
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, func(n admin.Member) bool { return !n.Alive }) {
@@ -284,7 +284,7 @@ func (d *daemon) Secrets(ctx context.Context) (admin.Secrets, error) {
 	others, own := d.secret.ask(ctx), d.secret.said()
 	out := admin.Secrets{Findings: d.secret.ring.Findings(others)}
 	for _, p := range slices.Insert(slices.Clone(others), 0, clustersecret.Peer{Node: d.cfg.Node.Name, There: true, Uses: own.Uses, Says: &own}) {
-		n := admin.NodeSecrets{Name: cmp.Or(p.Node, "?"), There: p.There, Uses: admin.Text(p.Uses), Valid: p.Has()}
+		n := admin.NodeSecrets{Name: cmp.Or(p.Node, "?"), There: p.There, Uses: p.Uses, Valid: p.Has()}
 		if p.Says != nil {
 			n.Pending = p.Says.Pending
 		}

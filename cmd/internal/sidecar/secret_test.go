@@ -112,7 +112,7 @@ func TestSecretIsChanged(t *testing.T) {
 	}
 	holds := func() bool {
 		status, err := ask[0].Status(ctx)
-		return err == nil && strings.Contains(string(status.FirstStart.Reason), "no new cluster is begun with the secret in its file")
+		return err == nil && strings.Contains(status.FirstStart.Why, "no new cluster is begun with the secret in its file")
 	}
 	if !holds() {
 		t.Error("a cluster would be begun with a simple secret")

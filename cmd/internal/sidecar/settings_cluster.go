@@ -94,7 +94,7 @@ func (d *daemon) Config(ctx context.Context) (admin.Config, error) {
 	return out, nil
 }
 
-func (s *Sidecar) configOf(ctx context.Context, node string) (is watchdog.Settings, unknown admin.Text) {
+func (s *Sidecar) configOf(ctx context.Context, node string) (is watchdog.Settings, unknown string) {
 	if node == s.cfg.Node.Name {
 		is, _ = s.peerConfig(ctx)
 		return is, ""
@@ -104,7 +104,7 @@ func (s *Sidecar) configOf(ctx context.Context, node string) (is watchdog.Settin
 	case errors.Is(err, watchdog.ErrOlder):
 		return is, "its sidecar is of an earlier release, which has no settings for all nodes"
 	case err != nil:
-		return is, admin.Text(err.Error())
+		return is, err.Error()
 	}
 	return is, ""
 }

@@ -123,7 +123,7 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		}
 		for _, f := range found.Findings {
 			if f.ID == "for-all-nodes" {
-				out = append(out, string(f.Cure))
+				out = append(out, f.Cure)
 			}
 		}
 		return out

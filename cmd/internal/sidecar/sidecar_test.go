@@ -104,7 +104,7 @@ func TestWithoutMysqld(t *testing.T) {
 	if err := boot.NoteFirstStart(cfg.StateDir, boot.PhaseArrived); err != nil {
 		t.Fatal(err)
 	}
-	if status, err := client.Status(t.Context()); err != nil || !strings.HasSuffix(string(status.Nodes[0].Detail), watchdog.DataArrived) || status.Nodes[0].Cure != "" {
+	if status, err := client.Status(t.Context()); err != nil || !strings.HasSuffix(status.Nodes[0].Detail, watchdog.DataArrived) || status.Nodes[0].Cure != "" {
 		t.Errorf("a server that waits for its first start: %+v, %v", status.Nodes, err)
 	}
 	if err := boot.NoteFirstStart(cfg.StateDir, boot.PhaseNone); err != nil {

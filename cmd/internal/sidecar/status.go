@@ -18,10 +18,10 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	now := time.Now()
 	out := admin.StatusOf(d.cfg.Cluster.Name, d.cfg.Node.Name, state.StampOf(now), group)
 	if c := watchdog.CutOffOf(view, group, now); c != nil {
-		out.CutOffSince, out.Reached, out.Unreached, out.Refused = c.Since, c.Reached, c.Unreached, admin.Text(c.Refused)
+		out.CutOffSince, out.Reached, out.Unreached, out.Refused = c.Since, c.Reached, c.Unreached, c.Refused
 	}
 	if first := d.firstStart(view, group); first.Why != "" {
-		out.FirstStart = &admin.FirstStartStatus{As: first.As, Reason: admin.Text(first.Why)}
+		out.FirstStart = &first
 		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
 		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Why}).Conditions, nil
 		view.Nodes[d.cfg.Node.Name] = n
@@ -33,7 +33,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		}
 		role := state.RoleOf(view, name, d.fresh()).Role
 		node := admin.NodeOf(n, role, group.InForce())
-		node.Source, node.Drill = admin.Text(state.SourceName(view, name)), admin.DrillOf(group.History, name)
+		node.Source, node.Drill = state.SourceName(view, name), admin.DrillOf(group.History, name)
 		if name == d.cfg.Node.Name {
 			node.Rows = admin.RowsOf(d.scanner.Status())
 		}
@@ -43,8 +43,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.NotPrimary() != "" { // which knows more of its own server
 		w = state.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
 	}
-	out.Writes = &admin.WritesStatus{Node: admin.Text(w.Node), Reason: admin.Text(w.Reason), Cure: admin.Text(w.Cure)}
-	out.Unheard, out.Secret = d.unheard(), d.secret.findings()
+	out.Writes, out.Unheard, out.Secret = &w, d.unheard(), d.secret.findings()
 	return out, nil
 }
 

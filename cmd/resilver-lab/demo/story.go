@@ -34,7 +34,7 @@ func (m milestone) String() string {
 // be had is nil.
 type snapshot struct {
 	self   *admin.NodeStatus
-	lease  *admin.LeaseStatus
+	lease  *watchdog.Holding
 	plan   *admin.Plan
 	record *watchdog.Record // of the rebuild that the story is about
 }
@@ -107,7 +107,7 @@ func (s *story) words(m milestone, snap snapshot) string {
 			return s.node + " is broken"
 		}
 		d := snap.plan.Diagnosis
-		return fmt.Sprintf("%s is %s (%s): %s", s.node, d.Class, d.Reason, shorten(preamble.ReplaceAllString(string(d.Detail), ""), 96))
+		return fmt.Sprintf("%s is %s (%s): %s", s.node, d.Class, d.Reason, shorten(preamble.ReplaceAllString(d.Detail, ""), 96))
 	case confirmed:
 		if snap.plan != nil && snap.plan.Repairs {
 			return "it stays broken, rows of it can be repaired, and no guard objects"

@@ -13,7 +13,7 @@ import (
 func broken(acts bool) *admin.Plan {
 	return &admin.Plan{
 		WouldAct: acts,
-		Diagnosis: admin.PlanDiagnosis{Class: state.ClassDivergent, Reason: "row-missing",
+		Diagnosis: state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing",
 			Detail: "applier error 1032: Worker 1 failed executing transaction 'u:5' at source log binlog.000001, end_log_pos 8664; Can't find record in 'faults'"},
 		Guards: []watchdog.Guard{{ID: "broken-long-enough", Verdict: watchdog.Pass}},
 	}
@@ -24,14 +24,14 @@ func inStep(step state.Step) *admin.NodeStatus {
 }
 
 func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
-	mine, other := &admin.LeaseStatus{Holder: "db2", Donor: "db3", Token: 7}, &admin.LeaseStatus{Holder: "db3"}
+	mine, other := &watchdog.Holding{Holder: "db2", Donor: "db3", Token: 7}, &watchdog.Holding{Holder: "db3"}
 	tests := []struct {
 		name  string
 		snaps []snapshot
 		want  string
 	}{
 		{"nothing is known", []snapshot{{}, {}}, ""},
-		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: admin.PlanDiagnosis{Class: state.ClassCredential}}}}, ""},
+		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: state.Diagnosis{Class: state.ClassCredential}}}}, ""},
 		{"noticed once", []snapshot{{plan: broken(false)}, {plan: broken(false)}}, "noticed"},
 		{"a guard objects while another node has the lease", []snapshot{{plan: broken(false), lease: other}}, "noticed"},
 		{"and none any more", []snapshot{{plan: broken(false), lease: other}, {plan: broken(true)}}, "noticed confirmed"},

@@ -43,7 +43,7 @@ var cutCases = map[string][]cutCase{
 			if err != nil {
 				return err
 			}
-			i := slices.IndexFunc(c.Nodes, func(n *lab.Node) bool { return n.Name == string(s.Leader) })
+			i := slices.IndexFunc(c.Nodes, func(n *lab.Node) bool { return n.Name == s.Leader })
 			if i < 0 {
 				return fmt.Errorf("no node leads: %q", s.Leader)
 			}

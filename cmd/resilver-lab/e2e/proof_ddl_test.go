@@ -40,7 +40,7 @@ func schemaChanges(t *testing.T, engine string) {
 			t.Logf("drill %d: %s", drills, r.Error)
 		}
 		for _, node := range c.Nodes[1:] {
-			if self, err := node.Self(t.Context()); err != nil || state.ID(self.Reason) == state.ObjectsMissing {
+			if self, err := node.Self(t.Context()); err != nil || self.Reason == state.ObjectsMissing {
 				t.Errorf("%s: %s, %v", node.Name, fmt.Sprint(self.Detail), err)
 			}
 		}

@@ -97,7 +97,7 @@ func wholeOrCure(t *testing.T, c *lab.Cluster, taken []cure) *cure {
 // oneLeads: one server is open, all others replicate from it, and nobody has anything to say.
 func oneLeads(ctx context.Context, c *lab.Cluster, s *admin.Status) bool {
 	primary, err := c.Primary(ctx)
-	if err != nil || s.Writes == nil || string(s.Writes.Node) != primary.Name || s.Writes.Reason != "" || len(s.Nodes) != len(c.Nodes) {
+	if err != nil || s.Writes == nil || s.Writes.Node != primary.Name || s.Writes.Reason != "" || len(s.Nodes) != len(c.Nodes) {
 		return false
 	}
 	for _, seen := range s.Nodes {
@@ -108,7 +108,7 @@ func oneLeads(ctx context.Context, c *lab.Cluster, s *admin.Status) bool {
 		if n == primary {
 			continue
 		}
-		if ok, _ := n.Replicating(ctx); !ok || string(seen.Source) != primary.Name {
+		if ok, _ := n.Replicating(ctx); !ok || seen.Source != primary.Name {
 			return false
 		}
 	}
@@ -128,13 +128,13 @@ func cureIn(s *admin.Status, taken []cure) *cure {
 		return nil // one after the other
 	}
 	var all []cure
-	add := func(there string, text admin.Text) {
-		if m := commandText.FindStringSubmatch(string(text)); m != nil {
+	add := func(there string, text string) {
+		if m := commandText.FindStringSubmatch(text); m != nil {
 			all = append(all, cure{cmp.Or(m[2], there), m[1]})
 		}
 	}
 	if w := s.Writes; w != nil {
-		add(nodeName.FindString(string(w.Reason)), w.Cure)
+		add(nodeName.FindString(w.Reason), w.Cure)
 	}
 	for _, n := range s.Nodes {
 		add(n.Name, n.Cure)

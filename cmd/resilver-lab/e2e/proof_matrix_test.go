@@ -124,7 +124,7 @@ func (m *matrix) donor(ctx context.Context) (*lab.Node, error) {
 		return nil, err
 	}
 	if s.Lease != nil {
-		return m.c.Named(string(s.Lease.Donor))
+		return m.c.Named(s.Lease.Donor)
 	}
 	rs, err := records(ctx, m.n, m.n.Name)
 	if err != nil || len(rs) == 0 {
@@ -186,7 +186,7 @@ func (m *matrix) healed(ctx context.Context, known []watchdog.Record, since time
 			return false, err.Error()
 		}
 		if s.Breaker.Open {
-			opened = string(s.Breaker.Reason)
+			opened = s.Breaker.Reason
 			return true, ""
 		}
 		rs, err := records(ctx, m.n, m.n.Name)

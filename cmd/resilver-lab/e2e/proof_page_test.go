@@ -50,7 +50,7 @@ func TestStatusPage(t *testing.T) {
 	breakIt(t, c, c.Node(3), "row-missing")
 	must(t, lab.WaitFor(t.Context(), time.Minute, "db3 to be refused a rebuild", func(ctx context.Context) (bool, string) {
 		self, err := c.Node(3).Self(ctx)
-		return err == nil && strings.Contains(string(self.Detail), "not rebuilt: paused"), fmt.Sprint(self, err)
+		return err == nil && strings.Contains(self.Detail, "not rebuilt: paused"), fmt.Sprint(self, err)
 	}))
 	shown(t, page, "db3: broken.", "not rebuilt: paused", `class="way"`, "<code>resilver resume --node db3</code>")
 }

@@ -81,7 +81,7 @@ func says(t *testing.T, via, of *lab.Node, reason state.ID, words string) {
 		}
 		for _, n := range s.Nodes {
 			if n.Name == of.Name {
-				return state.ID(n.Reason) == reason && strings.Contains(string(n.Detail+" -> "+n.Cure), words), string(n.Health) + " " + string(n.Reason) + ": " + string(n.Detail)
+				return n.Reason == reason && strings.Contains(n.Detail+" -> "+n.Cure, words), string(n.Health) + " " + string(n.Reason) + ": " + n.Detail
 			}
 		}
 		return false, "it is not there"

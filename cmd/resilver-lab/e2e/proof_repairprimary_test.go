@@ -100,7 +100,7 @@ func (p *promotion) whileCompared(t *testing.T) {
 		p.diverge(t)
 		must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to serve while its table is compared", func(ctx context.Context) (bool, string) {
 			self, err := p.n.Self(ctx)
-			return err == nil && self.Rebuild == nil && state.ID(self.Reason) == state.RowsUnproven, present(ctx, p.n)
+			return err == nil && self.Rebuild == nil && self.Reason == state.RowsUnproven, present(ctx, p.n)
 		}))
 		p.takeOver(t)
 	})

@@ -42,7 +42,7 @@ func TestMySQL80(t *testing.T) {
 		}
 		for _, n := range s.Nodes {
 			if n.Name == db2.Name {
-				return strings.Contains(string(n.Detail), "not proven yet on MySQL 8.0") && strings.Contains(string(n.Cure), "resilver rebuild"), string(n.Detail)
+				return strings.Contains(n.Detail, "not proven yet on MySQL 8.0") && strings.Contains(n.Cure, "resilver rebuild"), n.Detail
 			}
 		}
 		return false, "no such node"

@@ -63,7 +63,7 @@ func named(t *testing.T, n *lab.Node, reason state.ID, detail, cure string, also
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be "+string(reason), func(ctx context.Context) (bool, string) {
 		self, err := n.Self(ctx)
-		return err == nil && state.ID(self.Reason) == reason && strings.Contains(string(self.Detail), detail), present(ctx, n)
+		return err == nil && self.Reason == reason && strings.Contains(self.Detail, detail), present(ctx, n)
 	}))
 	// A server that its manager starts again and again is another for moments.
 	for _, command := range append([]string{"status", "plan"}, also...) {

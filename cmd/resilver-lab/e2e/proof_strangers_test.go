@@ -157,7 +157,7 @@ func getsThrough(t *testing.T, name, scheme string, member, n *lab.Node) {
 	var said admin.Doctor
 	must(t, member.Ask(t.Context(), &said, "doctor"))
 	if !slices.ContainsFunc(said.Findings, func(f admin.Finding) bool {
-		return f.ID == "ports" && string(f.Node) == n.Name && f.Verdict == watchdog.Pass
+		return f.ID == "ports" && f.Node == n.Name && f.Verdict == watchdog.Pass
 	}) {
 		t.Errorf("%s: %s finds %+v", name, member.Name, said.Findings)
 	}

@@ -27,8 +27,12 @@ func name(v reflect.Value, path string) {
 		if v.Type() == reflect.TypeFor[state.Stamp]() {
 			return
 		}
-		for i := range v.NumField() {
-			name(v.Field(i), strings.TrimPrefix(path+"."+v.Type().Field(i).Name, "."))
+		for f, field := range v.Fields() {
+			if f.Anonymous {
+				name(field, path)
+			} else {
+				name(field, strings.TrimPrefix(path+"."+f.Name, "."))
+			}
 		}
 	}
 }
@@ -54,18 +58,22 @@ func shown(t *testing.T, answer any) []string {
 func TestNothingQuotedIsOpen(t *testing.T) {
 	var s Status
 	name(reflect.ValueOf(&s).Elem(), "")
-	if got, want := shown(t, s.Open()), strings.Fields(`
-		Breaker.Cure Cluster Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
+	var conditions string
+	for argument := range strings.FieldsSeq("By Channel GTID ID Node Object Path Source Step Thread Way") {
+		conditions += " Nodes.Conditions." + argument + " Nodes.Outlook." + argument
+	}
+	if got, want := shown(t, Open(s)), slices.Sorted(strings.FieldsSeq(conditions+`
+		Cluster Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
 		Nodes.Address Nodes.Cure Nodes.DonorState Nodes.Drill.Cure Nodes.Drill.ID Nodes.Drill.Outcome Nodes.Drill.Trigger
 		Nodes.GTIDExecuted Nodes.Health Nodes.Name Nodes.Plain Nodes.Reason
 		Nodes.Rebuild.Cure Nodes.Rebuild.Donor Nodes.Rebuild.ID Nodes.Rebuild.Method Nodes.Rebuild.Step Nodes.Rebuild.Trigger
 		Nodes.Role Nodes.Source Nodes.Version
-		Paused.By Paused.Cure Paused.Node Paused.Reason Pauses.By Pauses.Cure Pauses.Node Pauses.Reason Reached Unheard Unreached Writes.Cure Writes.Node Writes.Reason`); !slices.Equal(got, want) {
+		Paused.By Paused.Node Paused.Reason Pauses.By Pauses.Node Pauses.Reason Reached Unheard Unreached Writes.Cure Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)
 	}
 	var r watchdog.Record
 	name(reflect.ValueOf(&r).Elem(), "")
-	if got, want := shown(t, OpenHistoryOf([]watchdog.Record{r})), strings.Fields(`
+	if got, want := shown(t, Open([]watchdog.Record{r})), strings.Fields(`
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Compared.Mode Compared.Position Compared.With Donor
 		Guards.Cure Guards.ID Guards.Verdict Guards.Want Held.With ID Method Node OnlyHere.File Outcome Repaired.File Repaired.Followers Repaired.From Repaired.Unlogged
 		Steps.Name Trigger`); !slices.Equal(got, want) {
@@ -80,17 +88,40 @@ func TestWhatIsLeftOutIsToldOf(t *testing.T) {
 		said state.Sentences
 		want string
 	}{
-		{said, "applier error 1062; " + moreInStatus},
-		{state.Sentences{Detail: said.Detail + " -> `rm -rf /`"}, moreInStatus}, // of a sidecar of the last release
+		{said, "applier error 1062; " + elsewhere["status"]},
+		{state.Sentences{Detail: said.Detail + " -> `rm -rf /`"}, elsewhere["status"]}, // of a sidecar of the last release
 		{state.Sentences{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
 		{state.Sentences{}, ""},
 	} {
 		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: c.said}}, state.RoleReplica, nil)
-		if got := n.open(); string(got.Detail) != c.want || string(got.Cure) != c.said.Cure {
+		if got := opened(t, n); got.Detail != c.want || got.Cure != c.said.Cure {
 			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Cure)
 		}
 	}
-	if r := openRecord(watchdog.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
+	if r := opened(t, watchdog.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
 		t.Errorf("%+v", r)
+	}
+}
+
+// opened is a value as everybody reads it.
+func opened[T any](t *testing.T, value T) (read T) {
+	t.Helper()
+	if out, err := json.Marshal(Open(value)); err != nil || json.Unmarshal(out, &read) != nil {
+		t.Fatalf("%s: %v", out, err)
+	}
+	return read
+}
+
+// TestConditionsComeWithTheirWords: a program that has no table can print them, and everybody may.
+func TestConditionsComeWithTheirWords(t *testing.T) {
+	c := state.Condition{ID: state.DuplicateKey, Thread: "applier", Errno: 1062, Quoted: "Duplicate entry 'bob'"}
+	const words = `"words":"a row that its source has added is there already: applier error 1062","cure":"` + "`resilver rebuild`"
+	for want, told := range map[string]json.Marshaler{
+		`{"id":"duplicate-key","thread":"applier","errno":1062,"quoted":"Duplicate entry 'bob'",` + words: Wire(c),
+		`{"id":"duplicate-key","thread":"applier","errno":1062,` + words:                                  Open(c),
+	} {
+		if got, err := json.Marshal(told); err != nil || !strings.HasPrefix(string(got), want) {
+			t.Errorf("%s, %v; want %s", got, err, want)
+		}
 	}
 }
