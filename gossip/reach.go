@@ -31,8 +31,13 @@ func (g *Gossip) Reach(ctx context.Context, node, address string) []watchdog.Way
 		tcp.Err, udp.Err = err.Error(), err.Error()
 		return []watchdog.Way{tcp, udp}
 	}
-	tcp.Err, udp.Err = within(ctx, exchanged), within(ctx, pinged)
-	tcp.Open = tcp.Err == "" || !strings.Contains(tcp.Err, "dial ") && tcp.Err != noAnswer
+	err := within(ctx, exchanged)
+	if tcp.Open = err == nil || errors.As(err, new(connected)); err != nil {
+		tcp.Err = err.Error()
+	}
+	if err := within(ctx, pinged); err != nil {
+		udp.Err = err.Error()
+	}
 	return []watchdog.Way{tcp, udp}
 }
 
@@ -50,20 +55,20 @@ func (g *Gossip) beside(asks ...func(*memberlist.Memberlist)) error {
 	return nil
 }
 
-const noAnswer = "no answer"
+var errNoAnswer = errors.New("no answer")
 
-// within waits for the outcome of a try: empty where it went well.
-func within(ctx context.Context, done <-chan error) string {
+// connected is what went wrong after a connection had come about.
+type connected struct{ error }
+
+// within waits for the outcome of a try.
+func within(ctx context.Context, done <-chan error) error {
 	select {
 	case err := <-done:
-		if err != nil {
-			return err.Error()
-		}
-		return ""
+		return err
 	case <-ctx.Done():
 	case <-time.After(reachTimeout):
 	}
-	return noAnswer
+	return errNoAnswer
 }
 
 // exchange is what a sidecar does that looks for another. Memberlist wraps its
@@ -78,7 +83,10 @@ func exchange(ctx context.Context, list *memberlist.Memberlist, address string) 
 		if _, why, found := strings.Cut(text, "failed to join "); found {
 			_, text, _ = strings.Cut(why, ": ")
 		}
-		return errors.New(text)
+		if strings.Contains(text, "dial ") {
+			return errors.New(text)
+		}
+		return connected{errors.New(text)}
 	}
 	return nil
 }
@@ -98,7 +106,7 @@ func ping(ctx context.Context, list *memberlist.Memberlist, node, address string
 		}
 	}
 	if _, is := errors.AsType[memberlist.NoPingResponseError](err); is {
-		return errors.New(noAnswer)
+		return errNoAnswer
 	}
 	return err
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path"
 	"regexp"
-	"strings"
 
 	"resilver/watchdog/state"
 )
@@ -15,7 +14,7 @@ import (
 func CureOf(id string) string {
 	row := rowOf(id)
 	cure := unlinked(row.cure)
-	if row.overridable && !strings.Contains(cure, "`resilver rebuild`") {
+	if row.overridable && !row.byHand {
 		cure += fmt.Sprintf("; `resilver rebuild --override %s` goes on all the same", id)
 	}
 	return cure

@@ -5,6 +5,7 @@ type guardRow struct {
 	id          string
 	want        string // what it asks for; a decision that knows the limit says that instead
 	overridable bool   // an operator may let it fail
+	byHand      bool   // his rebuild passes it without that
 	cheap       bool   // gossip and raft answer it: while it fails, no server is asked
 	beforeStop  bool   // asked once more when the copy is ready, maybe hours after preflight
 	ofCopy      bool   // about what a copy takes: room, a donor that has all of it, a server that can be exchanged

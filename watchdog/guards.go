@@ -255,14 +255,14 @@ func (g *guards) lease() {
 		}
 		g.unknown("lease", why)
 	} else {
-		held := "free"
-		if l.Lease != nil && l.Lease.ID != g.in.Holding {
+		held, free := "free", l.Lease == nil || l.Lease.ID == g.in.Holding
+		if !free {
 			held = fmt.Sprintf("held by %s since %s", l.Lease.Holder, l.Lease.Since)
 			if state.Drill(l.Lease.Trigger) {
 				held += ", for a " + l.Lease.Trigger
 			}
 		}
-		if guard := g.add("lease", held == "free", held, held); guard.Verdict != Pass {
+		if guard := g.add("lease", free, held, held); guard.Verdict != Pass {
 			guard.Cure = "passes by itself when that ends"
 		}
 	}

@@ -51,7 +51,7 @@ var guardTable = []guardRow{
 	{id: "cooldown", want: "over", overridable: true, cheap: true, ends: someday,
 		passes: "`policy.cooldown` is over since this node's last rebuild; it doubles with each failure in a row, up to a week",
 		cure:   "passes by itself, at the time that it names"},
-	{id: "size", want: "policy.max_bytes", overridable: true, ofCopy: true,
+	{id: "size", want: "policy.max_bytes", overridable: true, byHand: true, ofCopy: true,
 		passes: "the copy is at most `policy.max_bytes`, where that is set, or an operator asked, or [rows are repaired](repair.md) first",
 		cure:   "`resilver rebuild`, or a higher limit"},
 	{id: "server", want: "answers, or is dead and known", beforeStop: true,

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/watchdog/state"
 	"sync"
 	"time"
@@ -279,11 +280,8 @@ func (l *Loop) lookAgain(ctx context.Context) (state.Observation, state.State) {
 func (l *Loop) remember() {
 	obs := l.obs
 	l.lastSeen, l.lastState = obs, l.state
-	if what, _ := l.proven.Lacks(&obs); what != l.warned && obs.Source() != nil { // the primary is never rebuilt
-		l.warned = what
-		if what != "" {
-			l.o.Logger.Warn("no copy was ever rehearsed here on this series of servers", "detail", what+": try "+ProvesHow+" before it has to heal")
-		}
+	if what, _ := l.proven.Lacks(&obs); obs.Source() != nil && quote.News(&l.warned, what) && what != "" { // the primary is never rebuilt
+		l.o.Logger.Warn("no copy was ever rehearsed here on this series of servers", "detail", what+": try "+ProvesHow+" before it has to heal")
 	}
 	if l.o.Remember != nil {
 		l.o.Remember(obs, l.state.Role)

@@ -97,6 +97,8 @@ type Record struct {
 	Guards        []Guard     `json:"guards" tell:"always,all"`
 	// Joins says that an empty server was made a replica, which is no attempt at healing.
 	Joins bool `json:"joins,omitempty" tell:"-"`
+	// Expired says that its lease has, and its holder has not told since how it went.
+	Expired bool `json:"expired,omitempty" tell:"-"`
 	// Backup is the directory that a backup was left in.
 	Backup string `json:"backup,omitempty" tell:"always,all"`
 	// Archive is what existed only on the node, nil where nothing did.

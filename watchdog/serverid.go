@@ -34,7 +34,7 @@ func (g *guards) serverID() {
 	switch other := g.hasID(next.ID); {
 	case next.ID == 0:
 		why = "with which no server replicates"
-	case other == thePrimary, other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
+	case g.primaryHas(next.ID), other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
 		why = "which is that of " + other
 	case next.ID != now && f.Self.Flavor == "mariadb":
 		why = fmt.Sprintf("and is known as %d", now)
@@ -71,15 +71,17 @@ func (g *guards) serverID() {
 	}
 }
 
-const thePrimary = "the primary"
+func (g *guards) primaryHas(id uint32) bool {
+	p := g.in.Facts.Primary
+	return p != nil && p.Observation.Reachable && p.Observation.ServerID == id
+}
 
 // hasID names another node that has answered with that server_id; empty for none.
 func (g *guards) hasID(id uint32) string {
-	f := g.in.Facts
-	if f.Primary != nil && f.Primary.Observation.Reachable && f.Primary.Observation.ServerID == id {
-		return thePrimary
+	if g.primaryHas(id) {
+		return "the primary"
 	}
-	for _, d := range f.Donors {
+	for _, d := range g.in.Facts.Donors {
 		if d.Node != g.in.View.Self && d.State != nil && d.State.Observation.Reachable && d.State.Observation.ServerID == id {
 			return d.Node
 		}

@@ -10,9 +10,6 @@ const (
 	FromCluster = "cluster" // set for all nodes
 )
 
-// BeingExamined is why a node waits that was told to heal a moment ago.
-const BeingExamined = "it is being examined"
-
 // Setting is a key of the configuration, as it holds at a node.
 type Setting struct {
 	Path  string      `json:"path"`
@@ -32,6 +29,8 @@ type Settings struct {
 	Version uint64    `json:"version"` // of what was set for all nodes
 	// Waits is why a node that was told to heal does not yet; empty: it does, or was not.
 	Waits string `json:"waits,omitempty"`
+	// Examining says that its first examination has not ended yet.
+	Examining bool `json:"examining,omitempty"`
 }
 
 // Key is one of them; the zero Setting where this node's release does not know it.

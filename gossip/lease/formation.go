@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"resilver/config/quote"
 	"slices"
 	"strconv"
 	"time"
@@ -47,8 +48,7 @@ func (n *Node) join(ctx context.Context, inst *instance) {
 		}
 		pause = formTick
 		why := n.seek(ctx, inst)
-		if why != nil && why.Error() != said {
-			said = why.Error()
+		if why != nil && quote.News(&said, why.Error()) {
 			n.log.Info("in touch with no group", "reason", said)
 		}
 	}

@@ -49,8 +49,8 @@ func (s *ledger) release(_ uint64, c command) answer {
 	}
 	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == watchdog.PhaseCritical, s.Lease.Trigger
 	well := c.Record.Outcome == watchdog.Healed || c.Record.Untouched // the old server is open again
-	if s.Edition >= 2 && s.Lease.Overdue && well && s.Breaker.Reason == overdue(s.Lease) {
-		s.Breaker = watchdog.Breaker{}
+	if s.Edition >= 2 && s.Lease.Overdue && well && s.OpenFor == s.Lease.Token {
+		s.Breaker, s.OpenFor = watchdog.Breaker{}, 0
 	}
 	s.end(*c.Record)
 	rec := c.Record
@@ -77,7 +77,7 @@ func (s *ledger) release(_ uint64, c command) answer {
 func (s *ledger) complete(c command) {
 	unheard := func(r watchdog.Record) bool {
 		return r.Token == c.Token && r.Node == c.Node && len(r.Steps) == 0 &&
-			(r.Outcome == watchdog.Failed || r.Outcome == watchdog.Cancelled && r.Error == lost)
+			(r.Outcome == watchdog.Failed || r.Expired)
 	}
 	if c.Token == 0 || !slices.ContainsFunc(s.History, unheard) {
 		return
@@ -141,7 +141,7 @@ func (s *ledger) expire(_ uint64, c command) answer {
 	}
 	rec := watchdog.Record{Outcome: watchdog.Failed, Error: lostAtFirst}
 	if s.Edition >= 2 {
-		rec = watchdog.Record{Outcome: watchdog.Cancelled, Error: lost}
+		rec = watchdog.Record{Outcome: watchdog.Cancelled, Error: lost, Expired: true}
 	}
 	s.end(rec)
 	if !state.Drill(g.Trigger) {
@@ -157,7 +157,9 @@ func (s *ledger) overdue(_ uint64, c command) answer {
 	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != watchdog.PhaseCritical {
 		return answer{Code: codeStale}
 	}
-	g.Overdue = true
+	if g.Overdue = true; !s.Breaker.Open {
+		s.OpenFor = g.Token
+	}
 	s.open(overdue(g))
 	return answer{Code: codeOK}
 }
@@ -212,7 +214,7 @@ func (s *ledger) resume(_ uint64, c command) answer {
 // lease that is overdue. One that is not overdue may have a living holder
 // between stop and verify: it stays.
 func (s *ledger) ack(_ uint64, c command) answer {
-	s.Breaker = watchdog.Breaker{}
+	s.Breaker, s.OpenFor = watchdog.Breaker{}, 0
 	for name, l := range s.Nodes {
 		l.Healed = nil
 		s.Nodes[name] = l

@@ -33,6 +33,8 @@ type ledger struct {
 	Lease     *grant           `json:"lease"`
 	Pauses    []watchdog.Pause `json:"pauses"`
 	Breaker   watchdog.Breaker `json:"breaker"`
+	// OpenFor is the token of the lease for which the breaker was opened, as that was overdue.
+	OpenFor uint64 `json:"open_for,omitempty"`
 	// Accepted decides nothing here: copies of an older release do without it.
 	Accepted *watchdog.Accepted `json:"accepted,omitempty"`
 	History  []watchdog.Record  `json:"history"` // newest first; the running one included
@@ -126,7 +128,18 @@ func decodeState(b []byte) (*ledger, error) {
 	if s.Nodes == nil {
 		s.Nodes = map[string]watchdog.NodeAttempts{}
 	}
+	s.translate()
 	return s, nil
+}
+
+// translate finds what earlier releases have kept in their sentences alone.
+func (s *ledger) translate() {
+	if g := s.Lease; g != nil && s.Breaker.Reason == overdue(g) {
+		s.OpenFor = g.Token
+	}
+	for i, r := range s.History {
+		s.History[i].Expired = r.Expired || r.Outcome == watchdog.Cancelled && r.Error == lost
+	}
 }
 
 // cut bounds a text that an operator or another node sent.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/config/secret"
 	"resilver/healing/journal"
 	"resilver/healing/retry"
@@ -132,10 +133,8 @@ func (k *Keeper) pass(ctx context.Context) State {
 		}
 	}
 	state.Pending = strings.Join(pending, "; ")
-	if said := strings.Join(failed, "; "); said != k.said && ctx.Err() == nil {
-		if k.said = said; said != "" {
-			k.o.Logger.Warn("accounts are not as the cluster's secret has them yet", "error", said)
-		}
+	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.News(&k.said, said) && said != "" {
+		k.o.Logger.Warn("accounts are not as the cluster's secret has them yet", "error", said)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

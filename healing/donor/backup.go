@@ -178,9 +178,12 @@ func (b *backup) start() (*os.File, *tool.Process, error) {
 	return r, p, err
 }
 
+// ofTheLease are the ends of a stream that say nothing against this node as a donor.
+var ofTheLease = []error{watchdog.ErrTokenAhead, watchdog.ErrTokenStale, watchdog.ErrNoQuorum}
+
 func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool.Process) error {
 	return transfer.Send(ctx, conn, transfer.SendOptions{
-		From: from, Pace: b.fence.pace, Count: b.d.o.Count, Total: b.live.Bytes, Stall: b.d.o.Stall,
+		From: from, Pace: b.fence.pace, Count: b.d.o.Count, Total: b.live.Bytes, Stall: b.d.o.Stall, Blameless: ofTheLease,
 		Finish: func() error {
 			ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not end within %s of its last byte", b.tool, tool.EndTimeout))
 			defer cancel()
@@ -191,5 +194,5 @@ func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool
 
 // refuse says why there is no backup, to the recipient too.
 func (b *backup) refuse(ctx context.Context, conn net.Conn, why error) error {
-	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, Stall: b.d.o.Stall})
+	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, Stall: b.d.o.Stall, Blameless: ofTheLease})
 }

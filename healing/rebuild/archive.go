@@ -54,7 +54,7 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 		return nil
 	}
 	if err := r.archive(ctx, t, r.facts.Errant.Text); err != nil {
-		return fmt.Errorf("%w: guard errant: %w", errCancelled, err)
+		return endf(errCancelled, "guard errant: %w", err)
 	}
 	return nil
 }

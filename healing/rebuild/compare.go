@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"time"
 
 	"resilver/healing/compare"
@@ -45,7 +44,7 @@ func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) e
 		_, err = r.comparison(r.ownRole().Primary, compare.Options{Patience: guardPatience}).Tables(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: verify.checksum: %w", errCancelled, err)
+		return endf(errCancelled, "verify.checksum: %w", err)
 	}
 	return nil
 }
@@ -113,7 +112,7 @@ func (r *Rebuild) checksums(ctx context.Context, primary string, order watchdog.
 // against them.
 func untold(err error) error {
 	if _, is := errors.AsType[*compare.UntoldError](err); is {
-		return fmt.Errorf("%w: verify.checksum: %w", errCancelled, err)
+		return endf(errCancelled, "verify.checksum: %w", err)
 	}
 	return err
 }

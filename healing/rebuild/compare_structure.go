@@ -33,7 +33,7 @@ func (r *Rebuild) lookFirst(ctx context.Context) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("%w: the primary's tables: %w", errCancelled, err)
+		return endf(errCancelled, "the primary's tables: %w", err)
 	}
 	r.first = &first
 	return r.donorShort(ctx, primary, first)
@@ -52,7 +52,7 @@ func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
 	var later watchdog.Structure
 	err = r.outlast(ctx, func(ctx context.Context) (err error) { later, err = r.structure(ctx, primary); return err })
 	if err != nil {
-		return fmt.Errorf("%w: the primary's tables: %w", errCancelled, err)
+		return endf(errCancelled, "the primary's tables: %w", err)
 	}
 	settled := r.first.Settled(later)
 	missing := settled.Missing(copied)
@@ -62,7 +62,7 @@ func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
 	if err := r.donorShort(ctx, primary, later); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: the copy does not have all that the primary has, though its donor does: %s: was it changed at the primary and changed back?", errCancelled, watchdog.Few(missing))
+	return endf(errCancelled, "the copy does not have all that the primary has, though its donor does: %s: was it changed at the primary and changed back?", watchdog.Few(missing))
 }
 
 // donorShort blames a donor that lacks something of the primary's.
@@ -85,7 +85,7 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 	case errors.Is(err, watchdog.ErrOlder):
 		return nil // the copy itself tells
 	case err != nil:
-		return fmt.Errorf("%w: the donor's tables: %w", errCancelled, err)
+		return endf(errCancelled, "the donor's tables: %w", err)
 	case len(missing) > 0:
 		return &donorError{fmt.Errorf("%s does not have all that the primary has: %s", donor, watchdog.Few(missing)), false}
 	}

@@ -2,11 +2,9 @@ package rebuild
 
 import (
 	"errors"
-	"strings"
 
 	"resilver/healing/method"
 	"resilver/healing/transfer"
-	"resilver/watchdog"
 )
 
 // donorError is a copy that came to nothing by its donor. Nothing is wrong with
@@ -41,13 +39,8 @@ func toolsComplaint(err error) string {
 	)
 	switch {
 	case errors.As(err, &said):
-		if method.Overtaken(said.Text) {
+		if said.Blameless || method.Overtaken(said.Text) {
 			return ""
-		}
-		for _, lease := range []error{watchdog.ErrTokenAhead, watchdog.ErrTokenStale, watchdog.ErrNoQuorum} {
-			if strings.Contains(said.Text, lease.Error()) {
-				return ""
-			}
 		}
 		return said.Error()
 	case errors.As(err, &refused):

@@ -19,7 +19,7 @@ func TestWhoseFaultACopyIs(t *testing.T) {
 		{says("mariadb-backup: exit status 1: Was only able to copy log from 1 to 2"), true},
 		{says("mariadb-backup: exit status 1: [00] FATAL ERROR: Can't open datafile s0/t1"), false},
 		{says("mbstream: out-of-order chunk: real offset = 0"), false},
-		{says(watchdog.ErrTokenStale.Error()), false},
+		{&transfer.DonorError{Text: watchdog.ErrTokenStale.Error(), Blameless: true}, false},
 		{errors.New("no space left on device"), false},
 		{nil, false},
 	} {

@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -41,7 +40,7 @@ func (r *Rebuild) giveWay(ctx context.Context, giveUp context.CancelCauseFunc) {
 			since = time.Now()
 		case time.Since(since) >= wayPatience:
 			r.log.Info("drill gives way", "reason", why)
-			giveUp(fmt.Errorf("%w: it gives way: %s", errCancelled, why))
+			giveUp(endf(errCancelled, "it gives way: %s", why))
 			return
 		}
 	}

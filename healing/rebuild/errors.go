@@ -37,3 +37,13 @@ var (
 	// errChanged is a cluster that is not what preflight saw.
 	errChanged = errors.New("the cluster has changed")
 )
+
+// ended is why a rebuild has come to an outcome, which its record says beside that.
+type ended struct{ outcome, why error }
+
+func endf(outcome error, format string, args ...any) error {
+	return ended{outcome, fmt.Errorf(format, args...)}
+}
+
+func (e ended) Error() string   { return e.why.Error() }
+func (e ended) Unwrap() []error { return []error{e.outcome, e.why} }

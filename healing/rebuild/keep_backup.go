@@ -3,7 +3,6 @@ package rebuild
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -31,10 +30,10 @@ func (r *Rebuild) leave() []string {
 // known of the donor's, and before the copy is kept, of the copy's.
 func (r *Rebuild) keepable() error {
 	if has := r.j.Scattered; len(has) > 0 {
-		return fmt.Errorf("%w: a backup would lack %s, which has a path of its own at the donor: use the engine's backup tool", errCancelled, watchdog.Few(has))
+		return endf(errCancelled, "a backup would lack %s, which has a path of its own at the donor: use the engine's backup tool", watchdog.Few(has))
 	}
 	if err := r.place.Apart(r.j.Into); err != nil {
-		return fmt.Errorf("%w: the directory for backups: %w", errCancelled, err)
+		return endf(errCancelled, "the directory for backups: %w", err)
 	}
 	return nil
 }

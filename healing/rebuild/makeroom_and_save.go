@@ -3,7 +3,6 @@ package rebuild
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 
 	"resilver/healing/datadir"
@@ -27,7 +26,7 @@ func (r *Rebuild) makeRoomAndSave(ctx context.Context) error {
 		return err
 	}
 	if err := r.define(ctx); err != nil {
-		return fmt.Errorf("%w: guard local-objects: %w", errCancelled, err)
+		return endf(errCancelled, "guard local-objects: %w", err)
 	}
 	return nil
 }
@@ -54,7 +53,7 @@ func (r *Rebuild) keepRows(ctx context.Context) error {
 		return nil
 	}
 	if kept.Unread != "" && r.wiping() {
-		return fmt.Errorf("%w: guard wipe-first: rows that the primary does not have cannot be kept, and would be lost (`resilver scan --status` names their tables; `resilver scan --remove-surplus` removes them): %s", errCancelled, kept.Unread)
+		return endf(errCancelled, "guard wipe-first: rows that the primary does not have cannot be kept, and would be lost (`resilver scan --status` names their tables; `resilver scan --remove-surplus` removes them): %s", kept.Unread)
 	}
 	r.log.Warn("rows that the primary does not have", "kept", kept.Rows, "file", kept.File, "unread", kept.Unread)
 	return r.note(func(j *journal.Journal) { j.Record.OnlyHere = kept })

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -104,7 +103,10 @@ func (r *Rebuild) outlast(ctx context.Context, try func(context.Context) error) 
 	}
 	for since := time.Now(); err != nil && r.worthWaiting(ctx, err); err = try(ctx) {
 		why, cure := r.waitsFor(err)
-		r.waitFor(why, strings.TrimPrefix(cure+"; `resilver cancel` gives the copy up", "; "))
+		if cure != "" {
+			cure += "; "
+		}
+		r.waitFor(why, cure+"`resilver cancel` gives the copy up")
 		if time.Since(since) > guardPatience {
 			r.lend(ctx, why)
 		}
@@ -126,7 +128,7 @@ func (r *Rebuild) waitsFor(err error) (why, cure string) {
 	case r.cutLately():
 		return fmt.Sprintf("the primary %s does not answer this node", r.j.Primary), ""
 	}
-	return plainly(err), ""
+	return err.Error(), ""
 }
 
 // orSucceeded says so where an error comes of that.

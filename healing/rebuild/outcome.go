@@ -46,7 +46,7 @@ func (r *Rebuild) conclude(err error) {
 			rec.Outcome = rollbackOutcome(rec.Outcome)
 		}
 		if err != nil {
-			rec.Error = plainly(err)
+			rec.Error = err.Error()
 		} else if rec.Rollback() {
 			rec.Error = r.wentBack()
 		}
@@ -104,15 +104,6 @@ func closedTo(j *journal.Journal) string {
 		return "closed to writers"
 	}
 	return "closed to clients"
-}
-
-// plainly leaves out what the outcome says already.
-func plainly(err error) string {
-	text := err.Error()
-	for _, outcome := range []error{errCancelled, errRolledBack} {
-		text = strings.TrimPrefix(text, outcome.Error()+": ")
-	}
-	return text
 }
 
 // outcomeOf tells a failure from a rebuild that was only given up: by a guard,

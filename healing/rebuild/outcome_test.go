@@ -66,7 +66,7 @@ func TestWhatIsCharged(t *testing.T) {
 		{state.StepStage, errCancelled, false},
 		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrTold), true},
 		{state.StepStage, ErrStopping, false}, // for a fault of its own
-		{state.StepStage, fmt.Errorf("%w: %w", errCancelled, errChanged), true},
+		{state.StepStage, endf(errCancelled, "%w", errChanged), true},
 		{state.StepPreflight, errDied, false},
 		{"", errors.New("something else"), false},
 	} {

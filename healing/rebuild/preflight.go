@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"resilver/healing/datadir"
@@ -49,7 +48,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 // beforeCopy finds out how this server runs, and what a copy has to keep of it.
 func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if err := r.o.Leases.YieldLeadership(ctx); err != nil {
-		return fmt.Errorf("%w: guard raft-leader: %w", errCancelled, err)
+		return endf(errCancelled, "guard raft-leader: %w", err)
 	}
 	facts := r.facts
 	if i := slices.IndexFunc(facts.Donors, func(d watchdog.DonorFacts) bool { return d.Node == r.j.Record.Donor }); i >= 0 && facts.Donors[i].State != nil {
@@ -96,7 +95,7 @@ func (r *Rebuild) nextSource(ctx context.Context, set replica.SourceConfig) (rep
 	if r.j.Rejoin {
 		var err error
 		if next, err = r.o.NextSource(ctx, r.facts.Self, r.facts.Primary, r.o.Cluster.View()); err != nil {
-			return next, fmt.Errorf("%w: guard source-account: %w", errCancelled, err)
+			return next, endf(errCancelled, "guard source-account: %w", err)
 		}
 	}
 	r.password = next.Password

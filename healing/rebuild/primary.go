@@ -70,7 +70,7 @@ func (r *Rebuild) underPrimary(ctx context.Context) (_ context.Context, end func
 	watch.Go(func() {
 		for retry.Wait(ctx, lookPace) == nil {
 			if err := r.primaryChanged(); err != nil {
-				cancel(fmt.Errorf("%w: %w", errCancelled, err))
+				cancel(endf(errCancelled, "%w", err))
 			}
 		}
 	})

@@ -19,7 +19,7 @@ func (r *Rebuild) sourceNow(ctx context.Context, facts watchdog.Facts) (replica.
 	}
 	source, err := r.o.NextSource(ctx, facts.Self, facts.Primary, r.o.Cluster.View())
 	if err != nil {
-		err = fmt.Errorf("%w: guard source-account: %w", errCancelled, err)
+		err = endf(errCancelled, "guard source-account: %w", err)
 	}
 	return source, err
 }

@@ -36,7 +36,7 @@ func (r *Rebuild) guards(ctx context.Context, matters func(watchdog.Guard) bool)
 		}
 		switch {
 		case r.j.Rejoin && d.Rung == state.RungFollow:
-			return facts, fmt.Errorf("%w: it can simply follow %s now", errCancelled, r.ownRole().Primary)
+			return facts, endf(errCancelled, "it can simply follow %s now", r.ownRole().Primary)
 		case r.j.Rewind != nil && !d.Rewinds:
 			return facts, fmt.Errorf("%w: %s", errCopies, watchdog.Few(d.Warnings))
 		}
@@ -49,7 +49,7 @@ func (r *Rebuild) guards(ctx context.Context, matters func(watchdog.Guard) bool)
 			return facts, nil
 		}
 		if slices.ContainsFunc(failing, func(g watchdog.Guard) bool { return !g.WorthWaiting() }) || time.Now().After(deadline) {
-			return facts, fmt.Errorf("%w: guard %s: %s", errCancelled, failing[0].ID, failing[0].Reason)
+			return facts, endf(errCancelled, "guard %s: %s", failing[0].ID, failing[0].Reason)
 		}
 		r.waitFor(failing[0].ID+": "+failing[0].Reason, failing[0].Cure)
 		if retry.Wait(ctx, time.Second) != nil {

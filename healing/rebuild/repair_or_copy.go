@@ -45,7 +45,7 @@ func (r *Rebuild) repair(ctx context.Context) error {
 	done.From = r.j.Primary
 	copies := err != nil && !errors.Is(err, errCancelled) && ctx.Err() == nil
 	if copies {
-		done.GaveUp = shorten(plainly(err), 1000)
+		done.GaveUp = shorten(err.Error(), 1000)
 	}
 	note := r.note(func(j *journal.Journal) {
 		j.Record.Repaired = &done
@@ -71,9 +71,9 @@ func (r *Rebuild) brokenOff(cause, err error) error {
 	case cause != nil:
 		return cause // what broke off by it is no news
 	case r.writable(r.life):
-		return fmt.Errorf("%w: %w: this node was made writable", errCancelled, errChanged)
+		return endf(errCancelled, "%w: this node was made writable", errChanged)
 	case r.newPrimary() != "":
-		return fmt.Errorf("%w: %w", errCancelled, r.orSucceeded(err))
+		return endf(errCancelled, "%w", r.orSucceeded(err))
 	}
 	return err
 }
@@ -140,7 +140,7 @@ func (r *Rebuild) onlyAlready() func(context.Context) error {
 		}
 		is, err := r.o.Server.AlreadyHasRows(ctx)
 		if err == nil && !is {
-			err = fmt.Errorf("%w: guard not-systemic: the next transaction would change rows that other replicas have, too", errCancelled)
+			err = endf(errCancelled, "guard not-systemic: the next transaction would change rows that other replicas have, too")
 		}
 		return err
 	}

@@ -56,6 +56,9 @@ func (r *Rebuild) back(why error) error {
 		if err == nil && errors.Is(why, outcome) {
 			return why
 		}
+		if err == nil && (errors.Is(outcome, errCancelled) || errors.Is(outcome, errRolledBack)) {
+			return ended{outcome, why}
+		}
 		if err == nil {
 			return fmt.Errorf("%w: %w", outcome, why)
 		}

@@ -21,7 +21,7 @@ import (
 func (r *Rebuild) rewind(ctx context.Context) error {
 	if !r.j.Rewind.Begun {
 		if err := r.mayRewind(ctx); err != nil {
-			return fmt.Errorf("%w: %w", errCancelled, err)
+			return endf(errCancelled, "%w", err)
 		}
 	}
 	if !r.j.Rewind.Undone {
@@ -96,7 +96,7 @@ func (r *Rebuild) takeBack(ctx context.Context) error {
 		return err
 	})
 	if err != nil && (!sent || errors.Is(err, replica.ErrUnsure)) { // the archive stays all the same
-		return fmt.Errorf("%w: %w", errCancelled, err)
+		return endf(errCancelled, "%w", err)
 	}
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 		return err
 	}
 	if more != "" {
-		return fmt.Errorf("%w: somebody has written here meanwhile: %s", errCancelled, more)
+		return endf(errCancelled, "somebody has written here meanwhile: %s", more)
 	}
 	if obs.Executed != r.j.Executed {
 		if err := r.o.Server.SetBack(ctx, obs.Executed, r.j.Executed); err != nil {

@@ -48,10 +48,10 @@ func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
 	}
 	if r.facts.Errant.Text == "" { // without data
 		if err := r.leaveBehind(ctx, t, own, r.facts.Strays.What); err != nil {
-			return fmt.Errorf("%w: guard errant: %w", errCancelled, err)
+			return endf(errCancelled, "guard errant: %w", err)
 		}
 	} else if err := r.archive(ctx, t, own); err != nil {
-		return fmt.Errorf("%w: guard errant: %w", errCancelled, err)
+		return endf(errCancelled, "guard errant: %w", err)
 	}
 	fork, err := r.o.Server.Before(ctx, r.facts.Self.Executed, own, undo.From)
 	if err != nil {

@@ -45,7 +45,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 		err = fmt.Errorf("the newest old datadir is %s, it was %s", kept.ID, facts.Aside.ID)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: guard old-datadir: %w", errCancelled, err)
+		return endf(errCancelled, "guard old-datadir: %w", err)
 	}
 	return r.note(func(j *journal.Journal) {
 		j.Live, j.Was, j.Outside = r.place.Live.Ref, r.place.Live, elsewhere

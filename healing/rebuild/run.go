@@ -77,7 +77,7 @@ func (r *Rebuild) forward(todo []step) error {
 	case !r.past && errors.Is(err, errCancelled):
 		return err
 	case !r.past:
-		return fmt.Errorf("%w: %w", errCancelled, err) // nothing was closed yet
+		return endf(errCancelled, "%w", err) // nothing was closed yet
 	case r.j.At(state.StepStop, state.StepSwap, state.StepStart):
 		return r.back(err)
 	}

@@ -15,7 +15,7 @@ import (
 // reissues holds what was archived against the rehearsed copy.
 func (r *Rebuild) reissues(set string) error {
 	if err := archive.Reissued(set, r.j.Executed, r.facts.Self); err != nil {
-		return fmt.Errorf("%w: guard errant: %w", errCancelled, err)
+		return endf(errCancelled, "guard errant: %w", err)
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (r *Rebuild) stillLetIn(ctx context.Context, facts watchdog.Facts) error {
 		why = r.survey.Refused(ctx, source, facts.Self, facts.Down != nil, true)
 	}
 	if why != "" {
-		return fmt.Errorf("%w: guard source-account: %s", errCancelled, why)
+		return endf(errCancelled, "guard source-account: %s", why)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (r *Rebuild) stillConfigured(ctx context.Context, dead bool) error {
 		is.Password = r.set.Password
 	}
 	if changes := is.Changes(r.set); len(changes) > 0 {
-		return fmt.Errorf("%w: its replication was configured anew: %s", errCancelled, strings.Join(changes, ", "))
+		return endf(errCancelled, "its replication was configured anew: %s", strings.Join(changes, ", "))
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (r *Rebuild) stillConfigured(ctx context.Context, dead bool) error {
 // have been restarted with others, and old logs must not meet the new data.
 func (r *Rebuild) unmoved(paths map[string]string) error {
 	if what := layout.Moved(r.paths, paths); what != "" {
-		return fmt.Errorf("%w: the server was restarted with another layout: %s", errCancelled, what)
+		return endf(errCancelled, "the server was restarted with another layout: %s", what)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (r *Rebuild) stillBroken(obs state.Observation) error {
 	src := obs.Source()
 	wanted := r.manual && !r.j.Record.Cause.State().Is(state.Dead) || r.givesUp() || r.halfRepaired() || r.j.Rejoin
 	if !wanted && obs.Reachable && src != nil && src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning {
-		return fmt.Errorf("%w: its replication runs again", errCancelled)
+		return endf(errCancelled, "its replication runs again")
 	}
 	return nil
 }

@@ -26,8 +26,8 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		want    string // empty: it goes on
 	}{
 		"nothing":    {func(*replica.SourceConfig) {}, "", ""},
-		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `cancelled: its replication was configured anew: user was "repl", is "repl2"`},
-		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "cancelled: its replication was configured anew: delay was 0, is 60, tls was false, is true"},
+		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `its replication was configured anew: user was "repl", is "repl2"`},
+		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "its replication was configured anew: delay was 0, is 60, tls was false, is true"},
 		"rollback":   {func(s *replica.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
 	} {
 		now := was

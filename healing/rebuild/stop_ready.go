@@ -61,7 +61,7 @@ func (r *Rebuild) logsAreThere(ctx context.Context) error {
 		}
 		lacks, err := gtids.By(r.o.Peers, r.j.Primary).GTIDSubtract(ctx, primary.Observation.Purged, r.j.Executed)
 		if err == nil && lacks != "" {
-			err = fmt.Errorf("%w: %s has purged logs that %s would need: %s", errCancelled, r.j.Primary, r.j.Incoming(), lacks)
+			err = endf(errCancelled, "%s has purged logs that %s would need: %s", r.j.Primary, r.j.Incoming(), lacks)
 		}
 		return err == nil || lacks != "", err
 	})
@@ -99,7 +99,7 @@ func (r *Rebuild) waitAgain(why error) error {
 	r.past = false
 	r.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("%w: %w: %w", errCancelled, err, why) // the old server serves
+		return endf(errCancelled, "%w: %w", err, why) // the old server serves
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (r *Rebuild) claim(ctx context.Context) error {
 	}
 	all := slices.Clone(r.j.Outside)
 	if err := datadir.Claim(all, own, r.j.Scattered); err != nil {
-		return fmt.Errorf("%w: %w", errCancelled, err)
+		return endf(errCancelled, "%w", err)
 	}
 	return r.note(func(j *journal.Journal) { j.Outside = all })
 }

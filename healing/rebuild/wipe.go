@@ -45,7 +45,7 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 func (r *Rebuild) beforeWipe(ctx context.Context) error {
 	dead, err := r.still(ctx)
 	if err == nil && dead {
-		err = fmt.Errorf("%w: guard wipe-first: mysqld does not answer any more", errCancelled)
+		err = endf(errCancelled, "guard wipe-first: mysqld does not answer any more")
 	}
 	if err == nil {
 		err = r.admitted(ctx)
@@ -86,7 +86,7 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: guard wipe-first: the login at the source: %w; mend the account at the source, or give the replica its password (CHANGE REPLICATION SOURCE, CHANGE MASTER), and ask again", errCancelled, err)
+		return endf(errCancelled, "guard wipe-first: the login at the source: %w; mend the account at the source, or give the replica its password (CHANGE REPLICATION SOURCE, CHANGE MASTER), and ask again", err)
 	}
 	return nil
 }
@@ -102,12 +102,12 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 		err = errors.New("its source configuration is not kept")
 	}
 	if err != nil {
-		return fmt.Errorf("%w: guard wipe-first: what must be known of the server afterwards: %w", errCancelled, err)
+		return endf(errCancelled, "guard wipe-first: what must be known of the server afterwards: %w", err)
 	}
 	by := r.wipedBy()
 	belongings, err := r.belongings(ctx)
 	if err != nil {
-		return fmt.Errorf("%w: guard wipe-first: %w", errCancelled, err)
+		return endf(errCancelled, "guard wipe-first: %w", err)
 	}
 	placeholder, err := r.place.Placeholder(by.Condition().Words(), belongings)
 	if err != nil {
@@ -134,7 +134,7 @@ func (r *Rebuild) admitted(ctx context.Context) error {
 		_ = conn.Close()
 	}
 	if err != nil {
-		return fmt.Errorf("%w: guard wipe-first: the donor %s does not give: %w", errCancelled, r.j.Record.Donor, err)
+		return endf(errCancelled, "guard wipe-first: the donor %s does not give: %w", r.j.Record.Donor, err)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/compare"
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
@@ -72,7 +73,7 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 	if d.Surplus == 0 {
 		err = s.tell(d, e.text)
 	}
-	if d.Why != why {
+	if quote.News(&why, d.Why) {
 		s.o.Logger.Warn("rows are not the primary's", "table", d.String(), "reason", d.Why, "file", d.File)
 	}
 	return d, err

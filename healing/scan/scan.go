@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
 	"resilver/healing/repair"
@@ -140,10 +141,9 @@ func (s *Scanner) Run(ctx context.Context) error {
 		if pause = lookPace; err != nil && ctx.Err() == nil {
 			pause, why = againPace, err.Error()
 		}
-		if why != "" && why != s.why {
+		if quote.News(&s.why, why) && why != "" {
 			s.o.Logger.Info("rows are not compared now", "reason", why)
 		}
-		s.why = why
 		s.mu.Unlock()
 	}
 	return s.save()

@@ -154,14 +154,15 @@ func (s *Scanner) through(t *table, last *watchdog.Checksums) {
 	if t.other {
 		t.Left, t.other = otherColumns, false
 	}
+	unread := t.Left != ""
 	for _, o := range last.LeftOut {
 		if o.Table == t.String() {
-			t.Left = o.Reason
+			t.Left, unread = o.Reason, false
 		}
 	}
 	t.fails, t.Failed, t.Aside = 0, "", state.Stamp{}
 	if s.unproven != nil && slices.Contains(s.unproven.Tables, t.TableName) { // whose rows are all to be compared
-		if t.Left == notToItsEnd || t.Left == otherColumns { // it may be gone, or another one by now
+		if unread { // it may be gone, or another one by now
 			t.partly, s.heard = t.Left, time.Time{}
 		}
 		if t.Failed = t.partly; t.Failed != "" {

@@ -46,7 +46,7 @@ func HomeOf(datadir string, variables map[string]string) string {
 
 // witness is one trace: the process it names, none, or why it cannot tell.
 type witness struct {
-	name    string
+	name    witnessName
 	pid     int // 0: none
 	unknown error
 }
@@ -123,7 +123,10 @@ func agree(all []witness, worksIn func(pid int) bool) (int, error) {
 	return 0, ErrNotRunning
 }
 
-const pidFileName = "pid file"
+// witnessName says which of them it is.
+type witnessName string
+
+const pidFileName witnessName = "pid file"
 
 // readPIDFile is the process that a pid file names, if it lives.
 func readPIDFile(path string) (int, error) {

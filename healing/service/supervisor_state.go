@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"resilver/config/quote"
 	"time"
 )
 
@@ -14,10 +15,9 @@ func (s *Supervisor) start(ctx context.Context) error {
 	err := s.o.Guard(guarded)
 	cancel()
 	if err != nil {
-		if s.refused != err.Error() {
+		if quote.News(&s.refused, err.Error()) {
 			s.o.Logger.Warn("start of mysqld refused", "reason", err)
 		}
-		s.refused = err.Error()
 		s.again.Reset(s.refusedPause)
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}

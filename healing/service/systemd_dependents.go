@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -65,7 +64,7 @@ func outlivesServer(ctx context.Context, c *dbus.Conn, u unit) error {
 	}
 	bound, err := dependentsOf(ctx, c, u)
 	if err == nil && slices.Contains(bound, own) {
-		err = fmt.Errorf("systemd would stop %s, in the middle of a rebuild, with it: remove the Requires=, BindsTo= or PartOf= between them", own)
+		err = Lack{"systemd would stop " + own + ", in the middle of a rebuild, with it", "remove the Requires=, BindsTo= or PartOf= between them"}
 	}
 	return err
 }

@@ -164,7 +164,10 @@ func (u unit) status(now time.Duration) Status {
 		st.LastExit = exitText(u.code, u.exit)
 	}
 	if u.active == stateFailed && u.result != resultSuccess {
-		st.LastExit = strings.TrimPrefix(st.LastExit+", "+u.result, ", ")
+		if st.LastExit != "" {
+			st.LastExit += ", "
+		}
+		st.LastExit += u.result
 	}
 	return st
 }
@@ -240,6 +243,28 @@ func (s *Systemd) Check(ctx context.Context) error {
 	})
 }
 
+// Lack is one thing that Check has found, and what ends it.
+type Lack struct{ What, Cure string }
+
+func (l Lack) Error() string { return l.What + ": " + l.Cure }
+
+// Lacks are those in an error of Check; another error is one without a cure.
+func Lacks(err error) (out []Lack) {
+	var joined interface{ Unwrap() []error }
+	switch lack, is := errors.AsType[Lack](err); {
+	case err == nil:
+	case is && errors.As(err, &joined):
+		for _, one := range joined.Unwrap() {
+			out = append(out, Lacks(one)...)
+		}
+	case is:
+		return []Lack{lack}
+	default:
+		return []Lack{{What: err.Error()}}
+	}
+	return out
+}
+
 // FinishUnit completes a swap before the server's unit starts.
 const FinishUnit = "resilver-finish.service"
 
@@ -250,12 +275,12 @@ func (u unit) check() error {
 	var errs []error
 	i := slices.IndexFunc(u.guards, func(argv []string) bool { return slices.Contains(argv, guardCommand) })
 	if i < 0 {
-		errs = append(errs, errors.New("it has no start guard: install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"))
+		errs = append(errs, Lack{"it has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
 	} else if word := stray(u.guards[i]); word != "" {
-		errs = append(errs, fmt.Errorf("its start guard is not asked for the whole datadir, as %q is a word of its own: run `resilver install`, or quote the path in the drop-in (ExecCondition)", word))
+		errs = append(errs, Lack{fmt.Sprintf("its start guard is not asked for the whole datadir, as %q is a word of its own", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
 	}
 	if !slices.Contains(u.requires, FinishUnit) {
-		errs = append(errs, fmt.Errorf("it does not require %s, which completes a swap after a reboot: run `systemctl enable %s`", FinishUnit, FinishUnit))
+		errs = append(errs, Lack{"it does not require " + FinishUnit + ", which completes a swap after a reboot", "run `systemctl enable " + FinishUnit + "`"})
 	}
 	return errors.Join(errs...)
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
@@ -119,8 +120,7 @@ func (m *Curer) Run(ctx context.Context) error {
 	for {
 		if err := m.finish(ctx); err == nil {
 			said = ""
-		} else if ctx.Err() == nil && err.Error() != said { // it may take as long as nobody is the primary
-			said = err.Error()
+		} else if ctx.Err() == nil && quote.News(&said, err.Error()) { // it may take as long as nobody is the primary
 			m.Logger.Warn("the primary is not followed yet", "error", err)
 		}
 		if retry.Wait(ctx, retry.Beat(unfinishedPause)) != nil {

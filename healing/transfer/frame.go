@@ -51,7 +51,14 @@ const trailerSize = 8 + 8 + sha256.Size
 var ErrTorn = errors.New("the stream is incomplete or damaged")
 
 // DonorError is what the donor said instead of the end of a stream.
-type DonorError struct{ Text string }
+type DonorError struct {
+	Text string
+	// Blameless says that the cause was not the donor's: see SendOptions.
+	Blameless bool
+}
+
+// blameless begins such a line. No other has a blank there, and earlier releases drop it.
+const blameless = ' '
 
 func (e *DonorError) Error() string { return "the donor says: " + e.Text }
 

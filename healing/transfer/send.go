@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 )
 
@@ -28,6 +29,8 @@ type SendOptions struct {
 	Total int64
 	// Stall is how long one write may take; 0: as long as ctx lives.
 	Stall time.Duration
+	// Blameless are the errors for which the recipient is not to blame the donor.
+	Blameless []error
 }
 
 // Send writes the producer's bytes to w as one stream that proves its own end.
@@ -55,7 +58,11 @@ func Send(ctx context.Context, w io.Writer, o SendOptions) error {
 	// came of the trailer is not known.
 	err = because(ctx, err)
 	line.allowError()
-	_ = frames.small(kindError, []byte(oneLine(err.Error())))
+	var said []byte
+	if slices.ContainsFunc(o.Blameless, func(cause error) bool { return errors.Is(err, cause) }) {
+		said = append(said, blameless)
+	}
+	_ = frames.small(kindError, append(said, oneLine(err.Error())...))
 	return fmt.Errorf("send a stream: %w", err)
 }
 

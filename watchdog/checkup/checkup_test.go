@@ -14,8 +14,8 @@ import (
 // well are the facts of a replica to which nothing is wrong.
 func well() Facts {
 	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: state.RoleVerdict{Role: state.RoleReplica, Primary: "db1"},
-		Server: state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
-		Denied: "account may not", Guards: []watchdog.Guard{{ID: "role-known", Verdict: watchdog.Pass, Value: "replica"}, {ID: "mode", Verdict: watchdog.Pass}},
+		Server:   state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
+		Guards:   []watchdog.Guard{{ID: "role-known", Verdict: watchdog.Pass, Value: "replica"}, {ID: "mode", Verdict: watchdog.Pass}},
 		Settings: map[string]string{"server_id": "2", "sql_mode": "A,B"},
 		Peers:    []Peer{answered("db1", "1", 0), answered("db3", "3", 0)}}
 }
@@ -80,7 +80,7 @@ func TestJudge(t *testing.T) {
 		"a plugin": {func(f *Facts) { f.Lacks = []string{"the clone plugin is not active: plugin_load_add=mysql_clone.so"} }, []string{"warn copied-from"}, "plugin_load_add", "option file"},
 		"observes": {func(f *Facts) { f.Observe = true }, []string{"warn mode"}, "policy.mode is observe", "resilver mode heal"},
 		"unit": {func(f *Facts) {
-			f.Unit = []string{"it has no start guard: install the drop-in"}
+			f.Unit = []Lack{{"it has no start guard", "install the drop-in"}}
 			f.Guards = append(f.Guards, guard("service", watchdog.Fail, "x"))
 		}, []string{"fail unit"}, "no start guard", "install the drop-in"},
 		"socket": {func(f *Facts) { f.Sockets = []string{"mariadb.socket"} }, []string{"warn socket"}, "mariadb.socket", "FlushPending=yes"},
@@ -93,7 +93,8 @@ func TestJudge(t *testing.T) {
 			f.Unproven, f.Waits, f.State = "not proven yet on MySQL 8.0", true, f.State.With(state.Condition{ID: state.RowMissing})
 		}, []string{"fail series", "warn replication"}, "no copy heals this node", "resilver rebuild"},
 		"never drilled": {func(f *Facts) { f.Unproven = "not proven yet on MySQL 8.0" }, []string{"warn series"}, "not proven yet on MySQL 8.0", "resilver drill"},
-		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", watchdog.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts (seen; wanted: wanted)", "change the option or the mount"},
+		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", watchdog.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts", "change the option or the mount"},
+		"a measure":     {func(f *Facts) { f.Guards = append(f.Guards, guard("keep-serving", watchdog.Fail, "too few")) }, []string{"fail keep-serving"}, "too few (seen; wanted: wanted)", "heal the others"},
 		"lease held":    {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", watchdog.Fail, "held by db3")) }, []string{"warn lease"}, "held by db3", "passes by itself"},
 		"no quorum":     {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", watchdog.Unknown, "no quorum")) }, []string{"fail lease"}, "not known: no quorum", "a majority"},
 		"paused":        {func(f *Facts) { f.Guards = append(f.Guards, guard("paused", watchdog.Fail, "by ann")) }, []string{"warn paused"}, "by ann", "resilver resume"},

@@ -3,7 +3,6 @@ package checkup
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"resilver/watchdog"
 )
@@ -11,15 +10,16 @@ import (
 // decided are guards by which an operator keeps a node from being healed.
 var decided = []string{"node-excluded", "paused"}
 
+// causes are guards that leave much unknown where they do not pass.
+var causes = []string{"role-known", "server", "primary-alive"}
+
+// measured are guards whose reason does not say what was seen.
+var measured = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
+
 // guards judges what a rebuild's guards say of a node that is asked for one now.
 // Where one cause leaves much unknown, that is reported once.
 func (f *Findings) guards(all []watchdog.Guard, skip ...string) {
-	causes := []string{}
-	for _, g := range all {
-		if g.Verdict != watchdog.Pass && slices.Contains([]string{"role-known", "server", "primary-alive"}, g.ID) {
-			causes = append(causes, g.ID)
-		}
-	}
+	cause := slices.IndexFunc(all, func(g watchdog.Guard) bool { return g.Verdict != watchdog.Pass && slices.Contains(causes, g.ID) })
 	waits := slices.ContainsFunc(all, func(g watchdog.Guard) bool { return g.ID == "donor-not-backuping" && g.Verdict == watchdog.Fail })
 	said := map[string]bool{}
 	for _, g := range all {
@@ -28,7 +28,7 @@ func (f *Findings) guards(all []watchdog.Guard, skip ...string) {
 		case g.Verdict == watchdog.Pass:
 			f.Pass(g.ID, "%s", g.Value)
 		case said[g.Reason], g.ID == "donor" && waits:
-		case g.Verdict == watchdog.Unknown && len(causes) > 0 && !slices.Contains([]string{causes[0], "server", "lease"}, g.ID):
+		case g.Verdict == watchdog.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
 		case g.PassesByItself(), slices.Contains(decided, g.ID):
 			said[g.Reason] = true
 			f.Warn(g.ID, g.Reason, cmp.Or(g.Cure, cureOf(g.ID)))
@@ -37,7 +37,7 @@ func (f *Findings) guards(all []watchdog.Guard, skip ...string) {
 			text := g.Reason
 			if g.Verdict == watchdog.Unknown {
 				text = "not known: " + text
-			} else if !strings.Contains(text, g.Value) && g.ID != "donor" {
+			} else if slices.Contains(measured, g.ID) {
 				text += " (" + g.Value + "; wanted: " + g.Want + ")"
 			}
 			cure := cmp.Or(here[g.ID], g.Cure, cureOf(g.ID))

@@ -27,9 +27,8 @@ type Facts struct {
 	Compares  []string // those without which rows are not compared with the primary's
 	Alone     bool     // mysqld listens where no other machine reaches it
 	GrantsErr string
-	Denied    string           // how errors say that a right is missing
 	Lacks     []string         // what keeps others from copying this server
-	Unit      []string         // what mysqld's unit lacks
+	Unit      []Lack           // what mysqld's unit lacks
 	Sockets   []string         // units that start a dead server for ever
 	Closes    []string         // what has the server come up read-only the next time
 	Opens     bool             // nothing does
@@ -43,6 +42,9 @@ type Facts struct {
 	Files     []admin.NodeConfig // of all nodes, where something is ignored
 	Settings  map[string]string  // of this node's server; nil: not known
 }
+
+// Lack is what is amiss, and what ends that where it is known.
+type Lack struct{ What, Cure string }
 
 // Judge says what the facts mean for the node.
 func Judge(facts Facts) Findings {
@@ -104,8 +106,8 @@ func (f *Findings) server(facts Facts) {
 			"set bind_address in its option file, and restart it")
 	}
 	for _, lack := range facts.Lacks {
-		if !facts.follows(lack) {
-			f.Warn("copied-from", "no other node can be healed from this one: "+lack, curesLack(lack))
+		if len(facts.Grants) == 0 { // else it may only not be known, for a right that was named already
+			f.Warn("copied-from", "no other node can be healed from this one: "+lack, readiesDonor(facts.Server.Flavor))
 		}
 	}
 	if against := facts.State.Against(state.Give); len(against) > 0 && against[0].Is(state.OfData) {
@@ -142,11 +144,6 @@ func (f *Findings) rows(facts Facts) {
 	}
 }
 
-// follows says that a right which was named already is why something is not known.
-func (facts *Facts) follows(reason string) bool {
-	return len(facts.Grants) > 0 && strings.Contains(reason, facts.Denied)
-}
-
 // grant gives the rights to this server alone: replicated, they would stop every
 // replica that lacks the account.
 func grant(facts Facts, statements []string) string {
@@ -167,25 +164,19 @@ func lacked(grants []string) string {
 	return strings.Join(out, "; ")
 }
 
-// curesLack is what ends what keeps others from copying this server.
-func curesLack(lack string) string {
-	switch {
-	case strings.Contains(lack, "plugin_load_add"):
-		return "`resilver install` loads it; or add that line to the server's option file, and restart mysqld"
-	case strings.Contains(lack, "account"):
-		return "`resilver install` mends it; `resilver grants --role donor` prints the statements"
+// readiesDonor is what ends what keeps others from copying a server.
+func readiesDonor(flavor string) string {
+	const account = "`resilver install` makes the account, as `resilver grants --role donor` prints it"
+	if flavor == "mariadb" {
+		return account + "; the backup tool is in the package mariadb-backup"
 	}
-	return "mend what it names; on MariaDB the backup tool is in the package mariadb-backup"
+	return account + ", and loads the plugins; or add the line that it names to the server's option file, and restart mysqld"
 }
 
 // unit is whether mysqld's manager is fit for a rebuild.
 func (f *Findings) unit(facts Facts) {
 	for _, lack := range facts.Unit {
-		what, cure, found := strings.Cut(lack, ": ")
-		if !found {
-			cure = cureOf("service")
-		}
-		f.Fail("unit", "mysqld's unit is not fit for a rebuild: "+what, cure)
+		f.Fail("unit", "mysqld's unit is not fit for a rebuild: "+lack.What, cmp.Or(lack.Cure, cureOf("service")))
 	}
 	for _, socket := range facts.Sockets {
 		f.Warn("socket", fmt.Sprintf("%s would start a mysqld that cannot boot for ever, and it seems to hang", socket),
@@ -221,7 +212,7 @@ func (f *Findings) replica(facts Facts) {
 		skip = append(skip, "service")
 	}
 	for _, g := range facts.Guards {
-		if facts.follows(g.Reason) {
+		if len(facts.Grants) > 0 && g.Verdict == watchdog.Unknown && g.ID != "lease" && !slices.Contains(causes, g.ID) {
 			skip = append(skip, g.ID)
 		}
 	}

@@ -66,10 +66,10 @@ const maxQuoted = 200
 func factOf(n *state.NodeView) fact {
 	f := fact{is: string(n.Health), reason: string(n.Reason), report: &n.Report}
 	for _, c := range (state.State{Conditions: n.Conditions}).Spoken() {
-		f.outline += string(c.ID) + " "
+		f.outline += outline(c.ID + " ")
 	}
 	for _, c := range n.Outlook {
-		f.outline += string(c.ID) + ":" + c.Object + " "
+		f.outline += outline(string(c.ID) + ":" + c.Object + " ")
 	}
 	return f
 }
@@ -89,7 +89,8 @@ func (f *fact) said() state.Sentences {
 
 func (c *change) text() string {
 	since := state.Took(c.at.Sub(c.was.Since.Time))
-	switch words := c.words(); {
+	words, well := c.words(), c.now.is == healthy && c.now.reason == "" && c.now.said().Detail == ""
+	switch {
 	case c.now.is == unsteady:
 		return "keeps changing: " + c.often()
 	case c.now.is == silent:
@@ -102,9 +103,9 @@ func (c *change) text() string {
 		return "heard again after " + since + ": " + words
 	case c.was.Is == unsteady:
 		return words + ", and steady for " + state.Took(calm)
-	case words == healthy && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
+	case well && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
 		return "its rows are the primary's again, after " + since
-	case words == healthy:
+	case well:
 		return "healthy again, after " + since
 	case c.was.Is == c.now.is && c.was.Reason == c.now.reason:
 		return "still " + words
@@ -127,9 +128,14 @@ func (c *change) words() string {
 	case f.is == healthy && (f.reason == "" || state.ID(f.reason).Is(state.Differs) && detail != ""): // which says the same in plain words
 		return "healthy, but " + detail
 	case f.is == healthy:
-		return strings.TrimSuffix("healthy, but "+f.reason+": "+detail, ": ")
+		return colons("healthy, but "+f.reason, detail)
 	case f.reason == string(state.Behind):
 		return f.is + ", " + detail
 	}
-	return strings.TrimSuffix(f.is+": "+f.reason+": "+detail, ": ")
+	return colons(f.is, f.reason, detail)
+}
+
+// colons joins the parts that there are.
+func colons(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ": ")
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"resilver/watchdog"
@@ -49,7 +48,7 @@ func begin(r watchdog.Record) watchdog.Event {
 		return event(r, r.Started, fmt.Sprintf("rows are not the primary's: they are repaired, as they are at %s (token %d)", r.Donor, r.Token))
 	}
 	text, by := what(r)+" begins", r.Trigger
-	if r.Cause.Reason != "" && what(r) == "rebuild" {
+	if r.Cause.Reason != "" && r.Rebuilds() && !r.Rollback() {
 		text += " for " + string(r.Cause.Reason)
 	}
 	if r.Donor != "" {
@@ -67,7 +66,7 @@ func end(r watchdog.Record) watchdog.Event {
 		if r.Outcome == watchdog.Healed {
 			return watchdog.Event{}
 		}
-		return event(r, r.Ended, strings.TrimSuffix("not healed by this: "+cure+": "+short(r.Error), ": "))
+		return event(r, r.Ended, colons("not healed by this", cure, short(r.Error)))
 	}
 	in := state.Took(r.Ended.Sub(r.Started.Time))
 	away := ""

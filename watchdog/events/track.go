@@ -2,7 +2,6 @@ package events
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"resilver/watchdog/state"
@@ -26,20 +25,23 @@ const unsteady = "unsteady"
 
 // fact is the state of one thing.
 type fact struct {
-	is     string // one word, or a node's name
-	reason string
-	// outline are the conditions that are told of it: that their arguments change is no change.
-	outline string
+	is      string // one word, or a node's name
+	reason  string
+	outline outline
 	report  *state.Report // of a node
 }
 
-func (f *fact) state() string { return strings.TrimSuffix(f.is+": "+f.reason, ": ") }
+// outline are the ids of the conditions that are told of a node: that their arguments change is no
+// change.
+type outline string
+
+func (f *fact) state() string { return colons(f.is, f.reason) }
 
 // Track is what was last told of one thing, and what it has been since.
 type Track struct {
 	Is     string      `json:"is"`
 	Reason string      `json:"reason,omitempty"`
-	Detail string      `json:"detail,omitempty"` // its outline
+	Detail outline     `json:"detail,omitempty"`
 	Since  state.Stamp `json:"since"`
 
 	seen     fact // at the last look
@@ -118,6 +120,6 @@ func (t *Track) take(now time.Time, f fact) {
 	t.seen = f
 }
 
-func (t *Track) tell(at time.Time, is, reason, outline string) {
-	t.Is, t.Reason, t.Detail, t.Since = is, reason, outline, state.StampOf(at)
+func (t *Track) tell(at time.Time, is, reason string, detail outline) {
+	t.Is, t.Reason, t.Detail, t.Since = is, reason, detail, state.StampOf(at)
 }

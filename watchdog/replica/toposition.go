@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/watchdog/state"
 )
 
@@ -53,8 +54,8 @@ func (f *following) run(ctx context.Context, stall time.Duration) error {
 			return errors.Join(err, f.halt(ctx))
 		case err != nil || there:
 			return err
-		case seen != last:
-			last, at = seen, time.Now()
+		case quote.News(&last, seen):
+			at = time.Now()
 		}
 		if time.Since(at) > stall {
 			return fmt.Errorf("follow the source: %w within %s: %s", ErrStalled, stall, seen)

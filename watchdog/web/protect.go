@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"resilver/config/quote"
 	"sync"
 
 	toolkit "github.com/prometheus/exporter-toolkit/web"
@@ -69,8 +70,7 @@ func (o Options) keepLast(c *tls.Config) *tls.Config {
 		if last == nil {
 			return nil, err
 		}
-		if said != err.Error() {
-			said = err.Error()
+		if quote.News(&said, err.Error()) {
 			o.Logger.Warn("http.web_config cannot be read; TLS goes on as it was", "error", err)
 		}
 		return last, nil

@@ -81,7 +81,7 @@ func (a *app) configText(is admin.Config, only string) {
 		}
 		rows = append(rows, []string{k.Path, orDash(k.Value), fromText(own.File, k)})
 		for _, n := range is.Nodes {
-			if its := n.Key(k.Path); n.Name != is.Node && n.Unknown == "" && (its.Value != k.Value || its.Refused != k.Refused) {
+			if its := n.Key(k.Path); n.Name != is.Node && n.Unknown == "" && (its.Value != k.Value || its.Refused != "" || k.Refused != "") {
 				rows = append(rows, []string{"  on " + n.Name, orDash(its.Value), fromText(n.File, its)})
 			}
 		}
@@ -184,7 +184,7 @@ const examinedWithin = 15 * time.Second
 // examined waits until each node knows whether it can heal.
 func examined(ctx context.Context, daemon *admin.Client, is admin.Config) admin.Config {
 	_ = retry.Until(ctx, examinedWithin, examinedWithin/30, func() (bool, error) {
-		if !slices.ContainsFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Waits == watchdog.BeingExamined }) {
+		if !slices.ContainsFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Examining }) {
 			return true, nil
 		}
 		next, err := daemon.Config(ctx)

@@ -79,6 +79,7 @@ type installed struct {
 	Changes []install.Change `json:"changes"`
 	Waits   []string         `json:"restart_for"` // options that wait for a restart of mysqld
 	Notes   []string         `json:"notes"`
+	Leads   int              `json:"primary_of"` // so many replicas; 0: it is not the primary
 }
 
 func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) error {
@@ -116,9 +117,9 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 	if err != nil {
 		return err
 	}
-	is := "mysqld does not run: its options, accounts and units stay as they are"
+	is, leads := "mysqld does not run: its options, accounts and units stay as they are", 0
 	if server != nil {
-		is = server.String()
+		is, leads = server.String(), server.Leads()
 	}
 	if !a.json() {
 		a.printf("%s: %s\n\n", plan.Node, is)
@@ -130,7 +131,7 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 		return err
 	}
 	if a.json() {
-		return a.printJSON(installed{plan.Node, is, f.dryRun, plan.Changes, append([]string{}, plan.Waits...), plan.Notes})
+		return a.printJSON(installed{plan.Node, is, f.dryRun, plan.Changes, append([]string{}, plan.Waits...), plan.Notes, leads})
 	}
 	a.afterInstall(plan, f)
 	if f.dryRun || f.noDoctor || f.bare {

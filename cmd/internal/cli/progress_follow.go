@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/config/size"
 	"resilver/healing/retry"
 	"resilver/watchdog"
@@ -125,9 +126,8 @@ func (f *follower) show(p state.Progress) {
 		redraw(f.out, line)
 		f.dirty = true
 	case now.Sub(f.printed) >= plainPace:
-		if text := progressText(p); text != f.said {
+		if text := progressText(p); quote.News(&f.said, text) {
 			say(f.out, "%s\n", text)
-			f.said = text
 		}
 		f.printed = now
 	}

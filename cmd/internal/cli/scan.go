@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/config/quote"
 	"resilver/config/size"
 	"resilver/healing/retry"
 	"resilver/watchdog"
@@ -73,13 +74,12 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 	}
 	width, said := terminalWidth(a.Stdout), ""
 	for is.Asked > 0 {
-		if text := scanning(is); text != said && !a.json() {
+		if text := scanning(is); !a.json() && quote.News(&said, text) {
 			if width > 0 {
 				redraw(a.Stdout, text[:min(len(text), width-1)])
 			} else if is.Waits != "" {
 				a.printf("%s\n", text)
 			}
-			said = text
 		}
 		if err := retry.Wait(c.Context(), scanPace); err != nil {
 			return errors.New("stopped showing it; the comparison goes on: `resilver scan --status` shows it, `resilver scan --stop` ends it")

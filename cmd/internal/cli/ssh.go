@@ -38,6 +38,7 @@ type remote struct {
 	is    string // what runs there, in a line
 	waits string // why its mysqld must be restarted
 	notes []string
+	leads int
 }
 
 // installOver installs on each node by the operator's own ssh and scp, a line a node;
@@ -82,10 +83,7 @@ func (a *app) installOver(ctx context.Context, out made, f setupFlags) error {
 // first that does not come up. Where that was not asked for, it says which wait.
 func (a *app) restartOver(ctx context.Context, all []remote, may bool) error {
 	all = slices.DeleteFunc(slices.Clone(all), func(r remote) bool { return r.waits == "" })
-	slices.SortStableFunc(all, func(x, y remote) int {
-		last := func(r remote) int { return strings.Count(r.is, "primary of") }
-		return last(x) - last(y)
-	})
+	slices.SortStableFunc(all, func(x, y remote) int { return x.leads - y.leads })
 	for _, r := range all {
 		if !may {
 			a.printf("%s: its mysqld must be restarted for %s; --restart does it\n", r.Node, r.waits)
@@ -123,7 +121,7 @@ func (a *app) installAt(ctx context.Context, b madeBundle, f installFlags) (remo
 	if err := json.Unmarshal([]byte(said), &answer); err != nil {
 		return remote{}, fmt.Errorf("its answer is not understood: %w", err)
 	}
-	return remote{b, answer.Server, strings.Join(answer.Waits, ", "), answer.Notes}, nil
+	return remote{b, answer.Server, strings.Join(answer.Waits, ", "), answer.Notes, answer.Leads}, nil
 }
 
 // scpHost is an address as scp wants it.

@@ -15,7 +15,7 @@ const fakes = `#!/bin/sh
 echo "$(basename "$0") $*" >> "$LOG"
 case "$*" in
 *10.0.0.13*" install db"*) echo "sudo: a password is required" >&2; exit 1 ;;
-*10.0.0.11*" install db"*) echo '{"server": "MySQL, primary of 2 replicas", "restart_for": ["log_bin=binlog: why"]}' ;;
+*10.0.0.11*" install db"*) echo '{"server": "MySQL, primary of 2 replicas", "primary_of": 2, "restart_for": ["log_bin=binlog: why"]}' ;;
 *" install db"*) echo '{"server": "MySQL, replica of 10.0.0.11", "restart_for": ["log_bin=binlog: why"], "notes": ["it was empty"]}' ;;
 *"resilver doctor"*) echo "nothing to mend" ;;
 esac

@@ -12,6 +12,7 @@ import (
 
 	sddbus "github.com/coreos/go-systemd/v22/dbus"
 
+	"resilver/config/quote"
 	"resilver/healing/retry"
 	"resilver/healing/tool"
 )
@@ -82,9 +83,8 @@ func (s *newProgram) await(ctx context.Context) bool {
 			s.logger.Info("ending for the new program, which systemd starts", "path", s.path, "new", version)
 			return true
 		}
-		if why != said && ctx.Err() == nil {
+		if ctx.Err() == nil && quote.News(&said, why) {
 			s.logger.Info("a new program waits", "path", s.path, "for", why)
-			said = why
 		}
 	}
 	return false

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/boot"
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
@@ -159,9 +160,8 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 		if err != nil {
 			why = "the sidecar has not begun yet"
 		}
-		if why != said {
+		if quote.News(&said, why) {
 			n.o.Logger.Info("this server does not start yet", "as", first.As, "reason", why)
-			said = why
 		}
 		if err == nil && first.As != state.RoleUnknown {
 			return first.As, nil
@@ -203,8 +203,7 @@ func (n *node) join(ctx context.Context) {
 		if err == nil {
 			break
 		}
-		if ctx.Err() == nil && err.Error() != said {
-			said = err.Error()
+		if ctx.Err() == nil && quote.News(&said, err.Error()) {
 			n.o.Logger.Warn("this server is empty, and not a replica yet", "error", err, "cure", "`resilver plan --provision` here says what ends that; it is tried again")
 		}
 		if retry.Wait(ctx, joinPace) != nil {

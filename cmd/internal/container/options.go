@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"resilver/config/quote"
 	"resilver/healing/boot"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
@@ -146,8 +147,7 @@ func (n *node) keepOptions(ctx context.Context) {
 		if err == nil && !was.unknown {
 			err = n.writeOptions(was.opens)
 		}
-		if err != nil && err.Error() != said {
-			said = err.Error()
+		if err != nil && quote.News(&said, err.Error()) {
 			n.o.Logger.Warn("the server's option file is not written", "error", err)
 		}
 	}

@@ -232,13 +232,21 @@ func (s *Server) engine() string {
 	return "MySQL"
 }
 
+// Leads is of how many replicas it is the primary.
+func (s *Server) Leads() int {
+	if s.Seen.Source() != nil {
+		return 0
+	}
+	return len(s.Seen.Attached)
+}
+
 // String says in a line what it is.
 func (s *Server) String() string {
 	role := "follows nobody"
 	if source := s.Seen.Source(); source != nil {
 		role = "replica of " + source.Host
-	} else if len(s.Seen.Attached) > 0 {
-		role = fmt.Sprintf("primary of %d replicas", len(s.Seen.Attached))
+	} else if s.Leads() > 0 {
+		role = fmt.Sprintf("primary of %d replicas", s.Leads())
 	}
 	run := "not run by systemd"
 	if s.Unit != "" {

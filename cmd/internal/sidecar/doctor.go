@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/checkup"
-	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
 
@@ -30,7 +28,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s := d.Sidecar
 	s.awaitRole(ctx)
 	facts := checkup.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.now().Policy.Mode == config.ModeObserve,
-		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.now().Policy.MaxBytes), Denied: replica.ErrDenied.Error()}
+		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.now().Policy.MaxBytes)}
 	facts.State = s.loop.State()
 	facts.Unproven, facts.Waits = s.loop.Unproven()
 	facts.Server = s.server.Observe(ctx)
@@ -125,9 +123,8 @@ func (s *Sidecar) askUnit(ctx context.Context, facts *checkup.Facts) {
 	if !ok {
 		return
 	}
-	if err := unit.Check(ctx); err != nil {
-		text := strings.TrimPrefix(err.Error(), "look at "+s.cfg.MySQL.Service.Unit+": ")
-		facts.Unit = strings.Split(text, "\n")
+	for _, lack := range service.Lacks(unit.Check(ctx)) {
+		facts.Unit = append(facts.Unit, checkup.Lack(lack))
 	}
 	sockets, err := unit.Insistent(ctx)
 	if err != nil {

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -42,24 +43,22 @@ func (f *fitness) asked() state.Stamp {
 	return keys["policy.mode"].At
 }
 
-// waits says why this node does not heal yet; empty: it does.
-func (f *fitness) waits() string {
+// waits says why this node does not heal yet, empty where it does; and whether that is because
+// its first examination has not ended.
+func (f *fitness) waits() (why string, examining bool) {
 	asked := f.asked()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if asked.IsZero() || asked.Equal(f.passed.Time) {
-		return ""
+		return "", false
 	}
-	if f.why == "" {
-		return watchdog.BeingExamined
-	}
-	return f.why
+	return cmp.Or(f.why, "it is being examined"), f.why == ""
 }
 
 // run examines the node while that is wanted.
 func (f *fitness) run(ctx context.Context) error {
 	for retry.Wait(ctx, time.Second) == nil {
-		if f.waits() == "" {
+		if why, _ := f.waits(); why == "" {
 			continue
 		}
 		if !f.examine(ctx, f.asked()) && retry.Wait(ctx, fitnessPace) != nil {

@@ -106,7 +106,7 @@ func (s *Sidecar) policy() watchdog.Policy {
 	now := s.now()
 	out := watchdog.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, Repairs: now.Repairs(), Fresh: s.fresh()}
 	if !out.Observes() {
-		out.Waits = s.fitness.waits()
+		out.Waits, _ = s.fitness.waits()
 	}
 	return out
 }

@@ -31,7 +31,7 @@ func (s *Sidecar) peerConfig(context.Context) (watchdog.Settings, error) {
 		out.Keys = append(out.Keys, one)
 	}
 	if now.Policy.Mode == config.ModeHeal {
-		out.Waits = s.fitness.waits()
+		out.Waits, out.Examining = s.fitness.waits()
 	}
 	return out, nil
 }
