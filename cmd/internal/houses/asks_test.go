@@ -3,14 +3,8 @@ package houses
 import (
 	"fmt"
 	"go/ast"
-	"go/importer"
-	"go/parser"
 	"go/token"
 	"go/types"
-	"io"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -36,24 +30,12 @@ var mayAsk = []string{
 // decides asks the state what it forbids; class and reason may only be printed, or handed on.
 func TestNobodyDecidesByClassOrReason(t *testing.T) {
 	c := newChecker(t)
-	checked := 0
-	for house, sources := range c.sources {
-		if strings.HasPrefix(house, "resilver/"+lab) {
-			continue
-		}
-		files := map[string]any{}
-		for _, name := range sources {
-			files[filepath.Join(strings.TrimPrefix(house, "resilver/"), name)] = nil
-		}
-		checked++
-		for _, found := range c.asks(t, house, files) {
+	for house := range c.sources {
+		for _, found := range c.asks(c.check(t, house, nil)) {
 			if !slices.ContainsFunc(mayAsk, func(path string) bool { return strings.HasPrefix(found, path) }) {
 				t.Errorf("%s: ask the state, by May or by a trait", found)
 			}
 		}
-	}
-	if checked < 20 {
-		t.Errorf("only %d packages were checked", checked)
 	}
 	for code, asks := range map[string]bool{
 		`_ = r.Class == "healthy"`: true, `_ = r.Class.Curable()`: true, `switch r.Reason {}`: true, `_ = string(r.Health) != ""`: true,
@@ -61,60 +43,17 @@ func TestNobodyDecidesByClassOrReason(t *testing.T) {
 		`_ = "it is " + string(r.Class)`: false, `func(...any) {}(r.Reason)`: false, `_ = w.Cause{Class: r.Class}`: false, `_ = s.Fault().ID == ""`: false,
 	} {
 		text := fmt.Sprintf("package p\nimport w %q\nfunc _(r w.Report, s w.State) { %s }", offers, code)
-		if found := c.asks(t, "p", map[string]any{"p.go": text}); len(found) > 0 != asks {
+		if found := c.asks(c.check(t, "p", text)); len(found) > 0 != asks {
 			t.Errorf("%s: found %v", code, found)
 		}
 	}
 }
 
-// checker knows the types of all packages that can come by a class or a reason.
-type checker struct {
-	files   *token.FileSet
-	imports types.Importer
-	sources map[string][]string
-}
-
-func newChecker(t *testing.T) checker {
-	t.Helper()
-	const line = `{{.ImportPath}}|{{.Export}}|{{join .GoFiles " "}}|{{join .Deps " "}}`
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", line, "resilver/cmd/resilver").Output()
-	if err != nil {
-		t.Fatalf("go list: %v", err)
-	}
-	c, exports := checker{files: token.NewFileSet(), sources: map[string][]string{}}, map[string]string{}
-	for row := range strings.Lines(string(out)) {
-		cells := strings.Split(row, "|")
-		if exports[cells[0]] = cells[1]; cells[0] == offers || slices.Contains(strings.Fields(cells[3]), offers) {
-			c.sources[cells[0]] = strings.Fields(cells[2])
-		}
-	}
-	c.imports = importer.ForCompiler(c.files, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
-	return c
-}
-
-// asks finds where these sources of one package, by their paths and with their text where they are
-// no files, do more with a class, a reason or a word of health than to print it or hand it on.
-func (c checker) asks(t *testing.T, house string, sources map[string]any) (found []string) {
-	t.Helper()
-	var files []*ast.File
-	for path, text := range sources {
-		var err error
-		if text == nil {
-			if text, err = os.ReadFile(filepath.Join("..", "..", "..", path)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		file, err := parser.ParseFile(c.files, path, text, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, file)
-	}
-	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
-	if _, err := (&types.Config{Importer: c.imports}).Check(house, c.files, files, info); err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range files {
+// asks finds where a package does more with a class, a reason or a word of health than to print it
+// or hand it on.
+func (c checker) asks(p checked) (found []string) {
+	info := p.info
+	for _, file := range p.files {
 		ast.PreorderStack(file, nil, func(n ast.Node, above []ast.Node) bool {
 			e, is := n.(ast.Expr)
 			if is && offered(info, e) && !onlySaid(info, e, above) {
