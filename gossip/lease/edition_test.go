@@ -112,8 +112,8 @@ func (g *group) edition(name string) int {
 // that expired.
 func TestSentencesOfAnEarlierSnapshot(t *testing.T) {
 	snapshot := fmt.Sprintf(`{"version":%d,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
-		"history":[{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`, snapshotVersion)
-	if s, err := decodeState([]byte(snapshot)); err != nil || s.OpenFor != 9 || !s.History[0].Expired || s.History[1].Expired {
+		"history":[{"node":"db2","id":"r2"},{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`, snapshotVersion)
+	if s, err := decodeState([]byte(snapshot)); err != nil || s.OpenFor != s.Lease.work() || !s.History[1].Expired || s.History[2].Expired {
 		t.Errorf("%+v, %v", s, err)
 	}
 }

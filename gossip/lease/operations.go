@@ -49,8 +49,8 @@ func (s *ledger) release(_ uint64, c command) answer {
 	}
 	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == watchdog.PhaseCritical, s.Lease.Trigger
 	well := c.Record.Outcome == watchdog.Healed || c.Record.Untouched // the old server is open again
-	if s.Edition >= 2 && s.Lease.Overdue && well && s.OpenFor == s.Lease.Token {
-		s.Breaker, s.OpenFor = watchdog.Breaker{}, 0
+	if s.Edition >= 2 && s.Lease.Overdue && well && s.OpenFor == s.Lease.work() {
+		s.Breaker, s.OpenFor = watchdog.Breaker{}, work{}
 	}
 	s.end(*c.Record)
 	rec := c.Record
@@ -158,14 +158,14 @@ func (s *ledger) overdue(_ uint64, c command) answer {
 		return answer{Code: codeStale}
 	}
 	if g.Overdue = true; !s.Breaker.Open {
-		s.OpenFor = g.Token
+		s.OpenFor = g.work()
 	}
-	s.open(overdue(g))
+	s.open(g.work().overdue())
 	return answer{Code: codeOK}
 }
 
-func overdue(g *grant) string {
-	return fmt.Sprintf("%s has not left its critical phase: rebuild %s", g.Holder, g.ID)
+func (w work) overdue() string {
+	return fmt.Sprintf("%s has not left its critical phase: rebuild %s", w.Node, w.ID)
 }
 
 func (s *ledger) pause(_ uint64, c command) answer {
@@ -214,7 +214,7 @@ func (s *ledger) resume(_ uint64, c command) answer {
 // lease that is overdue. One that is not overdue may have a living holder
 // between stop and verify: it stays.
 func (s *ledger) ack(_ uint64, c command) answer {
-	s.Breaker, s.OpenFor = watchdog.Breaker{}, 0
+	s.Breaker, s.OpenFor = watchdog.Breaker{}, work{}
 	for name, l := range s.Nodes {
 		l.Healed = nil
 		s.Nodes[name] = l

@@ -33,8 +33,8 @@ type ledger struct {
 	Lease     *grant           `json:"lease"`
 	Pauses    []watchdog.Pause `json:"pauses"`
 	Breaker   watchdog.Breaker `json:"breaker"`
-	// OpenFor is the token of the lease for which the breaker was opened, as that was overdue.
-	OpenFor uint64 `json:"open_for,omitempty"`
+	// OpenFor is the rebuild for which the breaker was opened, as its lease was overdue.
+	OpenFor work `json:"open_for,omitzero"`
 	// Accepted decides nothing here: copies of an older release do without it.
 	Accepted *watchdog.Accepted `json:"accepted,omitempty"`
 	History  []watchdog.Record  `json:"history"` // newest first; the running one included
@@ -54,6 +54,14 @@ type grant struct {
 	watchdog.Holding
 	Overdue bool `json:"overdue"` // critical for longer than critical_max
 }
+
+// work is a rebuild, under whatever lease.
+type work struct {
+	Node string `json:"node"`
+	ID   string `json:"id"`
+}
+
+func (g *grant) work() work { return work{g.Holder, g.ID} }
 
 type seen struct {
 	Req    string `json:"req"`
@@ -134,10 +142,10 @@ func decodeState(b []byte) (*ledger, error) {
 
 // translate finds what earlier releases have kept in their sentences alone.
 func (s *ledger) translate() {
-	if g := s.Lease; g != nil && s.Breaker.Reason == overdue(g) {
-		s.OpenFor = g.Token
-	}
-	for i, r := range s.History {
+	for i, r := range s.History { // which has the rebuild under way, too
+		if w := (work{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
+			s.OpenFor = w
+		}
 		s.History[i].Expired = r.Expired || r.Outcome == watchdog.Cancelled && r.Error == lost
 	}
 }

@@ -60,6 +60,15 @@ type DonorError struct {
 // blameless begins such a line. No other has a blank there, and earlier releases drop it.
 const blameless = ' '
 
+// donorError reads such a line. Earlier releases have no mark, and these words for their lease.
+func donorError(line string) *DonorError {
+	e := &DonorError{Text: oneLine(line), Blameless: line != "" && line[0] == blameless}
+	for _, words := range []string{"token not applied here yet", "token is not that of the lease in force", "no quorum: no raft leader answered"} {
+		e.Blameless = e.Blameless || strings.Contains(line, words)
+	}
+	return e
+}
+
 func (e *DonorError) Error() string { return "the donor says: " + e.Text }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

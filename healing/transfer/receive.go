@@ -122,7 +122,7 @@ func (v *receiving) run(r io.Reader) (int64, error) {
 			}
 			total = int64(min(binary.BigEndian.Uint64(payload), math.MaxInt64))
 		case kindError:
-			return 0, &DonorError{Text: oneLine(string(payload)), Blameless: len(payload) > 0 && payload[0] == blameless}
+			return 0, donorError(string(payload))
 		case kindTrailer:
 			return done, v.end(in, frames.chain, payload)
 		default:

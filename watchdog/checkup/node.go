@@ -166,7 +166,7 @@ func lacked(grants []string) string {
 
 // readiesDonor is what ends what keeps others from copying a server.
 func readiesDonor(flavor string) string {
-	const account = "`resilver install` makes the account, as `resilver grants --role donor` prints it"
+	const account = "mend what it names: `resilver install` makes the account, as `resilver grants --role donor` prints it"
 	if flavor == "mariadb" {
 		return account + "; the backup tool is in the package mariadb-backup"
 	}

@@ -81,7 +81,7 @@ func (a *app) configText(is admin.Config, only string) {
 		}
 		rows = append(rows, []string{k.Path, orDash(k.Value), fromText(own.File, k)})
 		for _, n := range is.Nodes {
-			if its := n.Key(k.Path); n.Name != is.Node && n.Unknown == "" && (its.Value != k.Value || its.Refused != "" || k.Refused != "") {
+			if its := n.Key(k.Path); n.Name != is.Node && n.Unknown == "" && (its.Value != k.Value || (its.Refused == "") != (k.Refused == "")) {
 				rows = append(rows, []string{"  on " + n.Name, orDash(its.Value), fromText(n.File, its)})
 			}
 		}

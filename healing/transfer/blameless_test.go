@@ -1,0 +1,23 @@
+package transfer
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+)
+
+// TestWhoseFaultAnEndIs: the donor marks what is not its own; one of an earlier release only says it.
+func TestWhoseFaultAnEndIs(t *testing.T) {
+	lease := errors.New("the lease is gone")
+	for why, want := range map[error]bool{fmt.Errorf("send: %w", lease): true, errors.New(" the tool died"): false, errors.New("token not applied here yet"): true} {
+		var stream bytes.Buffer
+		_ = Send(t.Context(), &stream, SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, Blameless: []error{lease}}) // which returns why
+		_, err := Receive(t.Context(), &stream, ReceiveOptions{To: io.Discard})
+		if said, is := errors.AsType[*DonorError](err); !is || said.Blameless != want || !strings.HasSuffix(said.Text, strings.TrimSpace(why.Error())) {
+			t.Errorf("%v: %+v", why, said)
+		}
+	}
+}
