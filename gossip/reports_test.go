@@ -95,3 +95,21 @@ func TestSentencesOnlyForWhoHasNoWords(t *testing.T) {
 		t.Errorf("beside an earlier release: %+v", got)
 	}
 }
+
+// TestManyConditionsFitAPacket: else the node would count as silent just when it needs a donor.
+func TestManyConditionsFitAPacket(t *testing.T) {
+	r := newReports("db2", packet-headroom)
+	rep, long, since := broken(strings.Repeat("a long row ", 40), ""), strings.Repeat("long.", 12), state.StampOf(time.Now())
+	rep.SQLAddress, rep.SourceAddress = long+":3306", long+":3306"
+	rep.Outlook[0].Way = strings.Repeat("a long way ", 30)
+	rep.Outlook = append(rep.Outlook, state.Condition{ID: state.UnappliedGoing, At: since, Span: 600})
+	for _, id := range []state.ID{state.ObjectsMissing, state.OwnTransactions, state.RowsDiffer, state.Filtered} {
+		rep.Conditions = append(rep.Conditions, state.Condition{ID: id, Since: since, Node: long, Quoted: long})
+	}
+	for range 2 {
+		if got := sent(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Say().Detail, "a row that its source has added") {
+			t.Errorf("%+v", got)
+		}
+		r.take(said{Report: state.Report{Node: "db1"}}, time.Now())
+	}
+}

@@ -102,7 +102,7 @@ func (w *weighing) answered(f DonorFacts) bool {
 func (w *weighing) unfit(s state.State) {
 	for _, c := range s.Against(state.Give) {
 		says := s.Says(c)
-		if c.Quoted != "" && !c.Is(state.OfThread) { // which `status` has, and a record need not keep
+		if c.Quoted != "" && !c.Is(state.OfThread|state.OfMachine) { // which `status` has, and a record need not keep
 			says += ": " + c.Quoted
 		}
 		switch soon := c.Is(state.Unanswered|state.Passes) && !c.Is(state.OfData) && w.now.Sub(c.Since.Time) <= restartTime; {

@@ -115,6 +115,8 @@ func TestCompare(t *testing.T) {
 		"a text that ticks": {[]func(*night){db2(health(broken, "purged", "waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z")),
 			db2(health(broken, "purged", "waits for 58s, 900 KiB to go, at 2026-12-20T02:03:44.120Z"))},
 			[]string{"1m0s db2 broken: purged: waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z"}},
+		"an earlier release is refused": {[]func(*night){db2(health(broken, "purged", "it is rebuilt")), db2(func(n *state.NodeView) { n.Detail, n.Cure = "not rebuilt: paused", "resume" })},
+			[]string{"1m0s db2 broken: purged: it is rebuilt", "2m0s db2 still broken: purged: not rebuilt: paused -> resume"}},
 		"arguments that tick": {[]func(*night){db2(ailing(state.Condition{ID: state.Behind, Lag: 75})), db2(ailing(state.Condition{ID: state.Behind, Lag: 95}))}, []string{"1m0s db2 lagging, 1m15s behind"}},
 		"another guard": {[]func(*night){db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "donor", Way: "this"})), db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "paused", Way: "that"}))},
 			[]string{"1m0s db2 broken: purged: its source has purged what it needs; not rebuilt: donor -> this", "2m0s db2 still broken: purged: its source has purged what it needs; not rebuilt: paused -> that"}},

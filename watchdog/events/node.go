@@ -65,6 +65,12 @@ const maxQuoted = 200
 
 func factOf(n *state.NodeView) fact {
 	f := fact{is: string(n.Health), reason: string(n.Reason), report: &n.Report}
+	if n.Sentences != (state.Sentences{}) { // an earlier release that passes it on drops the conditions
+		if n.Cure != "" {
+			f.outline = "cure"
+		}
+		return f
+	}
 	for _, c := range (state.State{Conditions: n.Conditions}).Spoken() {
 		f.outline += outline(c.ID + " ")
 	}
@@ -80,6 +86,7 @@ func (f *fact) said() state.Sentences {
 		return state.Sentences{}
 	}
 	brief := f.report.Brief(maxQuoted)
+	brief.Detail = state.Gist(brief.Detail, 2*maxQuoted)
 	said := brief.Say()
 	if said.Detail == "" && brief.Health == state.HealthLagging && brief.LagSeconds != nil { // of an older release
 		said.Detail = state.Condition{ID: state.Behind, Lag: state.Seconds(*brief.LagSeconds)}.Words()

@@ -110,20 +110,19 @@ func (r Report) Brief(most int) Report {
 	return r
 }
 
-// inSentences is the report with sentences in the place of what makes its conditions long.
+// inSentences is the report with sentences in the place of its outlook, and of what makes its
+// conditions long.
 func (r Report) inSentences() Report {
-	r.Sentences = r.Say()
-	for _, list := range []*[]Condition{&r.Conditions, &r.Outlook} {
-		*list = slices.Clone(*list)
-		for i := range *list {
-			(*list)[i].Quoted, (*list)[i].Way = "", ""
-		}
+	r.Sentences, r.Outlook, r.Conditions = r.Say(), nil, slices.Clone(r.Conditions)
+	for i := range r.Conditions {
+		r.Conditions[i].Quoted, r.Conditions[i].Way = "", ""
 	}
 	return r
 }
 
-// Forms are the report as gossip sends it, each shorter than the one before: it has to fit into a
-// packet. With sentences it is for a cluster in which somebody cannot word its conditions.
+// Forms are the report as gossip may send it, with less and less in them: it has to fit into a
+// packet, or its node counts as silent. With sentences it is for a cluster in which somebody cannot
+// word its conditions.
 func (r Report) Forms(sentences bool) iter.Seq[Report] {
 	return func(yield func(Report) bool) {
 		var form Report
@@ -144,11 +143,20 @@ func (r Report) Forms(sentences bool) iter.Seq[Report] {
 				return
 			}
 		}
-		form = form.inSentences()
-		if form.Outlook = nil; !yield(form) {
-			return
+		// Words go before conditions do, by which the others decide; class and reason tell the gravest.
+		chief := r
+		chief.Conditions, chief.Outlook = []Condition{State{Conditions: r.Conditions}.Chief()}, r.Outlook[:min(1, len(r.Outlook))]
+		said := chief.Say()
+		form.Conditions, form.Outlook = nil, nil
+		for _, c := range r.Conditions {
+			form.Conditions = append(form.Conditions, Condition{ID: c.ID, Since: c.Since})
 		}
-		form.Conditions = nil // class and reason tell the gravest
+		for _, form.Sentences = range []Sentences{{Detail: said.Plain, Cure: said.Cure}, {Detail: said.Plain}, {}} {
+			if !yield(form) {
+				return
+			}
+		}
+		form.Conditions = nil
 		yield(form)
 	}
 }
