@@ -72,9 +72,13 @@ func historyText(w io.Writer, records []watchdog.Record) {
 }
 
 func recordText(w io.Writer, r watchdog.Record) {
+	cause := orDash(r.Cause.Words())
+	if chief := r.Cause.State().Chief(); r.Cause.Reason != "" {
+		cause += ": " + chief.Words()
+	}
 	rows := [][]string{
 		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {"error", orDash(r.Error)},
-		{"cause", causeText(r.Cause)}, {"trigger", orDash(r.Trigger)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
+		{"cause", cause}, {"trigger", orDash(r.Trigger)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
 		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
 		{"total", totalText(r)}, {"outage", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
 	}

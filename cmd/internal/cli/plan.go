@@ -41,10 +41,7 @@ func (a *app) planCommand() *cobra.Command {
 // only if all is asked for.
 func planText(w io.Writer, p admin.Plan, all bool) {
 	d := p.Diagnosis
-	say(w, "node %s is %s", p.Node, orDash(d.Class))
-	if d.Reason != "" && string(d.Reason) != string(d.Class) {
-		say(w, " (%s)", d.Reason)
-	}
+	say(w, "node %s is %s", p.Node, orDash(state.Cause{Class: d.Class, Reason: d.Reason}.Words()))
 	if !d.Since.IsZero() {
 		say(w, " since %s", d.Since)
 	}
@@ -98,18 +95,18 @@ func verdictText(p admin.Plan) string {
 		return "nothing to do"
 	}
 	text := "would " + string(p.Rung)
-	if string(p.Rung) == string(state.RungRollback) {
+	if p.Rung == state.RungRollback {
 		text = "would go back"
 	}
 	if p.Rung.Mild() {
 		text = "would " + p.Diagnosis.Ladder
 	}
 	switch {
-	case string(p.Rung) == string(state.RungFollow):
+	case p.Rung == state.RungFollow:
 		text = "would have this node follow the primary"
 	case p.Rewinds:
 		text = "would archive what only this node has, take it back here, and follow the primary"
-	case string(p.Rung) == string(state.RungRebuild):
+	case p.Rung == state.RungRebuild:
 		if p.Repairs {
 			text = "would repair the rows that differ, and only if that fails rebuild"
 		}
@@ -126,7 +123,7 @@ func verdictText(p admin.Plan) string {
 			}
 		}
 	}
-	if !p.WouldAct && string(p.Rung) != string(state.RungWait) {
+	if !p.WouldAct && p.Rung != state.RungWait {
 		text += ", but not now: " + refusing(p.Guards)
 	}
 	return text

@@ -19,6 +19,8 @@ type metrics struct {
 	nodes    *prometheus.GaugeVec
 	role     *prometheus.GaugeVec
 	class    *prometheus.GaugeVec
+	is       *prometheus.GaugeVec
+	was      []state.Condition // what that shows
 	lag      *prometheus.GaugeVec
 	guards   *prometheus.GaugeVec
 	rebuilds *prometheus.CounterVec
@@ -54,6 +56,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		role:     gauge("resilver_role", "1 for the role that the node has now, 0 for the others.", "role"),
 		writes:   gauge("resilver_takes_writes", "1 where load balancers send the cluster's writes, by /primary."),
 		class:    gauge("resilver_diagnosis", "1 for the class that the replica is in now, 0 for the others.", "class"),
+		is:       gauge("resilver_condition", "1 for each condition that the node is in; absent for the others.", "condition"),
 		lag:      gauge("resilver_replica_lag_seconds", "How far the replica is behind its source, by the server's own estimate; absent where unknown."),
 		guards:   gauge("resilver_guard_failing", "1 where a guard keeps a rebuild that is due from beginning.", "guard"),
 		copied:   counter("resilver_copied_bytes_total", "Bytes copied from donors for rebuilds of this node."),
@@ -119,6 +122,15 @@ func (m *metrics) observed(s state.State, d watchdog.Decision) {
 	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(truth(c == s.Cause().Class))
 	}
+	for _, c := range s.Conditions {
+		m.is.WithLabelValues(string(c.ID)).Set(1)
+	}
+	for _, c := range m.was {
+		if !s.Has(c.ID) {
+			m.is.DeleteLabelValues(string(c.ID))
+		}
+	}
+	m.was = s.Conditions
 	if lag := s.Lag.Seconds(); lag != nil {
 		m.lag.WithLabelValues().Set(*lag)
 	} else {

@@ -113,3 +113,15 @@ func TestMetricsQuoteNobody(t *testing.T) {
 		}
 	}
 }
+
+// TestConditionsAreShownWhileTheyLast: all of them, not the gravest alone.
+func TestConditionsAreShownWhileTheyLast(t *testing.T) {
+	m := newMetrics(prometheus.NewRegistry(), "test", "test")
+	for _, is := range [][]state.Condition{{{ID: state.RowMissing}, {ID: state.RowsDiffer}}, {{ID: state.RowsDiffer}}, nil} {
+		m.observed(state.State{}.With(is...), watchdog.Decision{})
+		shown := make(chan prometheus.Metric, 3)
+		if m.is.Collect(shown); len(shown) != len(is) {
+			t.Errorf("%d are shown of %+v", len(shown), is)
+		}
+	}
+}

@@ -81,8 +81,8 @@ function judge(s) {
   const busy = healed.length ? [`${names(healed)} is being healed.`] : [];
   if (bad.length) return ["bad", [...bad, ...busy].join(" ")];
   if (busy.length) return ["busy", busy[0]];
-  const differ = s.nodes.filter(n => ["rows-differ", "rows-alike", "rows-surplus"].includes(n.reason));
-  if (differ.length) return ["busy", `All nodes are healthy, but rows on ${names(differ)} are not the primary's.`];
+  const flawed = s.nodes.filter(n => n.reason);
+  if (flawed.length) return ["busy", `All nodes are healthy, but see ${flawed.map(n => `${n.name} (${n.reason})`).join(", ")}.`];
   return ["good", s.nodes.length > 1 ? `All ${s.nodes.length} nodes are healthy.` : `${names(s.nodes)} is healthy.`];
 }
 
