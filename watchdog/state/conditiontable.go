@@ -110,7 +110,7 @@ const (
 	mendAccount    = "mend the replication account at the source"
 	copies         = "`resilver rebuild` copies it anew"
 	byHand         = copies + "; or mend the data by hand, then `START REPLICA[ {channel}]`"
-	refetched      = "`STOP REPLICA[ {channel}]; <RESET REPLICA|CHANGE MASTER[ {channel}] TO MASTER_USE_GTID=slave_pos>; START REPLICA[ {channel}]` fetches the relay logs anew, where the source still has all that is in them"
+	refetched      = "where the source still has all that is in the relay logs, `STOP REPLICA[ {channel}]; <RESET REPLICA|CHANGE MASTER[ {channel}] TO MASTER_USE_GTID=slave_pos>; START REPLICA[ {channel}]` fetches them anew"
 	rejoins        = "`resilver rejoin` there has it follow {node}, and keeps what only it has in an archive"
 	archives       = "replay them at the primary; or `resilver rejoin` there, which keeps them in an archive and takes them back (docs/errant.md)"
 	closes         = "`SET GLOBAL <super_|>read_only=ON` closes it; with `policy.former_primary: close` its sidecar does"
@@ -208,7 +208,7 @@ var (
 	SchemaMismatch     = is("schema-mismatch", same, ClassDivergent, byClass, faulty, byCopy, diverges, "a table is defined otherwise than at its source", byHand)
 	AccountMismatch    = is("account-mismatch", same, ClassDivergent, byClass, faulty, byCopy, diverges, "accounts or rights are not those of its source", byHand)
 	OtherOutcome       = is("other-outcome", same, ClassDivergent, byClass, faulty, byCopy, diverges, "a transaction has ended otherwise than at its source", byHand)
-	LostEvents         = is("lost-events", same, ClassDivergent, byClass, faulty, byCopy, diverges, "its source has not logged all that it wrote", copies)
+	LostEvents         = is("lost-events", same, ClassDivergent, byClass, faulty, byCopy, diverges, "its source has not logged all that it wrote", "`resilver rebuild --override not-systemic` copies it anew; all replicas stop there")
 	Errant             = is("errant", same, ClassErrant, byClass, faulty, byCopy, seenAt|NeedsCopy, "its applier stands behind a transaction of its own", archives)
 
 	// Locks and damaged files of its own hide what else is wrong, and go first.
@@ -218,12 +218,12 @@ var (
 	TableCorrupt      = is("table-corrupt", same, ClassDivergent, byClass, faulty, byCopyLast, diverges|OfFiles, "a table is damaged", byHand)
 	RelayLog          = is("relay-log", same, ClassRelayLog, byClass, faulty, byRefetch, seenAt|OfFiles, "its relay logs cannot be read", refetched)
 	EventDamaged      = is("event-damaged", same, ClassRelayLog, byClass, faulty, byRefetch, seenAt|OfFiles, "an event has arrived damaged", refetched)
-	NotStarted        = is("not-started", same, ClassRelayLog, byClass, faulty, byRefetch, seenAt, "mysqld was started, and replication did not start with it", refetched)
+	NotStarted        = is("not-started", same, ClassRelayLog, byClass, faulty, byRefetch, seenAt, "mysqld was started, and replication did not start with it", startsAgain+"; if that fails, and "+refetched)
 	ServerLacks       = is("server-lacks", same, ClassConfiguration, byClass, faulty, nil, seenAt, "its server lacks something that its source uses", "give this server the version, engine, plugin or character set that the source has; then `START REPLICA[ {channel}]`")
 	Configuration     = is("configuration", same, ClassConfiguration, byClass, faulty, nil, seenAt, "a setting keeps it from replicating", "mend the setting that it names, in the option file too, then `START REPLICA[ {channel}]`")
 	Ahead             = is("ahead", same, ClassUnknown, byClass, faulty, nil, seenAt, "it has transactions that its source lacks", "`resilver rejoin` where this node has transactions of its own; else the source lost some: see docs/errant.md")
 	Resource          = is("resource", same, ClassResource, byClass, faulty, byRestart, seenAt|OfFiles, "its server has run out of room or memory", "free some room")
-	Ownership         = is("ownership", same, ClassConfiguration, byClass, faulty, byRestart, seenAt, "mysqld may not use its own files", "give the files back to mysqld's user: `chown -R mysql: {path}`")
+	Ownership         = is("ownership", same, ClassConfiguration, byClass, faulty, byRestart, seenAt, "mysqld may not use its own files", "give the files back to mysqld's user: `chown -R mysql: {path}`, then `START REPLICA[ {channel}]`")
 
 	// These say which cure that fault has.
 	SetToWait    = is("set-to-wait", unsaid, noClass, byClass, 0, []Rung{RungWait}, shown, "policy.errors has error {errno} wait for an operator", "")

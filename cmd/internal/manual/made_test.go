@@ -24,6 +24,8 @@ var made = []struct {
 	{"docs/errors.md", "reasons", reasonsText},
 	{"docs/errors.md", "errors", errorsText},
 	{"docs/guards.md", "guards", guardsText},
+	{"docs/guards.md", "uses", fitText},
+	{"docs/guards.md", "other conditions", othersText},
 	{"docs/reference.md", "commands", commandsText},
 }
 
