@@ -224,7 +224,7 @@ func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
 	case d.removes != "":
 		return "", "", false
 	case !e.set.Heals:
-		return "policy.mode is observe", "`resilver mode heal`", false
+		return "policy.mode is observe", "`resilver mode heal`; `resilver scan " + quote.Shell(d.TableName.String()) + "` then repairs them at once", false
 	}
 	return "", "", false
 }
