@@ -225,6 +225,14 @@ faults: build cc lab ## bring about every fault of the lab on both engines, and 
 		sleep 1; echo "=== what failed, from .lab/faults.log:"; awk '$(said)' .lab/faults.log; exit 1; }; \
 		sleep 1; $(call slowest,.lab/faults.log)
 
+.PHONY: cures
+cures: build cc lab ## bring about the conditions that have a command for a cure, run that as status prints it, and see them end
+	@mkdir -p .lab
+	@echo "TestCures  (all of its output goes to .lab/cures.log)"
+	@go test -race -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestCures$$' ./cmd/resilver-lab/e2e \
+		> >(tee .lab/cures.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
+		sleep 1; echo "=== what failed, from .lab/cures.log:"; awk '$(said)' .lab/cures.log; exit 1; }
+
 # Other cells at another revision, and the same ones again at the same.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
 CELLS   ?=

@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"regexp"
+	"slices"
+	"testing"
+
+	"resilver/watchdog/state"
+)
+
+// curedInTheLab are the conditions whose cures TestCures runs, on one engine at least.
+var curedInTheLab = []state.ID{
+	state.ThreadsStopped, state.ReceiverStopped, state.ApplierStopped, state.ApplierKilled, state.LockWait, state.Configuration, state.RelayLog, state.NotStarted,
+	state.Ownership, state.Offline, state.NotCured, state.NotRebuilt,
+	state.RowMissing, state.DuplicateKey, state.ExtraRow, state.TableMissing, state.DatabaseMissing, state.ObjectExists, state.ObjectMissing, state.SchemaMismatch,
+	state.AccountMismatch, state.OtherOutcome, state.LostEvents, state.PositionTable, state.Purged, state.SourceDamaged, state.ServerDies,
+	state.OwnTransactions, state.Errant, state.ObjectsMissing, state.RowsDiffer, state.RowsSurplus, state.HalfRepaired, state.HistoryLost,
+	state.NoSource, state.Unattached, state.PrimaryClosed, state.SourceLeft, state.Rival, state.OtherSource, state.Detached, state.Orphaned, state.Returned,
+	state.FormerPrimary, state.BelowClosed, state.NotFollowing, state.Ahead, state.AheadOfPrimary,
+}
+
+// notCuredInTheLab are the others whose cure has a command, by why not.
+var notCuredInTheLab = map[string][]state.ID{
+	"the lab has no such fault; the command is that of one that it has": {state.Interrupted, state.ServerLacks, state.Unrecognised, state.TablespaceMissing, state.TableCorrupt,
+		state.EventDamaged, state.LeftClosed, state.Forgotten, state.Overtaken, state.RowsAlike, state.ReadOnly},
+	"the command is for a server that does not come up, which is server-dies": {state.ServerDown, state.ShutDown, state.DownAlone},
+	"the command only shows more": {state.NoAnswer, state.HeldDown, state.StartRefused, state.NoData, state.MaybeAlive},
+	"it needs an installation, a series or an earlier release that the lab has not": {state.OwnAccount, state.NotProven, state.ByWordOnly, state.RepairAtPrimary},
+	"the command needs a value": {state.ServerFull},
+}
+
+// commands are what can be run of a cure; settings stand between backquotes, too.
+var commands = regexp.MustCompile("`((?:resilver|rm|chown|[A-Z]{3,}) [^`]+)`")
+
+// TestEveryCureIsRun: who gives a condition a command has the lab run it, or says why not.
+func TestEveryCureIsRun(t *testing.T) {
+	listed := slices.Clone(curedInTheLab)
+	for _, ids := range notCuredInTheLab {
+		listed = append(listed, ids...)
+	}
+	for _, text := range state.Texts() {
+		cure := state.Condition{ID: text.ID, Way: "`resilver resume`"}.Cure()
+		if has := commands.MatchString(cure); has != slices.Contains(listed, text.ID) {
+			t.Errorf("%s has a command (%t), and the lists of TestCures say otherwise: %q", text.ID, has, cure)
+		}
+	}
+}
