@@ -30,8 +30,8 @@ var mayAsk = []string{
 // decides asks the state what it forbids; class and reason may only be printed, or handed on.
 func TestNobodyDecidesByClassOrReason(t *testing.T) {
 	c := newChecker(t)
-	for house := range c.sources {
-		for _, found := range c.asks(c.check(t, house, nil)) {
+	for _, house := range c.program {
+		for _, found := range c.asks(house) {
 			if !slices.ContainsFunc(mayAsk, func(path string) bool { return strings.HasPrefix(found, path) }) {
 				t.Errorf("%s: ask the state, by May or by a trait", found)
 			}

@@ -19,10 +19,17 @@ type checker struct {
 	files   *token.FileSet
 	imports types.Importer
 	sources map[string][]string
+	program []checked
 }
+
+// theChecker is made once: that is most of these tests' time.
+var theChecker checker
 
 func newChecker(t *testing.T) checker {
 	t.Helper()
+	if theChecker.program != nil {
+		return theChecker
+	}
 	const line = `{{.ImportPath}}|{{.Export}}|{{join .GoFiles " "}}`
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", line, "resilver/cmd/resilver").Output()
 	if err != nil {
@@ -39,6 +46,10 @@ func newChecker(t *testing.T) checker {
 		t.Fatalf("only %d packages were found", len(c.sources))
 	}
 	c.imports = importer.ForCompiler(c.files, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	for house := range c.sources {
+		c.program = append(c.program, c.check(t, house, nil))
+	}
+	theChecker = c
 	return c
 }
 

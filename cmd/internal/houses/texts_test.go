@@ -32,12 +32,8 @@ var mayRead = map[string]string{
 // of an error, has gone into, by whatever variables, fields and functions.
 func TestNoTextOfOursIsRead(t *testing.T) {
 	c := newChecker(t)
-	var program []checked
-	for house := range c.sources {
-		program = append(program, c.check(t, house, nil))
-	}
 	may, used := strings.Fields(strings.Join(slices.Collect(maps.Values(mayRead)), " ")), map[string]bool{}
-	for _, found := range readings(c.files, program) {
+	for _, found := range readings(c.files, c.program) {
 		if used[found.function] = true; !slices.Contains(may, found.function) {
 			t.Errorf("%s: %s reads %s: keep what it is after in a value", found.at, found.function, found.text)
 		}
@@ -82,10 +78,12 @@ type flow struct {
 	info   *types.Info
 	passed bool            // arguments count
 	ours   map[string]bool // variables, fields and results, by key
+	keys   map[types.Object]string
+	said   map[ast.Expr]bool // constants
 }
 
 func readings(files *token.FileSet, program []checked) (found []reading) {
-	f := flow{files: files, ours: map[string]bool{}}
+	f := flow{files: files, ours: map[string]bool{}, keys: map[types.Object]string{}, said: map[ast.Expr]bool{}}
 	each := func(visit func(function *ast.FuncDecl, n ast.Node)) {
 		for _, p := range program {
 			f.info = p.info
@@ -129,10 +127,14 @@ func readings(files *token.FileSet, program []checked) (found []reading) {
 
 // key is the same for an object in its own package and in those that import it.
 func (f *flow) key(o types.Object) string {
-	at := f.files.Position(o.Pos())
-	v, _ := o.(*types.Var)
-	local := v != nil && !v.IsField() && v.Parent() != v.Pkg().Scope()
-	return fmt.Sprint(o.Pkg(), filepath.Base(at.Filename), at.Line, o.Name(), local && f.passed)
+	if f.keys[o] == "" {
+		at := f.files.Position(o.Pos())
+		f.keys[o] = fmt.Sprint(o.Pkg(), filepath.Base(at.Filename), at.Line, o.Name(), " ")
+	}
+	if v, is := o.(*types.Var); is && f.passed && !v.IsField() && v.Parent() != v.Pkg().Scope() {
+		return f.keys[o] + "passed"
+	}
+	return f.keys[o]
 }
 
 // object is the variable, field or function that an expression names, or is a part of; nil for none.
@@ -168,7 +170,10 @@ func (f *flow) is(e ast.Expr) bool {
 		return false
 	}
 	if of.Value != nil {
-		return prose.MatchString(constant.StringVal(of.Value)) && !sql.MatchString(constant.StringVal(of.Value))
+		if _, known := f.said[e]; !known {
+			f.said[e] = prose.MatchString(constant.StringVal(of.Value)) && !sql.MatchString(constant.StringVal(of.Value))
+		}
+		return f.said[e]
 	}
 	switch e := ast.Unparen(e).(type) {
 	case *ast.BinaryExpr:
