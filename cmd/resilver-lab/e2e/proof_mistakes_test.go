@@ -46,7 +46,7 @@ func mistakesAreNamed(t *testing.T, engine string) {
 		why  string // a rebuild is refused
 	}{
 		{"no socket there", map[string]string{"mysql.socket": absent},
-			`node db2 is unreachable \(server-down\) since \S+: mysqld runs as process \d+ and does not answer: wait where it is still starting, else correct mysql.socket; connect to ` + absent + `: server is down: dial unix ` + absent + `: connect: no such file or directory`,
+			`node db2 is unreachable \(server-down\) since \S+: mysqld runs as process \d+ and does not answer: connect to ` + absent + `: server is down: dial unix ` + absent + `: connect: no such file or directory\nwould wait\nwhat ends it: wait where it is still starting, else correct mysql.socket`,
 			"its manager runs it"},
 		{"the login", wrongLogin, denied, "Access denied"},
 		{"another node's server", map[string]string{"mysql.socket": c.Node(3).Socket}, `node db2 is healthy.*`,
