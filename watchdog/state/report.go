@@ -28,7 +28,7 @@ type Report struct {
 	LagSeconds *float64    `json:"lag"`
 	Version    string      `json:"version,omitempty"`
 	Flavor     string      `json:"flavor,omitempty"`
-	Sentences              // only for sidecars that have another table, or none: see Forms
+	Sentences              // for sidecars with another table, or none, and where conditions are too long: see Forms
 
 	SQLAddress string `json:"sql,omitempty"` // host:port of its mysqld
 	ServerUUID string `json:"uuid,omitempty"`
