@@ -88,7 +88,7 @@ func Judge(facts Facts) Findings {
 func (f *Findings) server(facts Facts) {
 	switch s := facts.Server; {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
-		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants), "run here as the server's root: "+grant(facts, facts.Grants)+";")
+		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; more may be found once it has that", "run here as the server's root: "+grant(facts, facts.Grants)+";")
 	case !s.Reachable:
 		f.Fail("server", facts.unanswered().Say().Detail, cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut()))
 	case facts.GrantsErr != "":
