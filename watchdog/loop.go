@@ -184,8 +184,10 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	l.closeFormer(ctx, attempts)
 	d := l.decideCheaply(now)
 	if l.o.Observed != nil {
-		obs, last := l.Seen()
-		l.o.Observed(obs, l.State(), last)
+		l.mu.Lock()
+		obs, s, last := l.obs, l.state, l.decision
+		l.mu.Unlock()
+		l.o.Observed(obs, s, last)
 	}
 	if !l.due(d, now) {
 		return
@@ -317,11 +319,11 @@ func (l *Loop) input() Input {
 	return Input{Upstream: upstream, Wish: Wish{Rejoin: s.Turn.Follows != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
 }
 
-// Seen is the present observation, and the last decision.
-func (l *Loop) Seen() (state.Observation, Decision) {
+// Seen is the present observation.
+func (l *Loop) Seen() state.Observation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.obs, l.decision
+	return l.obs
 }
 
 // Diagnosis is that of the last pass.

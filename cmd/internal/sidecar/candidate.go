@@ -49,7 +49,7 @@ func wantsLogs(v state.View, name string) bool {
 }
 
 func (d *daemon) askCandidate(ctx context.Context) string {
-	obs, _ := d.loop.Seen()
+	obs := d.loop.Seen()
 	switch {
 	case !obs.LogBin:
 		return "it writes no binary log (log_bin)"

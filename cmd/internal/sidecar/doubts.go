@@ -61,11 +61,8 @@ func (s *Sidecar) ofRepair() *state.Condition {
 	return s.scanner.Unproven(dir)
 }
 
-// seen is the last look at this node's server.
-func (s *Sidecar) seen() state.Observation {
-	obs, _ := s.loop.Seen()
-	return obs
-}
+// seen is the last look at this node's server. It is handed out before there is a loop.
+func (s *Sidecar) seen() state.Observation { return s.loop.Seen() }
 
 // datadir is that of the live server, empty before it was seen.
 func (s *Sidecar) datadir() string {
