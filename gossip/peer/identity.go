@@ -169,7 +169,7 @@ func (id *identity) serverConfig() *tls.Config {
 	pair, roots := id.current()
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		NextProtos:             []string{protoRaft, protoPeer},
+		NextProtos:             []string{protoRaft, protoEarlierRaft, protoPeer},
 		Certificates:           []tls.Certificate{*pair},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              roots,
@@ -187,14 +187,18 @@ func (id *identity) serverConfig() *tls.Config {
 // other end is known by its node's name, not by its host's, so the chain is
 // verified here and crypto/tls' check of host names is off.
 func (id *identity) clientConfig(proto, node string) *tls.Config {
+	offered := []string{proto}
+	if proto == protoRaft {
+		offered = append(offered, protoEarlierRaft)
+	}
 	pair, roots := id.current()
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		NextProtos:         []string{proto},
+		NextProtos:         offered,
 		Certificates:       []tls.Certificate{*pair},
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection verifies chain, cluster and node
 		VerifyConnection: func(cs tls.ConnectionState) error {
-			if cs.NegotiatedProtocol != proto {
+			if !slices.Contains(offered, cs.NegotiatedProtocol) {
 				return errNoProtocol
 			}
 			if _, err := verifyChain(cs.PeerCertificates, roots, x509.ExtKeyUsageServerAuth); err != nil {

@@ -18,8 +18,9 @@ import (
 
 // The protocols of the port, as ALPN names them.
 const (
-	protoRaft = "resilver-raft/1"
-	protoPeer = "resilver-peer/1"
+	protoRaft        = "resilver-raft/2"
+	protoEarlierRaft = "resilver-raft/1" // the same, with a log of commands and no document
+	protoPeer        = "resilver-peer/1"
 )
 
 const (
@@ -201,7 +202,7 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 	if err == nil { // a removed node stays a stranger
 		raw.Release()
 	}
-	if err == nil && state.NegotiatedProtocol == protoRaft {
+	if err == nil && state.NegotiatedProtocol != protoPeer {
 		err = p.admit(who, false)
 	}
 	if err != nil && state.NegotiatedProtocol != protoPeer { // that one is told why
@@ -211,8 +212,8 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 	}
 	taken := false
 	switch state.NegotiatedProtocol {
-	case protoRaft:
-		taken = p.raft.deliver(ctx, &raftConn{conn, p, who})
+	case protoRaft, protoEarlierRaft:
+		taken = p.raft.deliver(ctx, newRaftConn(conn, p))
 	case protoPeer:
 		taken = p.api.listener.deliver(ctx, &apiConn{Conn: conn, who: who})
 	}

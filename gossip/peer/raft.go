@@ -31,7 +31,7 @@ func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 	if err != nil {
 		return nil, fmt.Errorf("dial raft: %w", err)
 	}
-	return &raftConn{Conn: conn}, nil
+	return newRaftConn(conn, nil), nil
 }
 
 // Addr is the address that the port advertises, as it stands in raft's
@@ -41,9 +41,17 @@ func (l *RaftLayer) Addr() net.Addr { return advertised(l.port.advertise) }
 // raftConn is a connection of raft's.
 type raftConn struct {
 	*tls.Conn
-	port *Port  // where the other end has dialled, as who
-	who  bearer // it is
+	port    *Port  // where the other end has dialled
+	who     bearer // that is
+	earlier bool
 }
+
+func newRaftConn(conn *tls.Conn, dialled *Port) *raftConn {
+	return &raftConn{conn, dialled, wireOf(conn).other, conn.ConnectionState().NegotiatedProtocol == protoEarlierRaft}
+}
+
+// Earlier names the other end, and says whether it is of a release that keeps no document.
+func (c *raftConn) Earlier() (node string, is bool) { return c.who.node, c.earlier }
 
 // Read ends with the standing of the node at the other end.
 func (c *raftConn) Read(b []byte) (int, error) {

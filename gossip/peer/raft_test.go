@@ -2,10 +2,13 @@ package peer
 
 import (
 	"bytes"
+	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -53,5 +56,46 @@ func TestRaftLayer(t *testing.T) {
 	}
 	if near, err := from.Dial(address, 5*time.Second); err == nil && !ended(near) {
 		t.Error("a closed layer takes connections")
+	}
+}
+
+// TestRaftWithAnEarlierRelease: both ways it is spoken to as before, and the connection says who
+// is of one.
+func TestRaftWithAnEarlierRelease(t *testing.T) {
+	c := newCluster(t, "orders")
+	a, b := c.port("db1"), c.port("db2")
+	says := func(conn net.Conn, err error) string {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		return fmt.Sprint(conn.(*raftConn).Earlier())
+	}
+	got := []string{says(a.Raft().Dial(raft.ServerAddress(b.Address()), 5*time.Second)), says(b.Raft().Accept())}
+
+	from, err := a.dial(t.Context(), protoEarlierRaft, b.Address(), "db2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer from.Close()
+	got = append(got, says(b.Raft().Accept()))
+
+	earlier := b.id.serverConfig()
+	earlier.NextProtos = []string{protoEarlierRaft, protoPeer}
+	l, err := tls.Listen("tcp", "127.0.0.1:0", earlier)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go func() {
+		if conn, err := l.Accept(); err == nil {
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+		}
+	}()
+	got = append(got, says(a.Raft().Dial(raft.ServerAddress(l.Addr().String()), 5*time.Second)))
+	if want := []string{"db2false", "db1false", "db1true", "db2true"}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
 	}
 }
