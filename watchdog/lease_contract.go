@@ -147,8 +147,10 @@ type LeaseState struct {
 	// Former are the ids of all servers that were that before.
 	Primary *state.PrimaryRecord
 	Former  []string
-	// Awaited are the members that keep the group from going by the rules of this release.
+	// Awaited are the members that keep the group from going by the rules of this release;
+	// KeptOut those that have gone back to an earlier one since it does.
 	Awaited   []string
+	KeptOut   []string
 	LastToken uint64
 	Clock     time.Time // the group's time, as of its last command
 	Voters    []string

@@ -75,12 +75,10 @@ func (n *Node) hear(ctx context.Context, s raft.Server) said {
 
 // askOthers is done by the leader, before it grants anything, and again after the time
 // that it returns. A majority that was given up for lost must not go on when it comes back:
-// the new group says so. And a member that went back to an older release for a while may
-// have lost what is on record, and so may this one.
+// the new group says so.
 func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
 	term := inst.leads.Load()
-	primary, config := inst.machine.records()
-	all, lost := n.survey(ctx, inst, false), false
+	all := n.survey(ctx, inst, false)
 	if inst.outcast.Load() != nil {
 		return memberTick
 	}
@@ -92,17 +90,14 @@ func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
 		if is.status != nil && is.status.Count != nil {
 			counts = append(counts, is.status.Count)
 		}
-		lost = lost || is.status != nil && is.status.lost(primary, config)
 	}
 	if inst.asked.Load() != term {
 		inst.machine.catchUp(counts)
 	}
-	if inst.machine.edition() >= knowsPrimary && (lost || primary.place() < n.primary.Load().place() || config.place() < n.config.Load().place()) {
-		n.amend(ctx, inst, inst.machine.edition())
-	}
+	n.changeOver(ctx, inst, all)
 	inst.asked.Store(term)
 	for _, is := range all {
-		if !is.answers {
+		if !is.answers || !inst.machine.keepsDocument() {
 			return memberTick
 		}
 	}
@@ -121,11 +116,6 @@ func (n *Node) majority(inst *instance, all map[raft.ServerID]said) bool {
 		}
 	}
 	return 2*heard > voters
-}
-
-// lost says that a member has an older record than these, though it has a place for them.
-func (s *status) lost(p *primacy, c *shared) bool {
-	return s.Edition >= knowsPrimary && s.Primary.place() < p.place() || s.Edition >= knowsConfig && s.Config.place() < c.place()
 }
 
 // mayPropose says whether this leader may have the command committed yet.

@@ -45,24 +45,9 @@ func expirySpan(ttl time.Duration) time.Duration {
 // that has restarted knows no more of what has passed, and must not take that for a step.
 const tickEvery = watchdog.MaxSkew / 2
 
-// advance takes the time of a command. Where the leader's clock has stepped, what runs
-// out by time steps with it, so that as much of it is left as before.
-func (s *ledger) advance(c command) {
-	switch {
-	case c.Skew == nil || s.Edition < knowsSkew:
-	case s.Skew == nil || c.Anew: // by the rules before, the largest time stayed, also a wrong one
-		s.retime(func(at int64) int64 { return min(at, c.At) })
-		s.redate(min(0, c.At-s.Clock), c.At)
-		s.Clock, s.Skew = c.At, c.Skew
-	default:
-		s.shift(*c.Skew-*s.Skew, c.At)
-		s.Skew = c.Skew
-	}
-	s.Clock = max(s.Clock, c.At)
-}
-
-// shift moves the state to a clock that is step ahead of its own and says now, both in
-// milliseconds. It writes to nothing that a copy of the state shares.
+// shift moves the ledger to a clock that is step ahead of its own and says now, both in
+// milliseconds, so that as much is left as before of all that runs out by time. It writes to
+// nothing that a copy of the ledger shares.
 func (s *ledger) shift(step, now int64) {
 	if step == 0 {
 		return
@@ -125,7 +110,7 @@ func (s *ledger) timed() bool {
 // node has itself seen pass since, in milliseconds; 0 where they agree.
 func (m *machine) step(now time.Time) int64 {
 	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockAt).Milliseconds()
-	if m.state.Skew == nil || max(step, -step) <= watchdog.MaxSkew.Milliseconds() {
+	if m.doc.Index == 0 || max(step, -step) <= watchdog.MaxSkew.Milliseconds() {
 		return 0
 	}
 	return step
@@ -144,8 +129,8 @@ func (m *machine) count(now time.Time) *count {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &count{Wall: now.UnixMilli()}
-	if s := m.state; m.witnessed && s.Skew != nil {
-		c.Group, c.Skew = new(s.Clock+time.Since(m.clockAt).Milliseconds()), *s.Skew
+	if s := m.state; m.witnessed && m.doc.Index != 0 {
+		c.Group, c.Skew = new(s.Clock+time.Since(m.clockAt).Milliseconds()), s.Skew
 	}
 	return c
 }
@@ -159,7 +144,7 @@ func (m *machine) catchUp(counts []*count) {
 	var walls, counted []int64
 	for _, c := range counts {
 		walls = append(walls, c.Wall)
-		if c.Group != nil && m.state.Skew != nil && c.Skew == *m.state.Skew {
+		if c.Group != nil && c.Skew == m.state.Skew {
 			counted = append(counted, *c.Group)
 		}
 	}
@@ -172,26 +157,11 @@ func (m *machine) catchUp(counts []*count) {
 	}
 }
 
-// stamp gives a command the leader's time. It carries the sum of all steps, and not the
-// last: several commands may be on their way with the same one.
-func (m *machine) stamp(c *command, wall func() time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now := wall()
-	c.At, c.Skew, c.Anew = now.UnixMilli(), nil, false
-	if s := m.state; s.Skew != nil {
-		c.Skew = new(*s.Skew + m.step(now))
-	} else if s.Edition >= knowsSkew {
-		c.Skew, c.Anew = new(int64), true // the others may: an older release drops it
-	}
-}
-
 // tellTime is done by the leader, where no other command has done it.
 func (n *Node) tellTime(ctx context.Context, inst *instance) {
 	m := inst.machine
 	m.mu.Lock()
-	s := m.state
-	due := s.Edition >= knowsSkew && (s.Skew == nil || m.step(inst.wall()) != 0 || time.Since(m.clockAt) >= tickEvery && s.timed())
+	due := m.doc.Index != 0 && (m.step(inst.wall()) != 0 || time.Since(m.clockAt) >= tickEvery && m.state.timed())
 	m.mu.Unlock()
 	if due {
 		n.propose(ctx, inst, command{Op: opTick})

@@ -34,7 +34,7 @@ func withClocks(t *testing.T, rules int, do func(t *testing.T, g clocks)) {
 			}
 		}
 		g.startAll()
-		g.until("the rules are amended", func() bool { return g.edition(g.leader()) == rules })
+		g.until("the rules are amended", func() bool { return !g.copyOf(g.leader()).waitsFor(opPrimary) })
 		time.Sleep(5 * time.Second)
 		do(t, g)
 	})
@@ -111,7 +111,7 @@ func wrongClocks(t *testing.T, do func(t *testing.T, g clocks, during func(func(
 		for _, who := range []string{"leader", "follower", "all"} {
 			for _, stays := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s %s stays=%t", who, off, stays), func(t *testing.T) {
-					withClocks(t, edition, func(t *testing.T, g clocks) {
+					withClocks(t, documents, func(t *testing.T, g clocks) {
 						names := map[string][]string{"leader": {g.leader()}, "follower": {g.other(g.leader())}, "all": three()}[who]
 						do(t, g, func(meanwhile func()) {
 							g.set(off, names...)
@@ -188,7 +188,7 @@ func TestPausesWithAWrongClock(t *testing.T) {
 // TestWrongClockAcrossLeadersAndRestarts: what has passed is not forgotten, and no clock
 // with which a machine comes up ends a pause.
 func TestWrongClockAcrossLeadersAndRestarts(t *testing.T) {
-	withClocks(t, edition, func(t *testing.T, g clocks) {
+	withClocks(t, documents, func(t *testing.T, g clocks) {
 		g.set(day, "db1")
 		g.set(-day, "db2")
 		g.pause("db3", "", "racks", 10*time.Minute)
@@ -217,7 +217,7 @@ func TestWrongClockAcrossLeadersAndRestarts(t *testing.T) {
 func TestOutageCounts(t *testing.T) {
 	for name, all := range map[string]bool{"all": true, "a majority": false} {
 		t.Run(name, func(t *testing.T) {
-			withClocks(t, edition, func(t *testing.T, g clocks) {
+			withClocks(t, documents, func(t *testing.T, g clocks) {
 				cools := watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
 				g.wantHeal("db1", cools, "")
 				g.pause("db1", "", "short", 5*time.Minute)
@@ -249,7 +249,7 @@ func TestOutageCounts(t *testing.T) {
 // TestWhoHasCountedKnowsBest: better than the wall clocks of those who come back.
 func TestWhoHasCountedKnowsBest(t *testing.T) {
 	m, now := newMachine(nil), time.Now()
-	m.state.Clock, m.state.Skew, m.clockAt = now.Add(-time.Hour).UnixMilli(), new(int64), now
+	m.state.Clock, m.doc.Index, m.clockAt = now.Add(-time.Hour).UnixMilli(), 1, now
 	wrong := now.Add(day)
 	m.catchUp([]*count{m.count(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
 	if step := time.Duration(m.step(wrong)) * time.Millisecond; m.step(now) != 0 || step.Round(time.Hour) != day {
@@ -257,49 +257,10 @@ func TestWhoHasCountedKnowsBest(t *testing.T) {
 	}
 }
 
-// TestLeaderThatHasLostTheSum: as by a snapshot of an older release. The others keep what is
-// left of a pause.
-func TestLeaderThatHasLostTheSum(t *testing.T) {
-	w := newWorld(t)
-	w.do(command{Op: opAmend, Edition: edition})
-	w.do(command{Op: opTick, Skew: new(3 * day.Milliseconds())})
-	w.pause("", time.Hour)
-	forgetful, c := newMachine(nil), command{Op: opTick}
-	forgetful.state.Edition = edition
-	forgetful.stamp(&c, func() time.Time { return w.now })
-	w.do(c)
-	if left := w.s.Pauses[0].Until.Sub(w.now); left != time.Hour {
-		t.Errorf("%s is left of the pause", left)
-	}
-}
-
-// TestOneStepInSeveralCommands: those that were stamped before the first is applied do not
-// move the state again, and a copy that begins with a snapshot comes to the same.
-func TestOneStepInSeveralCommands(t *testing.T) {
-	w := newWorld(t)
-	w.do(command{Op: opAmend, Edition: edition})
-	w.do(command{Op: opTick, Skew: new(int64)})
-	w.pause("", time.Hour)
-	w.now = w.now.Add(-day)
-	for range 3 {
-		w.do(command{Op: opTick, Skew: new(-day.Milliseconds())})
-		if left := w.s.Pauses[0].Until.Sub(w.now); left != time.Hour {
-			t.Fatalf("%s is left of the pause", left)
-		}
-		b, err := w.s.encode()
-		if err == nil {
-			w.s, err = decodeState(b)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // TestPausesOfTwoOperators: both are root, and neither ends or shortens what the other has
 // asked for. Resume ends all of the cluster, or of one node.
 func TestPausesOfTwoOperators(t *testing.T) {
-	withClocks(t, edition, func(t *testing.T, g clocks) {
+	withClocks(t, documents, func(t *testing.T, g clocks) {
 		g.pause("db1", "", "racks", time.Hour)
 		g.pause("db2", "", "backup", time.Minute)
 		g.pause("db1", "db3", "disk", 0)
@@ -326,7 +287,7 @@ func TestPausesOfTwoOperators(t *testing.T) {
 
 // TestPausesOfTwoOperatorsByOldRules: where the log has room for one, that stands for both.
 func TestPausesOfTwoOperatorsByOldRules(t *testing.T) {
-	withClocks(t, knowsBeside, func(_ *testing.T, g clocks) {
+	withClocks(t, lastRules, func(_ *testing.T, g clocks) {
 		g.pause("db1", "", "racks", time.Hour)
 		g.wantPauses("racks 60")
 		for range 2 {
@@ -337,9 +298,9 @@ func TestPausesOfTwoOperatorsByOldRules(t *testing.T) {
 }
 
 // TestClockWasAheadByOldRules: a log of then is judged as then, and nobody waits for its
-// clock once all know the new rules.
+// clock after the change-over.
 func TestClockWasAheadByOldRules(t *testing.T) {
-	withClocks(t, knowsBeside, func(_ *testing.T, g clocks) {
+	withClocks(t, lastRules, func(_ *testing.T, g clocks) {
 		cools := watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
 		g.set(day, g.leader())
 		g.wantHeal("db1", cools, "")
@@ -350,10 +311,10 @@ func TestClockWasAheadByOldRules(t *testing.T) {
 		g.stopAll()
 		for _, s := range g.seats {
 			old := s.tune
-			s.tune = func(o *Options) { old(o); o.edition = edition }
+			s.tune = func(o *Options) { old(o); o.edition = documents }
 		}
 		g.startAll()
-		g.until("the rules are amended", func() bool { return g.edition(g.leader()) == edition })
+		g.changedOver()
 		g.wantHeal("db1", cools, "cooldown")
 		time.Sleep(2*time.Minute + 5*time.Second)
 		g.wantHeal("db1", cools, "")

@@ -8,11 +8,10 @@ import (
 	"resilver/watchdog"
 )
 
-// commandVersion is the version of the commands this build writes and applies.
-// A machine answers a command of another version with codeInvalid.
+// commandVersion is that of the commands of all releases; another one is answered with codeInvalid.
 const commandVersion = 1
 
-// op is what a command asks of the machine.
+// op is what a command asks for.
 type op string
 
 // The operations. The ones marked local are proposed by the leader alone and
@@ -23,10 +22,8 @@ const (
 	opRenew     op = "renew"
 	opEnter     op = "enter-critical"
 	opRelease   op = "release"
-	opAdopt     op = "adopt"
 	opExpire    op = "expire"           // local
 	opOverdue   op = "critical-overdue" // local
-	opAmend     op = "amend-rules"      // local
 	opTick      op = "tick"             // local
 	opPause     op = "pause"
 	opResume    op = "resume"
@@ -39,16 +36,13 @@ const (
 	maxReqSize     = 200
 )
 
-// command is one entry of the log. Node is who asks, as authenticated by the
-// node that proposed the entry; At is the proposing leader's wall time.
+// command is what the leader judges. Node is who asks, as the leader has authenticated it; At is
+// the leader's wall time.
 type command struct {
-	V   int    `json:"v"`
-	Req string `json:"req"` // a repeat gets the first answer
-	Op  op     `json:"op"`
-	At  int64  `json:"at"` // milliseconds since 1970
-	// Skew is the sum of the steps that the leaders' clocks have made, in milliseconds.
-	Skew    *int64            `json:"skew,omitempty"`
-	Anew    bool              `json:"anew,omitempty"` // the leader knows no sum before this one
+	V       int               `json:"v"`
+	Req     string            `json:"req"` // a repeat gets the first answer
+	Op      op                `json:"op"`
+	At      int64             `json:"at"` // milliseconds since 1970
 	Node    string            `json:"node"`
 	ID      string            `json:"id,omitempty"` // rebuild id, or the cluster's id
 	Token   uint64            `json:"token,omitempty"`
@@ -61,17 +55,22 @@ type command struct {
 	Pause   *watchdog.Pause   `json:"pause,omitempty"`
 	Removed []removal         `json:"removed,omitempty"`
 	Primary *primacy          `json:"primary,omitempty"`
-	Was     uint64            `json:"was,omitempty"` // index of the record that Primary, or Set, is to follow
+	Was     uint64            `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
 	// Set are keys of the configuration for all nodes; null takes one back.
 	Set    map[string]*string `json:"set,omitempty"`
 	Config *shared            `json:"config,omitempty"`
+
+	// What the leader adds, and no other node can say.
+	step  int64 // of its clock since the last command, in milliseconds
+	known records
+	term  uint64
 }
 
 // code is the kind of an answer.
 type code string
 
 // The answers: done, a definite no by a guard, a token that is not in force,
-// and a command the machine does not know.
+// and a command that the leader does not know.
 const (
 	codeOK      code = "ok"
 	codeRefused code = "refused"
@@ -79,7 +78,7 @@ const (
 	codeInvalid code = "invalid"
 )
 
-// answer is what the machine says to a command, the same on every node.
+// answer is what is said to a command, once its write is committed.
 type answer struct {
 	Code      code              `json:"code"`
 	ClusterID string            `json:"cluster_id,omitempty"`

@@ -16,11 +16,12 @@
 //	leases.go, held.go                what the sidecar asks for; a lease in this node's hand
 //	command.go, submit.go             a command, and its way to the leader
 //	handler.go, wire.go               the answers to other nodes, and their form
-//	machine.go, state.go              the state machine that the log drives
+//	document.go, machine.go           what the group agrees on; this node's copy of it
+//	ledger.go                         the document as this release reads it
 //	grant.go, operations.go           what commands do: grant, budgets and history; renewal and release
 //	primary_*.go                      the record of the primary, and how it moves
 //	settings.go                       keys that are set for all nodes
-//	edition.go                        versions of the machine's rules
+//	earlier.go                        logs and members of earlier releases; the change-over
 //	clock.go                          how long a lease lasts, by whose clock
 //	lead*.go                          the leader's work, and handing it over
 //	formation.go, members.go          the group is formed, and kept

@@ -2,118 +2,330 @@ package lease
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
-// edition is the newest of the machine's rules that this build knows. All copies of
-// the machine must judge alike, so a group goes by the first ones until every
-// member knows the new:
+// This is the door for earlier releases. Their log has commands, which every copy judges by
+// itself, and so has that of a group with one of them among its members. When the last member can
+// keep a document the group changes over to that, and keeps them out from then on.
 //
-//  2. A lease that expires says that the network was lost, not that a rebuild has
-//     failed, and its holder may have the charge given back. A rebuild that was
-//     critical for too long, and healed all the same or gave the lease back unused,
-//     closes the breaker again. One that takes another lease began with its first.
-//  3. Every member knows which nodes were removed, and the gossip key that came after.
-//  4. Every member knows which server is the primary.
-//  5. Every member knows what was configured for all nodes. An empty server that becomes a
-//     replica is no attempt at healing.
-//  6. Servers that accept writes beside the one that an operator names for the primary are
-//     among those that were it before.
-//  7. What runs out by time steps with the leader's clock. A pause replaces no other.
-const edition = knowsSkew
+// Such commands must come to what they came to then, whatever becomes of today's rules:
+// TestLogsOfReleases holds that.
 
+// Editions, as a sidecar tells its own; 6f51567 tells none.
 const (
-	knowsRemovals = 3
-	knowsPrimary  = 4
-	knowsConfig   = 5
-	knowsBeside   = 6
-	knowsSkew     = 7
+	secondRules = 2 // 04993f3
+	lastRules   = 5 // 9dedbcf
+	documents   = 8 // and all later releases
 )
 
-// amended changes the rules by which the machine goes, never back, and begins to change
-// the gossip key where that had to wait.
-func (s *ledger) amended(_ uint64, c command) answer {
-	if c.Edition >= knowsRemovals {
-		s.Removed = merged(s.Removed, c.Removed) // copies may have been of an older release
-		for i, r := range s.Removed {
-			if r.KeyFrom == 0 {
-				s.Removed[i].KeyFrom = c.At
-			}
-		}
-	}
-	if c.Edition >= knowsPrimary && c.Primary.place() > s.Primary.place() { // as above
-		s.Primary = c.Primary
-	}
-	if c.Edition >= knowsConfig && c.Config.place() > s.Config.place() {
-		s.Config = c.Config
-	}
-	s.Edition = max(s.Edition, c.Edition)
-	return answer{Code: codeOK}
+// Operations that end with the change-over.
+const (
+	opAdopt  op = "adopt"
+	opAmend  op = "amend-rules"
+	opChange op = "change-over" // in no log
+)
+
+// standstill is what an earlier release finds in the place of the change-over, and of a later
+// snapshot. It does not know what is agreed on since, and so must grant nothing.
+var standstill = watchdog.Pause{By: "resilver", Reason: "the sidecars have changed to a log that this release cannot read: update it"}
+
+// earlierEntry is a command as the log has it. With Begin it is the change-over.
+type earlierEntry struct {
+	command
+	Begin *begin `json:"begin,omitempty"`
 }
 
-// amendRules is done by the leader: it has the group go by the newest rules that every
-// member has said that it knows. For a new gossip key it is enough later that none says
-// that it has gone back to an older release: one that is away asks for the key.
-func (n *Node) amendRules(ctx context.Context, inst *instance) {
-	now, waits := inst.machine.edition(), n.removed.keyWaits()
-	if now >= n.opts.edition && !waits || len(inst.servers()) == 0 {
-		return
+// begin is the first document. Copies may have differed until then, so it has all keys. It
+// counts if it came into the log in the term in which it was made.
+type begin struct {
+	Term uint64 `json:"term"`
+	Keys values `json:"keys"`
+}
+
+// image is a snapshot, of any release.
+type image struct {
+	Version int `json:"version"`
+	Edition int `json:"edition,omitempty"`
+	ledger
+	Document *document `json:"document,omitempty"`
+}
+
+const imageVersion = 1
+
+func (m *machine) image() image {
+	if m.doc.Index == 0 {
+		return image{Version: imageVersion, Edition: m.rules, ledger: *m.state}
 	}
-	rules, all := n.opts.edition, true
-	for _, s := range inst.servers() {
-		if s.ID == n.id {
+	return image{Version: imageVersion, ledger: ledger{Pauses: []watchdog.Pause{standstill}}, Document: &m.doc}
+}
+
+// readImage refuses a snapshot that it does not understand.
+func readImage(b []byte) (*image, error) {
+	i := &image{ledger: *newLedger()}
+	if err := json.Unmarshal(b, i); err != nil {
+		return nil, fmt.Errorf("read lease snapshot: %w", err)
+	}
+	if i.Version != imageVersion {
+		return nil, fmt.Errorf("read lease snapshot: version %d, this build reads %d", i.Version, imageVersion)
+	}
+	i.translate()
+	return i, nil
+}
+
+// translate finds what earlier releases have kept in their sentences alone.
+func (s *ledger) translate() {
+	for i, r := range s.History { // which has the rebuild under way, too
+		if w := (work{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
+			s.OpenFor = w
+		}
+		s.History[i].Expired = r.Expired || r.Outcome == watchdog.Cancelled && r.Error == lost
+	}
+}
+
+// applyEarlier is Apply for what is no write. After the change-over a command counts no more.
+func (m *machine) applyEarlier(l *raft.Log) any {
+	var e earlierEntry
+	switch err := json.Unmarshal(l.Data, &e); {
+	case err != nil:
+		return invalid("unreadable command")
+	case e.Begin != nil && e.Begin.Term == l.Term:
+		m.open(document{Index: l.Index, Keys: e.Begin.Keys})
+		return true
+	case e.Begin != nil || m.doc.Index != 0:
+		return false
+	}
+	return m.state.once(l.Index, e.command, func() answer {
+		m.state.Clock = max(m.state.Clock, e.At) // the largest time stayed, also a wrong one
+		if m.rules < secondRules {
+			return m.byFirstRules(l.Index, e.command)
+		}
+		return m.byLaterRules(l.Index, e.command)
+	})
+}
+
+// byLaterRules is where 04993f3 and 9dedbcf differ from today.
+func (m *machine) byLaterRules(index uint64, c command) answer {
+	s := m.state
+	switch {
+	case c.Op == opAdopt:
+		return s.adopt(index, c)
+	case c.Op == opAmend:
+		if c.Edition >= lastRules {
+			s.recall(records{c.Removed, c.Primary, c.Config}, c.At)
+		}
+		m.rules = max(m.rules, c.Edition)
+		return answer{Code: codeOK}
+	case m.lacks(c.Op):
+		return answer{Code: codeStale}
+	case c.Op == opAcquire && c.Request != nil:
+		c.Request.Joins = c.Request.Joins && m.rules >= lastRules
+	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
+		s.Pauses = slices.DeleteFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Node == cut(c.Pause.Node) })
+		c.TTL = 0
+	case c.Op == opPrimary && c.Primary != nil:
+		if c.Primary.Former = nil; c.Primary.By != "" {
+			c.Was = s.Primary.place()
+		}
+	}
+	a := s.run(index, c)
+	if i := slices.IndexFunc(s.Removed, func(r removal) bool { return r.Index == index }); i >= 0 {
+		s.Removed[i].KeyFrom = 0 // until opAmend
+	}
+	return a
+}
+
+// byFirstRules is where 6f51567 differs from those.
+func (m *machine) byFirstRules(index uint64, c command) answer {
+	s := m.state
+	if c.Op == opExpire {
+		return s.lapse(c, watchdog.Record{Outcome: watchdog.Failed, Error: "lost"})
+	}
+	charges, openFor, held := s.Charges, s.OpenFor, s.holds(c)
+	if c.Op == opRelease {
+		s.OpenFor = work{} // no end of a rebuild closed the breaker
+		defer func() { s.OpenFor = openFor }()
+	}
+	a := m.byLaterRules(index, c)
+	switch {
+	case c.Op == opRelease && !held: // a late one gave nothing back
+		s.Charges = charges
+	case c.Op == opAcquire && a.Code == codeOK: // a rebuild began with its last lease
+		s.History[0].Started = s.Lease.Since
+	}
+	return a
+}
+
+// adopt is asked by a sidecar that starts and finds a rebuild in its journal: it takes up a
+// critical lease, and releases one that was still copying.
+func (s *ledger) adopt(index uint64, c command) answer {
+	if !s.holds(c) || s.Lease.ID != c.ID {
+		return answer{Code: codeStale}
+	}
+	if s.Lease.Phase != watchdog.PhaseCritical {
+		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: "the sidecar was restarted"})
+		return answer{Code: codeStale}
+	}
+	return s.renew(index, c)
+}
+
+// lacks says that the group goes by rules that have no such operation.
+func (m *machine) lacks(o op) bool {
+	return m.doc.Index == 0 && m.rules < lastRules && (o == opPrimary || o == opConfigure)
+}
+
+// waitsFor is lacks for who does not hold the machine's lock.
+func (m *machine) waitsFor(o op) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lacks(o)
+}
+
+// entryBefore is what the leader writes for a command before the change-over.
+func (m *machine) entryBefore(c command) (earlierEntry, error) {
+	if c.Op != opChange {
+		return earlierEntry{command: c}, nil
+	}
+	s := newLedger()
+	if err := recode(m.state, s); err != nil {
+		return earlierEntry{}, fmt.Errorf("change over: %w", err)
+	}
+	for i := range s.Seen {
+		s.Seen[i].Serial = uint64(i)
+	}
+	s.recall(c.known, c.At)
+	// Nobody is to wait for a clock that was once ahead.
+	s.retime(func(at int64) int64 { return min(at, c.At) })
+	s.redate(min(0, c.At-s.Clock), c.At)
+	s.Clock = c.At
+	keys, err := s.values()
+	return earlierEntry{command{V: c.V, Req: c.Req, Op: opPause, At: c.At, Node: c.Node, Pause: &standstill}, &begin{c.term, keys}}, err
+}
+
+// joined is a pause that also stands for the one that it replaces before the change-over.
+func joined(p watchdog.Pause, others []watchdog.Pause) watchdog.Pause {
+	for _, old := range others {
+		if old.Node != p.Node {
 			continue
 		}
-		if is := n.statusOf(ctx, s.ID); is != nil {
-			rules = min(rules, is.Edition)
+		p.Until = slices.MinFunc([]watchdog.Pause{p, old}, longestFirst).Until
+		if old.By == p.By && strings.HasPrefix(old.Reason+";", p.Reason+";") {
+			p.Reason = old.Reason
 		} else {
-			all = false
+			p.Reason += "; and by " + old.By + ": " + old.Reason
 		}
 	}
-	switch {
-	case all && rules > now:
-		n.amend(ctx, inst, rules)
-	case waits && now >= knowsRemovals && rules >= now:
-		n.amend(ctx, inst, now)
+	return p
+}
+
+// changeOver is done by the leader, by what all members have just said. Where one cannot, it does
+// what a leader of 9dedbcf would: the group goes by its rules once all know them, and a new gossip
+// key is used unless one says that it does not.
+func (n *Node) changeOver(ctx context.Context, inst *instance, all map[raft.ServerID]said) {
+	if inst.machine.keepsDocument() {
+		return
 	}
-}
-
-// amend states anew what copies of an older release have no place for.
-func (n *Node) amend(ctx context.Context, inst *instance, rules int) {
-	n.propose(ctx, inst, command{Op: opAmend, Edition: rules, Removed: n.removed.all(), Primary: n.primary.Load(), Config: n.config.Load()})
-}
-
-// await notes for whom the group waits before it goes by the newest rules.
-func (n *Node) await(ctx context.Context, inst *instance) {
-	var out []string
-	for _, s := range inst.servers() {
-		if inst.machine.edition() < n.opts.edition && s.ID != n.id && n.knows(ctx, s.ID) < n.opts.edition {
-			out = append(out, nameOf(s.ID))
+	least, silent := n.opts.edition, false
+	for _, is := range all {
+		if silent = silent || is.status == nil; is.status != nil {
+			least = min(least, is.status.Edition)
 		}
 	}
-	slices.Sort(out)
-	out = slices.Compact(out)
-	n.awaited.Store(&out)
+	own, known := inst.machine.records(), n.known()
+	founded, _ := inst.machine.foundedNow() // the other survivors are no members yet
+	behind := own.Primary.place() < known.Primary.place() || own.Config.place() < known.Config.place()
+	switch first := inst.machine.waitsFor(opPrimary); {
+	case least >= documents && !silent && founded == 0:
+		if n.propose(ctx, inst, command{Op: opChange}) {
+			n.log.Info("the group has changed over, and keeps sidecars of earlier releases out")
+		}
+	case least >= lastRules && (first && !silent || !first && (behind || n.removed.keyWaits())):
+		n.propose(ctx, inst, command{Op: opAmend, Edition: lastRules, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
+	}
 }
 
-// awaits are the members for whom the group waits before it goes by these rules.
-func (n *Node) awaits(rules int) []string {
+// keyWaits says that a new gossip key is not used yet.
+func (r *removals) keyWaits() bool {
+	return slices.ContainsFunc(r.all(), func(r removal) bool { return r.Key != "" && r.KeyFrom == 0 })
+}
+
+// keptOutFor is how long a sidecar is named after it was last turned away.
+const keptOutFor = 30 * time.Second
+
+// laggards are the members of earlier releases, as far as this node knows.
+type laggards struct {
+	mu      sync.Mutex
+	awaited []string             // before the change-over; those that do not answer, too
+	keptOut map[string]time.Time // after it
+}
+
+// await notes who keeps the group from changing over.
+func (l *laggards) await(all map[raft.ServerID]said) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.awaited = nil
+	for id, is := range all {
+		if is.status == nil || is.status.Edition < documents {
+			l.awaited = append(l.awaited, nameOf(id))
+		}
+	}
+}
+
+// named are those that the group waits for, or those that it keeps out, sorted.
+func (l *laggards) named(changedOver bool) (awaited, keptOut []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !changedOver {
+		return slices.Compact(slices.Sorted(slices.Values(l.awaited))), nil
+	}
+	for node, at := range l.keptOut {
+		if time.Since(at) < keptOutFor {
+			keptOut = append(keptOut, node)
+		}
+	}
+	slices.Sort(keptOut)
+	return nil, keptOut
+}
+
+// keptOutError goes as a removal: only of that 9dedbcf shows the words, and grants nothing then.
+type keptOutError string
+
+func (e keptOutError) Error() string { return state.KeptOutText(string(e)) }
+func (keptOutError) Unwrap() error   { return watchdog.ErrRemoved }
+
+// letIn refuses a sidecar of an earlier release once the group has changed over. It would take
+// writes for invalid commands, stand still, and might be elected.
+func (n *Node) letIn(node string, earlier bool) error {
+	n.laggards.mu.Lock()
+	defer n.laggards.mu.Unlock()
+	if !earlier || !n.changedOver.Load() {
+		delete(n.laggards.keptOut, node)
+		return nil
+	}
+	if time.Since(n.laggards.keptOut[node]) >= keptOutFor {
+		n.log.Warn("a sidecar of an earlier release is kept out of the group: update it", "member", node)
+	}
+	n.laggards.keptOut[node] = time.Now()
+	return keptOutError(node)
+}
+
+// notYet says why an operator's command has to wait for members of releases before 9dedbcf.
+func (n *Node) notYet(o op) error {
 	inst, done := n.instance()
 	defer done()
-	if who := n.awaited.Load(); inst != nil && who != nil && inst.machine.edition() < rules {
-		return slices.Clone(*who)
+	awaited, _ := n.laggards.named(n.changedOver.Load())
+	if inst == nil || len(awaited) == 0 || !inst.machine.waitsFor(o) {
+		return nil
 	}
-	return nil
-}
-
-// knows asks a member which rules it knows; 0 where it does not answer, or is of a
-// release that had but one.
-func (n *Node) knows(ctx context.Context, id raft.ServerID) int {
-	s := n.statusOf(ctx, id)
-	if s == nil {
-		return 0
-	}
-	return s.Edition
+	return fmt.Errorf("not yet: %s", state.AwaitedText(awaited))
 }

@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"resilver/config/quote"
 	"slices"
 	"strconv"
 	"time"
+
+	"resilver/config/quote"
 
 	"github.com/hashicorp/raft"
 )
@@ -39,9 +40,9 @@ func (n *Node) join(ctx context.Context, inst *instance) {
 		}
 		if inst.memberNow() && time.Since(inst.heard()) < forgottenAfter {
 			pause = joinedTick
-			n.await(ctx, inst)
-			all := time.Now().After(nextAll)
-			if n.survey(ctx, inst, !all); all {
+			all := time.Now().After(nextAll) || !n.changedOver.Load()
+			if said := n.survey(ctx, inst, !all); all {
+				n.laggards.await(said)
 				nextAll = time.Now().Add(recordTick)
 			}
 			continue
@@ -211,21 +212,17 @@ func formation(self string, answers map[string]*status) (config raft.Configurati
 	agreed = true
 	for _, name := range names {
 		s := answers[name]
-		means, same := s.Means, slices.Equal(s.Join, mine.Join)
-		if s.Edition < knowsConfig && same { // which does not say whom it finds
-			means = mine.Means
-		}
 		switch {
 		case s.Cluster != mine.Cluster:
 			return none, false, fmt.Errorf("%s is of cluster %s", name, s.Cluster)
 		case nameOf(raft.ServerID(s.RaftID)) != name:
 			return none, false, fmt.Errorf("%s calls itself %s", name, s.RaftID)
-		case s.Edition < knowsConfig && !same:
-			return none, false, fmt.Errorf("%s has another join list, %v, here %v, and its sidecar is of an earlier release, which wants the same", name, s.Join, mine.Join)
-		case len(means) == 0:
+		case s.Edition < lastRules: // which does not say whom it finds
+			return none, false, fmt.Errorf("the sidecar of %s is of an earlier release: update it first", name)
+		case len(s.Means) == 0:
 			return none, false, fmt.Errorf("%s does not find everybody in its join list yet: %v", name, s.Join)
 		}
-		agreed = agreed && slices.Equal(means, names)
+		agreed = agreed && slices.Equal(s.Means, names)
 		id := raft.ServerID(s.RaftID)
 		config.Servers = append(config.Servers, raft.Server{ID: id, Address: addressOf(id, s.PeerAddress)})
 	}

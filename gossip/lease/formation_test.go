@@ -92,16 +92,13 @@ func TestFormationOfDifferingLists(t *testing.T) {
 	}
 }
 
-// TestFormationBesideAnEarlierRelease: that one forms groups of equal lists alone.
+// TestFormationBesideAnEarlierRelease: with one of the release before, and not of those before that.
 func TestFormationBesideAnEarlierRelease(t *testing.T) {
-	bare(t, three(), func(t *testing.T, g *group) {
-		g.seats["db3"].join = gossipAddresses([]string{"db3", "db1"})
-		g.seats["db3"].tune = func(o *Options) { o.edition = knowsConfig - 1 }
+	bare(t, three(), func(_ *testing.T, g *group) {
+		g.of(secondRules, "db3")
 		g.startAll()
 		g.noGroup()
-		g.stop("db3")
-		g.seats["db3"].join = gossipAddresses([]string{"db3", "db2", "db1"}) // order does not matter
-		g.start("db3")
+		g.update("db3", lastRules)
 		g.leader()
 	})
 }

@@ -16,29 +16,89 @@ import (
 	"resilver/watchdog/state"
 )
 
-// world drives a state by commands, with a wall clock of its own.
+// world drives a document by commands, with a wall clock of its own.
 type world struct {
 	t     *testing.T
-	s     *ledger
+	s     *ledger // as the document has it; what a test changes here counts
 	index uint64
 	now   time.Time
 	req   int
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, s: newState(), index: 3, now: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
+	w := &world{t: t, s: newLedger(), index: 3, now: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
 	w.do(command{Op: opInit, ID: "c1"})
 	return w
 }
 
 func (w *world) do(c command) answer {
-	w.index++
 	c.V, c.At = commandVersion, w.now.UnixMilli()
 	if c.Req == "" {
 		w.req++
 		c.Req = fmt.Sprint("r", w.req)
 	}
-	return w.s.apply(w.index, c)
+	w.index++
+	a, err := written(w.s, w.index, c)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return a
+}
+
+// written changes a ledger as a group does: one copy judges, another takes the write and reads it.
+func written(s *ledger, index uint64, c command) (answer, error) {
+	keys, err := s.values()
+	if err != nil {
+		return answer{}, err
+	}
+	leader := document{Index: index - 1, Keys: keys}
+	w, a, err := leader.decide(c)
+	if err != nil {
+		return a, err
+	}
+	follower := newMachine(newRemembered(&removals{}))
+	follower.open(leader)
+	if taken := follower.Apply(logOf(index, entry{w})); taken != true {
+		return a, fmt.Errorf("%+v is not taken: %w", w, follower.unfit)
+	}
+	*s = *follower.state
+	return a, follower.unfit
+}
+
+func logOf(index uint64, e any) *raft.Log {
+	data, _ := json.Marshal(e) // plain values
+	return &raft.Log{Index: index, Data: data}
+}
+
+// restored is a new copy that begins with a snapshot of this one.
+func restored(t *testing.T, m *machine) *machine {
+	t.Helper()
+	snap, err := m.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return machineOf(t, snap.(snapshot))
+}
+
+func machineOf(t *testing.T, snap []byte) *machine {
+	t.Helper()
+	m := newMachine(newRemembered(&removals{}))
+	if err := m.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// machine is a copy with the world's document.
+func (w *world) machine() *machine {
+	w.t.Helper()
+	keys, err := w.s.values()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	m := newMachine(newRemembered(&removals{}))
+	m.open(document{Index: w.index, Keys: keys})
+	return m
 }
 
 func request(id string) *watchdog.Request {
@@ -101,25 +161,8 @@ func TestGrantAndToken(t *testing.T) {
 	w.want(codeOK, w.release("db2", first, watchdog.Record{Outcome: watchdog.Healed}))
 	w.wantGuard("lease", w.acquire("db2", request("a"))) // that rebuild has ended
 	w.index = 1                                          // a group built anew from a snapshot counts from the start
-	if next := w.grant("db3", "b"); next != first+1 {
+	if next := w.grant("db3", "b"); next <= first {
 		t.Errorf("token %d after %d", next, first)
-	}
-}
-
-func TestTokenGrowsAfterRecover(t *testing.T) {
-	w := newWorld(t)
-	token := w.grant("db2", "a")
-	b, err := w.s.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if w.s, err = decodeState(b); err != nil {
-		t.Fatal(err)
-	}
-	w.index = 0
-	w.want(codeOK, w.release("db2", token, watchdog.Record{Outcome: watchdog.Healed}))
-	if next := w.grant("db3", "b"); next <= token {
-		t.Errorf("token %d after %d", next, token)
 	}
 }
 
@@ -161,7 +204,7 @@ func TestExpireComparesAndSets(t *testing.T) {
 	w.want(codeStale, w.do(command{Op: opExpire, Token: token, Renewed: old}))
 	w.want(codeStale, w.do(command{Op: opExpire, Token: token + 1, Renewed: w.s.Lease.Renewed}))
 	w.want(codeOK, w.do(command{Op: opExpire, Token: token, Renewed: w.s.Lease.Renewed}))
-	if r := w.s.History[0]; r.Outcome != watchdog.Failed || r.Error != "lost" || r.Node != "db2" || r.Ended.IsZero() {
+	if r := w.s.History[0]; r.Outcome != watchdog.Cancelled || !r.Expired || r.Node != "db2" || r.Ended.IsZero() {
 		t.Errorf("record %+v", r)
 	}
 	w.want(codeStale, w.do(command{Op: opRenew, Node: "db2", Token: token}))
@@ -196,7 +239,7 @@ func TestCriticalNeverExpires(t *testing.T) {
 func TestOnlyTheHolderMayActOnIt(t *testing.T) {
 	w := newWorld(t)
 	token := w.grant("db2", "a")
-	for _, o := range []op{opRenew, opEnter, opAdopt} {
+	for _, o := range []op{opRenew, opEnter} {
 		w.want(codeStale, w.do(command{Op: o, Node: "db3", Token: token, ID: "a"}))
 		w.want(codeStale, w.do(command{Op: o, Node: "db2", Token: token - 1, ID: "a"}))
 	}
@@ -206,22 +249,6 @@ func TestOnlyTheHolderMayActOnIt(t *testing.T) {
 	}
 }
 
-func TestAdopt(t *testing.T) {
-	w := newWorld(t)
-	token := w.grant("db2", "a")
-	w.want(codeStale, w.do(command{Op: opAdopt, Node: "db2", Token: token, ID: "a"}))
-	if w.s.Lease != nil || w.s.History[0].Outcome != watchdog.Cancelled {
-		t.Fatalf("lease %+v, record %+v", w.s.Lease, w.s.History[0])
-	}
-	if len(w.s.Charges) != 1 {
-		t.Error("a sidecar that dies in each copy would never meet its budget")
-	}
-	token = w.grant("db2", "b")
-	w.want(codeOK, w.do(command{Op: opEnter, Node: "db2", Token: token}))
-	w.want(codeOK, w.do(command{Op: opAdopt, Node: "db2", Token: token, ID: "b"}))
-	w.want(codeStale, w.do(command{Op: opAdopt, Node: "db2", Token: token, ID: "other"}))
-}
-
 func TestUnknownCommandsAreAnswered(t *testing.T) {
 	m := newMachine(newRemembered(&removals{}))
 	for _, data := range []string{"", "{", "[]", `{"v":2,"req":"x","op":"acquire"}`, `{"v":1,"req":"x","op":"nonsense"}`,
@@ -229,7 +256,12 @@ func TestUnknownCommandsAreAnswered(t *testing.T) {
 		`{"v":1,"req":"c","op":"pause"}`, `{"v":1,"req":"d","op":"init-cluster"}`} {
 		a, ok := m.Apply(&raft.Log{Index: 1, Data: []byte(data)}).(answer)
 		if !ok || a.Code != codeInvalid {
-			t.Errorf("%s: %+v", data, a)
+			t.Errorf("before the change-over, %s: %+v", data, a)
+		}
+		var c command
+		_ = json.Unmarshal([]byte(data), &c) // or nothing at all
+		if a, err := written(newLedger(), 2, c); err != nil || a.Code != codeInvalid {
+			t.Errorf("%s: %+v, %v", data, a, err)
 		}
 	}
 }
@@ -240,16 +272,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	w.pause("db3", time.Hour)
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
 	w.grant("db2", "2")
-	m := newMachine(newRemembered(&removals{}))
-	m.state = w.s
-	snap, err := m.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	to := newMachine(newRemembered(&removals{}))
-	if err := to.Restore(io.NopCloser(bytes.NewReader(snap.(snapshot)))); err != nil {
-		t.Fatal(err)
-	}
+	to := restored(t, w.machine())
 	a, _ := json.Marshal(w.s)
 	b, _ := json.Marshal(to.state)
 	if !bytes.Equal(a, b) {

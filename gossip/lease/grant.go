@@ -15,23 +15,23 @@ const failuresInRow = 3
 // acquire grants the lease, or says which guard refuses it. A repeat by the
 // rebuild's id returns the same grant, renewed: its asker counts its deadline
 // anew.
-func (s *ledger) acquire(index uint64, c command) answer {
+func (s *ledger) acquire(serial uint64, c command) answer {
 	req := c.Request
 	if req == nil || req.ID == "" || c.Node == "" || c.TTL <= 0 {
 		return invalid("incomplete acquire")
 	}
 	if g := s.Lease; g != nil && g.ID == req.ID && g.Holder == c.Node && g.Phase == watchdog.PhaseCopying {
-		g.Renewed = index
+		g.Renewed = serial
 		return s.granted()
 	}
 	if r := s.refusal(c.Node, req); r != nil {
 		return answer{Code: codeRefused, Refusal: r}
 	}
-	token := max(index, s.LastToken+1)
+	token := max(serial, s.LastToken+1)
 	s.LastToken = token
 	s.Lease = &grant{Holding: watchdog.Holding{
 		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
-		Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Renewed: index, TTL: c.TTL, Since: s.stamp(),
+		Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(),
 	}}
 	s.begin(c.Node, req)
 	return s.granted()
@@ -75,7 +75,7 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 			return no("breaker", "open: %s", s.Breaker.Reason)
 		}
 	}
-	if drill || s.joins(req) {
+	if drill || req.Joins {
 		return nil // it is not charged, and delays no rebuild
 	}
 	now := time.UnixMilli(s.Clock)
@@ -96,7 +96,7 @@ func again(r watchdog.Record, node string) bool {
 // pauseOf is the pause in force for the node.
 func (s *ledger) pauseOf(node string) *watchdog.Pause {
 	for i, p := range s.Pauses {
-		if (p.Node == "" || p.Node == node) && (p.Until.IsZero() || p.Until.UnixMilli() > s.Clock) {
+		if (p.Node == "" || p.Node == node) && !ended(p, s.Clock) {
 			return &s.Pauses[i]
 		}
 	}
@@ -118,18 +118,13 @@ func (s *ledger) open(reason string) {
 	s.Breaker = watchdog.Breaker{Open: true, Reason: reason, Since: s.stamp()}
 }
 
-// joins says that an empty server is to become a replica.
-func (s *ledger) joins(req *watchdog.Request) bool { return req.Joins && s.Edition >= knowsConfig }
-
 // begin charges the budgets, where it is an attempt at healing, and starts the record.
 func (s *ledger) begin(node string, req *watchdog.Request) {
-	rec := watchdog.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: s.joins(req),
+	rec := watchdog.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: req.Joins,
 		Donor: req.Donor, Method: req.Method, Token: s.Lease.Token, Started: s.Lease.Since}
 	s.Charge(watchdog.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
 	if i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID }); i >= 0 {
-		if s.Edition >= 2 {
-			rec.Started = s.History[i].Started
-		}
+		rec.Started = s.History[i].Started
 		s.History = slices.Delete(s.History, i, i+1)
 	}
 	s.History = slices.Insert(s.History, 0, rec)
@@ -151,7 +146,7 @@ func (s *ledger) forget() {
 	}
 }
 
-// end closes the lease in force with what its holder, or the machine, says of
+// end closes the lease in force with what its holder, or the leader, says of
 // it.
 func (s *ledger) end(rec watchdog.Record) {
 	g := s.Lease

@@ -187,7 +187,7 @@ func TestRenewalsOutliveALeader(t *testing.T) {
 // One that a crash has ended is.
 func TestAttemptsAfterRestarts(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.until("the rules are amended", func() bool { return g.edition(g.leader()) == edition })
+		g.changedOver()
 		charged := 0
 		for i, c := range []struct {
 			untouched bool
@@ -333,14 +333,14 @@ func TestHandleRefusesStrangers(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
 		n := g.node(g.leader())
 		for name, c := range map[string]struct{ caller, body string }{
-			"no name":         {"", `{"ask":"status","cluster":"orders"}`},
+			"no name":         {"", `{"edition":8,"ask":"status","cluster":"orders"}`},
 			"not json":        {"db2", `{`},
-			"other cluster":   {"db2", `{"ask":"status","cluster":"x"}`},
-			"unknown":         {"db2", `{"ask":"x","cluster":"orders"}`},
-			"for another":     {"db2", `{"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"renew","node":"db3"}}`},
-			"leader's own":    {"db2", `{"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"expire","node":"db2"}}`},
-			"joins as other":  {"db2", `{"ask":"join","cluster":"orders","join":{"raft_id":"db9#00000000","peer_address":"x:1"}}`},
-			"without command": {"db2", `{"ask":"command","cluster":"orders"}`},
+			"other cluster":   {"db2", `{"edition":8,"ask":"status","cluster":"x"}`},
+			"unknown":         {"db2", `{"edition":8,"ask":"x","cluster":"orders"}`},
+			"for another":     {"db2", `{"edition":8,"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"renew","node":"db3"}}`},
+			"leader's own":    {"db2", `{"edition":8,"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"expire","node":"db2"}}`},
+			"joins as other":  {"db2", `{"edition":8,"ask":"join","cluster":"orders","join":{"raft_id":"db9#00000000","peer_address":"x:1"}}`},
+			"without command": {"db2", `{"edition":8,"ask":"command","cluster":"orders"}`},
 		} {
 			if b, err := n.Handle(t.Context(), c.caller, []byte(c.body)); err == nil {
 				t.Errorf("%s: answered %s", name, b)

@@ -31,6 +31,9 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 	if q.Cluster != n.opts.Cluster {
 		return nil, fmt.Errorf("lease request for cluster %q, this is %q", cut(q.Cluster), n.opts.Cluster)
 	}
+	if err := n.letIn(caller, q.Edition < documents); err != nil {
+		return nil, err
+	}
 	r, err := n.reply(ctx, caller, q)
 	if err != nil {
 		return nil, err
@@ -85,7 +88,8 @@ func (n *Node) reply(ctx context.Context, caller string, q question) (reply, err
 
 // status describes this node.
 func (n *Node) status(inst *instance) *status {
-	primary, config := inst.machine.records()
+	own := inst.machine.records()
+	own.Removed = n.removed.all()
 	var means []string
 	if m := n.means.Load(); m != nil {
 		means = *m
@@ -95,7 +99,7 @@ func (n *Node) status(inst *instance) *status {
 		Name: n.opts.Name, Cluster: n.opts.Cluster, ClusterID: inst.machine.clusterID(),
 		RaftID: string(n.id), PeerAddress: n.opts.PeerAddress, Join: slices.Compact(slices.Sorted(slices.Values(n.opts.Join))),
 		Empty: inst.empty(), Leader: inst.leaderPeer(), LastIndex: inst.raft.LastIndex(), Edition: n.opts.edition,
-		Removed: n.removed.all(), Primary: primary, Config: config, LastTerm: inst.lastTerm(), Founding: n.founding.Load(),
+		records: own, LastTerm: inst.lastTerm(), Founding: n.founding.Load(),
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // up; the grant is given back long before it would expire, and costs nothing.
 func TestGrantNobodyHeardOf(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.agreed(edition) // until then the holder asks the others
+		g.changedOver() // until then the holder asks the others
 		lead := g.leader()
 		holder := g.other(lead)
 		var lost atomic.Bool

@@ -45,6 +45,10 @@ func (n *Node) lead(ctx context.Context, inst *instance) {
 		if term := inst.raft.CurrentTerm(); inst.leads.Load() != term && !n.takeOffice(ctx, inst, term) {
 			continue
 		}
+		if _, why := inst.machine.unfitSince(); why != nil {
+			n.log.Debug("this node cannot judge", "reason", why, "err", n.YieldLeadership(ctx))
+			continue
+		}
 		if now := time.Now(); now.After(nextSurvey) {
 			nextSurvey = now.Add(n.askOthers(ctx, inst))
 		}
@@ -53,7 +57,6 @@ func (n *Node) lead(ctx context.Context, inst *instance) {
 		n.tellTime(ctx, inst)
 		if now := time.Now(); now.After(nextRoll) {
 			n.keepMembers(ctx, inst, members)
-			n.amendRules(ctx, inst)
 			nextRoll = now.Add(memberTick)
 		}
 	}
@@ -87,7 +90,7 @@ func (n *Node) takeOffice(ctx context.Context, inst *instance, term uint64) bool
 
 // expireLease proposes the end of a lease whose last renewal this node itself
 // applied a full time to live ago, and opens the breaker over one that is
-// critical for too long. The machine compares: a later renewal wins.
+// critical for too long. The ledger compares: a later renewal wins.
 func (n *Node) expireLease(ctx context.Context, inst *instance) {
 	g, age := inst.machine.leaseNow()
 	if g == nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -219,9 +218,15 @@ func (n *Node) State() watchdog.LeaseState {
 	if o := inst.outcast.Load(); o != nil { // its leader, or itself, leads nobody that counts
 		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = o.why, state.StampOf(o.since), "", false, false
 	}
+	if since, why := inst.machine.unfitSince(); why != nil {
+		if errors.Is(why, errGap) {
+			why = damaged(n.opts.StateDir, why)
+		}
+		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
+	}
 	// Until a leader is heard this copy of the log may merely not have been read so far.
 	if v.Quorum {
-		v.Awaited = n.awaits(n.opts.edition)
+		v.Awaited, v.KeptOut = n.laggards.named(n.changedOver.Load())
 	}
 	for _, s := range inst.servers() {
 		v.Members = append(v.Members, nameOf(s.ID))
@@ -236,32 +241,14 @@ func (n *Node) State() watchdog.LeaseState {
 
 // Pause implements watchdog.Leases.
 func (n *Node) Pause(ctx context.Context, p watchdog.Pause) error {
-	c := command{Op: opPause, Pause: &p}
-	inst, done := n.instance()
-	if inst != nil && inst.machine.edition() < knowsSkew {
-		p = joined(p, inst.machine.view(n.opts.wall()).Pauses)
+	if !n.changedOver.Load() {
+		p = joined(p, n.State().Pauses)
 	}
-	done()
+	c := command{Op: opPause, Pause: &p}
 	if !p.Until.IsZero() {
 		c.TTL = p.Until.Sub(n.opts.wall())
 	}
 	return n.operate(ctx, "pause", c)
-}
-
-// joined is a pause that also stands for the one that it replaces by the rules before knowsSkew.
-func joined(p watchdog.Pause, others []watchdog.Pause) watchdog.Pause {
-	for _, old := range others {
-		if old.Node != p.Node {
-			continue
-		}
-		p.Until = slices.MinFunc([]watchdog.Pause{p, old}, longestFirst).Until
-		if old.By == p.By && strings.HasPrefix(old.Reason+";", p.Reason+";") {
-			p.Reason = old.Reason
-		} else {
-			p.Reason += "; and by " + old.By + ": " + old.Reason
-		}
-	}
-	return p
 }
 
 // Resume implements watchdog.Leases.
@@ -282,20 +269,12 @@ func (n *Node) Accept(ctx context.Context, node, by string) error {
 
 var errStale = errors.New("the sidecars do not agree yet on what was before: try again in a moment")
 
-// needs are the rules that a leader must know for an operator's command, where not all do.
-var needs = map[op]int{opRemove: knowsRemovals, opPrimary: knowsPrimary, opConfigure: knowsConfig}
-
 // operate commits an operator's command.
 func (n *Node) operate(ctx context.Context, action string, c command) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTime)
 	defer cancel()
-	if rules := needs[c.Op]; rules > 0 {
-		if who := n.awaits(rules); len(who) > 0 && c.Op != opRemove { // which is how one ends the waiting
-			return fmt.Errorf("%s: not yet: %s", action, state.AwaitedText(who))
-		}
-		if err := n.letNewerLead(ctx, rules); err != nil {
-			return fmt.Errorf("%s: %w", action, err)
-		}
+	if err := n.notYet(c.Op); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
 	}
 	a, _, err := n.submit(ctx, c)
 	if err != nil {

@@ -1,7 +1,7 @@
 package lease
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Bounds of what the machine keeps.
+// Bounds of what the ledger keeps.
 const (
 	maxHistory   = 64
 	maxScans     = 16 // of these
@@ -19,32 +19,29 @@ const (
 	maxTextBytes = 1024
 )
 
-// snapshotVersion is the version of the state's JSON form.
-const snapshotVersion = 1
-
-// ledger is the machine: everything the cluster agrees on. It changes by apply
-// alone, which is pure: no clock, no configuration, no I/O.
+// ledger is the document as this release reads it. Commands change it by apply alone, which is
+// pure: no clock, no configuration, no I/O.
 type ledger struct {
-	Version   int              `json:"version"`
-	ClusterID string           `json:"cluster_id"`
+	ClusterID string `json:"cluster_id"`
+	// Serial is the number of the last command. It only grows, also where a majority was lost,
+	// and tokens and epochs are taken from it.
+	Serial    uint64           `json:"serial,omitempty"`
 	LastToken uint64           `json:"last_token"`
 	Clock     int64            `json:"clock"`          // largest At seen since the last step, in milliseconds
-	Skew      *int64           `json:"skew,omitempty"` // of the last command that had one
+	Skew      int64            `json:"skew,omitempty"` // the sum of all steps
 	Lease     *grant           `json:"lease"`
 	Pauses    []watchdog.Pause `json:"pauses"`
 	Breaker   watchdog.Breaker `json:"breaker"`
 	// OpenFor is the rebuild for which the breaker was opened, as its lease was overdue.
-	OpenFor work `json:"open_for,omitzero"`
-	// Accepted decides nothing here: copies of an older release do without it.
+	OpenFor  work               `json:"open_for,omitzero"`
 	Accepted *watchdog.Accepted `json:"accepted,omitempty"`
 	History  []watchdog.Record  `json:"history"` // newest first; the running one included
 	watchdog.Attempts
 	Seen    []seen    `json:"seen"` // oldest first
-	Edition int       `json:"edition,omitempty"`
 	Removed []removal `json:"removed,omitempty"`
 	Primary *primacy  `json:"primary,omitempty"`
 	Config  *shared   `json:"config,omitempty"`
-	// Founded is where the log says that the group was formed anew, until no lease from
+	// Founded is the command by which the group was formed anew, until no lease from
 	// before can be in force.
 	Founded uint64 `json:"founded,omitempty"`
 }
@@ -63,39 +60,64 @@ type work struct {
 
 func (g *grant) work() work { return work{g.Holder, g.ID} }
 
+// seen is the answer to a request, for when that is repeated.
 type seen struct {
 	Req    string `json:"req"`
 	Answer answer `json:"answer"`
+	Serial uint64 `json:"serial"`
 }
 
-func newState() *ledger {
-	return &ledger{Version: snapshotVersion, Attempts: watchdog.Attempts{Nodes: map[string]watchdog.NodeAttempts{}}}
+func newLedger() *ledger {
+	return &ledger{Attempts: watchdog.Attempts{Nodes: map[string]watchdog.NodeAttempts{}}}
 }
 
-// apply runs one committed command. index is its place in the raft log.
-func (s *ledger) apply(index uint64, c command) answer {
+// apply judges the command of that number.
+func (s *ledger) apply(serial uint64, c command) answer {
+	return s.once(serial, c, func() answer {
+		s.shift(c.step, c.At)
+		s.Clock, s.Skew = max(s.Clock, c.At), s.Skew+c.step
+		s.recall(c.known, c.At)
+		return s.run(serial, c)
+	})
+}
+
+// once has a request judged the first time, and gives a repeat the same answer.
+func (s *ledger) once(serial uint64, c command, judge func() answer) answer {
 	if c.V != commandVersion {
 		return invalid(fmt.Sprintf("unknown command version %d", c.V))
 	}
 	if c.Req == "" || len(c.Req) > maxReqSize {
 		return invalid("bad request id")
 	}
-	for _, old := range s.Seen {
-		if old.Req == c.Req {
-			return old.Answer
-		}
+	if i := slices.IndexFunc(s.Seen, func(old seen) bool { return old.Req == c.Req }); i >= 0 {
+		return s.Seen[i].Answer
 	}
-	s.advance(c)
-	a := invalid("unknown operation")
-	if run, ok := operations[c.Op]; ok {
-		a = run(s, index, c)
-	}
+	a := judge()
 	a.ClusterID = s.ClusterID
-	s.Seen = append(s.Seen, seen{c.Req, a})
-	if n := len(s.Seen) - maxSeen; n > 0 {
-		s.Seen = slices.Delete(s.Seen, 0, n)
-	}
+	s.Seen = append(s.Seen[max(0, len(s.Seen)+1-maxSeen):], seen{c.Req, a, serial})
 	return a
+}
+
+func (s *ledger) run(serial uint64, c command) answer {
+	if run, ok := operations[c.Op]; ok {
+		return run(s, serial, c)
+	}
+	return invalid("unknown operation")
+}
+
+// recall takes in what the leader has heard of and its copy lacks, as after a majority was lost.
+// Gossip keys that wait are used from now on.
+func (s *ledger) recall(k records, now int64) {
+	s.Removed = merged(s.Removed, k.Removed)
+	for i, r := range s.Removed {
+		s.Removed[i].KeyFrom = cmp.Or(r.KeyFrom, now)
+	}
+	if k.Primary.place() > s.Primary.place() {
+		s.Primary = k.Primary
+	}
+	if k.Config.place() > s.Config.place() {
+		s.Config = k.Config
+	}
 }
 
 // init gives the cluster its id; the first one stays.
@@ -109,7 +131,9 @@ func (s *ledger) init(_ uint64, c command) answer {
 	return answer{Code: codeOK}
 }
 
-// stamp is the machine's time.
+func (s *ledger) records() records { return records{s.Removed, s.Primary, s.Config} }
+
+// stamp is the group's time.
 func (s *ledger) stamp() state.Stamp { return state.StampOf(time.UnixMilli(s.Clock)) }
 
 // holds says whether c's node holds the lease in force by c's token.
@@ -120,34 +144,6 @@ func (s *ledger) holds(c command) bool {
 // granted answers with a copy of the lease in force.
 func (s *ledger) granted() answer {
 	return answer{Code: codeOK, Lease: new(s.Lease.Holding)}
-}
-
-func (s *ledger) encode() ([]byte, error) { return json.Marshal(s) }
-
-// decodeState reads a snapshot, and refuses one it does not understand.
-func decodeState(b []byte) (*ledger, error) {
-	s := &ledger{}
-	if err := json.Unmarshal(b, s); err != nil {
-		return nil, fmt.Errorf("read lease snapshot: %w", err)
-	}
-	if s.Version != snapshotVersion {
-		return nil, fmt.Errorf("read lease snapshot: version %d, this build reads %d", s.Version, snapshotVersion)
-	}
-	if s.Nodes == nil {
-		s.Nodes = map[string]watchdog.NodeAttempts{}
-	}
-	s.translate()
-	return s, nil
-}
-
-// translate finds what earlier releases have kept in their sentences alone.
-func (s *ledger) translate() {
-	for i, r := range s.History { // which has the rebuild under way, too
-		if w := (work{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
-			s.OpenFor = w
-		}
-		s.History[i].Expired = r.Expired || r.Outcome == watchdog.Cancelled && r.Error == lost
-	}
 }
 
 // cut bounds a text that an operator or another node sent.

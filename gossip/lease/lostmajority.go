@@ -80,7 +80,7 @@ func (n *Node) finishFounding(ctx context.Context, inst *instance) error {
 	}
 	for i, r := range f.Removed {
 		c := n.signed(command{Op: opLose, Req: fmt.Sprintf("%s/%d", f.Req, i), Removed: []removal{r}})
-		if _, err := inst.apply(ctx, c); err != nil {
+		if _, err := inst.commit(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -89,16 +89,16 @@ func (n *Node) finishFounding(ctx context.Context, inst *instance) error {
 
 // lose is remove for a node that was lost with a majority. That may have granted leases
 // which this copy never saw: none is granted until they have expired.
-func (s *ledger) lose(index uint64, c command) answer {
+func (s *ledger) lose(serial uint64, c command) answer {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}
 	if l := s.Lease; l != nil && (l.Holder == c.Removed[0].Node || l.Donor == c.Removed[0].Node && l.Phase == watchdog.PhaseCopying) {
 		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: c.Removed[0].Node + " was lost, with a majority of the sidecars"})
 	}
-	s.takeOff(index, c)
-	s.LastToken = max(s.LastToken, index) + tokenLeap
-	s.Founded = index
+	s.takeOff(serial, c)
+	s.LastToken = max(s.LastToken, serial) + tokenLeap
+	s.Founded = serial
 	return answer{Code: codeOK}
 }
 
@@ -188,7 +188,7 @@ func (s *status) forbidsFounding(own *status) error {
 		return fmt.Errorf("%s knows a leader: this node joins its group by itself", s.Name)
 	case s.Founding:
 		return fmt.Errorf("%s is forming a new group: this node joins it by itself", s.Name)
-	case s.Edition < knowsPrimary:
+	case s.Edition < lastRules:
 		return fmt.Errorf("the sidecar of %s is of an earlier release: update it first", s.Name)
 	case s.LastTerm > own.LastTerm || s.LastTerm == own.LastTerm && s.LastIndex > own.LastIndex:
 		return fmt.Errorf("%s has a newer copy of what the group agreed on: run the command there", s.Name)

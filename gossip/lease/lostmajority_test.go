@@ -55,7 +55,7 @@ func (g *group) found(by string, names ...string) error {
 func inLostGroup(t *testing.T, do func(t *testing.T, g *group)) {
 	inGroup(t, five(), func(t *testing.T, g *group) {
 		g.guarded()
-		g.agreed(edition)
+		g.changedOver()
 		for _, n := range []string{"db3", "db4", "db5"} {
 			g.stop(n)
 		}
@@ -145,7 +145,7 @@ func TestFoundingIsRefused(t *testing.T) {
 // TestNewestSurvivorFoundsTheGroup: what was agreed on may be in its copy alone.
 func TestNewestSurvivorFoundsTheGroup(t *testing.T) {
 	inGroup(t, five(), func(t *testing.T, g *group) {
-		g.agreed(edition)
+		g.changedOver()
 		for g.leader() == "db1" {
 			g.stop("db1")
 			time.Sleep(20 * time.Second)
@@ -180,7 +180,7 @@ func TestCrashWhileTheGroupIsFormed(t *testing.T) {
 				g := newGroup(t, 1, three()...)
 				defer g.stopAll()
 				g.startAll()
-				g.agreed(edition)
+				g.changedOver()
 				g.stopAll()
 				s, err := openUnsynced(g.seats["db1"].dir)
 				if err != nil {

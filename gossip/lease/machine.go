@@ -2,6 +2,7 @@ package lease
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -16,12 +17,16 @@ import (
 	"resilver/watchdog/state"
 )
 
-// machine drives the state by raft's log. Besides the state it keeps what is
-// this node's own: when it applied the last renewal, by its own monotonic
-// clock, and the configuration's index.
+// machine is this node's copy of the document, which raft's log drives, and the ledger that is
+// read from it. Besides it keeps what is this node's own: when it applied the last renewal, by its
+// own monotonic clock, and the configuration's index.
 type machine struct {
 	mu          sync.Mutex
+	doc         document
 	state       *ledger
+	rules       int       // by which commands are judged before the change-over
+	unfit       error     // why state is not what the others have agreed on
+	fitUntil    time.Time // and since when
 	key         renewal
 	heardAt     time.Time
 	clockAt     time.Time // when the state's Clock was last set here
@@ -30,7 +35,7 @@ type machine struct {
 	founded     uint64
 	foundedAt   time.Time
 	configIndex uint64
-	index       uint64 // of the last command applied since the start
+	index       uint64 // of the last entry applied since the start
 	*remembered
 }
 
@@ -40,39 +45,104 @@ type renewal struct {
 	phase          watchdog.Phase
 }
 
-func newMachine(m *remembered) *machine { return &machine{state: newState(), remembered: m} }
+func newMachine(m *remembered) *machine { return &machine{state: newLedger(), remembered: m} }
 
-// Apply implements raft.FSM. It never panics and never fails on what it does
-// not understand: the answer says so, the same on every node.
-func (m *machine) Apply(l *raft.Log) any {
-	var c command
-	if err := json.Unmarshal(l.Data, &c); err != nil {
-		return invalid("unreadable command")
-	}
+// Apply implements raft.FSM. It says whether a write counts, the same on every node, and never
+// fails on what it does not understand.
+func (m *machine) Apply(l *raft.Log) (result any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clock := m.state.Clock
-	a := m.state.apply(l.Index, c)
+	var e entry
+	if json.Unmarshal(l.Data, &e) == nil && e.Write != nil {
+		result = m.take(l.Index, e.Write)
+	} else {
+		result = m.applyEarlier(l)
+	}
 	if m.state.Clock != clock {
 		r := m.raft.Load()
 		m.clockAt, m.witnessed = time.Now(), r != nil && r.CurrentTerm() == l.Term
 	}
-	m.index, a.Index = l.Index, l.Index
-	m.removed.learn(m.state.Removed)
-	m.learn(m.state.Primary, m.state.Config)
-	m.noteRenewal()
-	return a
+	m.index = l.Index
+	m.note()
+	return result
 }
 
-// applied is the index of the last command that this copy has seen.
+func (m *machine) take(index uint64, w *write) bool {
+	taken, err := m.doc.take(index, w)
+	switch {
+	case err != nil:
+		m.read(nil, err)
+	case taken && m.unfit != nil:
+		m.read(ledgerOf(m.doc.Keys))
+	case taken:
+		m.read(m.state.after(w, m.doc.Keys))
+	}
+	return taken
+}
+
+// open goes on from a whole document.
+func (m *machine) open(d document) {
+	if m.doc = d; d.Keys == nil {
+		m.doc.Keys = values{}
+	}
+	m.read(ledgerOf(d.Keys))
+	if !m.changedOver.Swap(true) {
+		m.wake()
+	}
+}
+
+// read puts a ledger in force. Where there is none the last one stays, for display alone.
+func (m *machine) read(s *ledger, err error) {
+	if err == nil {
+		m.state = s
+	} else if m.unfit == nil {
+		m.fitUntil = time.Now()
+	}
+	m.unfit = err
+}
+
+// judge has the leader decide on a command by its copy, and returns the entry for the log.
+func (m *machine) judge(c command, wall func() time.Time) (data []byte, a answer, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := wall()
+	c.At, c.step, c.known = now.UnixMilli(), m.step(now), m.known()
+	var e any
+	switch {
+	case m.unfit != nil:
+		err = m.unfit
+	case m.doc.Index == 0:
+		a.Code = codeOK
+		e, err = m.entryBefore(c)
+	default:
+		var w *write
+		w, a, err = m.doc.decide(c)
+		e = entry{w}
+	}
+	if err == nil {
+		data, err = json.Marshal(e)
+	}
+	return data, a, err
+}
+
+// unfitSince says since when, and why, this copy is good for nothing but to follow the log.
+func (m *machine) unfitSince() (time.Time, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fitUntil, m.unfit
+}
+
+// applied is the index of the last entry that this copy has seen.
 func (m *machine) applied() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.index
 }
 
-// noteRenewal starts this node's own count for a renewal it has just applied.
-func (m *machine) noteRenewal() {
+// note remembers the records, and starts this node's own count for a renewal it has just applied.
+func (m *machine) note() {
+	m.learn(m.state.records())
 	var key renewal
 	if g := m.state.Lease; g != nil {
 		key = renewal{g.Token, g.Renewed, g.Phase}
@@ -104,7 +174,10 @@ func (m *machine) lastConfig() uint64 {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	b, err := m.state.encode()
+	if errors.Is(m.unfit, errGap) { // which only the log shows
+		return nil, m.unfit
+	}
+	b, err := json.Marshal(m.image())
 	if err != nil {
 		return nil, fmt.Errorf("write lease snapshot: %w", err)
 	}
@@ -119,17 +192,19 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("read lease snapshot: %w", err)
 	}
-	s, err := decodeState(b)
+	i, err := readImage(b)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state, m.clockAt, m.witnessed = s, time.Now(), false
-	m.removed.learn(s.Removed)
-	m.learn(s.Primary, s.Config)
-	m.key, m.founded = renewal{}, 0
-	m.noteRenewal()
+	if i.Document != nil {
+		m.open(*i.Document)
+	} else {
+		m.doc, m.state, m.rules, m.unfit = document{}, &i.ledger, i.Edition, nil
+	}
+	m.clockAt, m.witnessed, m.key, m.founded = time.Now(), false, renewal{}, 0
+	m.note()
 	return nil
 }
 
@@ -158,18 +233,18 @@ func (m *machine) leaseNow() (*grant, time.Duration) {
 	return new(*m.state.Lease), time.Since(m.heardAt)
 }
 
-// edition is that of the rules in force.
-func (m *machine) edition() int {
+// keepsDocument says that this copy has come to the change-over.
+func (m *machine) keepsDocument() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.Edition
+	return m.doc.Index != 0
 }
 
-// records are those of the primary and of the configuration in this copy.
-func (m *machine) records() (*primacy, *shared) {
+// records are those of this copy.
+func (m *machine) records() records {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.Primary, m.state.Config
+	return m.state.records()
 }
 
 // clusterID is empty until the cluster has one.
@@ -185,7 +260,7 @@ func (m *machine) check(donor, clusterID string, token uint64, holder string) er
 	defer m.mu.Unlock()
 	s := m.state
 	switch {
-	case s.ClusterID == "":
+	case s.ClusterID == "" || m.unfit != nil:
 		return watchdog.ErrTokenAhead
 	case s.ClusterID != clusterID:
 		return watchdog.ErrTokenStale

@@ -165,7 +165,7 @@ func (n *Node) keepMembers(ctx context.Context, inst *instance, r *roll) {
 // caughtUp asks a member itself how far it is.
 func (n *Node) caughtUp(ctx context.Context, inst *instance, id raft.ServerID) bool {
 	s := n.statusOf(ctx, id)
-	return s != nil && s.ClusterID == inst.machine.clusterID() &&
+	return s != nil && s.ClusterID == inst.machine.clusterID() && n.letIn(s.Name, s.Edition < documents) == nil &&
 		s.LastIndex+caughtUp >= inst.raft.LastIndex()
 }
 
@@ -189,8 +189,7 @@ func (n *Node) statusAt(ctx context.Context, peer string) (*status, error) {
 	defer cancel()
 	r, err := n.ask(ctx, peer, question{Ask: askStatus})
 	if r.Status != nil {
-		n.removed.learn(r.Status.Removed)
-		n.learn(r.Status.Primary, r.Status.Config)
+		n.learn(r.Status.records)
 	}
 	return r.Status, err
 }

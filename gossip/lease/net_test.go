@@ -30,9 +30,11 @@ type memNet struct {
 	mu    sync.Mutex
 	cuts  map[[2]string]bool
 	ports map[string]*memStream
-	conns map[*memConn]bool
-	delay func() time.Duration   // of a call to another node
-	lose  func(from string) bool // whether a call or its answer gets lost
+	// earlier are the nodes whose ports speak as releases before the document do.
+	earlier map[string]bool
+	conns   map[*memConn]bool
+	delay   func() time.Duration   // of a call to another node
+	lose    func(from string) bool // whether a call or its answer gets lost
 	// refuse is what the port of a node says to another one; nil: nothing.
 	refuse func(from, to string) error
 	random *rand.Rand
@@ -41,7 +43,8 @@ type memNet struct {
 func newMemNet(seed uint64) *memNet {
 	return &memNet{
 		cuts: map[[2]string]bool{}, ports: map[string]*memStream{}, conns: map[*memConn]bool{},
-		random: rand.New(rand.NewPCG(seed, 1)),
+		earlier: map[string]bool{},
+		random:  rand.New(rand.NewPCG(seed, 1)),
 	}
 }
 
@@ -155,7 +158,7 @@ func (n *memNet) wrap(c net.Conn, from, to string) *memConn {
 	m := &memConn{Conn: c, net: n, from: from, to: to}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.conns[m] = true
+	n.conns[m], m.earlier = true, n.earlier[to]
 	return m
 }
 
@@ -163,8 +166,11 @@ type memConn struct {
 	net.Conn
 	net      *memNet
 	from, to string
+	earlier  bool
 	lost     mark
 }
+
+func (c *memConn) Earlier() (string, bool) { return c.to, c.earlier }
 
 // mark is an atomic bool that is also set under memNet's lock.
 type mark struct {
@@ -197,21 +203,24 @@ type group struct {
 	mu    sync.Mutex
 	seats map[string]*seat
 	names []string
+
+	restarting chan struct{}
 }
 
 // seat is the place of one node: what outlives its process.
 type seat struct {
-	name string
-	dir  string
-	join []string
-	rate float64 // of its clock
-	node *Node   // nil: not running
-	sick bool    // not fit to lead
-	tune func(*Options)
+	name    string
+	dir     string
+	join    []string
+	rate    float64 // of its clock
+	node    *Node   // nil: not running
+	sick    bool    // not fit to lead
+	tune    func(*Options)
+	edition int // of its release; 0: this one
 }
 
 func newGroup(t *testing.T, seed uint64, names ...string) *group {
-	g := &group{t: t, net: newMemNet(seed), seats: map[string]*seat{}, names: names}
+	g := &group{t: t, net: newMemNet(seed), seats: map[string]*seat{}, names: names, restarting: make(chan struct{}, 1)}
 	base := t.TempDir()
 	for _, name := range names {
 		g.seats[name] = &seat{name: name, dir: filepath.Join(base, name), join: gossipAddresses(names), rate: 1}
@@ -273,6 +282,9 @@ func (g *group) call(ctx context.Context, from, to string, body []byte) ([]byte,
 		return nil, err
 	}
 	b, err := node.Handle(ctx, from, body)
+	if errors.Is(err, watchdog.ErrRemoved) {
+		return nil, outcastError{err}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -295,9 +307,12 @@ func (g *group) options(name string) Options {
 		open:    openUnsynced,
 		resolve: func(context.Context, string) ([]string, error) { return nil, errors.New("no such host") },
 	}
-	if s.tune != nil {
+	if o.edition = s.edition; s.tune != nil {
 		s.tune(&o)
 	}
+	g.net.mu.Lock()
+	defer g.net.mu.Unlock()
+	g.net.earlier[name] = o.edition != 0 && o.edition < documents
 	return o
 }
 
@@ -437,4 +452,32 @@ func testLog(name string) *slog.Logger {
 		return slog.New(slog.DiscardHandler)
 	}
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", name)
+}
+
+// isolate cuts a node off from all.
+func (g *group) isolate(name string) {
+	for _, other := range g.names {
+		g.net.cut(name, other)
+	}
+}
+
+// handOver has raft's leader ask another node to take its place.
+func (g *group) handOver(from, to string) {
+	leader, next := g.node(from), g.node(to)
+	if leader == nil || next == nil {
+		return
+	}
+	inst, done := leader.instance()
+	defer done()
+	if inst != nil {
+		_ = inst.await(g.t.Context(), inst.raft.LeadershipTransferToServer(next.id, addressOf(next.id, peerAddress(to))))
+	}
+}
+
+// copyOf is a running node's copy of the log.
+func (g *group) copyOf(name string) *machine {
+	n := g.node(name)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.last
 }

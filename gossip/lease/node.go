@@ -26,10 +26,10 @@ type Node struct {
 	gate *gate
 	*remembered
 	means   atomic.Pointer[[]string]           // whom the join list names, once all are there
-	awaited atomic.Pointer[[]string]           // who does not know the newest rules
 	gone    atomic.Pointer[[]watchdog.Removal] // as raft had it last
 	refused atomic.Pointer[string]             // what the others say to a node that was removed
 
+	laggards laggards
 	founding atomic.Bool // this node is about to form a new group
 
 	mu      sync.Mutex
@@ -72,7 +72,7 @@ func New(opts Options) (*Node, error) {
 		opts: opts, log: opts.Logger, inc: inc, id: raftID(opts.Name, inc),
 		remembered: newRemembered(removed), held: map[uint64]*held{}, done: make(chan struct{}),
 	}
-	n.last = newMachine(n.remembered)
+	n.last, n.laggards.keptOut = newMachine(n.remembered), map[string]time.Time{}
 	if opts.Registerer != nil {
 		if err := n.register(opts.Registerer); err != nil {
 			return nil, fmt.Errorf("register lease metrics: %w", err)

@@ -10,28 +10,28 @@ import (
 	"resilver/watchdog/state"
 )
 
-// operations are what a command can ask for; index is its place in the raft log.
-var operations = map[op]func(s *ledger, index uint64, c command) answer{
+// operations are what a command can ask for; serial is its number.
+var operations = map[op]func(s *ledger, serial uint64, c command) answer{
 	opInit: (*ledger).init, opAcquire: (*ledger).acquire, opRenew: (*ledger).renew, opEnter: (*ledger).enter,
-	opRelease: (*ledger).release, opAdopt: (*ledger).adopt, opExpire: (*ledger).expire, opOverdue: (*ledger).overdue,
-	opPause: (*ledger).pause, opResume: (*ledger).resume, opAck: (*ledger).ack, opAccept: (*ledger).accept, opAmend: (*ledger).amended, opRemove: (*ledger).remove,
+	opRelease: (*ledger).release, opExpire: (*ledger).expire, opOverdue: (*ledger).overdue,
+	opPause: (*ledger).pause, opResume: (*ledger).resume, opAck: (*ledger).ack, opAccept: (*ledger).accept, opRemove: (*ledger).remove,
 	opPrimary: (*ledger).appoint, opLose: (*ledger).lose, opConfigure: (*ledger).configure, opTick: (*ledger).tick,
 }
 
-func (s *ledger) renew(index uint64, c command) answer {
+func (s *ledger) renew(serial uint64, c command) answer {
 	if !s.holds(c) {
 		return answer{Code: codeStale}
 	}
-	s.Lease.Renewed = index
+	s.Lease.Renewed = serial
 	return s.granted()
 }
 
-func (s *ledger) enter(index uint64, c command) answer {
+func (s *ledger) enter(serial uint64, c command) answer {
 	if !s.holds(c) || state.Drill(s.Lease.Trigger) { // a drill never gets that far
 		return answer{Code: codeStale}
 	}
 	if s.Lease.Phase != watchdog.PhaseCritical {
-		s.Lease.Phase, s.Lease.Renewed = watchdog.PhaseCritical, index
+		s.Lease.Phase, s.Lease.Renewed = watchdog.PhaseCritical, serial
 	}
 	return s.granted()
 }
@@ -49,7 +49,7 @@ func (s *ledger) release(_ uint64, c command) answer {
 	}
 	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == watchdog.PhaseCritical, s.Lease.Trigger
 	well := c.Record.Outcome == watchdog.Healed || c.Record.Untouched // the old server is open again
-	if s.Edition >= 2 && s.Lease.Overdue && well && s.OpenFor == s.Lease.work() {
+	if s.Lease.Overdue && well && s.OpenFor == s.Lease.work() {
 		s.Breaker, s.OpenFor = watchdog.Breaker{}, work{}
 	}
 	s.end(*c.Record)
@@ -86,9 +86,7 @@ func (s *ledger) complete(c command) {
 	if rec.Outcome == watchdog.Healed {
 		s.Count(rec, s.Clock)
 	}
-	if s.Edition >= 2 {
-		s.GiveBack(rec)
-	}
+	s.GiveBack(rec)
 }
 
 func (s *ledger) openAfterFailures(node string) {
@@ -107,30 +105,16 @@ func (s *ledger) lastFailed(node string) bool {
 	return false
 }
 
-// adopt is asked by a sidecar of an earlier release that starts and finds a rebuild in its
-// journal: it takes up a critical lease, and releases one that was still copying.
-func (s *ledger) adopt(index uint64, c command) answer {
-	if !s.holds(c) || s.Lease.ID != c.ID {
-		return answer{Code: codeStale}
-	}
-	if s.Lease.Phase != watchdog.PhaseCritical {
-		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: "the sidecar was restarted"})
-		return answer{Code: codeStale}
-	}
-	s.Lease.Renewed = index
-	return s.granted()
-}
-
-// What is said of a rebuild whose lease expired, until its holder is back: by the first
-// rules of the machine, and by those since.
-const (
-	lostAtFirst = "lost"
-	lost        = "its lease expired: the node, or its network, was away"
-)
+// lost is said of a rebuild whose lease expired, until its holder is back.
+const lost = "its lease expired: the node, or its network, was away"
 
 // expire ends a lease that was not renewed since the leader saw Renewed; without a token,
 // those that were granted before the group was formed anew.
 func (s *ledger) expire(_ uint64, c command) answer {
+	return s.lapse(c, watchdog.Record{Outcome: watchdog.Cancelled, Error: lost, Expired: true})
+}
+
+func (s *ledger) lapse(c command, rec watchdog.Record) answer {
 	g := s.Lease
 	if c.Token == 0 && s.Founded != 0 && s.Founded == c.Renewed {
 		s.Founded = 0
@@ -138,10 +122,6 @@ func (s *ledger) expire(_ uint64, c command) answer {
 	}
 	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != watchdog.PhaseCopying {
 		return answer{Code: codeStale}
-	}
-	rec := watchdog.Record{Outcome: watchdog.Failed, Error: lostAtFirst}
-	if s.Edition >= 2 {
-		rec = watchdog.Record{Outcome: watchdog.Cancelled, Error: lost, Expired: true}
 	}
 	s.end(rec)
 	if !state.Drill(g.Trigger) {
@@ -174,25 +154,21 @@ func (s *ledger) pause(_ uint64, c command) answer {
 	}
 	p := *c.Pause
 	p.By, p.Reason, p.Node = cut(p.By), cut(p.Reason), cut(p.Node)
-	replaces := func(old watchdog.Pause) bool { return old.Node == p.Node }
-	if s.Edition >= knowsSkew {
-		if c.TTL != 0 { // the asker's clock need not be the leader's
-			p.Until = shifted(s.stamp(), c.TTL.Milliseconds())
-		}
-		replaces = p.Same
-		if i := slices.IndexFunc(s.Pauses, p.Same); i >= 0 {
-			p = slices.MinFunc([]watchdog.Pause{p, s.Pauses[i]}, longestFirst)
-		}
+	if c.TTL != 0 { // the asker's clock need not be the leader's
+		p.Until = shifted(s.stamp(), c.TTL.Milliseconds())
 	}
-	s.Pauses = slices.DeleteFunc(s.Pauses, func(old watchdog.Pause) bool {
-		return replaces(old) || !old.Until.IsZero() && old.Until.UnixMilli() <= s.Clock
-	})
+	if i := slices.IndexFunc(s.Pauses, p.Same); i >= 0 {
+		p = slices.MinFunc([]watchdog.Pause{p, s.Pauses[i]}, longestFirst)
+	}
+	s.Pauses = slices.DeleteFunc(s.Pauses, func(old watchdog.Pause) bool { return p.Same(old) || ended(old, s.Clock) })
 	if len(s.Pauses) >= maxPauses {
 		return refused("paused", fmt.Sprintf("there are %d pauses already", len(s.Pauses)))
 	}
 	s.Pauses = append(s.Pauses, p)
 	return answer{Code: codeOK}
 }
+
+func ended(p watchdog.Pause, now int64) bool { return !p.Until.IsZero() && p.Until.UnixMilli() <= now }
 
 // longestFirst orders pauses by their ends.
 func longestFirst(a, b watchdog.Pause) int {

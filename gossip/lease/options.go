@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +32,8 @@ type Options struct {
 	StateDir string   // directory of its own, for raft alone; made where missing
 	Join     []string // gossip addresses of the cluster, as configured
 
-	// Stream carries raft's connections. The node closes it in Stop.
+	// Stream carries raft's connections. The node closes it in Stop. A connection that may be
+	// with a release before the document has the method Earlier() (node string, is bool).
 	Stream raft.StreamLayer
 	// PeerAddress is the host:port under which others reach this node's TLS port.
 	PeerAddress string
@@ -60,6 +62,7 @@ type Options struct {
 	wall    func() time.Time
 	open    func(dir string) (backend, error)
 	resolve func(ctx context.Context, host string) ([]string, error)
+	judged  func() // by the leader, before it writes
 	edition int
 }
 
@@ -120,7 +123,8 @@ func (o *Options) fill() {
 	if o.resolve == nil {
 		o.resolve = net.DefaultResolver.LookupHost
 	}
-	if o.edition == 0 {
-		o.edition = edition
+	if o.judged == nil {
+		o.judged = func() {}
 	}
+	o.edition = cmp.Or(o.edition, documents)
 }

@@ -42,7 +42,7 @@ func (n *Node) keepRecords(ctx context.Context, inst *instance) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.changed:
+		case <-n.news:
 			n.save(inst.store)
 		case <-tick:
 			n.movePrimary(ctx, inst)
@@ -55,7 +55,6 @@ func (n *Node) keepRecords(ctx context.Context, inst *instance) {
 func (n *Node) hearPrimary(ctx context.Context) {
 	for sleep(ctx, retry.Beat(silentTick)) {
 		if n.State().Quorum {
-			n.relieveLeader(ctx)
 			continue
 		}
 		for _, m := range n.opts.Members() {
@@ -66,28 +65,14 @@ func (n *Node) hearPrimary(ctx context.Context) {
 	}
 }
 
-// relieveLeader has another member lead where there is a new primary, and the leader is of
-// a release that does not record it: one that its node went back to.
-func (n *Node) relieveLeader(ctx context.Context) {
-	inst, done := n.instance()
-	defer done()
-	if inst == nil || n.opts.NextPrimary == nil || inst.machine.edition() < knowsPrimary || n.opts.NextPrimary(inst.names()) == nil {
-		return
-	}
-	if _, err := n.leaderKnows(ctx, knowsPrimary); err != nil {
-		n.log.Debug("primary not recorded", "err", err)
-	}
-}
-
 // movePrimary proposes another primary where the leader sees that it has changed.
 func (n *Node) movePrimary(ctx context.Context, inst *instance) {
 	term := inst.leads.Load()
-	if term == 0 || inst.outcast.Load() != nil || inst.raft.State() != raft.Leader || inst.machine.edition() < knowsPrimary {
+	if term == 0 || inst.outcast.Load() != nil || inst.raft.State() != raft.Leader || inst.machine.waitsFor(opPrimary) {
 		return
 	}
-	// A copy of an older release may have lost the record.
-	was, _ := inst.machine.records()
-	if was.place() < n.primary.Load().place() || was == nil && inst.asked.Load() != term {
+	was := n.primary.Load()
+	if was == nil && inst.asked.Load() != term { // another member may know of one
 		return
 	}
 	next := n.opts.NextPrimary(inst.names())

@@ -27,11 +27,11 @@ func (p *primacy) place() uint64 {
 
 // appoint records another primary. What a leader found by itself counts only after the
 // record that it saw: it may have been deposed meanwhile. An operator's word always counts.
-func (s *ledger) appoint(index uint64, c command) answer {
+func (s *ledger) appoint(serial uint64, c command) answer {
 	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
 		return invalid("no server that is the primary")
 	}
-	if s.Edition < knowsPrimary || c.Primary.By == "" && c.Was != s.Primary.place() {
+	if c.Primary.By == "" && c.Was != s.Primary.place() {
 		return answer{Code: codeStale}
 	}
 	next := c.Primary.PrimaryRecord
@@ -41,15 +41,13 @@ func (s *ledger) appoint(index uint64, c command) answer {
 		if was.Node == next.Node && was.Server == next.Server {
 			next.Since = was.Since
 		}
-		index = max(index, was.Index+1) // which may be of a log that was longer, before a majority was lost
+		serial = max(serial, was.Index+1) // which may be of a log that was longer, before a majority was lost
 		former = append(slices.Clone(was.Former), was.Server)
 	}
-	if s.Edition >= knowsBeside {
-		former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(c.Primary.Former, id) })
-		former = append(former, c.Primary.Former...)
-	}
+	former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(c.Primary.Former, id) })
+	former = append(former, c.Primary.Former...)
 	former = slices.DeleteFunc(former, func(id string) bool { return id == next.Server })
 	former = former[max(0, len(former)-maxFormer):]
-	s.Primary = &primacy{PrimaryRecord: next, Former: former, Index: index}
+	s.Primary = &primacy{PrimaryRecord: next, Former: former, Index: serial}
 	return answer{Code: codeOK}
 }

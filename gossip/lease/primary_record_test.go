@@ -1,10 +1,8 @@
 package lease
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,15 +21,9 @@ func found(node string, was uint64) command {
 }
 
 // TestRecordOfThePrimary: it follows on the record that its proposer saw, or on an
-// operator's word, and counts from the rules that all copies know.
+// operator's word.
 func TestRecordOfThePrimary(t *testing.T) {
 	w := newWorld(t)
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: knowsPrimary - 1}))
-	w.want(codeStale, w.do(found("db1", 0)))
-	if w.s.Primary != nil {
-		t.Fatal("recorded by rules that do not know it")
-	}
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition}))
 	w.want(codeOK, w.do(found("db1", 0)))
 	first := w.index
 	w.want(codeStale, w.do(found("db3", 0))) // of a leader that was deposed before the first record
@@ -62,53 +54,33 @@ func TestRecordOfThePrimary(t *testing.T) {
 }
 
 // TestWriterBesideANamedPrimary: a server that accepts writes beside the one that an operator
-// names counts as a former primary, once all copies know that.
+// names counts as a former primary.
 func TestWriterBesideANamedPrimary(t *testing.T) {
 	w := newWorld(t)
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: knowsBeside - 1}))
 	w.want(codeOK, w.do(found("db1", 0)))
-	named := found("db1", 0)
-	named.Primary.By, named.Primary.Former = "ann", []string{"id-db2", "id-db1"}
-	for _, want := range [][]string{{}, {"id-db2"}, {"id-db2"}} {
-		if w.want(codeOK, w.do(named)); !slices.Equal(w.s.Primary.Former, want) {
-			t.Errorf("edition %d: former are %v", w.s.Edition, w.s.Primary.Former)
+	for range 2 {
+		named := found("db1", w.s.Primary.place())
+		named.Primary.By, named.Primary.Former = "ann", []string{"id-db2", "id-db1"}
+		if w.want(codeOK, w.do(named)); !slices.Equal(w.s.Primary.Former, []string{"id-db2"}) {
+			t.Errorf("former are %v", w.s.Primary.Former)
 		}
-		w.want(codeOK, w.do(command{Op: opAmend, Edition: edition}))
 	}
 }
 
-// TestRecordSurvivesASnapshot: also one of an older release, which has no place for it.
-func TestRecordSurvivesASnapshot(t *testing.T) {
+// TestRecordThatWasOnlyHeardOf: the log of a new group may be shorter than the one that a member
+// has heard of. What comes next follows on that.
+func TestRecordThatWasOnlyHeardOf(t *testing.T) {
 	w := newWorld(t)
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition}))
 	w.want(codeOK, w.do(found("db1", 0)))
-	record := w.s.Primary
-	b, err := w.s.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := newMachine(newRemembered(&removals{}))
-	if err := m.Restore(io.NopCloser(bytes.NewReader(b))); err != nil {
-		t.Fatal(err)
-	}
-	if p := m.view(time.Now()).Primary; p == nil || *p != record.PrimaryRecord {
-		t.Errorf("after a restart %+v", p)
-	}
-	w.s.Primary = nil
-	w.want(codeStale, w.do(found("db2", record.Index)))
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition, Primary: record}))
-	w.want(codeOK, w.do(found("db2", record.Index)))
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition, Primary: record})) // late
-	if w.s.Primary.Node != "db2" {
-		t.Errorf("record %+v", w.s.Primary)
-	}
-	// The log of a new group may be shorter than the one that a member has heard of.
-	lost := *w.s.Primary
-	lost.Index += 1000
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition, Primary: &lost}))
-	w.want(codeOK, w.do(found("db3", lost.Index)))
-	if w.s.Primary.Index <= lost.Index {
-		t.Errorf("nobody would learn of the record %+v, which comes after %d", w.s.Primary, lost.Index)
+	first, heard := w.s.Primary, *found("db2", 0).Primary
+	heard.Index = first.Index + 1000
+	next := found("db3", first.Index)
+	next.known.Primary = &heard
+	w.want(codeStale, w.do(next))
+	next.Was, next.known.Primary = heard.Index, first
+	w.want(codeOK, w.do(next))
+	if p := restored(t, w.machine()).view(w.now); p.Primary.Node != "db3" || w.s.Primary.Index <= heard.Index || !slices.Equal(p.Former, []string{"id-db2"}) {
+		t.Errorf("after the record of %d: %+v", heard.Index, w.s.Primary)
 	}
 }
 
@@ -156,7 +128,7 @@ func underDB1(t *testing.T, test func(t *testing.T, g *group, found *promoting))
 		found.in(g)
 		found.is("db1")
 		g.startAll()
-		g.agreed(edition)
+		g.changedOver()
 		g.says("db1")
 		test(t, g, &found)
 	})
@@ -171,7 +143,7 @@ func TestPrimaryIsKnownEverywhereAtOnce(t *testing.T) {
 		var found promoting
 		found.in(g)
 		g.startAll()
-		g.agreed(edition)
+		g.changedOver()
 		found.is("db1")
 		g.says("db1")
 		time.Sleep(time.Minute)
@@ -200,11 +172,12 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, three()...)
 		defer g.stopAll()
-		g.seats["db3"].tune = func(o *Options) { o.edition = knowsPrimary - 1 }
 		var found promoting
 		found.in(g)
 		found.is("db1")
-		g.startAll()
+		g.formedBy(secondRules)
+		g.update("db1", documents)
+		g.update("db2", documents)
 		awaited := func() bool { return slices.Equal(g.node("db2").State().Awaited, []string{"db3"}) }
 		g.until("db3 is awaited", awaited)
 		g.stop("db3")
@@ -216,35 +189,15 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("appointed: %v", err)
 		}
-		g.seats["db3"].tune = nil
-		g.start("db3")
+		if err := g.node("db1").Configure(t.Context(), setTo("policy.mode", "heal"), "ann"); err == nil || !strings.Contains(err.Error(), "db3") {
+			t.Errorf("set: %v", err)
+		}
+		g.update("db3", lastRules)
 		g.says("db1")
+		g.update("db3", documents)
+		g.changedOver()
 		if who := g.node("db2").State().Awaited; len(who) != 0 {
 			t.Errorf("still awaited: %v", who)
-		}
-	})
-}
-
-// TestPrimaryMovesUnderAnEarlierRelease: a member that went back to it leads, and would
-// never record the server that was promoted.
-func TestPrimaryMovesUnderAnEarlierRelease(t *testing.T) {
-	underDB1(t, func(t *testing.T, g *group, found *promoting) {
-		old := g.leader()
-		g.stop(old)
-		g.seats[old].tune = func(o *Options) { o.edition = knowsPrimary - 1 }
-		g.start(old)
-		g.until(old+" leads again", func() bool {
-			if lead := g.leader(); lead != old {
-				g.stop(lead)
-				g.start(lead)
-			}
-			return g.leader() == old
-		})
-		found.is("db2")
-		began := time.Now()
-		g.says("db2")
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("all know it after %s", took)
 		}
 	})
 }
@@ -252,7 +205,7 @@ func TestPrimaryMovesUnderAnEarlierRelease(t *testing.T) {
 // TestAppointAndConfirm: by any member, and not without a majority.
 func TestAppointAndConfirm(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.agreed(edition)
+		g.changedOver()
 		lead := g.leader()
 		by := g.other(lead)
 		if err := g.node(by).Appoint(t.Context(), state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
@@ -298,36 +251,11 @@ func TestConfirmAfterAnAbsence(t *testing.T) {
 	})
 }
 
-// TestLostRecordComesBack: a member that was of an older release for a while has none in
-// its copy, and may even lead. The others' record stays.
-func TestLostRecordComesBack(t *testing.T) {
-	underDB1(t, func(t *testing.T, g *group, found *promoting) {
-		copyOf := func(name string) *machine {
-			inst, done := g.node(name).instance()
-			defer done()
-			return inst.machine
-		}
-		lead := g.leader()
-		for _, name := range []string{g.other(lead), lead} {
-			m := copyOf(name)
-			m.mu.Lock()
-			m.state.Primary = nil
-			m.mu.Unlock()
-			g.until(name+" has it again", func() bool { return recorded(m) != nil })
-			if p := recorded(m); p.Node != "db1" || p.Index != recorded(copyOf(g.other(name))).Index {
-				t.Errorf("%s has %+v", name, p)
-			}
-		}
-		found.is("db2")
-		g.says("db2")
-	})
-}
-
 // TestPrimaryIsLearntWithoutADisk: a full one is why many a primary is replaced, and its
 // sidecar must not say for ever that writes belong there.
 func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
-		g.agreed(edition)
+		g.changedOver()
 		old := g.leader()
 		next := g.other(old)
 		appoint := func(node, by string) {
@@ -350,6 +278,3 @@ func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 		}
 	})
 }
-
-// recorded is the primary in a copy of the log.
-func recorded(m *machine) *primacy { p, _ := m.records(); return p }

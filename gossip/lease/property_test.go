@@ -20,7 +20,7 @@ import (
 // overdue, budgets are bounded, and a repeat gets the first answer.
 func TestMachineInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := newState()
+		s := newLedger()
 		s.apply(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		index := uint64(1)
@@ -43,7 +43,10 @@ func TestMachineInvariants(t *testing.T) {
 				before = *s.Lease
 			}
 			last := s.LastToken
-			a := s.apply(index, c)
+			a, err := written(s, index, c)
+			if err != nil {
+				t.Fatal(err)
+			}
 			if old, ok := first[c.Req]; ok {
 				if !reflect.DeepEqual(a, old) {
 					t.Fatalf("repeat of %s got %+v, first %+v", c.Req, a, old)
@@ -94,7 +97,7 @@ func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before gra
 func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
 	nodes := []string{"db1", "db2", "db3"}
 	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnter, opRelease, opRelease,
-		opAdopt, opExpire, opOverdue, opPause, opResume, opAck, opAccept, opAmend, "nonsense"}
+		opExpire, opOverdue, opPause, opResume, opAck, opAccept, "nonsense"}
 	c := command{
 		V: commandVersion, Req: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
 		Node: rapid.SampledFrom(nodes).Draw(t, "node"), TTL: time.Minute,
@@ -117,8 +120,6 @@ func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
 			Outcome:   rapid.SampledFrom(outcomes).Draw(t, "outcome"),
 			Untouched: rapid.Bool().Draw(t, "untouched"),
 		}
-	case opAmend:
-		c.Edition = edition
 	case opPause:
 		c.Pause = &watchdog.Pause{By: "x", Until: state.StampOf(time.UnixMilli(s.Clock + 60_000))}
 	}

@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,7 +31,9 @@ type instance struct {
 	store   *guardedStore
 	machine *machine
 	wall    func() time.Time
-	began   time.Time // or when an earlier instance last heard of a leader
+	judged  func()
+	turn    chan struct{} // has room for the command that is being judged and written
+	began   time.Time     // or when an earlier instance last heard of a leader
 
 	awaited atomic.Int32 // futures that have no answer yet
 
@@ -61,7 +62,10 @@ func (n *Node) newInstance() (_ *instance, err error) {
 	if err != nil {
 		return nil, err
 	}
-	i := &instance{machine: newMachine(n.remembered), wall: o.wall, began: time.Now(), failed: make(chan struct{}), closing: make(chan struct{})}
+	i := &instance{
+		machine: newMachine(n.remembered), wall: o.wall, judged: o.judged, began: time.Now(),
+		turn: make(chan struct{}, 1), failed: make(chan struct{}), closing: make(chan struct{}),
+	}
 	i.store = &guardedStore{backend: back, dir: o.StateDir, fence: i.fail}
 	defer func() {
 		if err != nil {
@@ -77,7 +81,7 @@ func (n *Node) newInstance() (_ *instance, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open raft snapshots: %w", err)
 	}
-	i.layer = newLayer(n.id, o.PeerAddress, o.Stream, n.resolveMember)
+	i.layer = n.newLayer()
 	i.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: i.layer, MaxPool: rpcPool, MaxRPCsInFlight: 1, Timeout: rpcTimeout, Logger: logger,
 	})
@@ -158,29 +162,43 @@ func (i *instance) close() error {
 	return errors.Join(errs...)
 }
 
-// apply proposes a command here, and waits until it is committed and applied,
-// or its outcome is unknown. The leader's wall time is added.
-func (i *instance) apply(ctx context.Context, c command) (answer, error) {
-	if i.leads.Load() != i.raft.CurrentTerm() { // a step is measured against all that was before
-		if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
+// commit judges a command here, and waits until its write is committed and applied, or its outcome
+// is unknown. One command at a time is judged, by all that was before it. Where something else
+// has come into the log meanwhile the write does not count, and the command is judged anew.
+func (i *instance) commit(ctx context.Context, c command) (answer, error) {
+	select {
+	case i.turn <- struct{}{}:
+		defer func() { <-i.turn }()
+	case <-ctx.Done():
+		return answer{}, fmt.Errorf("wait for the command before: %w", context.Cause(ctx))
+	}
+	for {
+		if c.term = i.raft.CurrentTerm(); i.leads.Load() != c.term || c.Op == opChange {
+			if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
+				return answer{}, err
+			}
+		}
+		data, a, err := i.machine.judge(c, i.wall)
+		if err != nil {
 			return answer{}, err
 		}
+		i.judged()
+		f := i.raft.Apply(data, enqueueTimeout)
+		if err := i.await(ctx, f); err != nil {
+			return answer{}, err
+		}
+		i.nudge()
+		switch result := f.Response().(type) {
+		case answer: // of every copy, before the change-over
+			a = result
+		case bool:
+			if !result {
+				continue
+			}
+		}
+		a.Index = f.Index()
+		return a, nil
 	}
-	i.machine.stamp(&c, i.wall)
-	b, err := json.Marshal(c)
-	if err != nil {
-		return answer{}, fmt.Errorf("write command: %w", err)
-	}
-	f := i.raft.Apply(b, enqueueTimeout)
-	if err := i.await(ctx, f); err != nil {
-		return answer{}, err
-	}
-	i.nudge()
-	a, ok := f.Response().(answer)
-	if !ok {
-		return answer{}, fmt.Errorf("%w: no answer of the machine", errUnknownOutcome)
-	}
-	return a, nil
 }
 
 // nudge lets the followers apply what was just committed: they learn of it with

@@ -141,11 +141,6 @@ func TestInvariant10WhatOpensTheBreaker(t *testing.T) {
 			w.rebuild("db2", "3", true, rec(watchdog.Healed, false))
 			w.rebuild("db2", "4", false, rec(watchdog.Failed, true))
 		}, false},
-		"three lost": {func(w *world) {
-			for i := range 3 {
-				w.want(codeOK, w.do(command{Op: opExpire, Token: w.grant("db2", fmt.Sprint(i)), Renewed: w.index}))
-			}
-		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -179,4 +174,66 @@ func TestSameErrorAtSameTransaction(t *testing.T) {
 	}
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
 	w.want(codeOK, ask("6", "u:6"))
+}
+
+// expired grants the lease and lets it run out.
+func (w *world) expired(node, id string) (token uint64) {
+	w.t.Helper()
+	token = w.grant(node, id)
+	w.want(codeOK, w.do(command{Op: opExpire, Token: token, Renewed: w.index}))
+	return token
+}
+
+// TestLostWithTheNetworkIsNotFailed: leases that expire neither open the breaker nor
+// make the node wait, and a holder that comes back has the charge given back, and
+// may go on with the same rebuild.
+func TestLostWithTheNetworkIsNotFailed(t *testing.T) {
+	w := newWorld(t)
+	for i := range failuresInRow + 1 {
+		w.expired("db2", fmt.Sprint(i))
+	}
+	if r := w.s.History[0]; w.s.Breaker.Open || w.s.Nodes["db2"].Fails != 0 || r.Outcome != watchdog.Cancelled || r.Error != lost {
+		t.Errorf("breaker %+v, node %+v, record %+v", w.s.Breaker, w.s.Nodes["db2"], r)
+	}
+	charged := len(w.s.Charges)
+	token := w.expired("db2", "copied")
+	w.want(codeStale, w.release("db2", token, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, Error: "cut off"}))
+	if r := w.s.History[0]; len(w.s.Charges) != charged || r.Error != "cut off" {
+		t.Errorf("%d charges, want %d; record %+v", len(w.s.Charges), charged, r)
+	}
+	began := w.s.History[0].Started
+	w.now = w.now.Add(time.Hour)
+	w.grant("db2", "copied")
+	if r := w.s.History[0]; r.ID != "copied" || r.Started != began {
+		t.Errorf("it began at %s, now its record is %+v", began, r)
+	}
+}
+
+// TestOverdueButHealed: the breaker that opened over a rebuild is closed by its good
+// end, and no other.
+func TestOverdueButHealed(t *testing.T) {
+	for name, c := range map[string]struct {
+		before string
+		end    watchdog.Record
+		open   bool
+	}{
+		"healed":                  {"", watchdog.Record{Outcome: watchdog.Healed}, false},
+		"given back":              {"", watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}, false},
+		"failed":                  {"", watchdog.Record{Outcome: watchdog.Failed}, true},
+		"open for another reason": {"look at it", watchdog.Record{Outcome: watchdog.Healed}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			token := w.grant("db2", "a")
+			w.want(codeOK, w.do(command{Op: opEnter, Node: "db2", Token: token}))
+			if c.before != "" {
+				w.s.open(c.before)
+			}
+			w.want(codeOK, w.do(command{Op: opOverdue, Token: token, Renewed: w.s.Lease.Renewed}))
+			w.want(codeOK, w.release("db2", token, c.end))
+			if w.s.Breaker.Open != c.open {
+				t.Errorf("breaker %+v", w.s.Breaker)
+			}
+		})
+	}
 }

@@ -8,24 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"resilver/watchdog"
 )
 
 func four() []string { return append(three(), "db4") }
-
-// agreed waits until the group goes by the newest rules everywhere.
-func (g *group) agreed(rules int) {
-	g.t.Helper()
-	g.until("the rules are amended", func() bool {
-		return !slices.ContainsFunc(g.names, func(name string) bool {
-			n := g.node(name)
-			return n != nil && n.last.edition() != rules
-		})
-	})
-}
 
 // knows waits until every running node but one knows of its removal.
 func (g *group) knows(removed string) {
@@ -43,7 +31,7 @@ func (g *group) knows(removed string) {
 // down meanwhile, too, and comes back by a new certificate alone.
 func TestRemovedNodeStaysOut(t *testing.T) {
 	inGroup(t, four(), func(t *testing.T, g *group) {
-		g.agreed(edition)
+		g.changedOver()
 		g.stop("db4")
 		lead := g.leader()
 		away, by := g.other(lead), g.other(lead)
@@ -118,73 +106,35 @@ func TestRemovedWhileItLives(t *testing.T) {
 	})
 }
 
-// TestRemovalBesideAnEarlierRelease: its leader is replaced, and a dead member of it
-// does not keep the others from the new rules once it is removed.
+// TestRemovalBesideAnEarlierRelease: a dead member does not keep the others from newer rules once
+// it is removed, and the gossip key changes when all would notice.
 func TestRemovalBesideAnEarlierRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, four()...)
-		defer g.stopAll()
-		for _, old := range []string{"db1", "db4"} {
-			g.seats[old].tune = func(o *Options) { o.edition = 2 }
-		}
-		g.startAll()
-		g.agreed(2)
+	bare(t, four(), func(t *testing.T, g *group) {
+		g.formedBy(secondRules)
 		g.stop("db4")
-		for g.leader() != "db1" { // by whatever it takes
-			g.stop(g.leader())
-			time.Sleep(20 * time.Second)
-			for _, n := range three() {
-				if g.node(n) == nil {
-					g.start(n)
-				}
-			}
-		}
-		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{Node: "db4"}, "k2"); err != nil {
-			t.Fatal(err)
-		}
-		g.knows("db4")
-		if lead := g.leader(); lead == "db1" {
-			t.Error("it removed a node, which it cannot")
-		}
-		if keys := g.node("db2").GossipKeys(); len(keys) != 0 {
-			t.Errorf("the key changes, which db1 would not notice: %v", keys)
-		}
-		g.stop("db1")
-		g.seats["db1"].tune = nil
-		g.start("db1")
-		g.agreed(edition)
-		for _, n := range three() {
-			if keys := g.node(n).GossipKeys(); len(keys) != 1 {
-				t.Errorf("%s has the keys %v", n, keys)
-			}
-		}
-	})
-}
-
-// TestKeyWaitsForAMemberThatWentBack: a sidecar that goes back to the release before does
-// not hear of a new key, though the group goes by newer rules already.
-func TestKeyWaitsForAMemberThatWentBack(t *testing.T) {
-	inGroup(t, four(), func(t *testing.T, g *group) {
-		g.agreed(edition)
-		g.stop("db4")
-		g.stop("db3")
-		g.seats["db3"].tune = func(o *Options) { o.edition = 2 }
-		g.start("db3")
-		g.until("it is back", func() bool { return g.node("db3").State().Quorum })
+		g.update("db2", documents)
+		g.update("db3", documents)
 		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{Node: "db4"}, "k2"); err != nil {
 			t.Fatal(err)
 		}
 		g.knows("db4")
 		time.Sleep(time.Minute)
 		if keys := g.node("db2").GossipKeys(); len(keys) != 0 {
-			t.Errorf("the key changes, which db3 does not notice: %v", keys)
+			t.Errorf("the key changes, which db1 would not notice: %v", keys)
 		}
-		g.stop("db3")
-		g.seats["db3"].tune = nil
-		g.start("db3")
-		g.until("the key changes", func() bool {
-			return !slices.ContainsFunc(three(), func(n string) bool { return len(g.node(n).GossipKeys()) != 1 })
-		})
+		g.update("db1", lastRules)
+		keys := func(want int) func() bool {
+			return func() bool {
+				return !slices.ContainsFunc(three(), func(n string) bool { return len(g.node(n).GossipKeys()) != want })
+			}
+		}
+		g.until("the key changes", keys(1))
+		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{}, "k3"); err != nil {
+			t.Fatal(err)
+		}
+		g.until("it changes again", keys(2))
+		g.update("db1", documents)
+		g.changedOver()
 	})
 }
 
@@ -223,7 +173,7 @@ func TestDamagedRemovals(t *testing.T) {
 // made later, once the clock is right, and the last removal counts whatever its time.
 func TestClocksOfRemovals(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
-	s := newState()
+	s := newLedger()
 	for i, at := range []time.Time{now.AddDate(1, 0, 0), now} {
 		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, Req: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: watchdog.Removal{Node: "db4"}}}})
 		if a.Code != codeOK {
@@ -246,10 +196,9 @@ func TestClocksOfRemovals(t *testing.T) {
 // TestKeysStayUntilReplaced: a second change of the gossip key does not bring back the
 // one before the first, and changes for years leave no removal out.
 func TestKeysStayUntilReplaced(t *testing.T) {
-	s := newState()
+	s := newLedger()
 	change := func(index int, node string) {
 		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, Req: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: watchdog.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
-		s.apply(uint64(index), command{V: commandVersion, Op: opAmend, Req: fmt.Sprint("amend", index), At: int64(index), Edition: edition})
 	}
 	change(1, "db4")
 	change(2, "")

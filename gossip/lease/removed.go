@@ -27,12 +27,12 @@ const (
 // that node knows.
 type removal struct {
 	watchdog.Removal
-	// Index is its place in the log, by which removals are told apart and ordered:
+	// Index is the number of its command, by which removals are told apart and ordered:
 	// leaders' clocks differ.
 	Index uint64 `json:"index"`
 	Key   string `json:"key"` // of gossip, in the form of a key file
-	// KeyFrom is when the group began to change to Key, in milliseconds since 1970; 0
-	// until the leader has seen that no member is of a release that does not know of it.
+	// KeyFrom is when the group began to change to Key, in milliseconds since 1970; before
+	// the change-over 0 at first.
 	KeyFrom int64 `json:"key_from"`
 }
 
@@ -60,8 +60,7 @@ func latest(known []removal, few int) []removal {
 }
 
 // remove takes a node's name off the group; the leader takes its raft server off.
-// Copies of the release before do without this.
-func (s *ledger) remove(index uint64, c command) answer {
+func (s *ledger) remove(serial uint64, c command) answer {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}
@@ -69,23 +68,21 @@ func (s *ledger) remove(index uint64, c command) answer {
 	if l := s.Lease; l != nil && r.Node != "" && (l.Holder == r.Node || l.Donor == r.Node) {
 		return refused("lease", fmt.Sprintf("rebuild %s of %s, copied from %s, is under way", l.ID, l.Holder, cmp.Or(l.Donor, "nowhere")))
 	}
-	s.takeOff(index, c)
+	s.takeOff(serial, c)
 	return answer{Code: codeOK}
 }
 
 // takeOff notes the removal.
-func (s *ledger) takeOff(index uint64, c command) {
+func (s *ledger) takeOff(serial uint64, c command) {
 	r := c.Removed[0]
-	// By the leader's clock as it is now: by the rules before knowsSkew s.Clock never goes
-	// back, and certificates would not count until that time where a clock was once ahead.
+	// By the leader's clock as it is now: s.Clock may be ahead, and certificates would not count until then.
 	r.Node, r.By, r.Address, r.At = cut(r.Node), cut(r.By), cut(r.Address), state.StampOf(time.UnixMilli(c.At))
-	r.Index, r.KeyFrom = index, 0
+	r.Index, r.KeyFrom = serial, c.At
 	s.Removed = merged(s.Removed, []removal{r})
 }
 
 // removals is what this node knows of removed nodes. It is kept beside the log: a
-// removed node must find no door open while this one starts, or after a snapshot of an
-// older release, which has no removals.
+// removed node must find no door open while this one starts.
 type removals struct {
 	path string
 
@@ -115,11 +112,6 @@ func (r *removals) all() []removal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.known)
-}
-
-// keyWaits says that a new gossip key is not used yet.
-func (r *removals) keyWaits() bool {
-	return slices.ContainsFunc(r.all(), func(r removal) bool { return r.Key != "" && r.KeyFrom == 0 })
 }
 
 // save writes what is new.

@@ -19,7 +19,7 @@ type Setting struct {
 // shared are all of them. What they mean is not for this package.
 type shared struct {
 	Keys map[string]Setting `json:"keys"`
-	// Index is its place in the log, by which they are told apart and ordered.
+	// Index is the number of the command that made them, by which they are told apart and ordered.
 	Index uint64 `json:"index"`
 }
 
@@ -35,15 +35,14 @@ func (c *shared) place() uint64 {
 const maxKeys = 256
 
 // configure sets some keys for all nodes, and takes others back.
-func (s *ledger) configure(index uint64, c command) answer {
-	// A copy that was of an older release may have lost what this is to follow.
-	if s.Edition < knowsConfig || c.Was != s.Config.place() {
+func (s *ledger) configure(serial uint64, c command) answer {
+	if c.Was != s.Config.place() {
 		return answer{Code: codeStale}
 	}
-	next := shared{Keys: map[string]Setting{}, Index: index}
+	next := shared{Keys: map[string]Setting{}, Index: serial}
 	if was := s.Config; was != nil {
 		maps.Copy(next.Keys, was.Keys)
-		next.Index = max(index, was.Index+1) // see appoint
+		next.Index = max(serial, was.Index+1) // see appoint
 	}
 	for key, value := range c.Set {
 		if value == nil {

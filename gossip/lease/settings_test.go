@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"resilver/watchdog"
@@ -19,13 +18,9 @@ func setTo(key, value string) map[string]*string {
 	return map[string]*string{key: &value}
 }
 
-// TestSettingsOfTheGroup: each change leaves the other keys alone, and counts from the
-// rules that all copies know.
+// TestSettingsOfTheGroup: each change leaves the other keys alone.
 func TestSettingsOfTheGroup(t *testing.T) {
 	w := newWorld(t)
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: knowsConfig - 1}))
-	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal")}))
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition}))
 	for _, set := range []map[string]*string{setTo("policy.mode", "heal"), setTo("policy.broken_for", "2m"), setTo("policy.mode", "observe"), setTo("policy.broken_for", ""), setTo("donor.max_lag", "")} {
 		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", Was: w.s.Config.place()}))
 	}
@@ -41,8 +36,8 @@ func TestSettingsOfTheGroup(t *testing.T) {
 	}
 	got = w.s.Config
 	later := shared{Index: got.Index + 1000} // of a log that was longer, before a majority was lost
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition, Config: &later}))
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition, Config: got})) // late
+	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: &later}}))
+	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: got}})) // late
 	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Was: got.Index}))
 	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Was: later.Index}))
 	if w.s.Config.Index <= later.Index || len(w.s.Config.Keys) != 1 {
@@ -65,7 +60,7 @@ func (g *group) set(key, value string, names ...string) {
 // starts alone still knows them.
 func TestSettingsReachWhoWasAway(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.agreed(edition)
+		g.changedOver()
 		away := g.other(g.leader())
 		g.stop(away)
 		by := g.other(g.leader(), away)
@@ -84,81 +79,10 @@ func TestSettingsReachWhoWasAway(t *testing.T) {
 	})
 }
 
-// TestNoSettingsBesideAnEarlierRelease: a member that cannot know them is named, and loses
-// none for the others when it leads.
-func TestNoSettingsBesideAnEarlierRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, three()...)
-		defer g.stopAll()
-		g.seats["db3"].tune = func(o *Options) { o.edition = knowsConfig - 1 }
-		var found promoting
-		found.in(g)
-		g.startAll()
-		g.agreed(knowsConfig - 1)
-		g.until("db3 is awaited", func() bool { return len(g.node("db1").State().Awaited) == 1 })
-		err := g.node("db1").Configure(t.Context(), setTo("policy.mode", "heal"), "ann")
-		if err == nil || !strings.Contains(err.Error(), "db3") {
-			t.Errorf("set: %v", err)
-		}
-		found.is("db2") // what all know goes on
-		g.says("db2")
-		g.stop("db3")
-		g.seats["db3"].tune = nil
-		g.start("db3")
-		g.agreed(edition)
-		if err := g.node("db1").Configure(t.Context(), setTo("policy.mode", "heal"), "ann"); err != nil {
-			t.Fatal(err)
-		}
-		g.set("policy.mode", "heal", three()...)
-	})
-}
-
-// TestChangeBesideALostCopy: a copy that has lost what was set does not take in half of it.
-func TestChangeBesideALostCopy(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.agreed(edition)
-		if err := g.node("db1").Configure(t.Context(), setTo("policy.mode", "observe"), "ann"); err != nil {
-			t.Fatal(err)
-		}
-		lost := g.other(g.leader())
-		inst, done := g.node(lost).instance()
-		defer done()
-		inst.machine.mu.Lock()
-		inst.machine.state.Config = nil
-		inst.machine.mu.Unlock()
-		if err := g.node("db1").Configure(t.Context(), setTo("policy.cooldown", "1h"), "ann"); err != nil {
-			t.Fatal(err)
-		}
-		g.until(lost+" has all again", func() bool { _, c := inst.machine.records(); return c != nil && len(c.Keys) == 2 })
-	})
-}
-
-// TestLostSettingsComeBack: a member that was of an older release for a while has none in
-// its copy, and may even lead.
-func TestLostSettingsComeBack(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.agreed(edition)
-		if err := g.node("db1").Configure(t.Context(), setTo("policy.mode", "observe"), "ann"); err != nil {
-			t.Fatal(err)
-		}
-		lead := g.leader()
-		for _, name := range []string{g.other(lead), lead} {
-			inst, done := g.node(name).instance()
-			m := inst.machine
-			m.mu.Lock()
-			m.state.Config = nil
-			m.mu.Unlock()
-			done()
-			g.until(name+" has them again", func() bool { _, c := m.records(); return c != nil && c.Keys["policy.mode"].Value == "observe" })
-		}
-	})
-}
-
 // TestJoiningIsNoHealing: new nodes use up no budget, delay nothing, and are let in though it
 // is used up.
 func TestJoiningIsNoHealing(t *testing.T) {
 	w := newWorld(t)
-	w.want(codeOK, w.do(command{Op: opAmend, Edition: edition}))
 	for i := range 9 {
 		node := fmt.Sprint("db", 4+i)
 		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &watchdog.Request{ID: node, Donor: "db1", Trigger: state.TriggerManual, Joins: true, Budget: watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})

@@ -80,14 +80,18 @@ type layer struct {
 	address raft.ServerAddress
 	under   raft.StreamLayer
 	resolve func(raft.ServerID) string // present host:port of a member, empty: unknown
+	letIn   func(node string, earlier bool) error
 
 	accepted chan net.Conn
 	life     context.Context // ends with the layer, and its connections with it
 	cancel   context.CancelFunc
 }
 
-func newLayer(self raft.ServerID, hostPort string, under raft.StreamLayer, resolve func(raft.ServerID) string) *layer {
-	l := &layer{self: self, address: addressOf(self, hostPort), under: under, resolve: resolve, accepted: make(chan net.Conn)}
+func (n *Node) newLayer() *layer {
+	l := &layer{
+		self: n.id, address: addressOf(n.id, n.opts.PeerAddress), under: n.opts.Stream,
+		resolve: n.resolveMember, letIn: n.letIn, accepted: make(chan net.Conn),
+	}
 	l.life, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -102,9 +106,13 @@ func (l *layer) offer(conn net.Conn) bool {
 	}
 }
 
-// bind has a connection end with the layer.
+// bind has a connection end with the layer, and one with an earlier release at the change-over.
 func (l *layer) bind(conn net.Conn, want raft.ServerID) *boundConn {
-	return &boundConn{Conn: conn, want: want, stop: context.AfterFunc(l.life, func() { _ = conn.Close() })}
+	c := &boundConn{Conn: conn, want: want, stop: context.AfterFunc(l.life, func() { _ = conn.Close() }), refusal: func() error { return nil }}
+	if other, ok := conn.(interface{ Earlier() (string, bool) }); ok {
+		c.refusal = func() error { return l.letIn(other.Earlier()) }
+	}
+	return c
 }
 
 // Accept implements net.Listener.
@@ -178,8 +186,9 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 // greeting at its first read.
 type boundConn struct {
 	net.Conn
-	stop func() bool
-	want raft.ServerID // empty: dialled by us, or greeted
+	stop    func() bool
+	refusal func() error
+	want    raft.ServerID // empty: dialled by us, or greeted
 }
 
 func (c *boundConn) Read(b []byte) (int, error) {
@@ -189,7 +198,18 @@ func (c *boundConn) Read(b []byte) (int, error) {
 		}
 		c.want = ""
 	}
-	return c.Conn.Read(b)
+	n, err := c.Conn.Read(b)
+	if c.refusal() != nil {
+		return 0, io.EOF // it was said once
+	}
+	return n, err
+}
+
+func (c *boundConn) Write(b []byte) (int, error) {
+	if err := c.refusal(); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
 }
 
 // greet reads whom the dialler meant. io.EOF ends the connection without

@@ -35,7 +35,7 @@ type attempt struct {
 	wedged time.Time // since when a transfer of leadership stands in the way
 }
 
-// submit has a command committed, and returns the machine's answer. It tries
+// submit has a command committed, and returns the leader's answer. It tries
 // until ctx ends, with the same request id, so that a try whose answer was
 // lost is answered by the next. The error is then watchdog.ErrNoQuorum; unsure
 // says whether the command may yet be committed.
@@ -46,7 +46,7 @@ func (n *Node) submit(ctx context.Context, c command) (a answer, unsure bool, er
 	for {
 		a, err = n.try(ctx, c, &at)
 		if err == nil && a.Code == codeInvalid { // which no caller can act on
-			return a, false, fmt.Errorf("the lease machine does not take the command: %s", a.Reason)
+			return a, false, fmt.Errorf("the leader does not take the command: %s", a.Reason)
 		}
 		if err == nil {
 			return a, false, nil
@@ -69,7 +69,7 @@ func (n *Node) signed(c command) command {
 func (n *Node) propose(ctx context.Context, inst *instance, c command) (ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	a, err := inst.apply(ctx, n.signed(c))
+	a, err := inst.commit(ctx, n.signed(c))
 	if err != nil || a.Code != codeOK {
 		n.log.Debug("lease command", "op", c.Op, "answer", a.Code, "err", err)
 	}
@@ -123,7 +123,7 @@ func (n *Node) applyHere(ctx context.Context, inst *instance, c command, at *att
 	if err := inst.mayPropose(c); err != nil {
 		return answer{}, err
 	}
-	a, err := inst.apply(ctx, c)
+	a, err := inst.commit(ctx, c)
 	if err == nil && a.Code == codeOK && c.Op == opRemove {
 		err = inst.drop(ctx, c.Removed[0].Node)
 	}
@@ -168,7 +168,7 @@ func (n *Node) nextMember(at *attempt) string {
 func (n *Node) ask(ctx context.Context, peer string, q question) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	q.Cluster = n.opts.Cluster
+	q.Cluster, q.Edition = n.opts.Cluster, n.opts.edition
 	body, err := json.Marshal(q)
 	if err != nil {
 		return reply{}, fmt.Errorf("write question: %w", err)

@@ -13,6 +13,7 @@ const maxBody = 1 << 20
 type question struct {
 	Ask     string   `json:"ask"`
 	Cluster string   `json:"cluster"`
+	Edition int      `json:"edition,omitempty"` // of who asks; absent before the document
 	Command *command `json:"command,omitempty"`
 	Join    *joiner  `json:"join,omitempty"`
 }
@@ -44,17 +45,14 @@ type status struct {
 	PeerAddress string   `json:"peer_address"`
 	Join        []string `json:"join"` // sorted
 	// Means are the members that Join names, as this node finds them; absent until all of
-	// them are there, and of an earlier release.
+	// them are there.
 	Means     []string `json:"means,omitempty"`
 	Empty     bool     `json:"empty"`
 	Leader    string   `json:"leader"` // peer address
 	LastIndex uint64   `json:"last_index"`
-	Edition   int      `json:"edition,omitempty"` // of the machine's rules that it knows
-	// Removed lets one that is about to join know the gossip key, too.
-	Removed []removal `json:"removed,omitempty"`
-	Primary *primacy  `json:"primary,omitempty"` // as its copy has it, as Config
-	Config  *shared   `json:"config,omitempty"`
-	Count   *count    `json:"count,omitempty"`
+	Edition   int      `json:"edition,omitempty"`
+	records            // the primary and the settings as its copy has them
+	Count     *count   `json:"count,omitempty"`
 	// Where a majority is lost: how new its log is, and whether it forms a new group.
 	LastTerm uint64 `json:"last_term,omitempty"`
 	Founding bool   `json:"founding,omitempty"`

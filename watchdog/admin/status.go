@@ -39,6 +39,8 @@ type Status struct {
 	Refused string `json:"refused" tell:"always"`
 	// Awaited are the nodes whose sidecars do not know the rules of this release yet.
 	Awaited []string `json:"awaited" tell:"always"`
+	// KeptOut are those that have gone back to an earlier release, and take no part in the group.
+	KeptOut []string `json:"kept_out" tell:"always"`
 	// Writes is where load balancers send writes; null where an older sidecar answers.
 	Writes *state.Writes `json:"writes" tell:"all"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
@@ -103,7 +105,7 @@ func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Stat
 	return Status{
 		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.InForce(),
 		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.Lapsed,
-		Awaited: l.Awaited,
+		Awaited: l.Awaited, KeptOut: l.KeptOut,
 	}
 }
 

@@ -208,3 +208,8 @@ func AwaitedText(members []string) string {
 	return fmt.Sprintf("the sidecars go by older rules, and wait for %s: start or update the sidecar there, or run %s where a node is gone for good",
 		strings.Join(members, ", "), strings.Join(remove, ", "))
 }
+
+// KeptOutText says why a member takes no part in the group, and what ends that.
+func KeptOutText(member string) string {
+	return "the sidecar of " + member + " is of an earlier release, and the others have changed to a log that it cannot read: update it"
+}

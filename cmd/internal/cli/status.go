@@ -142,6 +142,9 @@ func statusText(w io.Writer, s admin.Status) {
 	if len(s.Awaited) > 0 {
 		say(w, "%s\n", state.AwaitedText(s.Awaited))
 	}
+	for _, node := range s.KeptOut {
+		say(w, "%s\n", state.KeptOutText(node))
+	}
 	for _, p := range s.Pauses {
 		say(w, "%s\n", pauseText(p))
 	}
