@@ -54,3 +54,12 @@ func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 		}
 	}
 }
+
+// TestNoDonorThatIsKeptOut: it would refuse each copy, and never be at fault.
+func TestNoDonorThatIsKeptOut(t *testing.T) {
+	in := broken()
+	in.Lease.KeptOut = []string{"db3"}
+	if d := Decide(in, now); !d.WouldAct || d.Donor != "db1" {
+		t.Errorf("donor %q of %+v", d.Donor, d.Donors)
+	}
+}

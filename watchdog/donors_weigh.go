@@ -77,6 +77,9 @@ func (w *weighing) node(n state.NodeView) {
 	if !n.MayDonate {
 		w.no("configured never to be a donor")
 	}
+	if slices.Contains(w.in.Lease.KeptOut, n.Node) { // it cannot check the token
+		w.no("%s", state.KeptOutText(n.Node))
+	}
 	if busy := backuping(w.in.Lease, n.Node); busy != "" {
 		w.yet("%s", busy)
 	}
