@@ -30,6 +30,8 @@ var (
 	ErrTokenAhead = errors.New("token not applied here yet")
 	// ErrTokenStale means that the token is not the one of the lease in force.
 	ErrTokenStale = errors.New("token is not that of the lease in force")
+	// ErrChanged means that what a command was to follow on is not on record, and nothing was done.
+	ErrChanged = errors.New("the sidecars do not agree yet on what was before: try again in a moment")
 	// ErrNoDonor means that a node gives no such copy, and will not until somebody
 	// changes something there.
 	ErrNoDonor = errors.New("this node gives no such copy")
@@ -203,8 +205,8 @@ type Leases interface {
 	// Accept says that the node's data count, after a Loss.
 	Accept(ctx context.Context, node, by string) error
 	// Appoint has the group hold a server for the primary, and not those of the ids beside it,
-	// which accept writes, too.
-	Appoint(ctx context.Context, p state.PrimaryRecord, beside []string) error
+	// which accept writes, too, if was is its record still; else ErrChanged.
+	Appoint(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error
 	// Confirm returns nil once this node's copy holds all that the group had agreed on
 	// when it was asked.
 	Confirm(ctx context.Context) error

@@ -133,7 +133,7 @@ func (m *machine) byLaterRules(index uint64, c command) answer {
 	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
 		s.Pauses = slices.DeleteFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Node == cut(c.Pause.Node) })
 		c.TTL = 0
-	case c.Op == opPrimary && c.Primary != nil:
+	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
 		if c.Primary.Former = nil; c.Primary.By != "" {
 			c.Was = s.Primary.place()
 		}

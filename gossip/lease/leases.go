@@ -267,8 +267,6 @@ func (n *Node) Accept(ctx context.Context, node, by string) error {
 	return n.operate(ctx, "accept", command{Op: opAccept, ID: node, Reason: by})
 }
 
-var errStale = errors.New("the sidecars do not agree yet on what was before: try again in a moment")
-
 // operate commits an operator's command.
 func (n *Node) operate(ctx context.Context, action string, c command) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTime)
@@ -283,10 +281,9 @@ func (n *Node) operate(ctx context.Context, action string, c command) error {
 	if a.Refusal != nil {
 		return a.Refusal
 	}
-	if a.Code == codeStale {
-		return fmt.Errorf("%s: %w", action, errStale)
+	if n.catchUp(ctx, a.Index); a.Code == codeStale {
+		return fmt.Errorf("%s: %w", action, watchdog.ErrChanged)
 	}
-	n.catchUp(ctx, a.Index)
 	return nil
 }
 

@@ -87,11 +87,15 @@ func (n *Node) movePrimary(ctx context.Context, inst *instance) {
 }
 
 // Appoint implements watchdog.Leases.
-func (n *Node) Appoint(ctx context.Context, p state.PrimaryRecord, beside []string) error {
+func (n *Node) Appoint(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error {
 	if p.By == "" {
 		return errors.New("appoint a primary: nobody says so")
 	}
-	return n.operate(ctx, "appoint "+p.Node, command{Op: opPrimary, Primary: &primacy{PrimaryRecord: p, Former: beside}})
+	c := command{Op: opPrimary, Primary: &primacy{PrimaryRecord: p, Former: beside}}
+	if was != nil {
+		c.Was = was.Epoch
+	}
+	return n.operate(ctx, "appoint "+p.Node, c)
 }
 
 // Confirm implements watchdog.Leases, by a command that changes nothing, which leaders of

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
@@ -20,8 +22,7 @@ func found(node string, was uint64) command {
 	return command{Op: opPrimary, Was: was, Primary: &primacy{PrimaryRecord: state.PrimaryRecord{Node: node, Server: "id-" + node}}}
 }
 
-// TestRecordOfThePrimary: it follows on the record that its proposer saw, or on an
-// operator's word.
+// TestRecordOfThePrimary: it follows on the record that its proposer saw, an operator too.
 func TestRecordOfThePrimary(t *testing.T) {
 	w := newWorld(t)
 	w.want(codeOK, w.do(found("db1", 0)))
@@ -35,18 +36,20 @@ func TestRecordOfThePrimary(t *testing.T) {
 	}
 	back := found("db1", 0)
 	back.Primary.By = "ann"
+	w.want(codeStale, w.do(back))
+	back.Was = w.s.Primary.Epoch
 	w.want(codeOK, w.do(back))
 	if p := w.s.Primary; p.Node != "db1" || p.By != "ann" || !slices.Equal(p.Former, []string{"id-db2"}) {
 		t.Errorf("record %+v", p)
 	}
 	since := w.s.Primary.Since
 	w.now = w.now.Add(time.Hour)
-	w.want(codeOK, w.do(found("db1", w.s.Primary.Index))) // once it is followed
+	w.want(codeOK, w.do(found("db1", w.s.Primary.Epoch))) // once it is followed
 	if p := w.s.Primary; p.By != "" || !p.Since.Equal(since.Time) || !slices.Equal(p.Former, []string{"id-db2"}) {
 		t.Errorf("record %+v, since %s before", p, since)
 	}
 	for i := range 2 * maxFormer {
-		w.want(codeOK, w.do(found(fmt.Sprint("n", i), w.s.Primary.Index)))
+		w.want(codeOK, w.do(found(fmt.Sprint("n", i), w.s.Primary.Epoch)))
 	}
 	if f := w.s.Primary.Former; len(f) != maxFormer || f[maxFormer-1] != fmt.Sprint("id-n", 2*maxFormer-2) {
 		t.Errorf("%d former ones: %v", len(f), f)
@@ -73,14 +76,14 @@ func TestRecordThatWasOnlyHeardOf(t *testing.T) {
 	w := newWorld(t)
 	w.want(codeOK, w.do(found("db1", 0)))
 	first, heard := w.s.Primary, *found("db2", 0).Primary
-	heard.Index = first.Index + 1000
-	next := found("db3", first.Index)
+	heard.Epoch = first.Epoch + 1000
+	next := found("db3", first.Epoch)
 	next.known.Primary = &heard
 	w.want(codeStale, w.do(next))
-	next.Was, next.known.Primary = heard.Index, first
+	next.Was, next.known.Primary = heard.Epoch, first
 	w.want(codeOK, w.do(next))
-	if p := restored(t, w.machine()).view(w.now); p.Primary.Node != "db3" || w.s.Primary.Index <= heard.Index || !slices.Equal(p.Former, []string{"id-db2"}) {
-		t.Errorf("after the record of %d: %+v", heard.Index, w.s.Primary)
+	if p := restored(t, w.machine()).view(w.now); p.Primary.Node != "db3" || w.s.Primary.Epoch <= heard.Epoch || !slices.Equal(p.Former, []string{"id-db2"}) {
+		t.Errorf("after the record of %d: %+v", heard.Epoch, w.s.Primary)
 	}
 }
 
@@ -185,7 +188,7 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		if !awaited() || g.node("db1").Primary() != nil {
 			t.Errorf("awaited %v, primary %v", g.node("db2").State().Awaited, g.node("db1").Primary())
 		}
-		err := g.node("db1").Appoint(t.Context(), state.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
+		err := g.node("db1").Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
 		if err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("appointed: %v", err)
 		}
@@ -208,8 +211,11 @@ func TestAppointAndConfirm(t *testing.T) {
 		g.changedOver()
 		lead := g.leader()
 		by := g.other(lead)
-		if err := g.node(by).Appoint(t.Context(), state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
+		if err := g.node(by).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
 			t.Fatal(err)
+		}
+		if err := g.node(lead).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id-db3", By: "bob"}, nil); !errors.Is(err, watchdog.ErrChanged) {
+			t.Errorf("by one who has not seen that: %v", err)
 		}
 		if err := g.node(g.other(lead, by)).Confirm(t.Context()); err != nil {
 			t.Fatal(err)
@@ -260,7 +266,7 @@ func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 		next := g.other(old)
 		appoint := func(node, by string) {
 			t.Helper()
-			if err := g.node(by).Appoint(t.Context(), state.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
+			if err := g.node(by).Appoint(t.Context(), g.node(by).Primary(), state.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -277,4 +283,18 @@ func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 			t.Errorf("all know it after %s", took)
 		}
 	})
+}
+
+// TestEpochsOnlyGrow: also beyond those that a lost majority may have given out.
+func TestEpochsOnlyGrow(t *testing.T) {
+	w := newWorld(t)
+	w.want(codeOK, w.do(found("db1", 0)))
+	first := w.s.Primary.Epoch
+	w.want(codeOK, w.do(found("db1", first)))
+	second := w.s.Primary.Epoch
+	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: watchdog.Removal{Node: "db1"}}}}))
+	w.want(codeOK, w.do(found("db2", second)))
+	if third := w.s.Primary.Epoch; second <= first || third < second+tokenLeap {
+		t.Errorf("epochs %d, %d, %d", first, second, third)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
@@ -81,7 +82,7 @@ func (n *Node) Configure(ctx context.Context, set map[string]*string, by string)
 	for {
 		_, was := n.Settings()
 		err := n.operate(ctx, "set it for all nodes", command{Op: opConfigure, Set: set, Reason: by, Was: was})
-		if _, now := n.Settings(); !errors.Is(err, errStale) || now == was && !sleep(ctx, time.Second) {
+		if _, now := n.Settings(); !errors.Is(err, watchdog.ErrChanged) || now == was && !sleep(ctx, time.Second) {
 			return err
 		}
 	}

@@ -15,6 +15,8 @@ type PrimaryRecord struct {
 	Server string `json:"server"` // its server_uuid
 	Since  Stamp  `json:"since"`
 	By     string `json:"by,omitempty"` // the operator who said so; empty: the group found it
+	// Epoch tells it from every other record, and is larger than that of all before it.
+	Epoch uint64 `json:"index"`
 }
 
 // Names says that the record is of this node's server.

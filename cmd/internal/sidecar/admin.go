@@ -202,7 +202,11 @@ func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 	if err := d.isNode(r.Node); err != nil {
 		return err
 	}
-	if err := d.appoint(ctx, r, by); err != nil || r.RoleOnly {
+	err := d.appoint(ctx, r, by)
+	if errors.Is(err, watchdog.ErrChanged) { // as by the leader, which has seen the same promotion
+		err = d.appoint(ctx, r, by)
+	}
+	if err != nil || r.RoleOnly {
 		return err
 	}
 	return d.leases.Accept(ctx, r.Node, by)
@@ -229,7 +233,7 @@ func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) 
 		return admin.Usage("%v", err)
 	}
 	n := view.Nodes[r.Node]
-	err = d.leases.Appoint(ctx, state.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.Beside(r.Node, d.fresh()))
+	err = d.leases.Appoint(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.Beside(r.Node, d.fresh()))
 	if err != nil && len(d.leases.State().Awaited) > 0 {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	}
