@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -305,4 +306,17 @@ func (n *Node) catchUp(ctx context.Context, index uint64) bool {
 			return seen
 		}
 	}
+}
+
+// fitRecord leaves out of a record what would make it too large for the log.
+func fitRecord(rec watchdog.Record) *watchdog.Record {
+	rec.Error, rec.DonorFault = cut(rec.Error), cut(rec.DonorFault)
+	large := func() bool { b, err := json.Marshal(rec); return err != nil || len(b) > maxRecordBytes }
+	if large() {
+		rec.Guards = nil
+		if large() {
+			rec.Steps = nil
+		}
+	}
+	return &rec
 }
