@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Attempts are the attempts at healing that count, as the lease machine keeps them: for
-// longer than its history. The machine and the guards both go by them.
+// Attempts are the attempts at healing that count, as the group keeps them: for
+// longer than its history. Its leader and the guards both go by them.
 type Attempts struct {
 	Charges []Charge                `json:"charges"` // oldest first
 	Nodes   map[string]NodeAttempts `json:"nodes"`

@@ -23,7 +23,7 @@ func (g *guards) budgets() {
 	l, self := g.in.Lease, g.in.View.Self
 	attempts, now := l.Attempts, g.now
 	if l.Clock.After(now) {
-		now = l.Clock // by which the lease machine counts
+		now = l.Clock // by which the group's leader counts
 	}
 	if i := slices.IndexFunc(l.History, func(r Record) bool { return r.ID == g.in.Holding }); i >= 0 {
 		attempts = attempts.Without(l.History[i].Token)

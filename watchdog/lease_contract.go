@@ -41,7 +41,7 @@ var (
 	ErrNoMember = errors.New("is no member of the cluster")
 )
 
-// Refusal is the lease machine's definite no, with the guard it belongs to:
+// Refusal is the leader's definite no, with the guard it belongs to:
 // lease, paused, breaker, budget-node, budget-cluster, cooldown or donor.
 type Refusal struct {
 	Guard  string `json:"guard"`
@@ -50,8 +50,8 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return fmt.Sprintf("refused by guard %s: %s", r.Guard, r.Reason) }
 
-// Budget bounds rebuilds; it travels with the request, because the machine
-// reads no configuration.
+// Budget bounds rebuilds; it travels with the request, because the leader
+// judges by no configuration of its own.
 type Budget struct {
 	NodePerDay     int           `json:"node_per_day"`
 	ClusterPerHour int           `json:"cluster_per_hour"`
@@ -79,7 +79,7 @@ type Holding struct {
 	ID      string        `json:"id" tell:"all"`
 	Trigger string        `json:"trigger" tell:"always,all"`
 	Phase   Phase         `json:"phase" tell:"all"`
-	Renewed uint64        `json:"renewed" tell:"-"` // raft index of the last acquire, renew or phase change
+	Renewed uint64        `json:"renewed" tell:"-"` // number of the last acquire, renew or phase change
 	TTL     time.Duration `json:"ttl" tell:"-"`
 	Since   state.Stamp   `json:"since"`
 }
@@ -126,7 +126,7 @@ func (b Breaker) Cure() string {
 // MaxSkew is how far clocks may differ and still be taken as they are.
 const MaxSkew = time.Minute
 
-// LeaseState is what this node's copy of the machine says: for display and
+// LeaseState is what this node's copy of the group's document says: for display and
 // for deciding whether to ask. Authority comes from the answer alone. Pauses and
 // attempts are by this node's clock, however wrong that or the leader's is.
 type LeaseState struct {

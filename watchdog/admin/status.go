@@ -165,7 +165,7 @@ type Primary struct {
 	Node string `json:"node" tell:"always"`
 }
 
-// Lease is what this node's copy of the raft machine says.
+// Lease is what this node's copy of the group's document says.
 type Lease struct {
 	ClusterID string            `json:"cluster_id" tell:"always"`
 	Quorum    bool              `json:"quorum"`
