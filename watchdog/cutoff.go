@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -23,13 +24,13 @@ type CutOff struct {
 	Leader    bool     // raft still knows a leader
 	Reached   []string // the others that gossip reaches
 	Unreached []string
-	Refused   string // why the others do not answer, where they say it
+	Refused   string // why the others do not answer, where they say it, or why it cannot follow them
 }
 
 // CutOffOf says since when no leader answers this node, or none of the others does;
 // nil while it is in touch, and in a new cluster that never had a leader.
 func CutOffOf(v state.View, l LeaseState, now time.Time) *CutOff {
-	c := &CutOff{Leader: l.Quorum, Refused: l.Refused}
+	c := &CutOff{Leader: l.Quorum, Refused: cmp.Or(l.Refused, l.Unfit)}
 	var gone state.Stamp // when the last of the others went
 	others := slices.Concat(slices.Collect(maps.Keys(v.Nodes)), l.Voters)
 	slices.Sort(others)

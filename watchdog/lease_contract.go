@@ -135,6 +135,7 @@ type LeaseState struct {
 	Leader    string // node name, empty: none known
 	IsLeader  bool
 	Refused   string      // why the others let this node in no more; empty: they do
+	Unfit     string      // why this node's copy is not what the others have agreed on; empty: it is
 	Heard     state.Stamp // when a leader was last heard of, by this node's clock; absent: never
 	Lease     *Holding
 	// Lapsed is when Lease must have expired, by this node's own count, where no

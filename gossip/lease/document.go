@@ -35,7 +35,8 @@ type entry struct {
 }
 
 // errGap is said of a copy that the others are ahead of at the same place in the log.
-var errGap = errors.New("this copy lacks what the others have agreed on, as after a time under an earlier release")
+var errGap = errors.New("this node's log lacks a part of what the sidecars have agreed on, as after a time under an earlier release: " +
+	"stop its sidecar, remove raft/ from its state_dir, and start it again")
 
 // take applies the write at that index of the log, and says whether it counts.
 func (d *document) take(index uint64, w *write) (bool, error) {
@@ -63,6 +64,9 @@ func (d *document) decide(c command) (*write, answer, error) {
 	before, err := s.values()
 	if err != nil {
 		return nil, answer{}, err
+	}
+	for _, r := range c.known.Removed { // which may be of a log that was longer
+		s.Serial = max(s.Serial, r.Index)
 	}
 	s.Serial = max(s.Serial, s.LastToken, d.Index) + 1
 	a := s.apply(s.Serial, c)

@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ const (
 
 // standstill is what an earlier release finds in the place of the change-over, and of a later
 // snapshot. It does not know what is agreed on since, and so must grant nothing.
-var standstill = watchdog.Pause{By: "resilver", Reason: "the sidecars have changed to a log that this release cannot read: update it"}
+var standstill = watchdog.Pause{By: "resilver", Reason: "the sidecars have changed to a log that this release cannot read: update it, and do not resume"}
 
 // earlierEntry is a command as the log has it. With Begin it is the change-over.
 type earlierEntry struct {
@@ -297,12 +298,6 @@ func (l *laggards) named(changedOver bool) (awaited, keptOut []string) {
 	return nil, keptOut
 }
 
-// keptOutError goes as a removal: only of that 9dedbcf shows the words, and grants nothing then.
-type keptOutError string
-
-func (e keptOutError) Error() string { return state.KeptOutText(string(e)) }
-func (keptOutError) Unwrap() error   { return watchdog.ErrRemoved }
-
 // letIn refuses a sidecar of an earlier release once the group has changed over. It would take
 // writes for invalid commands, stand still, and might be elected.
 func (n *Node) letIn(node string, earlier bool) error {
@@ -316,7 +311,7 @@ func (n *Node) letIn(node string, earlier bool) error {
 		n.log.Warn("a sidecar of an earlier release is kept out of the group: update it", "member", node)
 	}
 	n.laggards.keptOut[node] = time.Now()
-	return keptOutError(node)
+	return errors.New(state.KeptOutText(node))
 }
 
 // notYet says why an operator's command has to wait for members of releases before 9dedbcf.

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 var recordings = flag.String("lease.recorded", "testdata", "where the logs of the releases are")
@@ -259,7 +260,7 @@ func TestChangeOverWithTheLastMember(t *testing.T) {
 }
 
 // TestNodeThatWentBackAfterwards: it gets no entry, no vote and no lease, also from a member that has
-// just started. It says why, the others name it, and updated it is back.
+// just started. It is told why, still hears of the primary, the others name it, and updated it is back.
 func TestNodeThatWentBackAfterwards(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
 		g.changedOver()
@@ -268,8 +269,8 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 		g.update("db3", lastRules)
 		g.start("db2")
 		time.Sleep(time.Minute)
-		if g.node("db2").State().Quorum {
-			t.Fatal("a leader is elected with its vote")
+		if s := g.node("db2").State(); s.Quorum || !slices.Equal(s.KeptOut, []string{"db3"}) {
+			t.Fatalf("a leader is elected with its vote, or it is not named: %+v", s)
 		}
 		g.start("db1")
 		lead := g.leader()
@@ -283,7 +284,10 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 			}
 		}
 		const says = "the sidecar of db3 is of an earlier release, and the others have changed to a log that it cannot read: update it"
-		if s := g.node("db3").State(); s.Refused != says || s.Quorum || len(s.Pauses) > 0 {
+		if err := errors.Join(g.node("db1").Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id", By: "ann"}, nil), g.node("db3").Confirm(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		if s := g.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {
 			t.Errorf("db3: %+v", s)
 		}
 		if _, err := g.acquire("db3", "a", "db2"); err == nil || !strings.Contains(err.Error(), says) {
@@ -302,25 +306,38 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 }
 
 // TestCopyWithAGap: an earlier release that got past the change-over has left it out of its
-// snapshot. Such a copy says what to do, does not lead, and vouches for no token.
+// snapshot. Such a copy says what to do, vouches for no token, does not stay the leader, and never
+// takes the document's place.
 func TestCopyWithAGap(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
 		g.changedOver()
 		lead := g.leader()
 		behind := g.other(lead)
-		m := g.copyOf(behind)
-		m.mu.Lock()
-		m.doc = document{}
-		m.mu.Unlock()
-		g.mustAcquire(lead, "a", behind)
-		g.handOver(lead, behind)
-		time.Sleep(10 * time.Second)
-		s := g.node(behind).State()
-		if !strings.Contains(s.Refused, "remove "+g.seats[behind].dir) || g.leader() == behind || m.check(behind, s.ClusterID, 0, lead) != watchdog.ErrTokenAhead { //nolint:errorlint // not wrapped
+		forget := func() *machine {
+			time.Sleep(10 * time.Second)
+			m := g.copyOf(behind)
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.doc, m.state = document{}, newLedger()
+			return m
+		}
+		m := forget()
+		if err := g.node(lead).Pause(t.Context(), watchdog.Pause{Node: "db1"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		if s := g.node(behind).State(); !strings.Contains(s.Unfit, "remove raft/") || s.Refused != "" || s.Quorum {
 			t.Errorf("%+v", s)
 		}
-		if _, err := m.Snapshot(); err == nil {
-			t.Error("a snapshot would hide the gap")
+		if _, err := m.Snapshot(); err == nil || g.found(behind, lead) == nil {
+			t.Error("a snapshot, or a new group, would hide the gap")
+		}
+		g.update(behind, documents)
+		forget() // and no write shows it
+		g.handOver(g.leader(), behind)
+		g.until("it has led, and given up", func() bool { return g.node(behind).restarts.Load() > 0 })
+		if s := g.node(g.leader()).State(); len(s.Pauses) != 1 {
+			t.Errorf("%+v", s)
 		}
 	})
 }

@@ -31,7 +31,9 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 	if q.Cluster != n.opts.Cluster {
 		return nil, fmt.Errorf("lease request for cluster %q, this is %q", cut(q.Cluster), n.opts.Cluster)
 	}
-	if err := n.letIn(caller, q.Edition < documents); err != nil {
+	// One that is kept out still hears of the primary: load balancers go by it there.
+	listens := q.Ask == askStatus || q.Command != nil && confirms(*q.Command)
+	if err := n.letIn(caller, q.Edition < documents); err != nil && !listens {
 		return nil, err
 	}
 	r, err := n.reply(ctx, caller, q)

@@ -44,11 +44,11 @@ func (n *Node) lead(ctx context.Context, inst *instance) {
 			inst.leads.Store(0)
 			continue
 		}
-		if term := inst.raft.CurrentTerm(); inst.leads.Load() != term && !n.takeOffice(ctx, inst, term) {
-			continue
-		}
 		if _, why := inst.machine.unfitSince(); why != nil {
-			n.log.Debug("this node cannot judge", "reason", why, "err", n.YieldLeadership(ctx))
+			inst.fail(why) // it cannot judge: another is to lead
+			return
+		}
+		if term := inst.raft.CurrentTerm(); inst.leads.Load() != term && !n.takeOffice(ctx, inst, term) {
 			continue
 		}
 		if now := time.Now(); now.After(nextSurvey) {

@@ -220,14 +220,11 @@ func (n *Node) State() watchdog.LeaseState {
 		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = o.why, state.StampOf(o.since), "", false, false
 	}
 	if since, why := inst.machine.unfitSince(); why != nil {
-		if errors.Is(why, errGap) {
-			why = damaged(n.opts.StateDir, why)
-		}
-		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
+		v.Unfit, v.Heard, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
 	}
 	// Until a leader is heard this copy of the log may merely not have been read so far.
-	if v.Quorum {
-		v.Awaited, v.KeptOut = n.laggards.named(n.changedOver.Load())
+	if v.Awaited, v.KeptOut = n.laggards.named(n.changedOver.Load()); !v.Quorum {
+		v.Awaited = nil
 	}
 	for _, s := range inst.servers() {
 		v.Members = append(v.Members, nameOf(s.ID))

@@ -150,6 +150,9 @@ func (n *Node) beginFounding(ctx context.Context, f *founding) error {
 
 // mayFound refuses wherever the old group could go on, or another survivor should do it.
 func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) error {
+	if _, why := inst.machine.unfitSince(); why != nil {
+		return why
+	}
 	own, all := n.status(inst), n.survey(ctx, inst, false)
 	var silent []string
 	for _, s := range inst.servers() {

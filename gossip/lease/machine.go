@@ -69,6 +69,9 @@ func (m *machine) Apply(l *raft.Log) (result any) {
 }
 
 func (m *machine) take(index uint64, w *write) bool {
+	if errors.Is(m.unfit, errGap) {
+		return false
+	}
 	taken, err := m.doc.take(index, w)
 	switch {
 	case err != nil:
@@ -108,6 +111,9 @@ func (m *machine) judge(c command, wall func() time.Time) (data []byte, a answer
 	defer m.mu.Unlock()
 	now := wall()
 	c.At, c.step, c.known = now.UnixMilli(), m.step(now), m.known()
+	if m.doc.Index == 0 && m.changedOver.Load() { // and a snapshot of an earlier release has left that out
+		m.read(nil, errGap)
+	}
 	var e any
 	switch {
 	case m.unfit != nil:

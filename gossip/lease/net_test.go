@@ -282,9 +282,6 @@ func (g *group) call(ctx context.Context, from, to string, body []byte) ([]byte,
 		return nil, err
 	}
 	b, err := node.Handle(ctx, from, body)
-	if errors.Is(err, watchdog.ErrRemoved) {
-		return nil, outcastError{err}
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -214,3 +214,13 @@ func TestKeysStayUntilReplaced(t *testing.T) {
 		t.Errorf("%d are kept, the first %v", len(s.Removed), s.Removed[0])
 	}
 }
+
+// TestRemovalAfterOneThatWasOnlyHeardOf: it comes later, though this log is shorter.
+func TestRemovalAfterOneThatWasOnlyHeardOf(t *testing.T) {
+	w := newWorld(t)
+	heard := removal{Removal: watchdog.Removal{Node: "db5"}, Index: w.index + 1, Key: "k1"}
+	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: watchdog.Removal{Node: "db4"}, Key: "k2"}}, known: records{Removed: []removal{heard}}}))
+	if r := w.s.Removed; len(r) != 2 || r[1].Key != "k2" {
+		t.Errorf("%+v", r)
+	}
+}
