@@ -233,6 +233,14 @@ cures: build cc lab ## bring about the conditions that have a command for a cure
 		> >(tee .lab/cures.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/cures.log:"; awk '$(said)' .lab/cures.log; exit 1; }
 
+.PHONY: upgrade
+upgrade: build cc lab ## build the released commits, and update real clusters of them to this tree; needs the history
+	@mkdir -p .lab
+	@echo "TestUpgrade  (all of its output goes to .lab/upgrade.log)"
+	@go test -race -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestUpgrade' ./cmd/resilver-lab/e2e \
+		> >(tee .lab/upgrade.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
+		sleep 1; echo "=== what failed, from .lab/upgrade.log:"; awk '$(said)' .lab/upgrade.log; exit 1; }
+
 # Other cells at another revision, and the same ones again at the same.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
 CELLS   ?=

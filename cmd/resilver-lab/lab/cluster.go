@@ -222,6 +222,8 @@ type Node struct {
 	set map[string]string
 	// env is added to the environment of the next sidecar that is started.
 	env []string
+	// program takes the place of the lab's resilver here; empty: none does.
+	program string
 }
 
 // newNode describes the lab's node number index.

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -146,6 +147,11 @@ func (n *Node) Set(keys map[string]string) error {
 // Env sets what is added to the environment of the sidecar when it is
 // started next, such as RESILVER_FAILPOINT=swap.
 func (n *Node) Env(env ...string) { n.env = env }
+
+// Install has another resilver run the node's commands, and its sidecar when that is started next.
+func (n *Node) Install(program string) { n.program = program }
+
+func (n *Node) resilver() string { return cmp.Or(n.program, n.cluster.setup.Resilver) }
 
 func (n *Node) writeConfig() error {
 	conf := n.cluster.sidecarConfig(n)

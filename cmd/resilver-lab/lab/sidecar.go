@@ -28,7 +28,7 @@ func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr str
 		defer cancel()
 	}
 	var out, errs strings.Builder
-	cmd := command(ctx, n.cluster.setup.Resilver, append(args, "--socket", n.AdminSocket)...)
+	cmd := command(ctx, n.resilver(), append(args, "--socket", n.AdminSocket)...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err = cmd.Run()
 	var exit *exec.ExitError

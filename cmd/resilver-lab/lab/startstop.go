@@ -125,7 +125,7 @@ func (n *Node) StartSidecar() error {
 	if n.PID(Sidecar) != 0 {
 		return nil
 	}
-	argv := []string{c.setup.Resilver, "run", "--config", n.Config}
+	argv := []string{n.resilver(), "run", "--config", n.Config}
 	if err := launch(n.inside(argv), append(c.pathEnv(), n.env...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
