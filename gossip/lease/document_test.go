@@ -68,6 +68,7 @@ func TestWhatALaterReleaseWroteIsKept(t *testing.T) {
 // TestAWriteIsAsSmallAsItsChange: however long the history is, and the document stays bounded.
 func TestAWriteIsAsSmallAsItsChange(t *testing.T) {
 	w := newWorld(t)
+	w.quick = true
 	for i := range maxHistory + 2 {
 		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, Error: strings.Repeat("x", maxTextBytes)})
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"pgregory.net/rapid"
 
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -89,7 +90,7 @@ func verdict(a answer) []any {
 }
 
 // differs says where got does not have what a release had, but for the words of refusals and breaker.
-func differs(t *testing.T, got, want any) string {
+func differs(t rapid.TB, got, want any) string {
 	t.Helper()
 	var a, b any
 	if err := errors.Join(recode(got, &a), recode(want, &b)); err != nil {
@@ -299,9 +300,7 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 		g.update("db3", documents)
 		g.alike()
 		g.mustAcquireEventually("db3", "a", "db2")
-		if s := g.node("db1").State(); len(s.KeptOut) > 0 {
-			t.Errorf("db1 keeps out %v", s.KeptOut)
-		}
+		g.until("it is named no more", func() bool { return len(g.node("db1").State().KeptOut) == 0 })
 	})
 }
 

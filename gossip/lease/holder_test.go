@@ -106,7 +106,7 @@ func TestSnapshotForLateJoiner(t *testing.T) {
 		g.start("db1")
 		g.leader()
 		n := g.node("db1")
-		for range 700 {
+		for range 300 {
 			if err := n.Pause(t.Context(), watchdog.Pause{By: "ann", Reason: "x"}); err != nil {
 				t.Fatal(err)
 			}

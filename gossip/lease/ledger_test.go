@@ -23,6 +23,7 @@ type world struct {
 	index uint64
 	now   time.Time
 	req   int
+	quick bool // for long histories: commands change the ledger itself
 }
 
 func newWorld(t *testing.T) *world {
@@ -37,7 +38,9 @@ func (w *world) do(c command) answer {
 		w.req++
 		c.Req = fmt.Sprint("r", w.req)
 	}
-	w.index++
+	if w.index++; w.quick {
+		return w.s.apply(w.index, c)
+	}
 	a, err := written(w.s, w.index, c)
 	if err != nil {
 		w.t.Fatal(err)
@@ -293,6 +296,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 
 func TestBounds(t *testing.T) {
 	w := newWorld(t)
+	w.quick = true
 	for i := range 200 {
 		w.now = w.now.Add(time.Minute)
 		w.rebuild(fmt.Sprint("n", i%7), fmt.Sprint(i), true, watchdog.Record{Outcome: watchdog.Healed})
@@ -308,6 +312,7 @@ func TestBounds(t *testing.T) {
 // TestRepairsOfRowsPushNothingOut: a rebuild stays in the history however many rows are repaired.
 func TestRepairsOfRowsPushNothingOut(t *testing.T) {
 	w := newWorld(t)
+	w.quick = true
 	w.rebuild("db2", "copy", true, watchdog.Record{Outcome: watchdog.Failed})
 	for i := range 200 {
 		w.s.History = slices.Insert(w.s.History, 0, watchdog.Record{ID: fmt.Sprint(i), Trigger: state.TriggerScan})

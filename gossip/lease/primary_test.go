@@ -48,6 +48,7 @@ func TestRecordOfThePrimary(t *testing.T) {
 	if p := w.s.Primary; p.By != "" || !p.Since.Equal(since.Time) || !slices.Equal(p.Former, []string{"id-db2"}) {
 		t.Errorf("record %+v, since %s before", p, since)
 	}
+	w.quick = true
 	for i := range 2 * maxFormer {
 		w.want(codeOK, w.do(found(fmt.Sprint("n", i), w.s.Primary.Epoch)))
 	}

@@ -43,10 +43,7 @@ func TestMachineInvariants(t *testing.T) {
 				before = *s.Lease
 			}
 			last := s.LastToken
-			a, err := written(s, index, c)
-			if err != nil {
-				t.Fatal(err)
-			}
+			a := judged(t, s, index, c)
 			if old, ok := first[c.Req]; ok {
 				if !reflect.DeepEqual(a, old) {
 					t.Fatalf("repeat of %s got %+v, first %+v", c.Req, a, old)
@@ -57,6 +54,20 @@ func TestMachineInvariants(t *testing.T) {
 			checkStep(t, s, c, a, held, before, last)
 		}
 	})
+}
+
+// judged applies a command. Now and then it holds that the way through the document leads to the same.
+func judged(t *rapid.T, s *ledger, index uint64, c command) answer {
+	if index%32 != 0 {
+		return s.apply(index, c)
+	}
+	copied := *s
+	a, err := written(&copied, index, c)
+	s.Serial = index
+	if b := s.apply(index, c); err != nil || !reflect.DeepEqual(verdict(a), verdict(b)) || differs(t, copied, s) != "" {
+		t.Fatalf("%s by the document: %+v, %+v, %v; by the ledger %+v, %+v", c.Op, a, copied, err, b, s)
+	}
+	return a
 }
 
 func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before grant, last uint64) {

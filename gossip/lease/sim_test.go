@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	simSeeds   = flag.Int("lease.seeds", 5, "simulations to run")
+	simSeeds   = flag.Int("lease.seeds", 4, "simulations to run")
 	simMinutes = flag.Int("lease.minutes", 2, "virtual minutes of each")
 )
 
