@@ -83,6 +83,9 @@ func (n *simServer) hindered() bool {
 		if other.has(simLate) {
 			return true
 		}
+		if n.real != "" && other.source == n {
+			return true // one that was down at a failover still follows it, and a copy would cut that off
+		}
 	}
 	p := n.sim.primary
 	if old := p.source; old != nil && (!old.well() || old.has(simHung)) {
