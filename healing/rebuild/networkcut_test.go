@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -294,3 +295,15 @@ func TestDeadDonorIsGivenUp(t *testing.T) {
 }
 
 func anyPolicy() watchdog.Policy { return watchdog.Policy{Fresh: time.Minute} }
+
+// TestAFullStateDirIsNoCut: raft ends on it, too, but no network that comes back ends it.
+func TestAFullStateDirIsNoCut(t *testing.T) {
+	r := copied(t, &trio{})
+	r.cut.Store(new(time.Now()))
+	r.j.Step, r.j.Back = state.StepStop, true
+	for why, again := range map[error]bool{context.DeadlineExceeded: true, syscall.ENOSPC: false} {
+		if got := r.cutWhileClosed(endf(errCancelled, "stop: %w", why)); got != again {
+			t.Errorf("%v is tried again: %t", why, got)
+		}
+	}
+}

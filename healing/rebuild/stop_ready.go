@@ -9,6 +9,7 @@ import (
 	"resilver/healing/gtids"
 	"resilver/healing/journal"
 	"resilver/healing/retry"
+	"resilver/healing/statedir"
 	"resilver/watchdog/state"
 )
 
@@ -83,10 +84,11 @@ func (r *Rebuild) commit() error {
 }
 
 // cutWhileClosed says that the old server is open again only because the cluster
-// was out of reach in the middle of stop. The copy is as good as before.
+// was out of reach in the middle of stop. The copy is as good as before. A full state_dir
+// looks like a cut, as it ends raft here, and would have stop tried again and again.
 func (r *Rebuild) cutWhileClosed(err error) bool {
 	return r.j.At(state.StepStop) && r.j.Back && !r.j.Dead && r.life.Err() == nil &&
-		errors.Is(err, errCancelled) && !errors.Is(err, errChanged) && r.byTheNetwork(err)
+		errors.Is(err, errCancelled) && !errors.Is(err, errChanged) && !statedir.Full(err) && r.byTheNetwork(err)
 }
 
 // waitAgain has the copy wait as before stop.
