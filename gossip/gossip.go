@@ -213,7 +213,7 @@ func (g *Gossip) View() state.View {
 		n.Report, n.Age, n.Heard = rep, age, true
 		v.Nodes[rep.Node] = n
 	})
-	return v
+	return v.AfterSwitch()
 }
 
 // Publish tells the others of this node (watchdog.Cluster). Node and Seq are

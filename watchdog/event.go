@@ -9,6 +9,7 @@ type EventKind string
 const (
 	EventHealth  EventKind = "health"  // how a node is, and what becomes of it
 	EventPrimary EventKind = "primary" // which node it is
+	EventOnRole  EventKind = "on-role" // a node's own program has run
 	EventSidecar EventKind = "sidecar" // it was started again, and saw nothing before
 	EventQuorum  EventKind = "quorum"  // a node is cut off from its group, or in touch again
 	EventBreaker EventKind = "breaker"

@@ -262,6 +262,9 @@ func (g *guards) lease() {
 				held += ", for a " + l.Lease.Trigger
 			}
 		}
+		if l.Primary.Switching() {
+			held, free = l.Primary.Switch.Condition().Words(), false
+		}
 		if guard := g.add("lease", free, held, held); guard.Verdict != Pass {
 			guard.Cure = "passes by itself when that ends"
 		}

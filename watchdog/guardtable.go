@@ -34,7 +34,7 @@ var guardTable = []guardRow{
 		passes: "no other replica became `divergent` within `policy.systemic_window` of this fault, or at the same GTID; a `purged` replica is not asked. Or the transaction only comes to [rows that are here already](repair.md#several-replicas-stop-alike)",
 		cure:   "look for the cause at the primary; it does not pass with time"},
 	{id: "lease", want: "free", cheap: true, ends: shortly,
-		passes: "raft has a leader, and no node holds the lease",
+		passes: "raft has a leader, no node holds the lease, and no switch is under way",
 		cure:   "passes by itself when the other rebuild ends, and some seconds after sidecars were restarted; without a leader, start the sidecars that are silent (`resilver status`): a majority must answer"},
 	{id: "breaker", want: "closed", overridable: true, cheap: true,
 		passes: "the breaker is closed",

@@ -87,9 +87,11 @@ type LoopOptions struct {
 	// be nil.
 	Doubts func() []state.Condition
 	Log    func() string
-	// Held says that the applier stands for a moment because this sidecar repairs rows; it may
-	// be nil.
-	Held func() bool
+	// Held says that this sidecar is at work on the server for a moment, so that a look says
+	// nothing: it repairs rows, or changes the role. Duties are the conditions of that role. Both
+	// may be nil.
+	Held   func() bool
+	Duties func() []state.Condition
 	// Purges is what a primary tells of its binary logs (Report.Purges); it may be nil.
 	Purges func() map[string]state.Stamp
 	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.
@@ -107,11 +109,13 @@ type LoopOptions struct {
 type Loop struct {
 	o   LoopOptions
 	seq uint64
+	now chan struct{} // has room for one: a pass is wanted before its time
 
 	mu            sync.Mutex
 	confirmations confirmations
 	memory        state.Memory
 	obs           state.Observation
+	epoch         uint64 // of the primary's record before that
 	state         state.State
 	lastSeen      state.Observation // the last one in which the server answered,
 	lastState     state.State       // and what it was then
@@ -146,7 +150,7 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 	}
 	remembered := o.Remembered
 	remembered.StartedAt = time.Time{} // it may have been started anew since
-	l := &Loop{o: o, memory: state.MemoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}
+	l := &Loop{o: o, now: make(chan struct{}, 1), memory: state.MemoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}
 	l.state = state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotLookedAt})
 	if l.lastState = l.state; remembered.Reachable {
 		l.lastState = state.Shown(remembered)
@@ -160,15 +164,26 @@ func (l *Loop) Run(ctx context.Context) error {
 	defer attempts.Wait()
 	for {
 		l.pass(ctx, &attempts)
-		if !pause(ctx, l.o.Interval*9/10+rand.N(l.o.Interval/5+1)) {
+		select {
+		case <-ctx.Done():
 			return nil
+		case <-l.now:
+		case <-time.After(l.o.Interval*9/10 + rand.N(l.o.Interval/5+1)):
 		}
+	}
+}
+
+// Look has the next pass begin at once: load balancers wait for it.
+func (l *Loop) Look() {
+	select {
+	case l.now <- struct{}{}:
+	default:
 	}
 }
 
 // pass is one round: observe, assess, tell, decide, and perhaps act.
 func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
-	held := l.held()
+	held, record := l.held(), l.o.Leases.State().Primary
 	probe, cancel := context.WithTimeout(ctx, l.o.Timeout)
 	obs := l.o.Prober.Observe(probe)
 	cancel()
@@ -177,7 +192,7 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	}
 	now := time.Now()
 	if held = held || l.held(); !held { // else its threads say nothing
-		l.assess(obs, now)
+		l.assess(obs, record, now)
 	}
 	l.o.Cluster.Publish(l.Report())
 	l.confirm(ctx, attempts)
@@ -215,6 +230,9 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 	if l.o.Doubts != nil {
 		in.Doubts = l.o.Doubts()
 	}
+	if l.o.Duties != nil {
+		in.Duties = l.o.Duties()
+	}
 	switch wiped := l.o.Healer.Wiped(); {
 	case obs.Reachable && obs.OfflineMode:
 		in.LeftClosed = l.o.Healer.LeftClosed(obs.Datadir)
@@ -227,8 +245,8 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 	return in
 }
 
-// assess turns an observation into the present state.
-func (l *Loop) assess(obs state.Observation, now time.Time) {
+// assess turns an observation into the present state; record is the primary's from before it.
+func (l *Loop) assess(obs state.Observation, record *state.PrimaryRecord, now time.Time) {
 	last := l.o.Healer.Last()
 	ended := last.Outcome != "" && last.Ended != l.seenEnd // which is written here alone
 	var proven Proven
@@ -249,6 +267,9 @@ func (l *Loop) assess(obs state.Observation, now time.Time) {
 		obs.Sources[0].Lag = l.state.Lag
 	}
 	l.obs, l.purged = obs, PurgedAt(in.View, l.o.Node, in.Fresh)
+	if record != nil {
+		l.epoch = record.Epoch
+	}
 	if obs.Reachable {
 		l.remember()
 	}

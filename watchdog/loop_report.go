@@ -26,7 +26,7 @@ func (l *Loop) Report() state.Report {
 	l.seq++
 	r := l.memory.Report(l.state, progress, l.obs, l.lastSeen, time.Now())
 	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
-	r.Log, r.Purges, r.NoData = log, purges, noData && !r.Reachable
+	r.Log, r.Purges, r.NoData, r.Epoch = log, purges, noData && !r.Reachable, l.epoch
 	if progress == nil {
 		r.Outlook = l.outlook(time.Now())
 	}
@@ -45,6 +45,7 @@ func (l *Loop) Serving() state.Serving {
 	if recorded {
 		group = l.o.Leases.State()
 	}
+	held := l.held()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := state.Serving{Node: l.o.Node, Now: time.Now(), Fresh: l.o.Policy().Fresh, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
@@ -53,6 +54,9 @@ func (l *Loop) Serving() state.Serving {
 	}
 	if recorded {
 		s.State = s.State.With(l.outdated(view, group)...)
+	}
+	if recorded && held {
+		s.State = s.State.With(state.Condition{ID: state.Switching})
 	}
 	return s.Asked(l.obs.Trouble, progress)
 }

@@ -44,7 +44,7 @@ func (f *formerLoop) loop(p Policy) *Loop {
 func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
-	l.assess(f.obs, now)
+	l.assess(f.obs, nil, now)
 	l.closeFormer(t.Context(), &attempts)
 	attempts.Wait()
 	return l.Diagnosis()
@@ -88,7 +88,7 @@ func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = returned()
 	l := f.loop(Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
-	l.assess(f.obs, now)
+	l.assess(f.obs, nil, now)
 	f.obs.Opened = true
 	if err := l.closeNow(t.Context()); err != nil || f.closed > 0 {
 		t.Errorf("closed %d times, %v", f.closed, err)

@@ -33,21 +33,28 @@ func (l *Loop) confirm(ctx context.Context, attempts *sync.WaitGroup) {
 		ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 		defer cancel()
 		err := l.o.Leases.Confirm(ctx)
-		l.mu.Lock()
-		c := &l.confirmations
-		if c.asks = false; err == nil {
-			c.once = true
-		}
-		if err == nil && !started.IsZero() {
-			c.started = started
-		}
-		l.mu.Unlock()
-		if err != nil {
+		if err == nil {
+			l.Confirmed(started)
+		} else {
 			l.o.Logger.Debug("the group does not say who the primary is", "error", err)
-		} else if l.o.KeepConfirmed != nil && !started.IsZero() {
-			l.o.KeepConfirmed(started)
 		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.confirmations.asks = false
 	})
+}
+
+// Confirmed notes that the record of the primary holds for the mysqld that was started then, by
+// the word of the group or of an operator; zero: it is not known when that was.
+func (l *Loop) Confirmed(started time.Time) {
+	l.mu.Lock()
+	if l.confirmations.once = true; !started.IsZero() {
+		l.confirmations.started = started
+	}
+	l.mu.Unlock()
+	if l.o.KeepConfirmed != nil && !started.IsZero() {
+		l.o.KeepConfirmed(started)
+	}
 }
 
 // started is when mysqld was, zero where it has answered no look of this process: a full

@@ -21,7 +21,7 @@ func (f *formerLoop) answers(t *testing.T, l *Loop) string {
 	t.Helper()
 	var attempts sync.WaitGroup
 	f.obs.At = time.Now()
-	l.assess(f.obs, now)
+	l.assess(f.obs, nil, now)
 	l.confirm(t.Context(), &attempts)
 	attempts.Wait()
 	s := l.Serving()
@@ -84,7 +84,7 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 	} {
 		f, l := primaryLoop()
 		f.answers(t, l)
-		l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDown}, now)
+		l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDown}, nil, now)
 		f.obs.StartedAt = time.Now().Add(5 * time.Second)
 		promote(f.view, "db2")
 		change(f.view, "db2", func(n *state.NodeView) { n.Open = 1e-9 })
@@ -107,7 +107,7 @@ func TestPromotionOutlivesTheSidecar(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.obs.Opened = true
-		if l.assess(f.obs, now); l.Report().Promoted != closed {
+		if l.assess(f.obs, nil, now); l.Report().Promoted != closed {
 			t.Errorf("closed when it was last seen: %t, promoted: %t", closed, !closed)
 		}
 	}

@@ -30,7 +30,7 @@ func TestServing(t *testing.T) {
 			}
 		})
 		l.o.Doubts, l.o.Healer = fixed(a.Doubts), &formerLoop{copying: a.Progress}
-		l.assess(a.Observation, time.Now().Add(-a.since))
+		l.assess(a.Observation, nil, time.Now().Add(-a.since))
 		return l.Serving()
 	}
 	replica := func(change func(*asked)) state.Serving { return serving("db2", change) }
@@ -159,7 +159,7 @@ func TestWhoIsBetter(t *testing.T) {
 		})
 		l.o.Doubts = fixed([]state.Condition{{ID: state.RowsDiffer}})
 		l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting} // the primary is dead
-		l.assess(l.obs, time.Now())
+		l.assess(l.obs, nil, time.Now())
 		s := l.Serving()
 		if got := s.NotCandidate(10 * time.Second); (got != "") != c.better || c.better && !strings.HasSuffix(got, ": make db3 the primary") {
 			t.Errorf("%s: %q", name, got)
@@ -172,7 +172,7 @@ func TestWhoIsBetter(t *testing.T) {
 func TestServingSaysNothingOfTheData(t *testing.T) {
 	l := pairOf("db2", nil)
 	l.obs.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
-	l.assess(l.obs, time.Now())
+	l.assess(l.obs, nil, time.Now())
 	s := l.Serving()
 	if got := s.NotReplica(time.Minute); got != "replication does not run: divergent (duplicate-key)" {
 		t.Error(got)
@@ -197,7 +197,7 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 			o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false
 		}
 	})
-	l.assess(l.obs, l.obs.At)
+	l.assess(l.obs, nil, l.obs.At)
 	return l
 }
 
@@ -224,7 +224,7 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 				nodes[node] = n
 			})
 			l.lastSeen.At = time.Now().Add(-c.since)
-			l.assess(state.Observation{At: time.Now(), Trouble: c.trouble}, time.Now())
+			l.assess(state.Observation{At: time.Now(), Trouble: c.trouble}, nil, time.Now())
 			return l.Serving()
 		}
 		primary, replica := ask("db1"), ask("db2")
@@ -245,7 +245,7 @@ func TestServingAfterAFailoverUnseen(t *testing.T) {
 		replica.Writable, replica.Channels, replica.SourceUUID = true, 0, ""
 		nodes["db1"], nodes["db2"] = primary, replica
 	})
-	l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDenied}, time.Now())
+	l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDenied}, nil, time.Now())
 	s := l.Serving()
 	if got := s.NotPrimary(); !strings.Contains(got, "several nodes are writable: db1, db2") {
 		t.Error(got)
@@ -319,7 +319,7 @@ func TestNoCandidateThatLacksData(t *testing.T) {
 			if away {
 				obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting}
 			}
-			l.assess(obs, obs.At)
+			l.assess(obs, nil, obs.At)
 			same := l.Report()
 			same.Node, same.ServerUUID = "db3", "three"
 			whole := same
@@ -358,7 +358,7 @@ func TestARefusedLoginIsNoFlawOfTheData(t *testing.T) {
 		nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Class: state.ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
 	})
 	l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
-	l.assess(l.obs, time.Now())
+	l.assess(l.obs, nil, time.Now())
 	if s := l.Serving(); !s.State.Has(state.AccessDenied) || s.NotCandidate(time.Minute) != "" {
 		t.Errorf("%q: %+v", s.NotCandidate(time.Minute), s.State.Conditions)
 	}

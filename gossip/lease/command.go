@@ -31,6 +31,7 @@ const (
 	opAccept    op = "accept"
 	opRemove    op = "remove-node"
 	opPrimary   op = "set-primary"
+	opSwitch    op = "switch"
 	opLose      op = "lose-node" // local
 	opConfigure op = "configure"
 	maxReqSize     = 200
@@ -86,7 +87,7 @@ type answer struct {
 	Refusal   *watchdog.Refusal `json:"refusal,omitempty"`
 	Reason    string            `json:"reason,omitempty"`
 	Index     uint64            `json:"index,omitempty"` // of the entry that gave this answer
-	// Primary is the leader's record, where it was asked to confirm that. No copy keeps it.
+	// Primary is the leader's record, where it was asked to confirm or to switch that. No copy keeps it.
 	Primary *primacy `json:"primary,omitempty"`
 }
 

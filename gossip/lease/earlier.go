@@ -182,7 +182,7 @@ func (s *ledger) adopt(index uint64, c command) answer {
 
 // lacks says that the group goes by rules that have no such operation.
 func (m *machine) lacks(o op) bool {
-	return m.doc.Index == 0 && m.rules < lastRules && (o == opPrimary || o == opConfigure)
+	return m.doc.Index == 0 && (o == opSwitch || m.rules < lastRules && (o == opPrimary || o == opConfigure))
 }
 
 // waitsFor is lacks for who does not hold the machine's lock.
@@ -314,7 +314,7 @@ func (n *Node) letIn(node string, earlier bool) error {
 	return errors.New(state.KeptOutText(node))
 }
 
-// notYet says why an operator's command has to wait for members of releases before 9dedbcf.
+// notYet says why an operator's command has to wait for members of earlier releases.
 func (n *Node) notYet(o op) error {
 	inst, done := n.instance()
 	defer done()

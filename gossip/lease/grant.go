@@ -51,6 +51,8 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 	case s.Lease != nil:
 		return no("lease", "held by %s for rebuild %s from %s, %s",
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
+	case s.Primary != nil && s.Primary.Switching():
+		return no("lease", "%s", s.Primary.Switch.Condition().Words())
 	case slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && !again(r, node) }):
 		return no("lease", "rebuild %s has already ended", req.ID)
 	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:

@@ -279,7 +279,12 @@ func (n *Node) operate(ctx context.Context, action string, c command) error {
 	if a.Refusal != nil {
 		return a.Refusal
 	}
-	if n.catchUp(ctx, a.Index); a.Code == codeStale {
+	if a.Primary != nil { // which is all that it has changed, and writers may wait
+		n.learn(records{Primary: a.Primary})
+	} else {
+		n.catchUp(ctx, a.Index)
+	}
+	if a.Code == codeStale {
 		return fmt.Errorf("%s: %w", action, watchdog.ErrChanged)
 	}
 	return nil

@@ -15,7 +15,7 @@ var operations = map[op]func(s *ledger, serial uint64, c command) answer{
 	opInit: (*ledger).init, opAcquire: (*ledger).acquire, opRenew: (*ledger).renew, opEnter: (*ledger).enter,
 	opRelease: (*ledger).release, opExpire: (*ledger).expire, opOverdue: (*ledger).overdue,
 	opPause: (*ledger).pause, opResume: (*ledger).resume, opAck: (*ledger).ack, opAccept: (*ledger).accept, opRemove: (*ledger).remove,
-	opPrimary: (*ledger).appoint, opLose: (*ledger).lose, opConfigure: (*ledger).configure, opTick: (*ledger).tick,
+	opPrimary: (*ledger).appoint, opSwitch: (*ledger).advance, opLose: (*ledger).lose, opConfigure: (*ledger).configure, opTick: (*ledger).tick,
 }
 
 func (s *ledger) renew(serial uint64, c command) answer {

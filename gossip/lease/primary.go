@@ -44,7 +44,9 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 	var former []string
 	if was := s.Primary; was != nil {
 		if was.Node == next.Node && was.Server == next.Server {
-			next.Since = was.Since
+			if next.Since = was.Since; next.Switch == nil && !was.Switching() {
+				next.Switch = was.Switch
+			}
 		}
 		former = append(slices.Clone(was.Former), was.Server)
 	}
@@ -54,6 +56,21 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 	former = former[max(0, len(former)-maxFormer):]
 	s.Primary = &primacy{PrimaryRecord: next, Former: former}
 	return answer{Code: codeOK}
+}
+
+// advance records the next stage of a switch. Each is written by the node that the record names
+// until then, and the first only while no node is rebuilt.
+func (s *ledger) advance(serial uint64, c command) answer {
+	switch {
+	case c.Primary == nil || c.Primary.Switch == nil:
+		return invalid("no switch")
+	case s.Primary == nil || s.Primary.Node != c.Node:
+		return answer{Code: codeStale}
+	case c.Primary.Stage() == state.StageClosing && (s.Lease != nil || s.Founded != 0):
+		return refused("lease", "a node may be being rebuilt")
+	}
+	c.Primary.Switch.By, c.Primary.Switch.GivenUp = cut(c.Primary.Switch.By), cut(c.Primary.Switch.GivenUp)
+	return s.appoint(serial, c)
 }
 
 const (
@@ -142,6 +159,13 @@ func (n *Node) Appoint(ctx context.Context, was *state.PrimaryRecord, p state.Pr
 	return n.operate(ctx, "appoint "+p.Node, c)
 }
 
+// Advance has the group record the next stage of a switch, if the record is of that epoch still;
+// else watchdog.ErrChanged. After either Primary is as a majority has it. After any other error it
+// may yet be recorded.
+func (n *Node) Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error {
+	return n.operate(ctx, "record the switch", command{Op: opSwitch, Was: was, Primary: &primacy{PrimaryRecord: next}})
+}
+
 // Confirm implements watchdog.Leases, by a command that changes nothing, which leaders of
 // every release know. The answer brings the record: to a member that was away for long raft
 // sends the log up to ten seconds late.
@@ -152,7 +176,7 @@ func (n *Node) Confirm(ctx context.Context) error {
 			return fmt.Errorf("confirm: %w", err)
 		}
 		if a.Primary != nil {
-			n.primary.learn(a.Primary)
+			n.learn(records{Primary: a.Primary})
 			return nil
 		}
 		if n.catchUp(ctx, a.Index) { // not where a snapshot came in the place of the log

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -22,6 +23,9 @@ type Known struct {
 	Pauses   []watchdog.Pause   `json:"pauses"`
 	Accepted *watchdog.Accepted `json:"accepted,omitempty"`
 	Restarts Restarts           `json:"restarts"`
+	// Switched is the last switch that was told, and Programs when each node's own has run last.
+	Switched uint64                 `json:"switched,omitempty"`
+	Programs map[string]state.Stamp `json:"programs,omitempty"`
 }
 
 // Restarts are those of this sidecar in the last while, so that one that dies again
@@ -76,6 +80,8 @@ func (k *Known) Compare(s Seen, now time.Time) []watchdog.Event {
 			delete(k.Nodes, name) // it was gone before anything was known of it
 		}
 	}
+	out = append(out, k.switched(s.Lease.Primary, now)...)
+	out = append(out, k.programs(s.View, now)...)
 	out = append(out, k.primary(s, now)...)
 	out = append(out, k.touch(s, now)...)
 	out = append(out, k.raft(s.Lease, now)...)
@@ -111,6 +117,34 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 		e.Node, e.Text = who, "is the primary now, in the place of "+c.was.Is
 	}
 	return []watchdog.Event{e}
+}
+
+// switched tells what a switch has come to, in the place of the change that the roles show.
+func (k *Known) switched(r *state.PrimaryRecord, now time.Time) []watchdog.Event {
+	if r.Stage() != state.StageDone || r.Switch.Begun == k.Switched {
+		return nil
+	}
+	k.Switched = r.Switch.Begun
+	k.Primary.tell(now, r.Node, "", "")
+	k.Primary.seen = fact{is: r.Node}
+	return []watchdog.Event{{Time: state.StampOf(now), Node: r.Node, Kind: watchdog.EventPrimary, Text: r.Switch.Outcome()}}
+}
+
+// programs tells what came of those of node.on_role.
+func (k *Known) programs(v state.View, now time.Time) (out []watchdog.Event) {
+	for name, n := range v.Nodes {
+		told := n.Told()
+		c := cmp.Or(told.Get(state.OnRoleFailed), told.Get(state.OnRoleRan))
+		if c.At.IsZero() || c.At.Equal(k.Programs[name].Time) {
+			continue
+		}
+		if k.Programs == nil {
+			k.Programs = map[string]state.Stamp{}
+		}
+		k.Programs[name] = c.At
+		out = append(out, watchdog.Event{Time: state.StampOf(now), Node: name, Kind: watchdog.EventOnRole, Text: c.Detail(), Cure: c.Cure()})
+	}
+	return out
 }
 
 // primaryOf is the primary that this node or another is judged by, or why there is none.

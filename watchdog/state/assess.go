@@ -15,6 +15,8 @@ type Looks struct {
 	// Doubts are the conditions that were found in its data, though it may replicate without an
 	// error: by healing/census, healing/scan and healing/witness.
 	Doubts []Condition
+	// Duties are the conditions that healing/role tells.
+	Duties []Condition
 	// LeftClosed is the id of a rebuild that failed and left the server closed to clients.
 	LeftClosed string
 	// Empty is why a server that does not answer has no data: NoData or WipedFirst; else it has no id.
@@ -119,6 +121,11 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 func (in *Looks) found(role Role) (is []Condition) {
 	for _, d := range in.Doubts {
 		if role != RolePrimary || d.ID.isFault() {
+			is = append(is, d)
+		}
+	}
+	for _, d := range in.Duties {
+		if in.Own.Reachable || !d.Is(explains) {
 			is = append(is, d)
 		}
 	}

@@ -158,6 +158,13 @@ var (
 	ReadOnly    = is("read-only", unsaid, noClass, byClass, Write, nil, 0, "the primary, but read-only", "`SET GLOBAL read_only=OFF` there")
 	Removed     = is("removed", unsaid, noClass, byClass, Write, nil, 0, "this node was removed from the cluster", "")
 
+	// What is left to do for its role.
+	OnRoleRan    = is("on-role-ran", unsaid, noClass, byClass, 0, nil, 0, "the program of node.on_role has run for the role {object}", "")
+	OnRoleFailed = is("on-role-failed", same, noClass, byClass, 0, nil, lacking, "the program of node.on_role has failed for the role {object}", "mend what it says: it is run again by itself")
+	Switching    = is("switching", unsaid, noClass, byClass, Write, nil, explains|Passes, "the primary is being switched[ from {source} to {node}]", "")
+	Unopened     = is("unopened", unsaid, noClass, byClass, 0, nil, explains|Passes, "it was started closed, and is opened once a majority of the sidecars has confirmed that it is the primary", "start the sidecars that are silent; where no majority will come, `resilver open --no-majority` there")
+	KeptClosed   = is("kept-closed", unsaid, noClass, byClass, 0, nil, explains, "it is not opened while {node} accepts writes and follows nobody", "`resilver accept --role-only {node}` if the data there count; else close that server")
+
 	// Both threads run, or there is none to run.
 	OtherSource  = is("other-source", same, noClass, byClass, Rely|Lead, nil, between, "it replicates from {source}, but the primary is {node}", rejoins)
 	Behind       = is("lag", same, ClassLagging, byClass, Count, nil, late|Passes|lacking, "{lag} behind[, allowed are {limit}][; its source {source} is {span} behind itself]", "")

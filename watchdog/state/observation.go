@@ -105,6 +105,8 @@ type Observation struct {
 	// Opened says that it is writable because a statement made it so, and not since its
 	// start: somebody has promoted it.
 	Opened bool
+	// Shut says that it is read-only because a statement made it so, and not since its start.
+	Shut bool `json:",omitempty"`
 	// Connections are taken now of MaxConnections; both are 0 where that is not known.
 	Connections, MaxConnections int
 	// StartsReplica: replication starts with the server (skip_replica_start is off), and

@@ -17,6 +17,8 @@ type PrimaryRecord struct {
 	By     string `json:"by,omitempty"` // the operator who said so; empty: the group found it
 	// Epoch tells it from every other record, and is larger than that of all before it.
 	Epoch uint64 `json:"index"`
+	// Switch is the one under way, or the one by which this server is the primary; nil: none.
+	Switch *Switch `json:"switch,omitempty"`
 }
 
 // Names says that the record is of this node's server.
@@ -35,6 +37,9 @@ func NextPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
 	if v.Primary == nil {
 		return firstPrimary(v, members, fresh)
 	}
+	if v.Primary.Switching() {
+		return nil
+	}
 	was := v.Nodes[v.Primary.Node]
 	if was.Fresh(fresh) && was.Reachable && was.Writable && !v.Primary.Names(was) && v.feeds(was, fresh) {
 		return recordOf(was) // the same node, whose server has got another id
@@ -45,7 +50,10 @@ func NextPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
 		}
 		return nil
 	}
-	next := v.Which(func(_ string, n NodeView) bool { return v.opened(n, fresh) == Heir })
+	next := v.Which(func(_ string, n NodeView) bool {
+		// A look from before a switch shows the old primary open, and followed.
+		return v.opened(n, fresh) == Heir && (v.Primary.Switch == nil || n.Epoch >= v.Primary.Epoch)
+	})
 	if len(next) != 1 {
 		return nil
 	}

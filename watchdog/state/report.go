@@ -40,6 +40,8 @@ type Report struct {
 	Halted        bool   `json:"halted,omitempty"`  // both threads of that channel are stopped
 	Writable      bool   `json:"writable,omitempty"`
 	Promoted      bool   `json:"opened,omitempty"` // a statement has opened it to make it the primary
+	// Epoch is that of the group's record of the primary before the server was looked at.
+	Epoch uint64 `json:"epoch,omitempty"`
 	// Up is for how many seconds the server has run, Away for how many it had not answered before
 	// that, and Open since when a statement has had it accept writes. 0: not known, or not so.
 	Up        float64 `json:"up,omitempty"`

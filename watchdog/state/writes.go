@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,7 +57,7 @@ func accepting(node string) string {
 	return "`resilver accept --role-only " + quote.Shell(node) + "`"
 }
 
-// noWrites is why no node takes writes. resilver makes none the primary: it says who can. One
+// noWrites is why no node takes writes, and who can be made the primary. One
 // that was it before lacks what the present one has written: it is not to be opened while that
 // may come back.
 func (v View) noWrites(former []string, fresh time.Duration) Writes {
@@ -67,6 +68,9 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 			Cure: "`SET GLOBAL read_only=ON` on all but the primary"}
 	case v.Primary == nil:
 		return Writes{Reason: "no node is known to be the primary", Cure: "`resilver plan` on a replica says what is in doubt"}
+	}
+	if w := v.aboutToOpen(fresh); w.Reason != "" {
+		return w
 	}
 	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.ails(fresh))}
 	back := v.back(fresh)
@@ -91,6 +95,20 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 		w.Cure = back + ", or " + w.Cure
 	}
 	return w
+}
+
+// aboutToOpen is what the recorded primary's sidecar waits for, where that is to open it.
+func (v View) aboutToOpen(fresh time.Duration) Writes {
+	n := v.Nodes[v.Primary.Node]
+	told := n.Told()
+	if c := cmp.Or(told.Get(KeptClosed), told.Get(Unopened)); c.ID != "" && n.Fresh(fresh) {
+		return Writes{Reason: "the primary " + n.Node + " is read-only: " + c.Words(), Cure: c.Cure()}
+	}
+	if reported := v.Primary.Stage() == "" || !n.Fresh(fresh) || n.Epoch >= v.Primary.Epoch; reported && !v.Primary.Switching() {
+		return Writes{}
+	}
+	return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: fmt.Sprintf("it goes on by itself while sidecar and server of %s run, and a majority answers; "+
+		"where that node is lost, promote another by hand, and name it by `resilver accept --role-only NODE`", v.Primary.Node)}
 }
 
 // back is what has the recorded primary take writes again; empty where it has left for good.

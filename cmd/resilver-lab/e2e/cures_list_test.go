@@ -26,7 +26,8 @@ var notCuredInTheLab = map[string][]state.ID{
 	"the command is for a server that does not come up, which is server-dies": {state.ServerDown, state.ShutDown, state.DownAlone},
 	"the command only shows more": {state.NoAnswer, state.HeldDown, state.StartRefused, state.NoData, state.MaybeAlive},
 	"it needs an installation, a series or an earlier release that the lab has not": {state.OwnAccount, state.NotProven, state.ByWordOnly, state.RepairAtPrimary},
-	"the command needs a value": {state.ServerFull},
+	"TestSwitch runs it, or the command is that of a rival":                         {state.Unopened, state.KeptClosed},
+	"the command needs a value":                                                     {state.ServerFull},
 }
 
 // commands are what can be run of a cure; settings stand between backquotes, too.
