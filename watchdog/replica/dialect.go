@@ -87,6 +87,7 @@ type dialect interface {
 	setFilter(channel string, f Filter) (statement, error)
 
 	disableEvents(ctx context.Context, ss *session) (int, error)
+	leftToSource() string // the status of an event on a replica
 	// initial says that an account is one of those that an initialised server has.
 	initial(user, host, hostname string) bool
 	missingForDonor(ctx context.Context, ss *session, account string) ([]string, error)
@@ -110,6 +111,7 @@ type words struct {
 	lockFirst    string // before that is set; empty: not needed
 	sessions     string // the table of all sessions
 	stuckCommit  string // commits that wait for an acknowledgement, the longest first
+	events       string // those that are enabled, or those that are not: a placeholder
 	setAtRunTime string // variables that a statement has set, and no file
 
 	dataBytes   string // the size of what a copy carries

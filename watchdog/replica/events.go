@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // DisableEvents leaves every enabled event of a private server to the source,
@@ -35,7 +38,7 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 		return 0, err
 	}
 	for _, r := range enabled {
-		if err := errors.Join(d.disableEvent(ctx, ss, r), r.err()); err != nil {
+		if err := errors.Join(ss.alterEvent(ctx, r, d.leftToSource(), true), r.err()); err != nil {
 			return 0, err
 		}
 	}
@@ -52,17 +55,22 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 	return len(enabled), nil
 }
 
-// disableEvent alters an event as its author would. MySQL stores with it the character
-// set, the collations and the server_id of who alters it last (seen on 9.7); the text of
-// the event stays as it is, and would mean something else.
-func (d mySQL) disableEvent(ctx context.Context, ss *session, r *row) error {
+func (d mySQL) leftToSource() string { return d.say("DISABLE ON REPLICA", "DISABLE ON SLAVE") }
+
+func (mariaDB) leftToSource() string { return "DISABLE ON SLAVE" }
+
+// alterEvent gives an event a status as its author would. Servers store with it the character
+// set, the collations and the server_id of who alters it last (seen on 9.7 and 10.11); the text of
+// the event stays as it is, and would mean something else. Only a private server can take the
+// author's server_id. The session is of no other use afterwards.
+func (ss *session) alterEvent(ctx context.Context, r *row, status string, private bool) error {
 	definer := r.text("definer")
 	at := strings.LastIndex(definer, "@") // a user's name may contain one, too
 	event := quote.Identifier(r.text("db")) + "." + quote.Identifier(r.text("name"))
 	if at < 0 {
-		return fmt.Errorf("disable event %s: definer %q cannot be read", event, definer)
+		return fmt.Errorf("alter event %s: definer %q cannot be read", event, definer)
 	}
-	what := "disable event " + event
+	what := "alter event " + event
 	for _, text := range []string{"SET NAMES utf8mb4", "USE " + quote.Identifier(r.text("db"))} {
 		if err := ss.exec(ctx, closeLimit, what, text); err != nil {
 			return err
@@ -70,14 +78,16 @@ func (d mySQL) disableEvent(ctx context.Context, ss *session, r *row) error {
 	}
 	// The server reads the statement in the event's character set. That has the event's
 	// name, and need not have the schema's.
-	text := "ALTER DEFINER = " + quote.Identifier(definer[:at]) + "@" + quote.Identifier(definer[at+1:]) + " EVENT " + quote.Identifier(r.text("name")) + " " + d.say("DISABLE ON REPLICA", "DISABLE ON SLAVE")
+	text := "ALTER DEFINER = " + quote.Identifier(definer[:at]) + "@" + quote.Identifier(definer[at+1:]) + " EVENT " + quote.Identifier(r.text("name")) + " " + status
 	charset := r.text("charset")
 	asked, err := ss.one(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", text)
 	if err != nil {
 		return err
 	}
-	if err := ss.exec(ctx, closeLimit, what, "SET GLOBAL server_id = ?", r.unsigned("originator")); err != nil {
-		return err
+	if private {
+		if err := ss.exec(ctx, closeLimit, what, "SET GLOBAL server_id = ?", r.unsigned("originator")); err != nil {
+			return err
+		}
 	}
 	if err := ss.exec(ctx, closeLimit, what, "SET SESSION character_set_client = "+charset+", collation_connection = "+r.text("collation")+
 		", collation_database = "+r.text("db_collation")); err != nil {
@@ -86,10 +96,57 @@ func (d mySQL) disableEvent(ctx context.Context, ss *session, r *row) error {
 	return errors.Join(ss.exec(ctx, closeLimit, what, asked.text("text")), asked.err())
 }
 
-func (ss *session) enabledEvents(ctx context.Context) (answer, error) {
-	return ss.query(ctx, "list events", `SELECT EVENT_SCHEMA AS db, EVENT_NAME AS name, DEFINER AS definer,
-			CHARACTER_SET_CLIENT AS charset, COLLATION_CONNECTION AS collation, DATABASE_COLLATION AS db_collation, ORIGINATOR AS originator
-		FROM information_schema.EVENTS WHERE STATUS = 'ENABLED' ORDER BY 1, 2`)
+func (ss *session) enabledEvents(ctx context.Context) (answer, error) { return ss.events(ctx, true) }
+
+// events are those that are enabled, or the others.
+func (ss *session) events(ctx context.Context, enabled bool) (answer, error) {
+	return ss.query(ctx, "list events", ss.version.words().events, enabled)
+}
+
+func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
+
+func (ss *session) eventDuties(ctx context.Context, d *watchdog.Duties) error {
+	if ss.version.flavor == flavorMySQL { // whose list would be empty
+		if err := ss.mustHold(ctx, "EVENT"); err != nil {
+			return fmt.Errorf("list events: %w", err)
+		}
+	} else if lacks, err := ss.lacking(ctx, []grant{eventGrant}); err != nil {
+		return err
+	} else if len(lacks) > 0 {
+		d.Grant = lacks[0]
+	}
+	rows, err := ss.enabledEvents(ctx)
+	for _, r := range rows {
+		d.Events = append(d.Events, eventOf(r))
+	}
+	if err = errors.Join(err, rows.err()); err != nil {
+		return err
+	}
+	on, err := ss.scalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
+	d.Scheduler = isYes(on)
+	return err
+}
+
+// RunEvents enables these events on this server alone, or leaves them to a source. It must accept
+// writes. One that is gone is passed over.
+func (s *Server) RunEvents(ctx context.Context, events []state.Event, run bool) error {
+	if len(events) == 0 {
+		return nil
+	}
+	return s.with(ctx, func(ss *session) error {
+		defer ss.drop()
+		rows, err := ss.events(ctx, !run)
+		status := "ENABLE"
+		if !run {
+			status = ss.version.leftToSource()
+		}
+		for _, r := range rows {
+			if slices.Contains(events, eventOf(r)) {
+				err = errors.Join(err, ss.alterEvent(ctx, r, status, false), r.err())
+			}
+		}
+		return err
+	})
 }
 
 // disableEvents writes to the table of events itself. ALTER EVENT would give

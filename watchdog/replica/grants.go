@@ -86,6 +86,9 @@ func Grants(o GrantsOptions) ([]string, error) {
 	if o.Repair && o.Account == AccountSidecar {
 		rights = append(rights, repairGrants[o.Flavor])
 	}
+	if o.Flavor == flavorMariaDB && o.Account == AccountSidecar {
+		rights = append(slices.Clone(rights), eventGrant)
+	}
 	if o.Keep && o.Account == AccountSidecar {
 		rights = append(slices.Clone(rights), keepGrants[o.Flavor])
 	}
@@ -146,6 +149,10 @@ var checksumGrant = grant{"SELECT", "*.*"}
 
 // repairGrants are for repairing rows of a replica: BINLOG writes them as logs have them.
 var repairGrants = map[string]grant{flavorMySQL: {"INSERT, DELETE, BINLOG_ADMIN", "*.*"}, flavorMariaDB: {"INSERT, DELETE, BINLOG REPLAY", "*.*"}}
+
+// eventGrant is for moving events with the primary's role on MariaDB. Nothing else needs it, so
+// that only a switch misses it in an older installation.
+var eventGrant = grant{"EVENT, SET USER", "*.*"}
 
 // keepGrants are for making the replication account: one gives only a right that one has.
 // MariaDB has none but SUPER for strict_password_validation.

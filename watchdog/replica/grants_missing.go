@@ -13,16 +13,6 @@ import (
 // of GrantsOptions. What a partial revoke takes away is missing, too.
 func (s *Server) MissingRights(ctx context.Context, checksum, repair bool) ([]string, error) {
 	return in(ctx, s, func(ss *session) ([]string, error) {
-		rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
-		if err != nil {
-			return nil, err
-		}
-		var lines []string
-		for _, r := range rows {
-			for _, cell := range r.cells {
-				lines = append(lines, cell.String)
-			}
-		}
 		want := sidecarGrants
 		if ss.version.flavor == flavorMariaDB {
 			want = mariadbGrants
@@ -33,8 +23,23 @@ func (s *Server) MissingRights(ctx context.Context, checksum, repair bool) ([]st
 		if repair {
 			want = append(want, repairGrants[ss.version.flavor])
 		}
-		return lacking(ofSeries(want, ss.version.flavor, ss.version.number), lines, quote.Literal(s.o.User)+"@'localhost'"), nil
+		return ss.lacking(ctx, want)
 	})
+}
+
+// lacking are the statements that give this account what it lacks of these rights.
+func (ss *session) lacking(ctx context.Context, want []grant) ([]string, error) {
+	rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
+	if err != nil {
+		return nil, err
+	}
+	var lines []string
+	for _, r := range rows {
+		for _, cell := range r.cells {
+			lines = append(lines, cell.String)
+		}
+	}
+	return lacking(ofSeries(want, ss.version.flavor, ss.version.number), lines, quote.Literal(ss.s.o.User)+"@'localhost'"), nil
 }
 
 // lacking are the statements that would add what the lines of SHOW GRANTS do not

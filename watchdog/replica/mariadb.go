@@ -20,6 +20,8 @@ func (mariaDB) logStatus() string { return "SHOW MASTER STATUS" }
 var mariadbWords = words{
 	stuckCommit:  "SELECT ID AS id, USER AS user, TIME AS seconds FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for semi-sync ACK%' AND TIME >= ? ORDER BY TIME DESC LIMIT 1",
 	setAtRunTime: "SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS value FROM information_schema.SYSTEM_VARIABLES WHERE GLOBAL_VALUE_ORIGIN = 'SQL'",
+	events: `SELECT db, name, definer, character_set_client AS charset, collation_connection AS collation, db_collation
+		FROM mysql.event WHERE (status = 'ENABLED') = ? ORDER BY 1, 2`,
 	stopReceiver: "STOP ALL SLAVES IO_THREAD", startReceiver: "START ALL SLAVES IO_THREAD",
 	stopReplica: "STOP ALL SLAVES", startReplica: "START ALL SLAVES",
 	// Before 10.10 RESET SLAVE makes a replica go by positions, from the source's first log

@@ -36,7 +36,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		@@GLOBAL.log_slave_updates AS log_updates, @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos,
 		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
-		NOT @@GLOBAL.read_only AND `+mariadbWords.byStatement+` AS opened,
+		`+mariadbWords.byStatement+` AS by_statement,
 		@@GLOBAL.max_connections AS most, clients, waits, acknowledges, uptime, connected
 		FROM (SELECT MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_CLIENTS', VARIABLE_VALUE, NULL)) AS clients,
 			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS', VARIABLE_VALUE, NULL)) AS waits,
@@ -53,7 +53,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")
-	obs.Opened = r.yes("opened") && !obs.ReadOnly
+	obs.Opened, obs.Shut = r.yes("by_statement") && !obs.ReadOnly, r.yes("by_statement") && obs.ReadOnly
 	// One acknowledgement is all that a source here ever waits for.
 	on := r.yes("semi_sync")
 	obs.SemiSync = state.SemiSync{On: on, Lapsed: on && !r.yes("waits"), Clients: r.int("clients"), Wants: 1,

@@ -21,6 +21,9 @@ var mysqlWords = words{
 		JOIN performance_schema.global_variables g USING (VARIABLE_NAME)
 		LEFT JOIN performance_schema.persisted_variables p USING (VARIABLE_NAME)
 		WHERE i.VARIABLE_SOURCE = 'DYNAMIC' AND (p.VARIABLE_VALUE IS NULL OR p.VARIABLE_VALUE <> g.VARIABLE_VALUE)`,
+	events: `SELECT EVENT_SCHEMA AS db, EVENT_NAME AS name, DEFINER AS definer,
+			CHARACTER_SET_CLIENT AS charset, COLLATION_CONNECTION AS collation, DATABASE_COLLATION AS db_collation, ORIGINATOR AS originator
+		FROM information_schema.EVENTS WHERE (STATUS = 'ENABLED') = ? ORDER BY 1, 2`,
 	stopReceiver: "STOP REPLICA IO_THREAD", startReceiver: "START REPLICA IO_THREAD",
 	stopReplica: "STOP REPLICA", startReplica: "START REPLICA",
 	startChannel: "START REPLICA FOR CHANNEL ?", discardRelayLogs: "RESET REPLICA FOR CHANNEL ?",

@@ -53,14 +53,14 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 		@@GLOBAL.read_only AS read_only, @@GLOBAL.super_read_only AS super_read_only,
 		@@GLOBAL.offline_mode AS offline_mode, @@GLOBAL.skip_replica_start AS skips, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
 		@@GLOBAL.log_replica_updates AS log_updates, @@GLOBAL.gtid_executed AS gtid_executed, @@GLOBAL.gtid_purged AS gtid_purged,
-		NOT @@GLOBAL.read_only AND `+mysqlWords.byStatement+` AS opened`)
+		`+mysqlWords.byStatement+` AS by_statement`)
 	if err != nil {
 		return err
 	}
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(r.int("server_id")), r.text("server_uuid"), r.text("datadir")
 	obs.Address = address(r)
 	obs.ReadOnly, obs.SuperReadOnly = r.yes("read_only"), r.yes("super_read_only")
-	obs.Opened = r.yes("opened") && !obs.SuperReadOnly
+	obs.Opened, obs.Shut = r.yes("by_statement") && !obs.ReadOnly && !obs.SuperReadOnly, r.yes("by_statement") && obs.ReadOnly
 	obs.OfflineMode, obs.StartsReplica = r.yes("offline_mode"), !r.yes("skips")
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.Executed, obs.Purged = r.gtids("gtid_executed"), r.gtids("gtid_purged")
@@ -112,9 +112,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 	}
 	values := map[string]string{}
 	for _, r := range rows {
-		name := strings.ToLower(r.text("name"))
-		name = strings.NewReplacer("master", "source", "slave", "replica").Replace(name)
-		values[name] = r.text("value")
+		values[todaysName(r.text("name"))] = r.text("value")
 	}
 	up, err := strconv.Atoi(values["uptime"])
 	if err != nil {
