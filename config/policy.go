@@ -30,6 +30,12 @@ const (
 	FollowNever = "never" // it is only named
 )
 
+// What becomes of the primary when its mysqld was started closed to writers.
+const (
+	OpenAuto  = "auto"  // its sidecar opens it, once a majority has confirmed that it is the primary
+	OpenNever = "never" // only where resilver has switched to it
+)
+
 // Policy says when a rebuild may begin. A key has its field here, its default in defaultPolicy,
 // what it may be in checkPolicy, and its line for the manual in deploy/resilver.example.yaml.
 // The tag shared is explained at Shared.
@@ -45,6 +51,7 @@ type Policy struct {
 	ErrantConfirm  time.Duration `yaml:"errant_confirm" shared:"yes"`
 	FormerPrimary  string        `yaml:"former_primary" shared:"yes"`
 	Follow         string        `yaml:"follow" shared:"yes"`
+	OpenPrimary    string        `yaml:"open_primary" shared:"yes"`
 	Drill          string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
 	// Errors are cures by the number of a replication error.
 	Errors map[string]string `yaml:"errors" shared:"yes"`
@@ -71,6 +78,7 @@ func defaultPolicy() Policy {
 		ErrantConfirm:  10 * time.Second,
 		FormerPrimary:  FormerLeave,
 		Follow:         FollowAuto,
+		OpenPrimary:    OpenNever,
 		Errors:         map[string]string{},
 	}
 }
@@ -95,6 +103,7 @@ func (c *Config) checkPolicy(k *checker) {
 	k.atMost("policy.errant_confirm", p.ErrantConfirm, maxErrantConfirm)
 	k.oneOf("policy.former_primary", p.FormerPrimary, FormerClose, FormerLeave)
 	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
+	k.oneOf("policy.open_primary", p.OpenPrimary, OpenAuto, OpenNever)
 	for errno, cure := range p.Errors {
 		path := "policy.errors." + errno
 		if n, err := strconv.Atoi(errno); err != nil || n < 1 {

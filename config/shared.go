@@ -24,7 +24,7 @@ func Shared(path string) bool {
 
 // SetupPolicy is what `resilver setup` says of the policy. These lines are nobody's choice
 // for a node: a setting for all nodes counts before them, whatever mode the first names.
-const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerClose + "\n"
+const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerClose + "\n  open_primary: " + OpenAuto + "\n"
 
 // SetupComment stands behind the mode there.
 const SetupComment = "# says what it would do; heal acts"
@@ -32,7 +32,7 @@ const SetupComment = "# says what it would do; heal acts"
 // bySetup says that a line of the file is one of SetupPolicy.
 func bySetup(path string, value *yaml.Node) bool {
 	return path == "policy.mode" && value.LineComment == SetupComment ||
-		path == "policy.former_primary" && value.Value == FormerClose && value.LineComment == ""
+		(path == "policy.former_primary" && value.Value == FormerClose || path == "policy.open_primary" && value.Value == OpenAuto) && value.LineComment == ""
 }
 
 func (o *origin) setup(path string) {

@@ -120,6 +120,10 @@ func (c *Config) checkMySQL(k *checker) {
 	if (m.Replication.User == "") != (m.Replication.PasswordFile == "") {
 		k.bad("mysql.replication", "user and password_file belong together", "name both, or none")
 	}
+	if argv := c.Node.OnRole; len(argv) > 0 && !filepath.IsAbs(argv[0]) {
+		k.bad("node.on_role[0]", fmt.Sprintf("%q is not an absolute path", argv[0]), "name the program by its whole path")
+	}
+	k.positive("node.on_role_timeout", c.Node.OnRoleTimeout)
 	k.positive("probe.interval", c.Probe.Interval)
 	k.positive("probe.timeout", c.Probe.Timeout)
 	k.longer("probe.interval", c.Probe.Interval, "probe.timeout", c.Probe.Timeout)

@@ -10,6 +10,8 @@ node:
   zone: ""                      # where it stands; donors of the same zone are preferred
   donor: true                   # others may copy from this node
   rebuild: true                 # this node may be rebuilt at all
+  on_role: []                   # a program and its arguments, run when this node becomes the primary or ceases to be, with primary or replica as its last one: docs/failover.md
+  on_role_timeout: 30s          # after which it is killed, and run again later
 
 cluster:
   name: orders                  # required; the same on every node
@@ -60,6 +62,7 @@ policy:
   errant_confirm: 10s           # how long a difference in GTIDs must last until it counts; at most 1m
   former_primary: leave         # leave: one that comes back and accepts writes beside the present primary is only named | close: it is closed to writers, unless it is being promoted again; `resilver setup` writes close
   follow: auto                  # a former primary that is closed, or a replica whose source is gone, follows the present primary after broken_for | never: `status` names the command
+  open_primary: never           # auto: a primary that was started read-only is opened once a majority has confirmed it | never: only one that `resilver switch` has made; `resilver setup` writes auto
   drill: ""                     # when a rebuild is rehearsed without touching the replica, as CRON_TZ=Europe/Berlin 30 3 * * 0 (cron; UTC without a zone); empty: never
   errors: {}                    # other cures for replication errors by number, as {3100: wait, 1950: rebuild}: wait | restart-threads | refetch | rebuild; docs/errors.md lists all
 

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/mysqld"
 	"resilver/healing/rebuild"
+	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
@@ -31,19 +32,35 @@ type observed struct {
 
 func (o observed) Observe(context.Context) state.Observation { return o.obs }
 
+// recording is a group whose last switch is at a stage.
+type recording struct {
+	watchdog.Leases
+	stage state.Stage
+}
+
+func (r *recording) State() watchdog.LeaseState {
+	return watchdog.LeaseState{Primary: &state.PrimaryRecord{Switch: &state.Switch{Stage: r.stage}}}
+}
+
 // TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed
 // until somebody opens it, who may have made it the primary.
 func TestOpenedServerStartsAsConfigured(t *testing.T) {
 	h := &Healer{}
 	h.o.StateDir = t.TempDir()
+	group := &recording{}
+	h.o.Leases = group
 	if err := h.o.StartClosed(); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		obs    state.Observation
+		stage  state.Stage
 		closed bool
-	}{{state.Observation{}, true}, {state.Observation{Reachable: true, ReadOnly: true}, true}, {state.Observation{Reachable: true}, false}} {
-		h.o.Server = observed{obs: c.obs}
+	}{
+		{state.Observation{}, "", true}, {state.Observation{Reachable: true, ReadOnly: true}, "", true},
+		{state.Observation{Reachable: true}, state.StageClosing, true}, {state.Observation{Reachable: true}, state.StageDone, false},
+	} {
+		h.o.Server, group.stage = observed{obs: c.obs}, c.stage
 		if h.leaveOpened(t.Context()); h.o.StartsClosed() != c.closed {
 			t.Errorf("answers %t, read-only %t: starts closed %t", c.obs.Reachable, c.obs.ReadOnly, !c.closed)
 		}

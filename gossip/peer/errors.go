@@ -25,6 +25,7 @@ var meanings = []struct {
 	{watchdog.ErrRemoved, "removed", http.StatusForbidden},
 	{watchdog.ErrNoMember, "no-member", http.StatusForbidden},
 	{watchdog.ErrNoQuorum, "no-quorum", http.StatusServiceUnavailable},
+	{watchdog.ErrChanged, "changed", http.StatusConflict},
 	{watchdog.ErrNoDonor, "no-donor", http.StatusConflict},
 	{watchdog.ErrTooSlow, "too-slow", http.StatusGatewayTimeout},
 	{watchdog.ErrTooLarge, "too-large", http.StatusRequestEntityTooLarge},

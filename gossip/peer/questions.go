@@ -52,6 +52,16 @@ var routes = map[string]answering{
 	"POST /v1/origin": reading(func(ctx context.Context, h *Handlers, caller string, q watchdog.Origin) (any, error) {
 		return h.Origin(ctx, q.GTID)
 	}),
+	"POST " + switchPath: reading(func(ctx context.Context, h *Handlers, _ string, q watchdog.SwitchOrder) (any, error) {
+		return h.Party.Switch(ctx, q)
+	}),
+	"POST " + standingPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
+		return h.Party.Standing(ctx, q.Next)
+	}),
+	"POST " + awaitPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
+		return true, h.Party.Await(ctx, q.Position, q.Within)
+	}),
+	"POST " + movePath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Party.Move(ctx) },
 }
 
 // reading is for questions that are asked in JSON.

@@ -50,6 +50,8 @@ type Handlers struct {
 	Secrets func() watchdog.Secrets
 	// Origin finds a transaction in this node's binary logs.
 	Origin func(ctx context.Context, gtid string) (watchdog.Origin, error)
+	// Party does this node's part in a switch.
+	Party watchdog.Party
 	// Tunnel admits a tunnel or refuses it with an error. The function it
 	// returns is given the opened tunnel, and closes it; its context ends with
 	// the port, and its error is logged.

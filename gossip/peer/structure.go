@@ -12,8 +12,11 @@ const structurePath = "/v1/structure"
 // allowed is how long an answer may take, and how many bytes it may have. A
 // structure of 100,000 tables takes half a minute and 40 MB.
 func allowed(path string) (time.Duration, int64) {
-	if path == structurePath {
+	switch path {
+	case structurePath:
 		return 2 * time.Minute, 256 << 20
+	case switchPath:
+		return 2 * time.Minute, maxAnswer
 	}
 	return answerTimeout, maxAnswer
 }

@@ -12,6 +12,21 @@ import (
 // ReadOnlyAtStart says what has the live server come up read-only the next time: lines of
 // option files, as FILE:LINE, or other places that hold options; empty for nothing.
 func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
+	return m.readOnlyWith(ctx, obs)
+}
+
+// MayStartClosed says that it comes up read-only after StartClosed, by that or in any case.
+func (m *Instance) MayStartClosed(ctx context.Context, obs state.Observation) (bool, error) {
+	var added []string
+	if status, err := m.Service.Status(ctx); err == nil && status.Closes {
+		added = []string{"--read_only=ON"}
+	}
+	by, err := m.readOnlyWith(ctx, obs, added...)
+	return len(by) > 0, err
+}
+
+// readOnlyWith is ReadOnlyAtStart with more options on the command line.
+func (m *Instance) readOnlyWith(ctx context.Context, obs state.Observation, added ...string) ([]string, error) {
 	p, err := m.Find(ctx, obs)
 	if err != nil {
 		return nil, err
@@ -33,7 +48,7 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 	if err != nil {
 		return nil, err
 	}
-	return readOnlyAtStart(options, program.Args, persisted), nil
+	return readOnlyAtStart(options, slices.Concat(program.Args, added), persisted), nil
 }
 
 func readOnlyAtStart(files, args []string, persisted map[string]string) (out []string) {

@@ -145,48 +145,57 @@ func (c *Command) stop(ctx context.Context) error {
 	return c.run(ctx, "stop", c.o.Stop, c.o.StopTimeout)
 }
 
-// run runs a command with a deadline and a minimal environment, in a process
-// group of its own that is killed at the deadline and with this process. What
-// the command leaves running in the background after it succeeded is meant to
-// stay: that is mysqld.
+// run runs one of the three. What it leaves running in the background after it succeeded is meant
+// to stay: that is mysqld.
 func (c *Command) run(ctx context.Context, name string, argv []string, timeout time.Duration) error {
+	start := func(cmd *exec.Cmd) error { return cmd.Start() }
+	if name == "start" {
+		start = func(cmd *exec.Cmd) error { return c.spared(cmd.Start) }
+	}
+	begun := time.Now()
+	err := runBounded(ctx, argv, nil, timeout, start)
+	c.o.Logger.Debug("service command", "name", name, "program", filepath.Base(argv[0]),
+		"took", time.Since(begun).Round(time.Millisecond), "error", err)
+	if err != nil {
+		return fmt.Errorf("%s command %w", name, err)
+	}
+	return nil
+}
+
+// Run runs an operator's program with a deadline, and a minimal environment beside env, in a process
+// group of its own that is killed at the deadline and with this process. Its error has the last
+// line that it wrote.
+func Run(ctx context.Context, argv, env []string, timeout time.Duration) error {
+	return runBounded(ctx, argv, env, timeout, (*exec.Cmd).Start)
+}
+
+func runBounded(ctx context.Context, argv, env []string, timeout time.Duration, start func(*exec.Cmd) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	runtime.LockOSThread() // Pdeathsig goes by the thread
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
+	cmd.Env = append([]string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}, env...)
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = pipeDelay
 	var out capped
 	cmd.Stdout, cmd.Stderr = &out, &out
-	begun := time.Now()
-	var err error
-	if name == "start" {
-		err = c.spared(cmd.Start)
-	} else {
-		err = cmd.Start()
-	}
+	err := start(cmd)
 	if err == nil {
 		err = cmd.Wait()
 	}
-	if errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil {
-		err = nil // the command succeeded and left a server that holds its output
-	}
-	c.o.Logger.Debug("service command", "name", name, "program", filepath.Base(argv[0]),
-		"took", time.Since(begun).Round(time.Millisecond), "error", err)
-	if err == nil {
+	if err == nil || errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil { // it has left a server that holds its output
 		return nil
 	}
 	if ctx.Err() != nil {
 		err = errors.Join(err, ctx.Err())
 	}
 	if line := out.lastLine(); line != "" {
-		return fmt.Errorf("%s command %s: %w: %s", name, argv[0], err, line)
+		return fmt.Errorf("%s: %w: %s", argv[0], err, line)
 	}
-	return fmt.Errorf("%s command %s: %w", name, argv[0], err)
+	return fmt.Errorf("%s: %w", argv[0], err)
 }
 
 // capped keeps the end of a command's output.

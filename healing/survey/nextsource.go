@@ -75,7 +75,7 @@ type replicas struct {
 
 func (o *Options) otherReplicas(ctx context.Context, v state.View, primary string) (out replicas) {
 	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
-		if n := v.Nodes[node]; node == v.Self || node == primary || !n.Alive || n.Channels == 0 {
+		if n := v.Nodes[node]; node == v.Self || node == primary && n.Writable || !n.Alive || n.Channels == 0 {
 			continue
 		}
 		a, err := o.Account(ctx, node)

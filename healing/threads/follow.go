@@ -41,9 +41,12 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
 	}
-	source, err := m.Source(ctx, &answer)
-	if err != nil {
-		return err
+	source, prepared := m.prepared.source, m.prepared
+	m.prepared = preparation{}
+	if prepared.server != answer.Observation.ServerUUID || time.Since(prepared.at) > preparedFor {
+		if source, err = m.Source(ctx, &answer); err != nil {
+			return err
+		}
 	}
 	obs := m.Server.Observe(ctx)
 	switch src := obs.Source(); {
@@ -71,6 +74,36 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 	return errors.Join(m.done(), m.Reopen(ctx))
 }
 
+// preparation is a source that was chosen before a switch. During one the others, who know the
+// account, have no source to tell of.
+type preparation struct {
+	source replica.SourceConfig
+	server string
+	at     time.Time
+}
+
+const preparedFor = time.Minute
+
+// Prepare says why this node's server could not follow a replica that is to become the primary.
+func (m *Curer) Prepare(ctx context.Context, next string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	answer, err := m.Peers.State(ctx, next)
+	if err != nil {
+		return err
+	}
+	source, err := m.Source(ctx, &answer)
+	if err != nil {
+		return err
+	}
+	m.prepared = preparation{source, answer.Observation.ServerUUID, time.Now()}
+	obs := m.Server.Observe(ctx)
+	if !obs.Reachable {
+		return errors.New("mysqld does not answer: " + obs.Err)
+	}
+	return m.nothingPurged(ctx, next, answer.Observation, obs)
+}
+
 // place is where a server began to follow a primary. One that refuses it there would do so again.
 type place struct {
 	host             string
@@ -87,8 +120,9 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 			return err
 		}
 	}
+	opening := m.Opening(primary) // it may be open by the time of its answer
 	state, err := m.Peers.State(ctx, primary)
-	if err != nil || !state.Observation.Writable() {
+	if err != nil || !state.Observation.Writable() && !(state.Observation.Reachable && opening) {
 		return fmt.Errorf("%w: %s does not say that it is the primary: %w", watchdog.ErrNotYet, primary, errors.Join(err, errors.New(state.Observation.Err)))
 	}
 	own, err := m.Server.GTIDBeyond(ctx, held, obs.ServerID, state.Observation)
@@ -101,7 +135,11 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 	if err != nil {
 		return err
 	}
-	lacks, err := m.Server.GTIDSubtract(ctx, state.Observation.Purged, obs.Executed)
+	return m.nothingPurged(ctx, primary, state.Observation, obs)
+}
+
+func (m *Curer) nothingPurged(ctx context.Context, primary string, source, obs state.Observation) error {
+	lacks, err := m.Server.GTIDSubtract(ctx, source.Purged, obs.Executed)
 	if err == nil && lacks != "" {
 		err = fmt.Errorf("%s has purged what this node lacks: %s", primary, lacks)
 	}

@@ -20,7 +20,7 @@ func follower(t *testing.T) (*Curer, *fakeServer, *watchdog.PeerState) {
 		Hidden: func(_ context.Context, own string, _ state.Observation) (string, error) {
 			return own + s.hidden, nil
 		},
-		Logger: slog.New(slog.DiscardHandler),
+		Opening: func(string) bool { return false }, Logger: slog.New(slog.DiscardHandler),
 		Source: func(context.Context, *watchdog.PeerState) (replica.SourceConfig, error) {
 			return replica.SourceConfig{Host: "db2"}, nil
 		}}, s, answer
@@ -62,6 +62,27 @@ func TestFollow(t *testing.T) {
 		if _, err := os.Stat(m.intentPath()); err == nil {
 			t.Errorf("%s: the intent is left", name)
 		}
+	}
+}
+
+// TestFollowInASwitch: the next primary is followed while it is closed, by the source that was
+// chosen before; then nobody tells the account.
+func TestFollowInASwitch(t *testing.T) {
+	m, s, next := follower(t)
+	next.Observation.ReadOnly = true
+	if s.lacks = "purged"; m.Prepare(t.Context(), "db2") == nil {
+		t.Error("it could follow one that has purged what it lacks")
+	}
+	s.lacks = "nothing"
+	if err := m.Prepare(t.Context(), "db2"); err != nil || s.did != "" {
+		t.Fatalf("did %q, %v", s.did, err)
+	}
+	m.Opening = func(node string) bool { return node == "db2" }
+	m.Source = func(context.Context, *watchdog.PeerState) (replica.SourceConfig, error) {
+		return replica.SourceConfig{}, os.ErrNotExist
+	}
+	if err := m.Follow(t.Context(), "db2"); err != nil || s.did != "follow" {
+		t.Errorf("did %q, %v", s.did, err)
 	}
 }
 

@@ -39,13 +39,16 @@ type Curer struct {
 	Hidden func(ctx context.Context, own string, primary state.Observation) (string, error)
 	// Primary is the node that the group has on record, empty where that is this one, or none.
 	Primary func() string
+	// Opening says that a switch has made that node the primary, whose sidecar is about to open it.
+	Opening func(node string) bool
 	// Reopen lets clients in again where a failed rebuild has left the server closed to them.
 	Reopen   func(ctx context.Context) error
 	StateDir string
 	Logger   *slog.Logger
 
-	mu    sync.Mutex // held while the source is changed
-	given place      // what this server was told to follow last
+	mu       sync.Mutex // held while the source is changed
+	given    place      // what this server was told to follow last
+	prepared preparation
 }
 
 // limit bounds the questions before a cure, and coveredLimit those for which

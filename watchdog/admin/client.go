@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/url"
 	"syscall"
 	"time"
 
@@ -133,6 +134,18 @@ func (c *Client) Ack(ctx context.Context) (out AckAnswer, err error) {
 func (c *Client) Accept(ctx context.Context, r AcceptRequest) error {
 	return c.post(ctx, "accept", r, nil)
 }
+
+// Switch makes another node the primary; its plan is open to those who may only look.
+func (c *Client) Switch(ctx context.Context, o watchdog.SwitchOrder) (out watchdog.Switched, err error) {
+	if o.Plan {
+		return get[watchdog.Switched](ctx, c, "switch?"+url.Values{"to": {o.To}, "override": o.Override}.Encode())
+	}
+	err = c.post(ctx, "switch", o, &out)
+	return out, err
+}
+
+// Open opens the node's server as the primary.
+func (c *Client) Open(ctx context.Context, r OpenRequest) error { return c.post(ctx, "open", r, nil) }
 
 func get[T any](ctx context.Context, c *Client, route string) (T, error) {
 	var out T

@@ -40,6 +40,9 @@ type Daemon interface {
 	// Accept says that the node is the primary, and its data count where it lacks what
 	// the primary once had: the others are rebuilt.
 	Accept(ctx context.Context, r AcceptRequest, by string) error
+	// Switch makes another node the primary, or says whether it would; Open opens this one as that.
+	Switch(ctx context.Context, o watchdog.SwitchOrder, by string) (watchdog.Switched, error)
+	Open(ctx context.Context, r OpenRequest, by string) error
 	// Nodes are the sidecars, and until when their certificates are good.
 	Nodes(ctx context.Context) (Nodes, error)
 	RemoveNode(ctx context.Context, r RemoveRequest, by string) error
@@ -114,6 +117,11 @@ type PauseRequest struct {
 type AcceptRequest struct {
 	Node     string `json:"node"`
 	RoleOnly bool   `json:"role_only,omitempty"` // the first alone
+}
+
+// OpenRequest opens the primary to writers.
+type OpenRequest struct {
+	NoMajority bool `json:"no_majority"` // the operator's word stands in for that of the group
 }
 
 // ResumeRequest ends a pause.

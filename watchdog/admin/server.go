@@ -136,6 +136,12 @@ func (s *Server) routes() http.Handler {
 	act("/v1/resume", quickRoute, change(func(ctx context.Context, req ResumeRequest, by string) error { return d.Resume(ctx, req.Node, by) }))
 	act("/v1/ack", quickRoute, func(r *http.Request, by string) (any, error) { return d.Ack(r.Context(), by) })
 	act("/v1/accept", memberRoute, change(d.Accept))
+	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
+		q := r.URL.Query()
+		return d.Switch(r.Context(), watchdog.SwitchOrder{To: q.Get("to"), Override: q["override"], Plan: true}, by)
+	})
+	act("/v1/switch", weighRoute, answering(d.Switch))
+	act("/v1/open", memberRoute, change(d.Open))
 	look("/v1/nodes", func(r *http.Request, _ string) (any, error) { return d.Nodes(r.Context()) })
 	act("/v1/node/remove", memberRoute, change(d.RemoveNode))
 	act("/v1/node/key", memberRoute, answering(d.GossipKey))

@@ -126,6 +126,14 @@ func (d *daemon) Accept(_ context.Context, r AcceptRequest, by string) error {
 	return d.note("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
 }
 
+func (d *daemon) Switch(_ context.Context, o watchdog.SwitchOrder, by string) (watchdog.Switched, error) {
+	return watchdog.Switched{}, d.note("switch to %s plan %v override %v by %s", o.To, o.Plan, o.Override, by)
+}
+
+func (d *daemon) Open(_ context.Context, r OpenRequest, by string) error {
+	return d.note("open without a majority %v by %s", r.NoMajority, by)
+}
+
 func (d *daemon) last() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -206,9 +214,15 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 			_, err := c.Backup(ctx, RebuildRequest{To: "/backups"})
 			return err
 		},
-		"cancel by " + me:                func() error { _, err := c.Cancel(ctx); return err },
-		"ack by " + me:                   func() error { _, err := c.Ack(ctx); return err },
-		"remove db4 force true by " + me: func() error { return c.RemoveNode(ctx, RemoveRequest{Node: "db4", Force: true}) },
+		"cancel by " + me:                       func() error { _, err := c.Cancel(ctx); return err },
+		"ack by " + me:                          func() error { _, err := c.Ack(ctx); return err },
+		"open without a majority true by " + me: func() error { return c.Open(ctx, OpenRequest{NoMajority: true}) },
+		"switch to db&2 plan true override [series] by " + me: func() error {
+			_, err := c.Switch(ctx, watchdog.SwitchOrder{To: "db&2", Plan: true, Override: []string{"series"}})
+			return err
+		},
+		"switch to db2 plan false override [] by " + me: func() error { _, err := c.Switch(ctx, watchdog.SwitchOrder{To: "db2"}); return err },
+		"remove db4 force true by " + me:                func() error { return c.RemoveNode(ctx, RemoveRequest{Node: "db4", Force: true}) },
 		"configure 2 by " + me: func() error {
 			_, err := c.Configure(ctx, ConfigRequest{Set: map[string]*string{"policy.cooldown": nil, "policy.mode": new("heal")}})
 			return err

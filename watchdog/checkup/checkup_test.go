@@ -107,7 +107,12 @@ func TestJudge(t *testing.T) {
 		}, []string{"fail role-known", "fail disk-space"}, "not known: db1 is silent", "sidecar that is silent"},
 		"the primary": {func(f *Facts) { f.Role.Role, f.Guards = state.RolePrimary, nil }, nil, "", ""},
 		"the primary closes": {func(f *Facts) { f.Role.Role, f.Guards, f.Closes = state.RolePrimary, nil, []string{"/etc/my.cnf:4"} }, []string{"warn next-start"},
-			"no node takes writes: read_only is set in /etc/my.cnf:4", "remove it there"},
+			"no node takes writes: read_only is set in /etc/my.cnf:4", "policy.open_primary=auto"},
+		"the primary is opened": {func(f *Facts) {
+			f.Role.Role, f.Guards, f.Closes, f.Reopens = state.RolePrimary, nil, []string{"/etc/my.cnf:4"}, true
+		}, nil, "", ""},
+		"the primary starts open": {func(f *Facts) { f.Role.Role, f.Guards, f.Opens = state.RolePrimary, nil, true }, []string{"warn next-start"},
+			"also where another is the primary by then", "policy.open_primary=auto` has its sidecar open it, once a majority has confirmed that it is the primary; then add super_read_only=ON"},
 		"a replica that writes": {func(f *Facts) { f.Server.ReadOnly = false }, []string{"warn read-only"},
 			"accepts writes", "SET GLOBAL super_read_only=ON"},
 		"a replica that opens": {func(f *Facts) { f.Opens = true }, []string{"warn next-start"}, "after its next start", "super_read_only=ON"},

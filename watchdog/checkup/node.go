@@ -32,6 +32,7 @@ type Facts struct {
 	Sockets   []string         // units that start a dead server for ever
 	Closes    []string         // what has the server come up read-only the next time
 	Opens     bool             // nothing does
+	Reopens   bool             // its sidecar opens it then, while it is the primary
 	Guards    []watchdog.Guard // of a rebuild; none of the primary
 	Unproven  string           // that no copy was rehearsed here on this series of servers
 	Waits     bool             // for that, before a copy heals this node by itself
@@ -56,10 +57,7 @@ func Judge(facts Facts) Findings {
 	}
 	if facts.Role.Role == state.RolePrimary {
 		f.Pass("role", "%s is the primary, which is never rebuilt: %s", facts.Node, facts.Role.Why)
-		if len(facts.Closes) > 0 {
-			f.Warn("next-start", "after its next start this primary is read-only, and no node takes writes: read_only is set in "+list(facts.Closes),
-				"remove it there, also as super_read_only; it belongs to replicas")
-		}
+		f.nextStart(facts)
 		if !facts.Quorum {
 			f.Fail("lease", "no majority of the sidecars answers: no node can be rebuilt", noQuorum)
 		}
@@ -82,6 +80,31 @@ func Judge(facts Facts) Findings {
 		f.ignored(setting, facts)
 	}
 	return f
+}
+
+// nextStart is whether the primary comes up closed, and is opened then.
+func (f *Findings) nextStart(facts Facts) {
+	const opens = "`resilver config set policy.open_primary=auto` has its sidecar open it, once a majority has confirmed that it is the primary"
+	switch {
+	case len(facts.Closes) > 0 && facts.Reopens:
+		f.Pass("next-start", "it starts closed, and its sidecar opens it once a majority has confirmed that it is the primary")
+	case len(facts.Closes) > 0:
+		f.Warn("next-start", "after its next start this primary is read-only, and no node takes writes: read_only is set in "+list(facts.Closes), opens)
+	case facts.Opens:
+		cure := "add " + closing(facts) + "=ON to its option file, as on all nodes"
+		if !facts.Reopens {
+			cure = opens + "; then " + cure
+		}
+		f.Warn("next-start", "after its next start this server accepts writes at once, also where another is the primary by then", cure)
+	}
+}
+
+// closing is the option that keeps writers out.
+func closing(facts Facts) string {
+	if facts.Server.Flavor == "mariadb" {
+		return "read_only"
+	}
+	return superReadOnly
 }
 
 // server is whether mysqld answers, and lets the sidecar and its donors do their work.
@@ -225,11 +248,7 @@ func (f *Findings) writable(facts Facts) {
 	if facts.Role.Role != state.RoleReplica || !facts.Server.Reachable {
 		return
 	}
-	mariadb := facts.Server.Flavor == "mariadb"
-	option := "super_read_only"
-	if mariadb {
-		option = "read_only"
-	}
+	mariadb, option := facts.Server.Flavor == "mariadb", closing(facts)
 	if facts.Server.Writable() {
 		f.Warn("read-only", "this replica accepts writes", "run here: SET GLOBAL "+option+"=ON")
 	}

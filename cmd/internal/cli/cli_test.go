@@ -154,6 +154,18 @@ func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) erro
 	return d.note("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
+func (d *daemon) Switch(_ context.Context, o watchdog.SwitchOrder, _ string) (watchdog.Switched, error) {
+	s := watchdog.Switched{From: "db1", To: "db2", Steps: []string{"close db1"}, Left: []string{"db3 follows once it is back"}}
+	if !o.Plan {
+		s.RestedSeconds = new(0.04)
+	}
+	return s, d.note("switch to %q, plan %v, override %v", o.To, o.Plan, o.Override)
+}
+
+func (d *daemon) Open(_ context.Context, r admin.OpenRequest, _ string) error {
+	return d.note("open, no majority %v", r.NoMajority)
+}
+
 func at(seconds int) state.Stamp {
 	return state.StampOf(time.Date(2026, 1, 2, 3, 4, seconds, 0, time.UTC))
 }

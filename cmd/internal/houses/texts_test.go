@@ -23,7 +23,7 @@ var mayRead = map[string]string{
 	"what an operator has given as his reason":                                     "lease.joined watchdog.Same",
 	"what earlier releases have stored, or say, at the door":                       "install.removeUnits lease.translate transfer.donorError",
 	"words of a server, a tool, a library or the kernel, which have no other form": "cli.showAt checkup.lastWords checkup.opens checkup.why gossip.Write gossip.exchange lease.absent rebuild.named service.resetFailed state.Gist state.rowOfError tool.Succeeded tool.askVersion tool.line tool.reason",
-	"a file that has comments":                                                     "container.writeOptions install.endOf install.hasPassword install.load install.same install.set install.setMode install.withLines mysqld.Run witness.change",
+	"a file that has comments":                                                     "install.endOf install.hasPassword install.load install.same install.set install.setMode install.withLines mysqld.Run witness.change",
 	"sets of GTIDs and names, which share a field or a function with a sentence":   "archive.Effects archive.noneMissing binlog.add binlog.eachOf census.Missing census.tell mysqld.unfit rebuild.spareFound replica.Reissuable replica.parseGTID replica.parseGTIDs replica.systemTables replica.wholeSet state.StillAttached state.spans survey.OnlyHere survey.confirmed survey.trace watchdog.errant watchdog.role",
 }
 

@@ -254,7 +254,9 @@ func (s *Sidecar) buildLoop() (err error) {
 		Confirmed: recall[state.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, state.StampOf(started)) },
 		Proven: s.instance.Proven,
 		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
-		Held: s.scanner.Holds, RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
+		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
+		Duties:     func() []state.Condition { return append(s.role.Conditions(), s.onRole.Conditions()...) },
+		RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,
 	})
 	return err
@@ -277,6 +279,7 @@ func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Dec
 		}
 	}
 	s.leads = leads
+	s.seenInRole(obs, &serving)
 	s.metrics.purges(watchdog.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.show(s.scanner.Status())
 	s.metrics.drilled(watchdog.LastDrill(s.leases.State().History, s.cfg.Node.Name))

@@ -53,6 +53,10 @@ func (s *Sidecar) buildHealer() error {
 		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
 			return facts.Hidden(ctx, facts.Server, own, primary)
 		},
+		Opening: func(node string) bool {
+			r := s.leases.Primary()
+			return r.Stage() == state.StageOpening && r.Node == node
+		},
 		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, Reopen: facts.Reopen}
 	s.healer, err = healing.New(rebuild.Options{
 		Options:     facts,

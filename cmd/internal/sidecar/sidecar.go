@@ -3,7 +3,7 @@
 // It decides about no cure, and knows no mechanics.
 //
 // Where to look:
-//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go: those of healing.
+//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go, role.go: those of healing.
 //   - settings.go: the configuration in force, whose policy the watchdog gets whole;
 //     settings_cluster.go: what `resilver config` shows and sets for all nodes.
 //   - admin.go answers the admin socket, with status.go, history.go, nodes.go and doctor.go for
@@ -38,6 +38,7 @@ import (
 	"resilver/healing/donor"
 	"resilver/healing/mysqld"
 	"resilver/healing/retention"
+	"resilver/healing/role"
 	"resilver/healing/scan"
 	"resilver/healing/service"
 	"resilver/healing/threads"
@@ -88,6 +89,8 @@ type Sidecar struct {
 	forgetOwn   func() error                                    // what was found that only this node has
 	leads       bool                                            // it took writes as the primary at the last look
 	loop        *watchdog.Loop
+	role        *role.Keeper
+	onRole      *role.Program
 	witness     *witness.Witness
 	census      *census.Census
 	strays      *census.Strays
@@ -133,7 +136,7 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 		o.Beat = func() {}
 	}
 	s := &Sidecar{cfg: cfg, o: o, looked: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContents(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
-	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildLoop, s.buildEvents} {
+	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildRole, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())
 		}
@@ -199,7 +202,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	drills := watchdog.Drills{Schedule: drillsOf(s.now), By: "policy.drill", Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.Drills{Schedule: config.Night(s.cfg.Node.Name), By: "resilver", Wanted: s.loop.WantsProof, Waits: time.Hour, Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.witness.Run, s.census.Run, s.strays.Run,
+		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.role.Run, s.onRole.Run, s.witness.Run, s.census.Run, s.strays.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

@@ -1,0 +1,149 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/config"
+	"resilver/gossip/peer"
+	"resilver/healing/retry"
+	"resilver/healing/role"
+	"resilver/healing/service"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// buildRole builds what keeps the server in its role, and what tells the node's own program of that.
+func (s *Sidecar) buildRole() error {
+	note := recall[role.Note](s, keptRole)
+	if _, err := os.Stat(filepath.Join(s.cfg.StateDir, keptRole.name)); err != nil {
+		last, _ := s.known.Last() // why it is lost has been said
+		note = role.NoteOf(last.Observation, last.Role)
+		s.keep(keptRole, note) // the next look replaces what it was made of
+	}
+	look := func() { s.loop.Look() } // built later
+	s.role = role.New(role.Options{
+		Node: s.cfg.Node.Name, Server: s.server, Manager: &s.instance, Follower: s.curer, Group: s.leases, Peers: s.port.Client(), View: s.gossip.View,
+		Self: func(ctx context.Context) watchdog.PeerState {
+			return watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx)}
+		},
+		Opens: func() bool { return s.now().Policy.OpenPrimary == config.OpenAuto }, MaxLag: func() time.Duration { return s.now().Verify.MaxLag },
+		Look: look, Confirmed: func(started time.Time) { s.loop.Confirmed(started) },
+		Note: note, Keep: func(n role.Note) { s.keep(keptRole, n) }, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
+	})
+	s.onRole = &role.Program{Exec: s.runOnRole, Last: recall[role.Told](s, keptTold), Keep: func(t role.Told) { s.keep(keptTold, t) }, Look: look, Logger: s.o.Logger}
+	return nil
+}
+
+func (s *Sidecar) runOnRole(ctx context.Context, t role.Told) error {
+	env := []string{"RESILVER_ROLE=" + string(t.Role), "RESILVER_NODE=" + s.cfg.Node.Name, "RESILVER_PRIMARY=" + t.Primary, "RESILVER_CLUSTER=" + s.cfg.Cluster.Name}
+	return service.Run(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(t.Role)), env, s.cfg.Node.OnRoleTimeout)
+}
+
+// seenInRole hands a pass of the loop on.
+func (s *Sidecar) seenInRole(obs state.Observation, serving *state.Serving) {
+	if p := s.healer.Progress(); p == nil || p.Drill() {
+		s.role.Seen(obs)
+	}
+	if started := serving.Observation.StartedAt; len(s.cfg.Node.OnRole) > 0 {
+		s.onRole.Seen(s.cfg.Node.Name, serving.View.Primary, serving.NotPrimary() == "" && !started.IsZero(), started)
+	}
+}
+
+// Switch has the primary's sidecar make another node that.
+func (d *daemon) Switch(ctx context.Context, o watchdog.SwitchOrder, by string) (out watchdog.Switched, err error) {
+	if err := d.isNode(o.To); err != nil {
+		return out, err
+	}
+	for _, id := range o.Override {
+		if !slices.Contains(role.Overridable(), id) {
+			return out, admin.Usage("no guard of a switch that can be overridden is called %q; these are: %s", id, strings.Join(role.Overridable(), ", "))
+		}
+	}
+	o.By = by
+	// For a moment after a switch, or a start, nodes are judged by what the others were before.
+	err = retry.Until(ctx, 3*d.cfg.Probe.Interval, d.cfg.Probe.Interval/2, func() (bool, error) {
+		out, err = d.askToSwitch(ctx, o)
+		r := d.leases.Primary()
+		if errors.Is(err, watchdog.ErrChanged) { // as by the end of the switch before
+			return r == nil || r.Node != out.From, err
+		}
+		unsettled := r != nil && (r.Switching() || time.Since(r.Since.Time).Abs() < d.fresh())
+		return !unsettled || err != nil || len(watchdog.Failing(out.Guards)) == 0, err
+	})
+	switch {
+	case err == nil && !o.Plan && len(watchdog.Failing(out.Guards)) > 0:
+		no := admin.Refuse(out.Guards)
+		for _, c := range out.PassedOver {
+			no.Message += "; nor does " + c.Name + " fit: " + strings.Join(c.Reasons, "; ")
+		}
+		return out, no
+	case out.RestedSeconds != nil:
+		d.awaitReports(ctx, out)
+	}
+	return out, err
+}
+
+func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watchdog.Switched, error) {
+	within, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if err := d.leases.Confirm(within); err != nil {
+		return watchdog.Switched{}, err
+	}
+	refuse := func(id, why, cure string) (watchdog.Switched, error) {
+		return watchdog.Switched{To: o.To, Guards: []watchdog.Guard{{ID: id, Verdict: watchdog.Fail, Reason: why, Cure: cure}}}, nil
+	}
+	group := d.leases.State()
+	r := group.Primary
+	switch {
+	case len(group.Awaited) > 0:
+		return refuse("lease", state.AwaitedText(group.Awaited), "update the sidecars")
+	case r == nil:
+		return refuse("primary", "the sidecars have not agreed on a primary yet", "`resilver status` says why")
+	case r.Node == o.To && !r.Switching():
+		return watchdog.Switched{From: r.Node, To: r.Node}, nil
+	}
+	primary := d.port.Client().Party(r.Node)
+	if o.Epoch = r.Epoch; r.Node == d.cfg.Node.Name {
+		primary = d.role
+	} else if _, err := d.port.Client().State(within, r.Node); err != nil {
+		return refuse("primary", "the primary's sidecar makes a switch, and does not answer: "+err.Error(),
+			"start it; where that node is dead, promote a replica as docs/failover.md says")
+	}
+	out, err := primary.Switch(ctx, o)
+	out.From = r.Node
+	if said, is := errors.AsType[*peer.RemoteError](err); is {
+		return out, said
+	}
+	if err != nil && !o.Plan && r.Node != d.cfg.Node.Name {
+		err = fmt.Errorf("the switch ends by itself, with one primary or the other, see `resilver status`: %w", err)
+	}
+	return out, err
+}
+
+// awaitReports waits a little until this node's next answers show what a switch has done.
+func (d *daemon) awaitReports(ctx context.Context, s watchdog.Switched) {
+	_ = retry.Until(ctx, 2*d.cfg.Probe.Interval, 20*time.Millisecond, func() (bool, error) {
+		v := d.gossip.View()
+		behind := v.Which(func(name string, n state.NodeView) bool {
+			return n.Fresh(d.fresh()) && n.Reachable && (n.Writable != (name == s.To) || name == s.To && n.Channels > 0 || state.SourceName(v, name) == s.From)
+		})
+		return v.PrimaryServes(d.fresh()) && (len(behind) == 0 || len(s.Left) > 0), nil
+	})
+}
+
+// Open opens this node's server as the primary.
+func (d *daemon) Open(ctx context.Context, r admin.OpenRequest, _ string) error {
+	err := d.role.Open(ctx, r.NoMajority)
+	if no, is := errors.AsType[*watchdog.Refusal](err); is {
+		return &admin.Error{Code: admin.CodeRefused, Message: no.Reason}
+	}
+	return err
+}

@@ -1,0 +1,49 @@
+package peer
+
+import (
+	"context"
+	"time"
+
+	"resilver/watchdog"
+)
+
+// The questions of a switch.
+const (
+	switchPath   = "/v1/switch"
+	standingPath = "/v1/switch/standing"
+	awaitPath    = "/v1/switch/await"
+	movePath     = "/v1/switch/move"
+)
+
+// asking is what goes with all but the first.
+type asking struct {
+	Next     string        `json:"next,omitempty"`
+	Position string        `json:"position,omitempty"`
+	Within   time.Duration `json:"within,omitempty"`
+}
+
+// party is a node's sidecar over its port.
+type party struct {
+	c    *Client
+	node string
+}
+
+// Party is the named node's sidecar, for a switch.
+func (c *Client) Party(node string) watchdog.Party { return party{c, node} }
+
+func (p party) Switch(ctx context.Context, o watchdog.SwitchOrder) (watchdog.Switched, error) {
+	return question[watchdog.Switched]{path: switchPath, what: "to switch"}.ask(ctx, p.c, p.node, o)
+}
+
+func (p party) Standing(ctx context.Context, next string) (watchdog.Standing, error) {
+	return question[watchdog.Standing]{path: standingPath, what: "how it stands"}.ask(ctx, p.c, p.node, asking{Next: next})
+}
+
+func (p party) Await(ctx context.Context, position string, within time.Duration) error {
+	_, err := question[bool]{path: awaitPath, what: "to catch up", whole: func(has bool) bool { return has }}.ask(ctx, p.c, p.node, asking{Position: position, Within: within})
+	return err
+}
+
+func (p party) Move(ctx context.Context) (time.Duration, error) {
+	return question[time.Duration]{path: movePath, what: "to do its part"}.ask(ctx, p.c, p.node, asking{})
+}

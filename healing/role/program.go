@@ -1,0 +1,139 @@
+package role
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// Told is a role as the program of node.on_role is told it.
+type Told struct {
+	Role    state.Role `json:"role"`
+	Primary string     `json:"primary"`
+	// Started is when the primary's mysqld was: an address does not outlive a reboot.
+	Started state.Stamp `json:"started,omitzero"`
+	// Done says that the program has ended well.
+	Done bool `json:"done"`
+}
+
+func (t Told) same(o Told) bool {
+	return t.Role == o.Role && state.SameStart(t.Started.Time, o.Started.Time)
+}
+
+// Program runs the node's own when its server begins to take writes as the primary, and when the
+// group holds another for that afterwards. Nothing waits for it.
+type Program struct {
+	// Exec runs it once, within its time.
+	Exec func(ctx context.Context, t Told) error
+	// Last is what an earlier process has told; Keep is called with each later one.
+	Last   Told
+	Keep   func(Told)
+	Look   func() // as in Options
+	Logger *slog.Logger
+
+	once    sync.Once
+	changed chan struct{} // has room for one
+	mu      sync.Mutex
+	want    Told
+	ran     state.Condition
+}
+
+const (
+	// A program that has failed is run again after firstRetry, and ever more rarely.
+	firstRetry = 5 * time.Second
+	lastRetry  = 5 * time.Minute
+	// toldFor is how long the others are told that it has run, for their events.
+	toldFor = time.Minute
+)
+
+func (p *Program) news() chan struct{} {
+	p.once.Do(func() { p.changed = make(chan struct{}, 1) })
+	return p.changed
+}
+
+// Seen takes what a pass of the loop has found, and does not wait.
+func (p *Program) Seen(node string, r *state.PrimaryRecord, leads bool, started time.Time) {
+	var want Told
+	switch {
+	case leads:
+		want = Told{Role: state.RolePrimary, Primary: node, Started: state.StampOf(started)}
+	case r != nil && r.Node != node:
+		want = Told{Role: state.RoleReplica, Primary: r.Node}
+	default: // it may be the primary still
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.want.same(want) {
+		select {
+		case p.news() <- struct{}{}:
+		default:
+		}
+	}
+	p.want = want
+}
+
+// Conditions tell what came of the last run.
+func (p *Program) Conditions() []state.Condition {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ran.ID == "" || p.ran.ID == state.OnRoleRan && time.Since(p.ran.At.Time) > toldFor {
+		return nil
+	}
+	return []state.Condition{p.ran}
+}
+
+// Run tells each change until ctx ends, one after the other.
+func (p *Program) Run(ctx context.Context) error {
+	var again <-chan time.Time
+	for pause := firstRetry; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-p.news():
+			pause = firstRetry
+		case <-again:
+			pause = min(2*pause, lastRetry)
+		}
+		if again = nil; !p.tell(ctx) {
+			again = time.After(pause)
+		}
+	}
+}
+
+// tell runs the program where there is news, and says whether nothing is left to tell.
+func (p *Program) tell(ctx context.Context) bool {
+	p.mu.Lock()
+	want := p.want
+	p.mu.Unlock()
+	if p.Last.Done && p.Last.same(want) || p.Last.Role == "" && want.Role == state.RoleReplica {
+		return true
+	}
+	p.Keep(want) // one that is cut off may have done its work
+	err := p.Exec(ctx, want)
+	if ctx.Err() != nil {
+		return false
+	}
+	again := p.Last.same(want)
+	want.Done = err == nil
+	p.Last = want
+	p.Keep(want)
+	ran := state.Condition{ID: state.OnRoleRan, Object: string(want.Role), At: state.StampOf(time.Now())}
+	if err != nil {
+		ran.ID, ran.Quoted = state.OnRoleFailed, state.Short(err.Error())
+		p.Logger.Warn("the program of node.on_role has failed", "role", want.Role, "error", err)
+	} else {
+		p.Logger.Info("the program of node.on_role has run", "role", want.Role)
+	}
+	p.mu.Lock()
+	if err != nil && p.ran.ID == ran.ID && again { // no news for the events
+		ran.At = p.ran.At
+	}
+	p.ran = ran
+	p.mu.Unlock()
+	p.Look()
+	return want.Done
+}
