@@ -3,6 +3,7 @@ package container
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"resilver/config"
@@ -27,7 +28,8 @@ func TestFirstStartGoesOn(t *testing.T) {
 		opens      bool
 		fails      bool
 	}{
-		"a restart of the primary":                     {"", &primary, []string{"mysql/"}, "none", "", true, false},
+		"a restart of the primary":                     {"", &primary, []string{"mysql/"}, "none", "", false, false},
+		"the first primary, once it was seen open":     {boot.PhaseLeads, &primary, []string{"mysql/"}, "none", boot.PhaseLeads, false, false},
 		"a restart of a replica":                       {"", &replica, []string{"mysql/"}, "none", "", false, false},
 		"data from before there was a cluster":         {"", nil, []string{"mysql/"}, "none", boot.PhaseOffers, false, false},
 		"the same, killed while it waits":              {boot.PhaseOffers, nil, []string{"mysql/"}, "none", boot.PhaseOffers, false, false},
@@ -63,8 +65,8 @@ func TestFirstStartGoesOn(t *testing.T) {
 		if got, err := boot.FirstStart(n.cfg.StateDir); got != c.want || err != nil {
 			t.Errorf("%s: phase %q, %v; want %q", name, got, err, c.want)
 		}
-		if was, err := n.lastPart(); was.opens != c.opens || err != nil {
-			t.Errorf("%s: opens to writers: %t, %v", name, was.opens, err)
+		if phase, err := n.phase(); strings.Contains(optionsAt(phase, flavorMySQL), "read_only") == c.opens || err != nil {
+			t.Errorf("%s: starts open to writers: %t, %v", name, !c.opens, err)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func (n *node) configure(name string, ring *clustersecret.Ring) (*config.Config,
 		"node.name": name, "mysql.socket": n.server.socket, "mysql.service.kind": config.ServiceSupervise,
 		"cluster.gossip_key_file": key(bundle.GossipKeyFile), "cluster.tls.ca": key(peer.CACertFile), "cluster.tls.cert": key(clustersecret.CertFile), "cluster.tls.key": key(clustersecret.CertFile),
 		"mysql.replication.user": clustersecret.ReplicationUser, "mysql.replication.password_file": key(clustersecret.ReplicationFile),
-		"policy.former_primary": config.FormerClose, "donor.os_user": "nobody",
+		"policy.former_primary": config.FormerClose, "policy.open_primary": config.OpenAuto, "donor.os_user": "nobody",
 		"http.listen": "0.0.0.0:" + httpPort, // of a network that is the container's own
 	}
 	if n.server.flavor == flavorMariaDB {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing/private"
 	"resilver/watchdog/replica"
@@ -81,8 +82,9 @@ func (p *planning) planFiles(context.Context) error {
 func (p *planning) planOptions(ctx context.Context) error {
 	s := p.Server
 	has := private.Given(s.Given)
-	p.lacking = lacking(s.wanted(), has, s.plugins())
-	p.Notes = append(p.Notes, append(p.lacking.Contrary, s.doubts(has)...)...)
+	opens := p.Config.Policy.OpenPrimary == config.OpenAuto
+	p.lacking = lacking(s.wanted(opens), has, s.plugins())
+	p.Notes = append(p.Notes, append(p.lacking.Contrary, s.doubts(has, opens)...)...)
 	if len(p.lacking.Lines) == 0 {
 		return nil
 	}

@@ -24,8 +24,8 @@ type option struct {
 	why  string
 }
 
-// wanted are the options that resilver needs of a server.
-func (s *Server) wanted() []option {
+// wanted are the options that resilver needs of a server; opens says that its sidecar opens the primary.
+func (s *Server) wanted(opens bool) []option {
 	on := func(is bool) string { return map[bool]string{true: "ON", false: "OFF"}[is] }
 	out := []option{
 		{"log_slave_updates", "ON", on(s.Seen.LogUpdates), false, "others can then be copied from it"},
@@ -41,13 +41,16 @@ func (s *Server) wanted() []option {
 	if s.bare {
 		out = append(out, s.joining()...)
 	}
-	if s.closes() {
-		const why = "a rebuilt replica must come up closed to writers"
-		if s.mariadb() {
-			out = append(out, option{"read_only", "ON", on(s.Seen.ReadOnly), true, why})
-		} else {
-			out = append(out, option{"super_read_only", "ON", on(s.Seen.SuperReadOnly), true, why})
-		}
+	closing := option{"super_read_only", "ON", on(s.Seen.SuperReadOnly), true, "every server must come up closed to writers"}
+	if s.mariadb() {
+		closing.name, closing.now = "read_only", on(s.Seen.ReadOnly)
+	}
+	switch {
+	case s.closes():
+		out = append(out, closing)
+	case opens && !s.Replica():
+		closing.now = closing.value // for its next start alone
+		out = append(out, closing)
 	}
 	return out
 }
@@ -89,13 +92,13 @@ func (s *Server) closes() bool {
 
 // doubts are what an operator should know of a server's options, and that install
 // leaves alone.
-func (s *Server) doubts(given map[string]string) (out []string) {
+func (s *Server) doubts(given map[string]string, opens bool) (out []string) {
 	closed := given["read_only"] == "ON" || given["super_read_only"] == "ON"
 	switch {
 	case s.Replica() && !s.closes():
 		out = append(out, "this server can be written to although it has a source: if it is the primary now, remove that source (RESET REPLICA ALL), else set read_only=ON and run this again")
-	case !s.Replica() && !s.bare && closed:
-		out = append(out, "its option files say read_only=ON, and it follows nobody: a primary is closed to writers after its next start, unless something opens it")
+	case !s.Replica() && !s.bare && closed && !opens:
+		out = append(out, "its option files say read_only=ON, and it follows nobody: a primary is closed to writers after its next start; with policy.open_primary: auto its sidecar opens it")
 	}
 	return out
 }

@@ -24,6 +24,11 @@ func TestLacking(t *testing.T) {
 	bare.Seen.LogBin, bare.Seen.LogUpdates, bare.Seen.ReadOnly, bare.Variables["binlog_format"] = false, false, false, "MIXED"
 	mysql := replicaOf("mysql")
 	mysql.Seen.SuperReadOnly, mysql.Inactive = false, []string{"auth_socket", "clone"}
+	primary := replicaOf("mysql")
+	primary.Seen.Sources, primary.Seen.ReadOnly, primary.Seen.SuperReadOnly = nil, false, false
+	if got := lacking(primary.wanted(false), nil, nil); len(got.Lines) > 0 {
+		t.Errorf("a primary that nobody would open gets %v", got.Lines)
+	}
 	empty, emptyMySQL := replicaOf("mariadb"), replicaOf("mysql") // as packages leave them, and to become replicas
 	for _, s := range []*Server{empty, emptyMySQL} {
 		s.Seen.Sources, s.bare, s.id, s.Given = nil, true, ServerID("10.0.0.14"), nil
@@ -37,17 +42,18 @@ func TestLacking(t *testing.T) {
 		restart int
 		against int
 	}{
-		"nothing lacks":         {replicaOf("mariadb"), "--read-only", "", nil, 0, 0},
-		"set while it ran":      {replicaOf("mariadb"), "", "read_only=ON", nil, 0, 0},
-		"a stock replica":       {bare, "", "log_slave_updates=ON binlog_format=ROW log_bin=binlog read_only=ON", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
-		"restart not done yet":  {bare, "--log_slave_updates=1 --binlog-format=row --log-bin=mysql-bin --read_only=ON", "", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
-		"set to something else": {bare, "--binlog_format=STATEMENT --skip-log-bin --loose-log-replica-updates=0 --read_only=0", "", nil, 0, 4},
-		"an empty server":       {empty, "", "server_id=167772174 read_only=ON", map[string]string{"server_id": "167772174"}, 0, 0},
-		"an empty MySQL":        {emptyMySQL, "", "server_id=167772174 enforce_gtid_consistency=ON gtid_mode=ON super_read_only=ON", map[string]string{"server_id": "167772174"}, 2, 0},
-		"MySQL":                 {mysql, "", "plugin_load_add=auth_socket.so plugin_load_add=mysql_clone.so super_read_only=ON", map[string]string{"super_read_only": "ON"}, 0, 0},
-		"one plugin is given":   {mysql, "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
+		"nothing lacks":          {replicaOf("mariadb"), "--read-only", "", nil, 0, 0},
+		"set while it ran":       {replicaOf("mariadb"), "", "read_only=ON", nil, 0, 0},
+		"a stock replica":        {bare, "", "log_slave_updates=ON binlog_format=ROW log_bin=binlog read_only=ON", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
+		"restart not done yet":   {bare, "--log_slave_updates=1 --binlog-format=row --log-bin=mysql-bin --read_only=ON", "", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
+		"set to something else":  {bare, "--binlog_format=STATEMENT --skip-log-bin --loose-log-replica-updates=0 --read_only=0", "", nil, 0, 4},
+		"an empty server":        {empty, "", "server_id=167772174 read_only=ON", map[string]string{"server_id": "167772174"}, 0, 0},
+		"an empty MySQL":         {emptyMySQL, "", "server_id=167772174 enforce_gtid_consistency=ON gtid_mode=ON super_read_only=ON", map[string]string{"server_id": "167772174"}, 2, 0},
+		"MySQL":                  {mysql, "", "plugin_load_add=auth_socket.so plugin_load_add=mysql_clone.so super_read_only=ON", map[string]string{"super_read_only": "ON"}, 0, 0},
+		"the primary stays open": {primary, "", "super_read_only=ON", nil, 0, 0},
+		"one plugin is given":    {mysql, "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
 	} {
-		got := lacking(c.server.wanted(), private.Given(strings.Fields(c.options)), c.server.plugins())
+		got := lacking(c.server.wanted(true), private.Given(strings.Fields(c.options)), c.server.plugins())
 		if c.globals == nil {
 			c.globals = map[string]string{}
 		}
@@ -76,14 +82,14 @@ func TestNeverClosesAPrimary(t *testing.T) {
 		s := replicaOf("mysql")
 		s.Seen.ReadOnly, s.Seen.SuperReadOnly = false, false
 		c.change(s)
-		got := lacking(s.wanted(), private.Given(nil), nil)
-		if s.closes() != c.closes || len(s.doubts(private.Given(nil))) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
-			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(private.Given(nil)), got)
+		got := lacking(s.wanted(false), private.Given(nil), nil)
+		if s.closes() != c.closes || len(s.doubts(private.Given(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
+			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(private.Given(nil), false), got)
 		}
 	}
 	promoted := replicaOf("mariadb")
 	promoted.Seen.Sources, promoted.Seen.ReadOnly = nil, false
-	if got := promoted.doubts(private.Given([]string{"--read_only=on"})); len(got) != 1 || !strings.Contains(got[0], "after its next start") {
+	if got := promoted.doubts(private.Given([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "after its next start") {
 		t.Errorf("a promoted server that starts closed: %q", got)
 	}
 }

@@ -62,7 +62,10 @@ func (p *planning) planRestart(context.Context) error {
 			if _, err := p.Run(ctx, "systemctl", "restart", p.Server.Unit); err != nil {
 				return err
 			}
-			return p.Server.answers(ctx)
+			if err := p.Server.answers(ctx); err != nil || !p.Server.Seen.Writable() || p.Server.closes() {
+				return err
+			}
+			return p.Server.sql.OpenToWriters(ctx, nil) // as it was a moment ago: there may be no sidecar yet that would
 		})
 	default:
 		p.Waits = p.lacking.Restart

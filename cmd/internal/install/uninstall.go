@@ -2,9 +2,12 @@ package install
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"resilver/cmd/internal/bundle"
@@ -16,6 +19,7 @@ import (
 	"resilver/healing/layout"
 	"resilver/healing/mysqld"
 	"resilver/healing/service"
+	"resilver/watchdog/state"
 )
 
 // RemoveOptions say how much goes.
@@ -53,6 +57,9 @@ func Remove(ctx context.Context, o RemoveOptions) (plan *Plan, kept []Kept, err 
 	if err := p.atRest(ctx, last.Datadir); err != nil {
 		return nil, nil, err
 	}
+	if err := p.leaveOpen(last); err != nil {
+		return nil, nil, err
+	}
 	p.removeUnits(ctx)
 	// The largest first: whoever ends it in the middle can find the rest.
 	for _, path := range append(oldData(last, cfg.Rebuild.StagingDir), cfg.StateDir, bundle.Etc) {
@@ -85,6 +92,27 @@ func (p *planning) atRest(ctx context.Context, live string) error {
 		}
 	}
 	return p.idle(ctx)
+}
+
+// leaveOpen takes the line out of our option file by which a primary starts closed: nobody would
+// open it any more.
+func (p *planning) leaveOpen(last mysqld.Last) error {
+	own := placeOf(last.Program.Args).own
+	if !last.Observation.Writable() && last.Role != state.RolePrimary {
+		return nil
+	}
+	text, err := readOptions(p.Root + own)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("read %s: %w", own, err)
+	}
+	lines := strings.SplitAfter(string(text), "\n")
+	open := slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return line == "read_only=ON\n" || line == "super_read_only=ON\n" })
+	if len(open) < len(lines) {
+		p.change("remove read_only from "+own+": this is the primary", func(context.Context) error { return p.write(file{own, 0o644, strings.Join(open, "")}) })
+	}
+	return nil
 }
 
 func (p *planning) removeUnits(ctx context.Context) {
