@@ -117,22 +117,27 @@ promtool:
 demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 for that one
 	bin/resilver-lab demo --engine $(ENGINE) --server '$(SERVER)'
 
-PARTS   ?= copy repair rejoin scan
+PARTS   ?= copy repair rejoin scan switch
 results  = cmd/resilver-lab/bench/results
 sizes_copy   = --data 2GiB
 sizes_repair = --small 100MB --data 3GB
 sizes_rejoin = --small 200MB --data 4GB
 sizes_scan   = --data 800MB
+sizes_switch = --small 200MB --pool 256MB --soak 3s --rounds 5
 
 .PHONY: percona
 percona:
 	$(call need,command -v pt-table-checksum,percona-toolkit,resilver scan is measured beside pt-table-checksum)
 
+.PHONY: haproxy
+haproxy:
+	$(call need,command -v haproxy,haproxy,a switch is also measured through HAProxy)
+
 # The page has the last results of each part, of whatever day.
 .PHONY: bench
-bench: build $(if $(filter scan,$(PARTS)),percona) ## measure on a quiet machine, both engines, about an hour; writes docs/performance.md; PARTS=repair for that part alone
+bench: build $(if $(filter scan,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) ## measure on a quiet machine, both engines, about an hour; writes docs/performance.md; PARTS=repair for that part alone
 	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(results)/$(part).json &&) true
-	bin/resilver-lab bench $(foreach part,copy repair rejoin scan,--from $(results)/$(part).json) --markdown docs/performance.md
+	bin/resilver-lab bench $(foreach part,copy repair rejoin scan switch,--from $(results)/$(part).json) --markdown docs/performance.md
 
 .PHONY: cc
 cc:
@@ -240,6 +245,14 @@ upgrade: build cc lab ## build the released commits, and update real clusters of
 	@go test -race -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestUpgrade' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/upgrade.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/upgrade.log:"; awk '$(said)' .lab/upgrade.log; exit 1; }
+
+.PHONY: switches
+switches: lab ## switch the primary a hundred times under writes, and kill each program at each step; ENGINES=mariadb for that alone
+	@mkdir -p .lab
+	@echo "TestSwitches  (all of its output goes to .lab/switches.log)"
+	@go test -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestSwitches/$(ENGINES)' ./cmd/resilver-lab/e2e \
+		> >(tee .lab/switches.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE|writes rested|check: ') 2>&1 || { \
+		sleep 1; echo "=== what failed, from .lab/switches.log:"; awk '$(said)' .lab/switches.log; exit 1; }
 
 # Other cells at another revision, and the same ones again at the same.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))

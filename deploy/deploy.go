@@ -3,7 +3,7 @@ package deploy
 
 import "embed"
 
-// Files are systemd's units and drop-ins, and what AppArmor needs.
+// Files are systemd's units and drop-ins, what AppArmor needs, and HAProxy's file.
 //
-//go:embed systemd apparmor
+//go:embed systemd apparmor haproxy
 var Files embed.FS

@@ -35,7 +35,7 @@ func benchCmd() *cobra.Command {
 	var f benchFlags
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure copy, outage, idle sidecar, repair, old primaries and scan, beside what they are held against",
+		Short: "Measure copy, outage, idle sidecar, repair, old primaries, scan and switch, beside what they are held against",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.read(&o); err != nil {
@@ -51,7 +51,7 @@ func benchCmd() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.engines, "engine", lab.Engines(), "the database engines, one after the other")
 	seriesFlag(cmd, &o.Server)
-	flags.StringVar(&f.only, "only", "", "measure this part alone: "+bench.OfCopies+", with outages and idle sidecars, "+bench.OfRepair+" of single rows, "+bench.OfRejoin+" of old primaries, or "+bench.OfScan+" of all rows")
+	flags.StringVar(&f.only, "only", "", "measure this part alone: "+bench.OfCopies+", with outages and idle sidecars, "+bench.OfRepair+" of single rows, "+bench.OfRejoin+" of old primaries, "+bench.OfScan+" of all rows, or "+bench.OfSwitch+" of the primary")
 	flags.StringVar(&f.data, "data", "1GiB", "size of the data on each server")
 	flags.StringVar(&f.small, "small", "200MiB", "size of the cluster that outages are compared with, and of the smaller one that loses rows")
 	flags.StringVar(&f.pool, "pool", "1GiB", "buffer pool of each server")

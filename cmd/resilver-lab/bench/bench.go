@@ -9,6 +9,7 @@
 //   - part_repair.go: lost rows, beside a restart and a copy
 //   - part_rejoin.go: old primaries that come back
 //   - part_scan.go: all rows compared, beside pt-table-checksum
+//   - part_switch.go: another primary, beside a restart of it
 //
 // All parts bring up their labs by site.go, and run and time their rounds by rounds.go. They
 // measure heals by resilver (heal.go), what a user does without it (byhand.go), what clients
@@ -73,6 +74,7 @@ const (
 	OfRepair = "repair"
 	OfRejoin = "rejoin"
 	OfScan   = "scan"
+	OfSwitch = "switch"
 )
 
 // part is all that one part of the bench has of its own.
@@ -90,6 +92,7 @@ var parts = []part{
 	{OfRepair, nil, repairFigures, repairGoals, (*bench).repairs},
 	{OfRejoin, rejoinSettings, rejoinFigures, rejoinGoals, (*bench).rejoins},
 	{OfScan, nil, scanFigures, scanGoals, (*bench).scans},
+	{OfSwitch, switchSettings, switchFigures, switchGoals, (*bench).switches},
 }
 
 // Parts are the names of all of them.

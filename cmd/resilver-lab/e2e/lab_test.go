@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -47,7 +48,9 @@ func run(m *testing.M) int {
 		return 1
 	}
 	binary = filepath.Join(dir, "resilver")
-	build := exec.Command("go", "build", "-race", "-o", binary, "resilver/cmd/resilver") //nolint:noctx // go test has a deadline
+	info, _ := debug.ReadBuildInfo()
+	race := info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})  // as the tests are
+	build := exec.Command("go", "build", fmt.Sprint("-race=", race), "-o", binary, "resilver/cmd/resilver") //nolint:noctx // go test has a deadline
 	build.Stdout, build.Stderr = os.Stdout, os.Stderr
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "e2e: build resilver:", err)

@@ -58,6 +58,9 @@ type setup struct {
 	Options  []string          `json:"options"` // of the servers
 }
 
+// opensPrimary says that all servers start closed, as `resilver setup` has it.
+func (s *setup) opensPrimary() bool { return s.Set["policy.open_primary"] == "auto" }
+
 // description is lab.json.
 type description struct {
 	Engine  string        `json:"engine"`

@@ -27,7 +27,7 @@ func (n *Node) optionFile() string {
 	lines := append([]string{"[mysqld]"}, e.shipped(n)...)
 	lines = append(lines, "report_host="+n.Address) // the nodes share a host name
 	lines = append(append(lines, e.nodeOptions...), n.layoutOptions()...)
-	if n.index != 1 {
+	if n.index != 1 || n.cluster.setup.opensPrimary() {
 		lines = append(lines, e.closed)
 	}
 	return strings.Join(append(lines, n.cluster.setup.Options...), "\n") + "\n"

@@ -18,7 +18,7 @@
 //   - session.go, replication.go, sidecar.go: what is said to a server, and to a sidecar
 //
 // It is tried by:
-//   - load.go, check.go: steady writes, and the proof that none was lost
+//   - load.go, check.go: steady writes, and the proof that none was lost; balancer.go: HAProxy before it
 //   - faults_data.go, faults_replication.go: the faults, a line each; a new one goes here
 //   - inject.go: Break, and the steps that faults are made of
 //   - resume.go: a broken replica set going again without resilver, for the next fault

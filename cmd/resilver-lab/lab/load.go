@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 )
 
 const acknowledgedFile = "acknowledged"
@@ -29,20 +31,106 @@ type LoadResult struct {
 // or its context ends. Each row whose commit was confirmed is remembered in
 // the lab's directory, for Check.
 type Load struct {
-	cluster *Cluster
 	file    *os.File
 	cancel  context.CancelFunc
 	done    chan struct{}
 	next    uint64
+	connect func(context.Context) (*sql.Conn, error)
 	conn    *sql.Conn // nil: to be opened
 
-	mu     sync.Mutex
-	result LoadResult
-	failed error // set before done is closed
+	mu      sync.Mutex
+	result  LoadResult
+	last    time.Time     // of the last acknowledgement
+	longest time.Duration // without one
+	failed  error         // set before done is closed
 }
 
 // StartLoad begins to write rate rows a second. Only one load runs in a lab.
 func (c *Cluster) StartLoad(ctx context.Context, rate int) (*Load, error) {
+	return c.startLoad(ctx, rate, c.atPrimary)
+}
+
+// atPrimary is a session at the server that accepts writes. On MariaDB the lab's account could write
+// at any.
+func (c *Cluster) atPrimary(ctx context.Context) (*sql.Conn, error) {
+	primary, err := c.Primary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := primary.db.Conn(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("connect: %w", err)
+	}
+	var open bool
+	if err := conn.QueryRowContext(ctx, "SELECT NOT @@global.read_only").Scan(&open); err != nil || !open {
+		return nil, errors.Join(errors.New(primary.Name+" was closed"), err, conn.Close())
+	}
+	return conn, nil
+}
+
+// Write has the primary run a statement so often a second, whichever that is, until ctx ends. Nothing
+// is remembered, and what fails is left out.
+func (c *Cluster) Write(ctx context.Context, rate int, statement string) {
+	tick := time.NewTicker(time.Second / time.Duration(rate))
+	defer tick.Stop()
+	for ; ctx.Err() == nil; <-tick.C {
+		conn, err := c.atPrimary(ctx)
+		if err != nil {
+			continue
+		}
+		for ; runAll(ctx, conn, statement) == nil; <-tick.C {
+		}
+		_ = conn.Close() // it may be broken already
+	}
+}
+
+// clientAccount may write the lab's tables, and nothing more.
+const clientAccount = "lab_client"
+
+// StartClient is StartLoad by an ordinary client: it knows nothing of roles, and tries these addresses,
+// a balancer's or those of the servers, in turn until one takes its writes.
+func (c *Cluster) StartClient(ctx context.Context, rate int, addresses ...string) (*Load, error) {
+	password, err := c.password(replPassword)
+	if err != nil {
+		return nil, err
+	}
+	primary, err := c.Primary(ctx)
+	if err == nil {
+		err = primary.SQL(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s'", clientAccount, password), "GRANT SELECT, INSERT, UPDATE ON lab.* TO "+clientAccount)
+	}
+	if err != nil {
+		return nil, err
+	}
+	turn := 0
+	conf := mysql.NewConfig()
+	conf.User, conf.Passwd, conf.Net, conf.Timeout, conf.Logger = clientAccount, password, "tcp", time.Second, &mysql.NopLogger{}
+	_ = conf.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
+		next.Addr, turn = addresses[turn%len(addresses)], turn+1
+		return nil
+	}))
+	connector, err := mysql.NewConnector(conf)
+	if err != nil {
+		return nil, fmt.Errorf("prepare a client: %w", err)
+	}
+	db := sql.OpenDB(connector)
+	db.SetMaxIdleConns(0)
+	l, err := c.startLoad(ctx, rate, db.Conn)
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	go func() { <-l.done; _ = db.Close() }()
+	return l, nil
+}
+
+// Addresses are those of the servers, as host:port.
+func (c *Cluster) Addresses() (all []string) {
+	for _, n := range c.Nodes {
+		all = append(all, fmt.Sprintf("%s:%d", n.Address, n.Port))
+	}
+	return all
+}
+
+func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.Context) (*sql.Conn, error)) (*Load, error) {
 	if rate < 1 || rate > 5000 {
 		return nil, fmt.Errorf("%d writes a second: want 1 to 5000", rate)
 	}
@@ -58,7 +146,7 @@ func (c *Cluster) StartLoad(ctx context.Context, rate int) (*Load, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	l := &Load{cluster: c, file: file, cancel: cancel, done: make(chan struct{}), next: next}
+	l := &Load{file: file, cancel: cancel, done: make(chan struct{}), next: next, connect: connect}
 	go func() {
 		defer close(l.done)
 		l.failed = l.run(ctx, time.Second/time.Duration(rate))
@@ -86,6 +174,21 @@ func (l *Load) Progress() LoadResult {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.result
+}
+
+// Rested waits for the next rows, and returns the longest time without an acknowledged one since it
+// was last asked.
+func (l *Load) Rested(ctx context.Context, within time.Duration) (time.Duration, error) {
+	before := l.Progress().Acknowledged
+	err := Poll(ctx, within, 5*time.Millisecond, "a row to be acknowledged", func(context.Context) (bool, string) {
+		now := l.Progress()
+		return now.Acknowledged > before+1, now.LastError // one may have been on its way
+	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	longest := l.longest
+	l.longest = 0
+	return longest, err
 }
 
 // Done is closed when the load has ended.
@@ -128,7 +231,10 @@ func (l *Load) count(refused error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if refused == nil {
-		l.result.Acknowledged++
+		if l.result.Acknowledged++; !l.last.IsZero() {
+			l.longest = max(l.longest, time.Since(l.last))
+		}
+		l.last = time.Now()
 		return
 	}
 	l.result.Refused++
@@ -142,12 +248,8 @@ func (l *Load) write(ctx context.Context) (sum uint32, err error) {
 	ctx, cancel := context.WithTimeout(ctx, writeDeadline)
 	defer cancel()
 	if l.conn == nil {
-		primary, err := l.cluster.Primary(ctx)
-		if err != nil {
+		if l.conn, err = l.connect(ctx); err != nil {
 			return 0, err
-		}
-		if l.conn, err = primary.db.Conn(ctx); err != nil {
-			return 0, fmt.Errorf("connect: %w", err)
 		}
 	}
 	id := l.next

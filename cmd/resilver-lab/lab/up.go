@@ -236,6 +236,11 @@ func (c *Cluster) boot(ctx context.Context) error {
 	if err := c.startServers(ctx); err != nil {
 		return err
 	}
+	if c.setup.opensPrimary() {
+		if err := c.Node(1).SQL(ctx, "SET GLOBAL read_only=OFF"); err != nil {
+			return err
+		}
+	}
 	if err := c.createAccounts(ctx); err != nil {
 		return err
 	}

@@ -1,0 +1,127 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// What is measured is the longest time in which one client, who writes all the time, gets no row
+// acknowledged.
+var (
+	switchIdle    = Figure{Name: "switch.idle", Text: "a switch", Unit: seconds}
+	switchLoaded  = Figure{Name: "switch.loaded", Text: "a switch under load", Unit: seconds}
+	restartIdle   = Figure{Name: "restart.idle", Text: "a graceful restart of the primary", Unit: seconds}
+	restartLoaded = Figure{Name: "restart.loaded", Text: "a graceful restart under load", Unit: seconds}
+)
+
+// balanced is the figure of a client of HAProxy.
+func (f Figure) balanced() Figure {
+	f.Name += ".haproxy"
+	return f
+}
+
+func switchFigures(*Options) (fs figures) {
+	fs.declare("Without an acknowledged write, at the servers", switchIdle, switchLoaded, restartIdle, restartLoaded)
+	fs.declare("The same through HAProxy", switchIdle.balanced(), switchLoaded.balanced(), restartIdle.balanced(), restartLoaded.balanced())
+	return fs
+}
+
+func switchGoals(*Options) []goal {
+	return []goal{
+		{"a switch, at the servers", nil, plain(switchIdle), 0.5, false, seconds},
+		{"a switch under load, at the servers", nil, plain(switchLoaded), 0.5, false, seconds},
+		{"a switch under load, through HAProxy", nil, plain(switchLoaded.balanced()), 1, false, seconds},
+	}
+}
+
+// switchSettings have every server start closed, as `resilver setup` does.
+var switchSettings = map[string]string{"policy.open_primary": "auto"}
+
+// clientRate is how often the client tries to write, a second; its figures are no finer than that.
+const clientRate = 100
+
+// switches measures for how long writes rest where the primary has to be restarted, and where another
+// takes its place.
+func (b *bench) switches(ctx context.Context) error {
+	return b.withLab(ctx, b.SmallMB, func(s *site, ctx context.Context) error {
+		balancer, stop, err := s.c.StartBalancer(ctx)
+		if err != nil {
+			return err
+		}
+		defer stop()
+		if err := s.recorded(ctx); err != nil {
+			return err
+		}
+		var list []measure
+		for _, m := range []struct {
+			figure Figure
+			loaded bool
+			act    action
+		}{{switchIdle, false, s.switchOver}, {switchLoaded, true, s.switchOver}, {restartIdle, false, s.restartPrimary}, {restartLoaded, true, s.restartPrimary}} {
+			list = append(list, s.rests(m.figure, m.loaded, m.act, s.c.Addresses()...), s.rests(m.figure.balanced(), m.loaded, m.act, balancer))
+		}
+		return s.rounds(ctx, "writes rest", list...)
+	})
+}
+
+// rests notes for how long they do for a client of these addresses.
+func (s *site) rests(f Figure, loaded bool, act action, addresses ...string) measure {
+	return measure{s, f.Name, func(ctx context.Context) (err error) {
+		client, err := s.c.StartClient(ctx, clientRate, addresses...)
+		if err != nil {
+			return err
+		}
+		defer func() { _, failed := client.Stop(); err = errors.Join(err, failed) }()
+		soak := time.Second
+		if loaded {
+			defer s.busy(ctx)()
+			soak = s.Soak
+		}
+		if err := lab.Pause(ctx, soak); err != nil {
+			return err
+		}
+		if _, err := client.Rested(ctx, bootDeadline); err != nil {
+			return err
+		}
+		if err := act(ctx); err != nil {
+			return err
+		}
+		rested, err := client.Rested(ctx, bootDeadline)
+		if err == nil {
+			s.noteTime(f, rested)
+		}
+		return err
+	}}
+}
+
+// busyClients share the load.
+const busyClients = 4
+
+// busy has others write, each a row at a time, until its result is called.
+func (s *site) busy(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var all sync.WaitGroup
+	for range busyClients {
+		all.Go(func() { s.c.Write(ctx, max(1, s.Rate/busyClients), addRow(0)) })
+	}
+	return func() { cancel(); all.Wait() }
+}
+
+func (s *site) switchOver(ctx context.Context) error {
+	var answer struct{}
+	if err := s.donor.Ask(ctx, &answer, "switch", s.replica.Name); err != nil {
+		return err
+	}
+	s.primary, s.replica = s.replica, s.primary
+	return nil
+}
+
+func (s *site) restartPrimary(ctx context.Context) error {
+	its := *s
+	its.replica = s.primary // which is the one that these act on
+	return inTurn(ctx, its.shutDown, its.boot)
+}
