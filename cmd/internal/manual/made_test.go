@@ -26,7 +26,7 @@ var made = []struct {
 	{"docs/guards.md", "guards", guardsText},
 	{"docs/guards.md", "uses", fitText},
 	{"docs/guards.md", "other conditions", othersText},
-	{"docs/reference.md", "commands", commandsText},
+	{"docs/commands.md", "commands", commandsText},
 }
 
 // TestMadeFromTheCode: what the pages say is what the code has.
