@@ -92,6 +92,9 @@ type LoopOptions struct {
 	// may be nil.
 	Held   func() bool
 	Duties func() []state.Condition
+	// Reopened is the start of mysqld after which this sidecar has opened it: that is no promotion,
+	// and stands for a start that is open. It may be nil.
+	Reopened func() time.Time
 	// Purges is what a primary tells of its binary logs (Report.Purges); it may be nil.
 	Purges func() map[string]state.Stamp
 	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.
@@ -230,6 +233,9 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 	if l.o.Doubts != nil {
 		in.Doubts = l.o.Doubts()
 	}
+	if l.o.Reopened != nil && state.SameStart(l.o.Reopened(), obs.StartedAt) {
+		in.Own.Opened = false
+	}
 	if l.o.Duties != nil {
 		in.Duties = l.o.Duties()
 	}
@@ -291,12 +297,13 @@ func (l *Loop) logChange(before state.State) {
 
 // lookAgain is the state by a look of this moment, right before something is done. Nothing is kept of it.
 func (l *Loop) lookAgain(ctx context.Context) (state.Observation, state.State) {
-	in := l.looks(l.o.Prober.Observe(ctx))
+	obs := l.o.Prober.Observe(ctx)
+	in := l.looks(obs)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	in.Last = l.lastSeen
 	s, _ := state.Assess(l.memory, in, time.Now())
-	return in.Own, s
+	return obs, s
 }
 
 // remember keeps what will be wanted while the server is down.

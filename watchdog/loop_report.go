@@ -56,7 +56,7 @@ func (l *Loop) Serving() state.Serving {
 		s.State = s.State.With(l.outdated(view, group)...)
 	}
 	if recorded && held {
-		s.State = s.State.With(state.Condition{ID: state.Switching})
+		s.State = s.State.With(state.Condition{ID: state.InHand})
 	}
 	return s.Asked(l.obs.Trouble, progress)
 }

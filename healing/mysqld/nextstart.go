@@ -3,6 +3,7 @@ package mysqld
 import (
 	"context"
 	"slices"
+	"time"
 
 	"resilver/healing/datadir"
 	"resilver/healing/private"
@@ -72,4 +73,10 @@ func readOnlyAtStart(files, args []string, persisted map[string]string) (out []s
 		out = []string{"an option file"}
 	}
 	return out
+}
+
+// MayLack says that the server which was started then may lack rows, if it had crashed before.
+func (m *Instance) MayLack(started time.Time) bool {
+	last, err := m.Known.Last()
+	return err != nil || last.MayLack(started) != ""
 }

@@ -50,6 +50,7 @@ type Manager interface {
 	MayStartClosed(ctx context.Context, obs state.Observation) (bool, error)
 	StartClosed() error
 	StartAsConfigured() error
+	MayLack(started time.Time) bool
 }
 
 // Follower gives it another source; see threads.Curer.
@@ -106,12 +107,19 @@ type Note struct {
 	Async   bool `json:"async,omitempty"`
 	// Held says that somebody has closed it as the primary: a restart does not end that.
 	Held bool `json:"held,omitempty"`
+	// Reopened is the start of mysqld after which this sidecar has opened it, until it is closed.
+	Reopened state.Stamp `json:"reopened,omitzero"`
+	// Opens says that it is opened in a switch that has not ended: an operator may name another meanwhile.
+	Opens bool `json:"opens,omitempty"`
 	// Followed is the last switch in which it had its part as a replica: a chain that is made
 	// afterwards is somebody's plan.
 	Followed uint64 `json:"followed,omitempty"`
 	// Acknowledges is the start of mysqld since which it does as the last switch wants.
 	Acknowledges state.Stamp `json:"acknowledges,omitzero"`
 }
+
+// NoteFile is where a note is kept in state_dir.
+const NoteFile = "role.json"
 
 // NoteOf is the note of a server that an earlier release has seen last so.
 func NoteOf(last state.Observation, role state.Role) Note {
@@ -125,7 +133,8 @@ type Keeper struct {
 	seen  chan state.Observation // has room for one
 	turn  chan struct{}          // has room for one: who changes the server, the record or the note
 	note  Note
-	acted time.Time // a look from before says nothing any more
+	acted time.Time            // a look from before says nothing any more
+	told  atomic.Pointer[Note] // for who has no turn
 	holds atomic.Bool
 	waits atomic.Pointer[state.Condition]
 }
@@ -135,8 +144,13 @@ func New(o Options) *Keeper {
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
 	}
-	return &Keeper{o: o, note: o.Note, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1)}
+	k := &Keeper{o: o, note: o.Note, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1)}
+	k.told.Store(&o.Note)
+	return k
 }
+
+// Reopened is that of its Note.
+func (k *Keeper) Reopened() time.Time { return k.told.Load().Reopened.Time }
 
 // Seen takes a look of the loop's, and does not wait. None is given during a rebuild.
 func (k *Keeper) Seen(obs state.Observation) {
@@ -219,7 +233,7 @@ func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
 		k.waits.Store(nil)
 		return nil
 	} else if k.waits.Load() == nil {
-		k.wait(t, record, nil)
+		k.wait(t, record, false, nil)
 	}
 	_, err := k.move(ctx, false)
 	return err
@@ -230,6 +244,7 @@ func (k *Keeper) record() *state.PrimaryRecord { return k.o.Group.Primary() }
 func (k *Keeper) keep(n Note) {
 	if n != k.note {
 		k.note = n
+		k.told.Store(&n)
 		k.o.Keep(n)
 	}
 }
@@ -250,6 +265,10 @@ func (k *Keeper) remember(r *state.PrimaryRecord, obs *state.Observation) {
 	case obs.Shut:
 		n.Open, n.Held = false, true
 	}
+	if obs.Shut {
+		n.Reopened = state.Stamp{}
+	}
+	n.Opens = n.Opens && obs.Writable() && r != nil && r.Node != k.o.Node
 	if src := obs.Source(); r.Stage() != "" && src != nil && src.UUID != "" && src.UUID != r.Switch.FromServer {
 		n.Followed = r.Switch.Begun
 	}
@@ -270,6 +289,7 @@ const (
 	giveUp           // a switch that nobody makes any more
 	takeOver         // as a switch has left it to this node
 	reopen           // a primary that was started closed
+	withdraw         // one that was opened in a switch, though an operator has named another
 	follow           // the primary that a switch has made
 	acknowledge      // as before mysqld was started
 )
@@ -285,10 +305,14 @@ func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
 		return nothing
 	case named && r.Stage() == state.StageOpening:
 		return takeOver
-	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switch != nil || k.o.Opens()),
+	case r != nil && !named && k.note.Opens && obs.Writable():
+		return withdraw
+	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switched() || k.o.Opens()),
 		r == nil && startedClosed && k.note.Open && k.o.Opens():
 		return reopen
-	case named, r.Stage() == "", r.Stage() == state.StageClosing, obs.Writable():
+	case named, !r.Switched(), r.Stage() == state.StageClosing, obs.Writable():
+		return nothing
+	case len(obs.Sources) == 0 && !obs.Shut && k.o.Manager.MayLack(obs.StartedAt): // the loop finds out whether it has crashed
 		return nothing
 	case r.Switch.GivenUp == "" && k.note.Followed != r.Switch.Begun && leftBehind(r.Switch, obs):
 		return follow
@@ -309,7 +333,7 @@ func leftBehind(s *state.Switch, obs *state.Observation) bool {
 }
 
 // wait tells what keeps a task from being done.
-func (k *Keeper) wait(t task, r *state.PrimaryRecord, err error) {
+func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 	var c state.Condition
 	rival, kept := errors.AsType[rivalError](err)
 	switch {
@@ -318,7 +342,9 @@ func (k *Keeper) wait(t task, r *state.PrimaryRecord, err error) {
 	case t == reopen:
 		c.ID = state.Unopened
 	case t == giveUp, t == takeOver:
-		c = r.Switch.Condition()
+		if c = r.Switch.Condition(); open && err != nil && !errors.Is(err, watchdog.ErrNoQuorum) {
+			c.Object = k.o.Node
+		}
 	default: // the loop names a replica that is left behind
 		k.waits.Store(nil)
 		return
@@ -365,6 +391,8 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 		if err = k.unrivalled(ctx); err == nil {
 			err = k.reopen(ctx, r, &obs)
 		}
+	case t == withdraw:
+		err = k.withdraw(ctx)
 	case t == follow:
 		defer k.hold()()
 		err = k.follow(ctx, r, obs.StartedAt)
@@ -374,7 +402,7 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	if err == nil {
 		t = nothing
 	}
-	k.wait(t, r, err)
+	k.wait(t, r, obs.Writable() || !opened.IsZero(), err)
 	return opened, err
 }
 
@@ -406,7 +434,7 @@ const (
 	awaitLimit = 5 * time.Second
 	// attachLimit is how long it waits for replicas that acknowledge. Then its commits do.
 	attachLimit = 5 * time.Second
-	lookPace    = 5 * time.Millisecond
+	lookPace    = 10 * time.Millisecond
 )
 
 // takeOver opens the server that a switch has named, and ends the switch.
@@ -420,39 +448,54 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 			return opened, err
 		}
 	}
-	if opened, err = k.open(ctx, &s, obs); err == nil {
+	if opened, err = k.open(ctx, r, obs); err == nil {
 		err = k.o.Server.RunEvents(ctx, s.Events, true)
 	}
 	if err != nil {
 		return opened, err
 	}
 	k.startAsConfigured()
-	k.keep(Note{Open: true, Followed: s.Begun})
 	s.Stage, s.Position, s.Events = state.StageDone, "", nil
-	err = k.advance(ctx, r, r.Node, r.Server, s)
-	if now := k.record(); now.Node != r.Node && !opened.IsZero() { // an operator has named another meanwhile
-		return opened, errors.Join(err, k.close(ctx))
+	if err = k.advance(ctx, r, r.Node, r.Server, s); err == nil {
+		n := k.note
+		n.Open, n.Held, n.Sourced, n.Async, n.Opens = true, false, false, s.SemiSync == nil, false
+		k.keep(n)
 	}
 	k.o.Look()
 	return opened, err
 }
 
-func (k *Keeper) close(ctx context.Context) error {
+// opens notes that the server is about to be opened in a switch.
+func (k *Keeper) opens() {
+	n := k.note
+	n.Opens = true
+	k.keep(n)
+}
+
+// withdraw closes it again. The loop would take it for one that is being promoted.
+func (k *Keeper) withdraw(ctx context.Context) error {
 	closed, err := k.o.Server.Resign(ctx)
-	if err == nil {
-		closed.Release(ctx)
+	if err != nil {
+		return fmt.Errorf("close this server, as an operator has named another primary: %w", err)
 	}
-	return err
+	closed.Release(ctx)
+	k.keep(Note{})
+	k.o.Look()
+	return nil
 }
 
 // open is all of takeOver that load balancers wait for; it says since when writers do not.
-func (k *Keeper) open(ctx context.Context, s *state.Switch, obs *state.Observation) (opened time.Time, err error) {
+func (k *Keeper) open(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (opened time.Time, err error) {
 	defer k.hold()()
 	if !obs.Writable() {
-		if err := k.ready(ctx, s, obs); err != nil {
+		k.opens()
+		if err := k.ready(ctx, r.Switch, obs); err != nil {
 			return opened, err
 		}
-		if err := k.o.Server.OpenToWriters(ctx, s.SemiSync); err != nil {
+		if k.record().Epoch != r.Epoch { // that may have taken a while
+			return opened, watchdog.ErrChanged
+		}
+		if err := k.o.Server.OpenToWriters(ctx, r.Switch.SemiSync); err != nil {
 			return opened, err
 		}
 		opened = time.Now()
@@ -494,8 +537,13 @@ func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.
 		}
 	}
 	var semiSync map[string]string
-	if r.Stage() != "" && !k.note.Async {
+	n := k.note
+	if r.Stage() != "" && !n.Async {
 		semiSync = r.Switch.SemiSync
+	}
+	if !obs.Writable() && !obs.Shut {
+		n.Reopened = state.StampOf(obs.StartedAt)
+		k.keep(n)
 	}
 	if err := k.o.Server.OpenToWriters(ctx, semiSync); err != nil {
 		return err
@@ -526,13 +574,14 @@ const askLimit = time.Second
 func (k *Keeper) unrivalled(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	v, former := k.o.View(), k.o.Group.State().Former
+	v, group := k.o.View(), k.o.Group.State()
 	others := v.Which(func(name string, n state.NodeView) bool { return name != k.o.Node && n.Alive })
 	said := each(others, func(name string) (watchdog.PeerState, error) { return k.o.Peers.State(ctx, name) })
 	for _, name := range others {
 		obs, report := said[name].is.Observation, said[name].is.Report
 		free := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().Halted()
-		if obs.Opened && free && (report.Promoted || !slices.Contains(former, obs.ServerUUID)) {
+		rival := free && (obs.Opened && (report.Promoted || !slices.Contains(group.Former, obs.ServerUUID)) || obs.Writable() && group.Primary == nil)
+		if heard := v.Nodes[name]; rival || !obs.Reachable && heard.Writable && heard.Promoted {
 			return rivalError(name)
 		}
 	}
@@ -550,6 +599,9 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 			return &watchdog.Refusal{Guard: "primary", Reason: fmt.Sprintf(format, args...)}
 		}
 		switch {
+		case r != nil && r.Node != k.o.Node && unconfirmed != nil:
+			return no("the primary was %s when a majority last agreed; where most nodes are lost for good, promote this one by hand (docs/failover.md), "+
+				"and name them in `resilver node remove NODE... --majority-lost`", r.Node)
 		case r != nil && r.Node != k.o.Node:
 			return no("the primary is %s: `resilver switch %s` makes this node that", r.Node, quote.Shell(k.o.Node))
 		case !obs.Reachable:
@@ -566,7 +618,7 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 		}
 		if r.Stage() == state.StageOpening {
 			k.o.Confirmed(obs.StartedAt)
-			_, err := k.open(ctx, r.Switch, &obs)
+			_, err := k.open(ctx, r, &obs)
 			return err
 		}
 		return k.reopen(ctx, r, &obs)

@@ -327,11 +327,11 @@ func (f *facts) events() (seen, why, cure string) {
 // switchOf is the record of the switch as it begins.
 func (f *facts) switchOf(r *state.PrimaryRecord, by string) state.Switch {
 	own := f.own().Duties
-	s := state.Switch{Begun: r.Epoch, Stage: state.StageClosing, From: r.Node, FromServer: r.Server, To: f.next, By: by, Events: own.Events, SemiSync: own.SemiSync}
+	s := state.Switch{Begun: r.Epoch, Stage: state.StageClosing, From: r.Node, FromServer: r.Server, To: f.next, By: by, Again: r.Switched(), Events: own.Events, SemiSync: own.SemiSync}
 	if s.SemiSync == nil {
 		return s
 	}
-	s.Acknowledge = append(f.acknowledging(), f.self, f.next) // whichever of the two is the replica
+	s.Acknowledge = append(f.which(func(_ string, s *watchdog.Standing) bool { return s.Observation.SemiSync.Replica }), f.self)
 	for _, node := range f.nodes {
 		if f.standings[node].err != nil && r.Switch != nil && slices.Contains(r.Switch.Acknowledge, node) {
 			s.Acknowledge = append(s.Acknowledge, node)

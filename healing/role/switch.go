@@ -108,7 +108,10 @@ func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by 
 	}
 	k.o.Failpoint("switch-caught-up")
 	s.Stage = state.StageOpening
-	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); err != nil {
+	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); errors.Is(err, watchdog.ErrChanged) {
+		release()
+		return k.back(ctx, r, errors.New("an operator has named a primary meanwhile"))
+	} else if err != nil {
 		return fmt.Errorf("%s is closed, and a majority has yet to say whether it is the primary or %s; that one is opened then, see `resilver status`: %w", s.From, s.To, err)
 	}
 	k.o.Failpoint("switch-recorded")
@@ -152,13 +155,14 @@ func (k *Keeper) handOver(ctx context.Context, closed watchdog.Resigned, next st
 	return position, err
 }
 
-// back opens the old primary again, for which nobody is asked: no other was proposed. What is left
+// back opens the old primary again, for which nobody is asked: no other can be recorded. What is left
 // undone here the record has this node do later.
 func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) error {
 	if now := k.record(); now.Node != r.Node { // by an operator's word
 		return fmt.Errorf("the switch was given up, and the primary is %s now: %w", now.Node, why)
 	}
 	is := "is open again"
+	k.opens()
 	if err := k.o.Server.OpenToWriters(ctx, r.Switch.SemiSync); err != nil {
 		is = fmt.Sprintf("is opened again once it can be (%v)", err)
 	} else if err := k.o.Server.RunEvents(ctx, r.Switch.Events, true); err != nil {

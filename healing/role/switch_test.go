@@ -150,9 +150,62 @@ func TestOldPrimaryOpensWithoutAMajority(t *testing.T) {
 				w.fail("%v; open %t, runs the event %t", err, db1.open, db1.runsEvent)
 			}
 		})
+		time.Sleep(10 * time.Second)
+		if no := (state.State{Conditions: w.keeperOf("db1").Conditions()}).WhyNot(state.Write); no != "" {
+			t.Errorf("load balancers are told: %s", no)
+		}
 		if primary := w.settles(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
 		}
+	})
+}
+
+// TestOperatorsWordEndsASwitch: at whichever step he promotes a server and names it, no other stays open
+// that the switch has opened.
+func TestOperatorsWordEndsASwitch(t *testing.T) {
+	for at := range 60 {
+		inWorld(t, false, true, func(t *testing.T, w *world) {
+			step, db3 := 0, w.nodes[2]
+			w.with(func() {
+				w.trouble = func(*node) mishap {
+					if step++; step > at && w.record.Switching() && len(w.which(func(n *node) bool { return n.open })) == 0 {
+						w.overruled, db3.open, db3.source = true, true, nil
+						w.record = &state.PrimaryRecord{Node: "db3", Server: "db3", Epoch: w.record.Epoch + 1}
+					}
+					return mishap{}
+				}
+			})
+			_, _ = w.switches(watchdog.SwitchOrder{To: "db2"})
+			time.Sleep(10 * time.Second)
+			w.with(func() {
+				if open := w.which(func(n *node) bool { return n.open }); !slices.Equal(open, []string{w.record.Node}) {
+					w.fail("%v are open", open)
+				}
+			})
+		})
+	}
+}
+
+// TestOldPrimaryThatMayLackRows, as it has crashed in the switch, is left to the loop's guards.
+func TestOldPrimaryThatMayLackRows(t *testing.T) {
+	inWorld(t, false, true, func(t *testing.T, w *world) {
+		db1 := w.nodes[0]
+		w.with(func() {
+			w.trouble = func(*node) mishap {
+				if w.record.Node == "db2" && !db1.lossy {
+					db1.lossy = true
+					db1.killServer(time.Second)
+				}
+				return mishap{}
+			}
+		})
+		_, _ = w.switches(watchdog.SwitchOrder{To: "db2"})
+		time.Sleep(time.Minute)
+		w.with(func() {
+			if db1.source != nil || !w.nodes[1].open {
+				w.fail("db1 follows, or db2 is not open")
+			}
+		})
 	})
 }
 

@@ -19,17 +19,18 @@ import (
 // world is three modelled servers and their group, around real Keepers. Whatever one of these asks
 // is a step, before which a client writes wherever it can, and at which something may go wrong.
 type world struct {
-	t        *testing.T
-	mu       sync.Mutex
-	running  sync.WaitGroup
-	life     context.Context
-	nodes    []*node
-	record   *state.PrimaryRecord
-	lease    *watchdog.Holding
-	semiSync bool
-	opens    bool // policy.open_primary; db1's option file leaves it open otherwise
-	written  int  // acknowledged rows: they are numbered
-	story    []string
+	t         *testing.T
+	mu        sync.Mutex
+	running   sync.WaitGroup
+	life      context.Context
+	nodes     []*node
+	record    *state.PrimaryRecord
+	lease     *watchdog.Holding
+	semiSync  bool
+	opens     bool // policy.open_primary; db1's option file leaves it open otherwise
+	overruled bool // by an operator, so that two may be open for a moment
+	written   int  // acknowledged rows: they are numbered
+	story     []string
 	// trouble is asked at each step; nil: there is none.
 	trouble func(n *node) mishap
 }
@@ -47,6 +48,7 @@ type node struct {
 	halted                   bool
 	awaits, acknowledges     bool
 	runsEvent                bool
+	lossy                    bool      // a crash may cost it rows
 	stalled                  time.Time // until when it receives nothing
 	version                  int
 	conditions               []state.Condition
@@ -138,6 +140,9 @@ func (w *world) which(is func(*node) bool) (names []string) {
 
 // check is what must hold at every instant.
 func (w *world) check() {
+	if w.overruled {
+		return
+	}
 	if open := w.which(func(n *node) bool { return n.open }); len(open) > 1 {
 		w.fail("%v are open", open)
 	}
@@ -417,6 +422,11 @@ func (s *sidecar) ResetSource(context.Context) error {
 func (s *sidecar) Reconnect(context.Context) error { return s.set("connects anew", func() {}) }
 
 func (s *sidecar) MayStartClosed(context.Context, state.Observation) (bool, error) { return true, nil }
+
+func (s *sidecar) MayLack(time.Time) (may bool) {
+	s.w.with(func() { may = s.lossy })
+	return may
+}
 
 func (s *sidecar) StartClosed() error {
 	return s.step("is to start closed", func() error { s.startsClosed = true; return nil })

@@ -78,7 +78,11 @@ func (ss *session) alterEvent(ctx context.Context, r *row, status string, privat
 	}
 	// The server reads the statement in the event's character set. That has the event's
 	// name, and need not have the schema's.
-	text := "ALTER DEFINER = " + quote.Identifier(definer[:at]) + "@" + quote.Identifier(definer[at+1:]) + " EVENT " + quote.Identifier(r.text("name")) + " " + status
+	who := quote.Identifier(definer[:at])
+	if host := definer[at+1:]; host != "" || ss.version.flavor != flavorMariaDB { // where a role has none
+		who += "@" + quote.Identifier(host)
+	}
+	text := "ALTER DEFINER = " + who + " EVENT " + quote.Identifier(r.text("name")) + " " + status
 	charset := r.text("charset")
 	asked, err := ss.one(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", text)
 	if err != nil {

@@ -161,7 +161,8 @@ var (
 	// What is left to do for its role.
 	OnRoleRan    = is("on-role-ran", unsaid, noClass, byClass, 0, nil, 0, "the program of node.on_role has run for the role {object}", "")
 	OnRoleFailed = is("on-role-failed", same, noClass, byClass, 0, nil, lacking, "the program of node.on_role has failed for the role {object}", "mend what it says: it is run again by itself")
-	Switching    = is("switching", unsaid, noClass, byClass, Write, nil, explains|Passes, "the primary is being switched[ from {source} to {node}]", "")
+	InHand       = is("in-hand", unsaid, noClass, byClass, Write, nil, Passes, "its sidecar is closing or opening it", "")
+	Switching    = is("switching", unsaid, noClass, byClass, 0, nil, explains|Passes, "the primary is being switched[ from {source} to {node}]", "[it is tried again; where that does not help, do the rest by hand, and end it by `resilver accept --role-only {object}`]")
 	Unopened     = is("unopened", unsaid, noClass, byClass, 0, nil, explains|Passes, "it was started closed, and is opened once a majority of the sidecars has confirmed that it is the primary", "start the sidecars that are silent; where no majority will come, `resilver open --no-majority` there")
 	KeptClosed   = is("kept-closed", unsaid, noClass, byClass, 0, nil, explains, "it is not opened while {node} accepts writes and follows nobody", "`resilver accept --role-only {node}` if the data there count; else close that server")
 

@@ -31,6 +31,8 @@ type Switch struct {
 	By         string `json:"by"`
 	// GivenUp is why From stays the primary; empty: it does not.
 	GivenUp string `json:"given_up,omitempty"`
+	// Again says that an earlier one had made From the primary.
+	Again bool `json:"again,omitempty"`
 	// Position is all that From had when it was closed, and Events are those that it ran. Both
 	// are left out once it is done.
 	Position string  `json:"position,omitempty"`
@@ -58,6 +60,11 @@ func (p *PrimaryRecord) Stage() Stage {
 // Switching says that a switch is under way: no rebuild begins, and only an operator's word
 // moves the record elsewhere.
 func (p *PrimaryRecord) Switching() bool { return p.Stage() != "" && p.Stage() != StageDone }
+
+// Switched says that a switch has made this server the primary.
+func (p *PrimaryRecord) Switched() bool {
+	return p.Stage() != "" && (p.Switch.To == p.Node || p.Switch.Again)
+}
 
 // Condition is that of a node which has a part in the switch left to do.
 func (s *Switch) Condition() Condition { return Condition{ID: Switching, Source: s.From, Node: s.To} }

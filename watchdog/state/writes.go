@@ -62,10 +62,15 @@ func accepting(node string) string {
 // may come back.
 func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	open := v.Which(func(_ string, n NodeView) bool { return v.leads(n, fresh) })
+	closed := v.Which(func(_ string, n NodeView) bool {
+		return !v.Primary.Names(n) && n.Fresh(fresh) && n.Reachable && !n.Writable && n.Channels == 0 && len(v.followersNow(n, fresh)) > 0
+	})
 	switch {
 	case v.Primary == nil && len(open) > 1:
 		return Writes{Reason: strings.Join(open, " and ") + " accept writes, and which of them is the primary is not known",
 			Cure: "`SET GLOBAL read_only=ON` on all but the primary"}
+	case v.Primary == nil && len(open) == 0 && len(closed) == 1:
+		return Writes{Reason: "no node is known to be the primary; " + closed[0] + " is followed, but read-only", Cure: "`resilver open` on " + closed[0]}
 	case v.Primary == nil:
 		return Writes{Reason: "no node is known to be the primary", Cure: "`resilver plan` on a replica says what is in doubt"}
 	}
@@ -74,10 +79,7 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	}
 	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.ails(fresh))}
 	back := v.back(fresh)
-	closed := v.Which(func(_ string, n NodeView) bool {
-		return !v.Primary.Names(n) && n.Fresh(fresh) && n.Reachable && !n.Writable && n.Channels == 0 && len(v.followersNow(n, fresh)) > 0 &&
-			(back == "" || !slices.Contains(former, n.ServerUUID))
-	})
+	closed = slices.DeleteFunc(closed, func(name string) bool { return back != "" && slices.Contains(former, v.Nodes[name].ServerUUID) })
 	switch {
 	case len(closed) == 1:
 		w.Reason += fmt.Sprintf("; %s is followed, but read-only", closed[0])

@@ -219,7 +219,7 @@ func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) 
 	err := retry.Until(ctx, 3*d.cfg.Probe.Interval, d.cfg.Probe.Interval/4, func() (bool, error) {
 		view = d.gossip.View()
 		is = state.RoleOf(view, r.Node, d.fresh()).Role == state.RolePrimary && (view.Primary.Names(view.Nodes[r.Node]) || !r.RoleOnly) &&
-			len(view.Beside(r.Node, d.fresh())) == 0
+			len(view.Beside(r.Node, d.fresh())) == 0 && !view.Primary.Switching()
 		if is {
 			return true, nil
 		}

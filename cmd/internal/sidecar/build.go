@@ -255,6 +255,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Proven: s.instance.Proven,
 		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
 		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
+		Reopened:   s.role.Reopened,
 		Duties:     func() []state.Condition { return append(s.role.Conditions(), s.onRole.Conditions()...) },
 		RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,

@@ -54,7 +54,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 			s.o.Logger.Debug("whether the server's next start is read-only is not known", "error", err)
 		}
 		facts.Opens = err == nil && len(facts.Closes) == 0
-		facts.Reopens = s.now().Policy.OpenPrimary == config.OpenAuto || s.leases.Primary().Stage() != ""
+		facts.Reopens = s.now().Policy.OpenPrimary == config.OpenAuto || s.leases.Primary().Switched()
 	}
 	all.Wait()
 	if logins { // after the rest, which takes all sessions in the server

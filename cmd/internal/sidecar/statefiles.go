@@ -3,6 +3,7 @@ package sidecar
 import (
 	"path/filepath"
 
+	"resilver/healing/role"
 	"resilver/healing/statedir"
 )
 
@@ -15,7 +16,7 @@ var (
 	// keptConfirmed is the start of mysqld since which the group has said who the primary is:
 	// a sidecar that is started without a majority goes on by it.
 	keptConfirmed = kept{"confirmed.json", "after a start the group is asked anew who the primary is"}
-	keptRole      = kept{"role.json", "a primary that somebody has closed may be opened after its next start"}
+	keptRole      = kept{role.NoteFile, "a primary that somebody has closed may be opened after its next start"}
 	keptTold      = kept{"on-role.json", "the program of node.on_role may miss a change, or be told one twice"}
 	// keptFitness says by which setting of the mode this node began to heal.
 	keptFitness = kept{"heals.json", "after a start this node is examined anew before it heals"}
