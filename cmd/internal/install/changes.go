@@ -2,6 +2,7 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +19,9 @@ import (
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing/private"
+	"resilver/healing/role"
+	"resilver/healing/statedir"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/replica"
 )
 
@@ -82,9 +87,15 @@ func (p *planning) planFiles(context.Context) error {
 func (p *planning) planOptions(ctx context.Context) error {
 	s := p.Server
 	has := private.Given(s.Given)
-	opens := p.Config.Policy.OpenPrimary == config.OpenAuto
+	opens := p.opensPrimary(ctx)
 	p.lacking = lacking(s.wanted(opens), has, s.plugins())
 	p.Notes = append(p.Notes, append(p.lacking.Contrary, s.doubts(has, opens)...)...)
+	if note := filepath.Join(p.Config.StateDir, role.NoteFile); opens && s.Seen.Writable() && !s.Replica() && !s.bare && !p.exists(note) {
+		p.Notes = append(p.Notes, "this primary comes up read-only from now on, and its sidecar opens it; where a failover tool is to do that: `resilver config set policy.open_primary=never`")
+		p.change("note in "+note+" that it is open", func(context.Context) error { // its next start may come before its sidecar's first
+			return errors.Join(os.MkdirAll(p.Root+p.Config.StateDir, 0o700), statedir.Store(p.Root+note, role.Note{Open: true}))
+		})
+	}
 	if len(p.lacking.Lines) == 0 {
 		return nil
 	}
@@ -104,6 +115,20 @@ func (p *planning) planOptions(ctx context.Context) error {
 	}
 	p.change("see that the server reads them", func(ctx context.Context) error { return s.reads(ctx, at.own, p.lacking.Lines) })
 	return nil
+}
+
+// opensPrimary is policy.open_primary, which may have been set for all nodes.
+func (p *planning) opensPrimary(ctx context.Context) bool {
+	value := p.Config.Policy.OpenPrimary
+	if daemon, err := admin.Dial(p.Config.Admin.Socket); err == nil {
+		all, _ := daemon.Config(ctx) // one that does not say goes by its file
+		for _, n := range all.Nodes {
+			if n.Name == all.Node {
+				value = cmp.Or(n.Key("policy.open_primary").Value, value)
+			}
+		}
+	}
+	return value == config.OpenAuto
 }
 
 // reads proves that the next start will go by the new lines.

@@ -62,10 +62,7 @@ func (p *planning) planRestart(context.Context) error {
 			if _, err := p.Run(ctx, "systemctl", "restart", p.Server.Unit); err != nil {
 				return err
 			}
-			if err := p.Server.answers(ctx); err != nil || !p.Server.Seen.Writable() || p.Server.closes() {
-				return err
-			}
-			return p.Server.sql.OpenToWriters(ctx, nil) // as it was a moment ago: there may be no sidecar yet that would
+			return p.Server.answers(ctx)
 		})
 	default:
 		p.Waits = p.lacking.Restart
