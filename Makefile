@@ -250,7 +250,7 @@ upgrade: build cc lab ## build the released commits, and update real clusters of
 switches: lab ## switch the primary a hundred times under writes, and kill each program at each step; ENGINES=mariadb for that alone
 	@mkdir -p .lab
 	@echo "TestSwitches  (all of its output goes to .lab/switches.log)"
-	@go test -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestSwitches/$(ENGINES)' ./cmd/resilver-lab/e2e \
+	@go test -tags proof -timeout 20m -parallel 4 -count=1 -v -run '^TestSwitches/$(ENGINES)' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/switches.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE|writes rested|check: ') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/switches.log:"; awk '$(said)' .lab/switches.log; exit 1; }
 

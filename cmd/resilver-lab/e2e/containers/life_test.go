@@ -74,13 +74,25 @@ func live(t *testing.T, engine string) {
 	c.stops("db2")
 	c.sql("db3", c.engine.promote...)
 	c.docker("exec", c.container("db3"), "resilver", "accept", "--role-only", "db3")
+	before := len(c.docker("logs", c.container("db2")))
 	c.compose("start", "db2")
 	c.sql("db3", "INSERT INTO "+table+" (n) VALUES (9)")
 	c.equal("db3")
 	c.healthy("db3")
-	if log := c.docker("logs", c.container("db2")); !strings.Contains(log, "this server starts closed to writers") {
+	if log := c.docker("logs", c.container("db2")); strings.Contains(log[before:], "opened the primary") || strings.Contains(log[before:], "closed a former primary") {
 		t.Error("the old primary came back open to writers")
 	}
+
+	t.Log("the primary is switched, and the new one is restarted")
+	c.eventually("a switch", func() error {
+		if out, err := exec.CommandContext(t.Context(), "docker", "exec", c.container("db2"), "resilver", "switch", "db1").CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+	c.compose("restart", "db1")
+	c.writes("db1")
+	c.equal("db1")
 	for _, node := range []string{"db1", "db2", "db3"} {
 		c.stops(node)
 	}

@@ -141,6 +141,8 @@ func primaryWithAnother(c *cluster) {
 	c.logged(c.container("db1"), "the secret of db1, in /run/secrets/cluster, is not that of db2, db3")
 	c.says("db1", "status", "is not that of db2, db3")
 	c.says("db3", "status", "db1 has another secret than the group")
+	c.says("db1", "status", "resilver open --no-majority")
+	c.docker("exec", c.container("db1"), "resilver", "open", "--no-majority")
 	c.eventually("db1 takes writes", func() error {
 		_, err := c.ask("db1", "INSERT INTO "+table+" (n) VALUES (0)")
 		return err
