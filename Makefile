@@ -123,7 +123,7 @@ sizes_copy   = --data 2GiB
 sizes_repair = --small 100MB --data 3GB
 sizes_rejoin = --small 200MB --data 4GB
 sizes_scan   = --data 800MB
-sizes_switch = --small 200MB --pool 256MB --soak 3s --rounds 5
+sizes_switch = --small 200MB --pool 256MB --soak 3s
 
 .PHONY: percona
 percona:

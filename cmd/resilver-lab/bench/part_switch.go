@@ -47,6 +47,7 @@ const clientRate = 100
 // switches measures for how long writes rest where the primary has to be restarted, and where another
 // takes its place.
 func (b *bench) switches(ctx context.Context) error {
+	b.result.DataMB = b.SmallMB // more would change nothing
 	return b.withLab(ctx, b.SmallMB, func(s *site, ctx context.Context) error {
 		balancer, stop, err := s.c.StartBalancer(ctx)
 		if err != nil {

@@ -49,6 +49,10 @@ func switchDay(t *testing.T, engine string) {
 	if primary := s.whole(); primary != db1 {
 		t.Fatalf("the primary is %s", primary.Name)
 	}
+	must(t, lab.WaitFor(ctx, time.Minute, "its event", func(ctx context.Context) (bool, string) {
+		events, _, _, _ := db3.Resilver(ctx, "events")
+		return strings.Contains(events, "was given up"), events
+	}))
 
 	says(db3, 0, "db2 is the primary now, in the place of db1", "switch", "db2")
 	takesWrites(t, db2)
@@ -59,7 +63,7 @@ func switchDay(t *testing.T, engine string) {
 		lines, _ := os.ReadFile(told)
 		events, _, _, _ := db3.Resilver(ctx, "events")
 		said, all := string(lines)+events, true
-		for _, words := range []string{"db1 primary db1", "db1 replica db2", "db2 primary db2", "was given up", "in the place of db1: switched by", "has run for the role replica"} {
+		for _, words := range []string{"db1 primary db1", "db1 replica db2", "db2 primary db2", "in the place of db1: switched by", "has run for the role replica"} {
 			all = all && strings.Contains(said, words)
 		}
 		return all && strings.Count(string(lines), "\n") == 3, said
