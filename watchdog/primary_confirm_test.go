@@ -71,10 +71,12 @@ func TestRemovedPrimary(t *testing.T) {
 // TestReturnedPrimaryGivesWay: no client is sent to one that has just come back while a statement
 // has another server accept writes, though the record still names it.
 func TestReturnedPrimaryGivesWay(t *testing.T) {
+	var l *Loop
 	for name, c := range map[string]struct {
 		but  func(f *formerLoop)
 		want string
 	}{
+		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.Opened, l.o.Reopened = true, fixed(f.obs.StartedAt) }, "db2"},
 		"another was opened":             {func(*formerLoop) {}, "db2"},
 		"one had been open for long":     {func(f *formerLoop) { change(f.view, "db2", func(n *state.NodeView) { n.Open = 1e6 }) }, ""},
 		"none was":                       {func(f *formerLoop) { f.view = agreed() }, ""},
@@ -82,7 +84,8 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 		"it came back long ago":          {func(f *formerLoop) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
 		"a statement has opened it, too": {func(f *formerLoop) { f.obs.Opened = true }, ""},
 	} {
-		f, l := primaryLoop()
+		var f *formerLoop
+		f, l = primaryLoop()
 		f.answers(t, l)
 		l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDown}, nil, now)
 		f.obs.StartedAt = time.Now().Add(5 * time.Second)

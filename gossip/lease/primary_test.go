@@ -57,6 +57,37 @@ func TestRecordOfThePrimary(t *testing.T) {
 	}
 }
 
+// staged is a node's command for a stage of a switch from db1 to db2, in which a node is the primary.
+func staged(by string, was uint64, stage state.Stage, primary string) command {
+	c := found(primary, was)
+	c.Op, c.Node, c.Primary.Switch = opSwitch, by, &state.Switch{Stage: stage, From: "db1", To: "db2"}
+	return c
+}
+
+// TestStagesOfASwitch: the primary on record alone writes them, going on and giving up exclude each
+// other, and so do a switch and a rebuild.
+func TestStagesOfASwitch(t *testing.T) {
+	w := newWorld(t)
+	w.want(codeOK, w.do(found("db1", 0)))
+	token := w.grant("db3", "r1")
+	w.wantGuard("lease", w.do(staged("db1", w.s.Primary.Epoch, state.StageClosing, "db1")))
+	w.want(codeOK, w.release("db3", token, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}))
+	w.want(codeStale, w.do(staged("db2", w.s.Primary.Epoch, state.StageClosing, "db1")))
+	w.want(codeOK, w.do(staged("db1", w.s.Primary.Epoch, state.StageClosing, "db1")))
+	closing := w.s.Primary.Epoch
+	w.want(codeOK, w.do(staged("db1", closing, state.StageOpening, "db2")))
+	w.want(codeStale, w.do(staged("db1", closing, state.StageOpening, "db1")))
+	w.wantGuard("lease", w.drill("db3", "r2", state.TriggerDrill))
+	w.want(codeOK, w.do(staged("db2", w.s.Primary.Epoch, state.StageDone, "db2")))
+	w.want(codeOK, w.do(found("db2", w.s.Primary.Epoch)))
+	if p := w.s.Primary; !p.Switched() || !slices.Equal(p.Former, []string{"id-db1"}) {
+		t.Errorf("record %+v", p)
+	}
+	w.want(codeOK, w.do(staged("db2", w.s.Primary.Epoch, state.StageClosing, "db2")))
+	w.want(codeOK, w.do(found("db2", w.s.Primary.Epoch))) // an operator's word ends one
+	w.want(codeOK, w.drill("db3", "r2", state.TriggerDrill))
+}
+
 // TestWriterBesideANamedPrimary: a server that accepts writes beside the one that an operator
 // names counts as a former primary.
 func TestWriterBesideANamedPrimary(t *testing.T) {
@@ -141,15 +172,7 @@ func underDB1(t *testing.T, test func(t *testing.T, g *group, found *promoting))
 // TestPrimaryIsKnownEverywhereAtOnce: what a load balancer asks must know of a promotion
 // within a moment, and still knows it alone and started anew.
 func TestPrimaryIsKnownEverywhereAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, three()...)
-		defer g.stopAll()
-		var found promoting
-		found.in(g)
-		g.startAll()
-		g.changedOver()
-		found.is("db1")
-		g.says("db1")
+	underDB1(t, func(t *testing.T, g *group, found *promoting) {
 		time.Sleep(time.Minute)
 		found.is("db2")
 		began := time.Now()
@@ -198,10 +221,18 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		}
 		g.update("db3", lastRules)
 		g.says("db1")
+		db1 := g.node("db1")
+		closing := staged("db1", 0, state.StageClosing, "db1").Primary.PrimaryRecord
+		if err := db1.Advance(t.Context(), db1.Primary().Epoch, closing); err == nil || !strings.Contains(err.Error(), "db3") {
+			t.Errorf("switched: %v", err)
+		}
 		g.update("db3", documents)
 		g.changedOver()
 		if who := g.node("db2").State().Awaited; len(who) != 0 {
 			t.Errorf("still awaited: %v", who)
+		}
+		if err := db1.Advance(t.Context(), db1.Primary().Epoch, closing); err != nil || !db1.Primary().Switching() {
+			t.Errorf("not switched: %v", err)
 		}
 	})
 }

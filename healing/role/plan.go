@@ -350,7 +350,7 @@ func (f *facts) steps() []string {
 			steps = append(steps, fmt.Sprintf(format, args...))
 		}
 	}
-	add(len(own.Events) > 0, "disable %d events on %s", len(own.Events), f.self)
+	add(len(own.Events) > 0, "disable the events on %s (%d)", f.self, len(own.Events))
 	add(true, "close %s to writers, and end the sessions of its clients", f.self)
 	add(len(own.Privileged) > 0, "hold back %s for %s: read_only does not keep these accounts from writing to %s afterwards", strings.Join(own.Privileged, ", "), linger, f.self)
 	add(true, "wait until %s has all of it, and record it as the primary; until then every failure opens %s again", f.next, f.self)

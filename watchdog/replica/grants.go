@@ -73,7 +73,7 @@ func Grants(o GrantsOptions) ([]string, error) {
 		if o.OSUser != "" {
 			by = " IDENTIFIED VIA unix_socket"
 		}
-		rights = map[Account][]grant{AccountSidecar: mariadbGrants, AccountBackup: backupGrants}[o.Account]
+		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mariadbGrants), eventGrant), AccountBackup: backupGrants}[o.Account]
 	default:
 		return nil, fmt.Errorf("grants: flavour %q is not known", o.Flavor)
 	}
@@ -85,9 +85,6 @@ func Grants(o GrantsOptions) ([]string, error) {
 	}
 	if o.Repair && o.Account == AccountSidecar {
 		rights = append(rights, repairGrants[o.Flavor])
-	}
-	if o.Flavor == flavorMariaDB && o.Account == AccountSidecar {
-		rights = append(slices.Clone(rights), eventGrant)
 	}
 	if o.Keep && o.Account == AccountSidecar {
 		rights = append(slices.Clone(rights), keepGrants[o.Flavor])

@@ -43,7 +43,7 @@ func (v View) astray(obs *Observation, fresh time.Duration) Condition {
 		if len(obs.Sources) == 0 && !obs.Writable() && obs.Executed != "" { // an empty one is to be provisioned
 			s.ID = Unattached
 		}
-	} else if obs.Source().UUID == v.Primary.Server { // its report is of the look before
+	} else if v.Primary.Switch != nil && obs.Source().UUID == v.Primary.Server { // its report is of the look before
 		return Condition{}
 	} else if head, known := v.headOf(v.Nodes[v.Self]); known && !v.Primary.Names(head) {
 		s.ID, s.Source = OtherSource, head.Node

@@ -193,6 +193,21 @@ func TestNextPrimary(t *testing.T) {
 			change(v, "db1", func(n *NodeView) { n.Up, n.Away, n.Open = 3, 12, 1 })
 			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
 		}, ""},
+		"a report from before a switch shows the old primary open, and followed": {func(v View) {
+			promote(v, "db1")
+			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, Switch: &Switch{Stage: StageDone}}
+		}, ""},
+		"and one from after it": {func(v View) {
+			promote(v, "db1")
+			change(v, "db1", func(n *NodeView) { n.Epoch = 9 })
+			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, Switch: &Switch{Stage: StageDone}}
+		}, "db1"},
+		"one is promoted in the middle of a switch": {func(v View) {
+			lose(v, "db1")
+			promote(v, "db2")
+			attachTo(v, "db3", "db2")
+			v.Primary.Switch = &Switch{Stage: StageClosing}
+		}, ""},
 		"another machine came by its name": {func(v View) { comesBack(v, "db1"); change(v, "db1", func(n *NodeView) { n.ServerUUID = "new" }) }, ""},
 	} {
 		v := agreed()

@@ -1,12 +1,14 @@
 package install
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
+	"resilver/healing/mysqld"
 	"resilver/healing/private"
 	"resilver/watchdog/state"
 )
@@ -136,5 +138,20 @@ func TestWithLines(t *testing.T) {
 	once := withLines("", "[mysqld]", []string{"read_only=ON"})
 	if again := withLines(once, "[mysqld]", []string{"read_only=ON", "log_bin=binlog"}); again != once+"log_bin=binlog\n" || !strings.Contains(once, "[mysqld]\nread_only=ON\n") {
 		t.Errorf("%q, then %q", once, again)
+	}
+}
+
+// TestUninstallLeavesThePrimaryOpen: nobody would open it after its next start. A replica stays closed.
+func TestUninstallLeavesThePrimaryOpen(t *testing.T) {
+	for closed, want := range map[bool]string{false: "[mysqld]\nlog_bin=binlog\n", true: "[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"} {
+		dir := t.TempDir()
+		own, last := filepath.Join(dir, "resilver.cnf"), mysqld.Last{Observation: state.Observation{Reachable: true, ReadOnly: closed}}
+		last.Program.Args = []string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}
+		p := &planning{}
+		err := errors.Join(os.WriteFile(filepath.Join(dir, "my.cnf"), nil, 0o600), os.WriteFile(own, []byte("[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"), 0o600),
+			p.leaveOpen(last), p.Do(t.Context(), func(string) {}))
+		if text, _ := os.ReadFile(own); err != nil || string(text) != want {
+			t.Errorf("read-only %t: %q, %v", closed, text, err)
+		}
 	}
 }

@@ -133,7 +133,7 @@ func (d *daemon) awaitReports(ctx context.Context, s watchdog.Switched) {
 	_ = retry.Until(ctx, 2*d.cfg.Probe.Interval, 20*time.Millisecond, func() (bool, error) {
 		v := d.gossip.View()
 		behind := v.Which(func(name string, n state.NodeView) bool {
-			return n.Fresh(d.fresh()) && n.Reachable && (n.Writable != (name == s.To) || name == s.To && n.Channels > 0 || state.SourceName(v, name) == s.From)
+			return n.Fresh(d.fresh()) && n.Reachable && (n.Writable != (name == s.To) || name == s.To && n.Channels > 0 || name == s.From && n.Channels == 0 || state.SourceName(v, name) == s.From)
 		})
 		return v.PrimaryServes(d.fresh()) && (len(behind) == 0 || len(s.Left) > 0), nil
 	})
