@@ -203,7 +203,7 @@ func (s server) Refetch(context.Context, string, func(context.Context) error) er
 
 func curerOf(p *pipe, o *survey.Options) *threads.Curer {
 	return &threads.Curer{Server: server{p}, Peers: o.Peers, Complete: o.WithPassword, StateDir: o.StateDir, Logger: o.Logger,
-		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, Reopen: o.Reopen,
+		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, Reopen: o.Reopen, Opening: func(string) bool { return false },
 		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
 			return o.Hidden(ctx, o.Server, own, primary)
 		},
