@@ -224,6 +224,48 @@ func (c *Cluster) acknowledged() (map[string]string, error) {
 	return rows, nil
 }
 
+// ForgetArchived takes the acknowledged rows off the record that the primary lacks and one of these
+// archives has, and says how many they are. Check names those that are left.
+func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgotten int, err error) {
+	rows, err := c.acknowledged()
+	if err != nil {
+		return 0, err
+	}
+	primary, err := c.Primary(ctx)
+	if err != nil {
+		return 0, err
+	}
+	archived := map[string]bool{}
+	for _, archive := range archives {
+		err = errors.Join(err, filepath.WalkDir(archive, func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.Type().IsRegular() {
+				return err
+			}
+			text, err := os.ReadFile(path)
+			for _, m := range loadRow.FindAllSubmatch(text, -1) {
+				archived[string(m[1])] = true
+			}
+			return err
+		}))
+	}
+	there, failed := primary.Rows(ctx, "SELECT id FROM lab.writes")
+	for _, row := range there {
+		delete(archived, row["id"])
+	}
+	var kept strings.Builder
+	for id, sum := range rows {
+		if archived[id] {
+			forgotten++
+		} else {
+			kept.WriteString(id + " " + sum + "\n")
+		}
+	}
+	return forgotten, errors.Join(err, failed, os.WriteFile(filepath.Join(c.Dir, acknowledgedFile), []byte(kept.String()), 0o644))
+}
+
+// loadRow is a row of the load, as a binary log has it.
+var loadRow = regexp.MustCompile(`row (\d+) of the load, written at`)
+
 // missing names the acknowledged rows that the node lacks or has otherwise.
 func (n *Node) missing(ctx context.Context, want map[string]string) (out []string, err error) {
 	found := 0

@@ -104,6 +104,7 @@ func (c *Cluster) StartClient(ctx context.Context, rate int, addresses ...string
 	turn := 0
 	conf := mysql.NewConfig()
 	conf.User, conf.Passwd, conf.Net, conf.Timeout, conf.Logger = clientAccount, password, "tcp", time.Second, &mysql.NopLogger{}
+	conf.DialFunc = c.dial
 	_ = conf.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
 		next.Addr, turn = addresses[turn%len(addresses)], turn+1
 		return nil

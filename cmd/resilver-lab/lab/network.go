@@ -158,6 +158,8 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 		{"netns", "add", center},
 		{"-n", center, "link", "add", "br0", "type", "bridge"},
 		{"-n", center, "link", "set", "br0", "up"},
+		{"-n", center, "address", "add", c.clients().Address + "/24", "dev", "br0"},
+		{"-n", center, "link", "set", "lo", "up"},
 	}
 	for _, n := range c.Nodes {
 		host := filepath.Base(n.Namespace)
@@ -176,6 +178,26 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 		}
 	}
 	return c.makeCuts(ctx)
+}
+
+// clients is where these and their balancer are: at the switch, so that no cut keeps them from a node.
+func (c *Cluster) clients() *Node {
+	first := c.Nodes[0]
+	n := new(Node)
+	n.Name, n.Address = "clients", first.Address[:strings.LastIndexByte(first.Address, '.')]+".100"
+	if c.setup.Hosts {
+		n.Namespace = namespaceOf(c.setup.Subnet, switchName)
+	}
+	return n
+}
+
+// dial connects from there.
+func (c *Cluster) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	err = c.clients().OnHost(func() error {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+		return err
+	})
+	return conn, err
 }
 
 // ensureHosts makes the hosts' network again where it is gone, as after a reboot.
