@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -18,17 +16,6 @@ const drift = 0.01
 
 // maxMargin is what the holder gives up of its lease besides the drift.
 const maxMargin = 2 * time.Second
-
-// boottime is a clock that also runs while the machine sleeps, which Go's own
-// monotonic clock does not.
-func boottime() time.Duration {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		// Not on any Linux since 2.6.39. Far in the future: no lease is held.
-		return 1 << 62
-	}
-	return time.Duration(ts.Nano())
-}
 
 // holderSpan is how long a holder may act after it first sent its request.
 func holderSpan(ttl time.Duration) time.Duration {

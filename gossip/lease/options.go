@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"resilver/healing/retry"
 	"resilver/watchdog/state"
 )
 
@@ -112,7 +113,7 @@ func (o *Options) heartbeat() time.Duration {
 func (o *Options) fill() {
 	o.Heartbeat = o.heartbeat()
 	if o.clock == nil {
-		o.clock = boottime
+		o.clock = retry.SinceBoot
 	}
 	if o.wall == nil {
 		o.wall = time.Now

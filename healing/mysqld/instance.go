@@ -54,3 +54,13 @@ func (m *Instance) PID(ctx context.Context, obs state.Observation) (int, error) 
 	defer p.Close()
 	return p.PID, nil
 }
+
+// Process is the live server's.
+func (m *Instance) Process(ctx context.Context, obs state.Observation) (service.Identity, error) {
+	p, err := m.Find(ctx, obs)
+	if err != nil {
+		return service.Identity{}, err
+	}
+	defer p.Close()
+	return p.Identity(), nil
+}

@@ -3,6 +3,8 @@ package retry
 import (
 	"context"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Wait waits, and fails with the cause where ctx ends before.
@@ -32,4 +34,15 @@ func Until(ctx context.Context, patience, pace time.Duration, try func() (last b
 			return err
 		}
 	}
+}
+
+// SinceBoot is a clock for leases: it also runs while the machine sleeps, which Go's own monotonic
+// clock does not, and is the same in all processes.
+func SinceBoot() time.Duration {
+	var ts unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
+		// Not on any Linux since 2.6.39. Far in the future: no lease is held.
+		return 1 << 62
+	}
+	return time.Duration(ts.Nano())
 }

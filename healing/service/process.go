@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -210,4 +211,43 @@ func readOwner(pid int) (uid, gid uint32, err error) {
 
 func procFile(pid int, name string) string {
 	return filepath.Join("/proc", strconv.Itoa(pid), name)
+}
+
+// Identity tells a process from all others that this machine has run, and will.
+type Identity struct {
+	Boot  string `json:"boot"`
+	PID   int    `json:"pid"`
+	Ticks uint64 `json:"ticks"`
+}
+
+// Identity is that of the process.
+func (p *Process) Identity() Identity { return Identity{Boot: Boot(), PID: p.PID, Ticks: p.Ticks} }
+
+// Boot tells this start of the machine from others; empty where the kernel does not.
+func Boot() string { return boot() }
+
+var boot = sync.OnceValue(func() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+})
+
+// Gone says that the process runs no more.
+func (i Identity) Gone() bool {
+	stat, err := readStat(i.PID)
+	return i.Boot != Boot() || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && (stat.ticks != i.Ticks || stat.state == 'Z')
+}
+
+// Kill ends it past its manager, who takes that for a crash. One that is gone is fine.
+func (i Identity) Kill() error {
+	fd, err := unix.PidfdOpen(i.PID, 0)
+	if err == nil {
+		defer func() { _ = unix.Close(fd) }()
+	}
+	if i.Gone() { // asked afterwards: the number may be another's by now
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("open process %d: %w", i.PID, err)
+	}
+	return (&Process{PID: i.PID, pidfd: fd}).end(Kill)
 }

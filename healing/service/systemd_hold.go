@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/google/renameio/v2"
 )
@@ -117,15 +116,11 @@ func liftHold(path string) error {
 // bootID names this boot of the machine, or of the container with a process 1
 // of its own.
 func bootID() (string, error) {
-	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return "", fmt.Errorf("read the boot's id: %w", err)
-	}
 	first, err := readStat(1)
 	if err != nil {
 		return "", fmt.Errorf("read the boot's id: %w", err)
 	}
-	return fmt.Sprintf("%s-%d", strings.TrimSpace(string(id)), first.ticks), nil
+	return fmt.Sprintf("%s-%d", Boot(), first.ticks), nil
 }
 
 // HoldPath is the hold file in a state directory.
