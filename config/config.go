@@ -49,10 +49,18 @@ type Node struct {
 	Zone    string `yaml:"zone"`
 	Donor   bool   `yaml:"donor"`   // may be copied from
 	Rebuild bool   `yaml:"rebuild"` // may be rebuilt at all
+	// Candidate says whether it may be made the primary.
+	Candidate string `yaml:"candidate"`
 	// OnRole is run when the node becomes the primary or ceases to be: a list, never shell text.
 	OnRole        []string      `yaml:"on_role"`
 	OnRoleTimeout time.Duration `yaml:"on_role_timeout"`
 }
+
+// The values of Node.Candidate.
+const (
+	CandidateAuto  = "auto"
+	CandidateNever = "never"
+)
 
 // Cluster is how the sidecars find and trust each other.
 type Cluster struct {
@@ -256,7 +264,7 @@ type Log struct {
 // have none: they must be given.
 func Default() *Config {
 	return &Config{
-		Node: Node{Donor: true, Rebuild: true, OnRole: []string{}, OnRoleTimeout: 30 * time.Second},
+		Node: Node{Candidate: CandidateAuto, Donor: true, Rebuild: true, OnRole: []string{}, OnRoleTimeout: 30 * time.Second},
 		Cluster: Cluster{Join: []string{}, Bind: "0.0.0.0",
 			GossipPort: 7373, PeerPort: 7374},
 		Lease: Lease{TTL: 2 * time.Minute, CriticalMax: 15 * time.Minute},

@@ -36,6 +36,15 @@ const (
 	OpenNever = "never" // only where resilver has switched to it
 )
 
+// What becomes of a primary that dies.
+const (
+	FailoverAuto  = "auto"  // a replica takes its place; it is closed where it loses its majority
+	FailoverNever = "never" // that is an operator's, or another tool's
+)
+
+// leastFailoverAfter leaves time to renew a lease several times, and to close a server.
+const leastFailoverAfter = 5 * time.Second
+
 // Policy says when a rebuild may begin. A key has its field here, its default in defaultPolicy,
 // what it may be in checkPolicy, and its line for the manual in deploy/resilver.example.yaml.
 // The tag shared is explained at Shared.
@@ -52,6 +61,8 @@ type Policy struct {
 	FormerPrimary  string        `yaml:"former_primary" shared:"yes"`
 	Follow         string        `yaml:"follow" shared:"yes"`
 	OpenPrimary    string        `yaml:"open_primary" shared:"yes"`
+	Failover       string        `yaml:"failover" shared:"yes"`
+	FailoverAfter  time.Duration `yaml:"failover_after" shared:"yes"`
 	Drill          string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
 	// Errors are cures by the number of a replication error.
 	Errors map[string]string `yaml:"errors" shared:"yes"`
@@ -79,6 +90,8 @@ func defaultPolicy() Policy {
 		FormerPrimary:  FormerLeave,
 		Follow:         FollowAuto,
 		OpenPrimary:    OpenNever,
+		Failover:       FailoverNever,
+		FailoverAfter:  10 * time.Second,
 		Errors:         map[string]string{},
 	}
 }
@@ -104,6 +117,10 @@ func (c *Config) checkPolicy(k *checker) {
 	k.oneOf("policy.former_primary", p.FormerPrimary, FormerClose, FormerLeave)
 	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
 	k.oneOf("policy.open_primary", p.OpenPrimary, OpenAuto, OpenNever)
+	k.oneOf("policy.failover", p.Failover, FailoverAuto, FailoverNever)
+	if p.FailoverAfter < leastFailoverAfter {
+		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "write "+leastFailoverAfter.String()+" or more")
+	}
 	for errno, cure := range p.Errors {
 		path := "policy.errors." + errno
 		if n, err := strconv.Atoi(errno); err != nil || n < 1 {

@@ -32,7 +32,7 @@ const SetupComment = "# says what it would do; heal acts"
 // bySetup says that a line of the file is one of SetupPolicy.
 func bySetup(path string, value *yaml.Node) bool {
 	return path == "policy.mode" && value.LineComment == SetupComment ||
-		(path == "policy.former_primary" && value.Value == FormerClose || path == "policy.open_primary" && value.Value == OpenAuto) && value.LineComment == ""
+		(path == "policy.former_primary" && value.Value == FormerClose || path == "policy.open_primary" && value.Value == OpenAuto || path == "policy.failover") && value.LineComment == ""
 }
 
 func (o *origin) setup(path string) {

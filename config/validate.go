@@ -123,6 +123,7 @@ func (c *Config) checkMySQL(k *checker) {
 	if argv := c.Node.OnRole; len(argv) > 0 && !filepath.IsAbs(argv[0]) {
 		k.bad("node.on_role[0]", fmt.Sprintf("%q is not an absolute path", argv[0]), "name the program by its whole path")
 	}
+	k.oneOf("node.candidate", c.Node.Candidate, CandidateAuto, CandidateNever)
 	k.positive("node.on_role_timeout", c.Node.OnRoleTimeout)
 	k.positive("probe.interval", c.Probe.Interval)
 	k.positive("probe.timeout", c.Probe.Timeout)

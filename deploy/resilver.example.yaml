@@ -10,6 +10,7 @@ node:
   zone: ""                      # where it stands; donors of the same zone are preferred
   donor: true                   # others may copy from this node
   rebuild: true                 # this node may be rebuilt at all
+  candidate: auto               # a switch or a failover may make this node the primary | never
   on_role: []                   # a program and its arguments, run when this node becomes the primary or ceases to be, with primary or replica as its last one: docs/failover.md
   on_role_timeout: 30s          # after which it is killed, and run again later
 
@@ -63,6 +64,8 @@ policy:
   former_primary: leave         # leave: one that comes back and accepts writes beside the present primary is only named | close: it is closed to writers, unless it is being promoted again; `resilver setup` writes close
   follow: auto                  # a former primary that is closed, or a replica whose source is gone, follows the present primary after broken_for | never: `status` names the command
   open_primary: never           # auto: a primary that was started read-only is opened once a majority has confirmed it | never: only one that `resilver switch` has made; `resilver setup` writes auto
+  failover: never               # auto: a replica takes a dead primary's place, and a primary without a majority of the sidecars is closed: docs/failover.md | never: that is yours, or another tool's
+  failover_after: 10s           # from the primary's last sign of life to the opening of the next; at least 5s
   drill: ""                     # when a rebuild is rehearsed without touching the replica, as CRON_TZ=Europe/Berlin 30 3 * * 0 (cron; UTC without a zone); empty: never
   errors: {}                    # other cures for replication errors by number, as {3100: wait, 1950: rebuild}: wait | restart-threads | refetch | rebuild; docs/errors.md lists all
 

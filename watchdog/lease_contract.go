@@ -150,6 +150,8 @@ type LeaseState struct {
 	// Former are the ids of all servers that were that before.
 	Primary *state.PrimaryRecord
 	Former  []string
+	// Failovers are the last ones that were made, the newest first.
+	Failovers []state.Switch
 	// Awaited are the members that keep the group from going by the rules of this release;
 	// KeptOut those that have gone back to an earlier one since it does.
 	Awaited   []string

@@ -120,6 +120,8 @@ type Record struct {
 	// Extensions is what the node has kept of its schema mysql, nil where it had nothing
 	// of its own there.
 	Extensions *Extensions `json:"own,omitempty" tell:"always"`
+	// Failover is what became of the primary whose place the node took, nil in all other records.
+	Failover *FailedOver `json:"failover,omitempty" tell:"always,all"`
 	// DonorFault is why the copy came to nothing by its donor, which is left
 	// alone for a while.
 	DonorFault string `json:"donor_fault,omitempty" tell:"always,history"`

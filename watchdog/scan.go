@@ -17,7 +17,9 @@ func (r *Record) Result() Result {
 
 // Rebuilds says that the record is of a rebuild or a rollback: what becomes of a node's data
 // then is not told by a drill, nor by rows that were repaired.
-func (r *Record) Rebuilds() bool { return !r.Drill() && r.Trigger != state.TriggerScan }
+func (r *Record) Rebuilds() bool {
+	return !r.Drill() && r.Trigger != state.TriggerScan && r.Failover == nil
+}
 
 // Scan is how far all rows of a replica were compared with the primary's.
 type Scan struct {

@@ -2,6 +2,7 @@ package watchdog
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"resilver/watchdog/state"
@@ -12,6 +13,7 @@ type SwitchOrder struct {
 	To       string   `json:"to"`       // empty: the best one
 	Plan     bool     `json:"plan"`     // only say what would be done
 	Override []string `json:"override"` // ids of guards that may fail
+	Lose     bool     `json:"lose"`     // replace a dead primary, though acknowledged writes may be lost
 	By       string   `json:"by"`
 	// Epoch is that of the record which the asker saw: an order that arrives twice is one switch.
 	Epoch uint64 `json:"epoch"`
@@ -29,15 +31,18 @@ type Switched struct {
 	RestedSeconds *float64 `json:"rested_seconds"`
 	// Left is what is not done yet, and goes on by itself.
 	Left []string `json:"left" tell:"always"`
+	// Failover is null where From is alive.
+	Failover *state.Failover `json:"failover" tell:"always"`
 }
 
 // Duties are what a server does as the primary beside taking writes, and what it could do.
 type Duties struct {
 	// SemiSync is as in state.Switch; Awaits and Acknowledges say that it has the source's side,
 	// and the replica's, on or off.
-	SemiSync     map[string]string `json:"semi_sync,omitempty"`
-	Awaits       bool              `json:"awaits"`
-	Acknowledges bool              `json:"acknowledges"`
+	SemiSync      map[string]string `json:"semi_sync,omitempty"`
+	Awaits        bool              `json:"awaits"`
+	Acknowledges  bool              `json:"acknowledges"`
+	Acknowledging bool              `json:"acknowledging"` // the replica's side is on
 
 	Events    []state.Event `json:"events,omitempty"` // that are enabled
 	Scheduler bool          `json:"scheduler"`
@@ -56,6 +61,52 @@ type Standing struct {
 	Stays   string `json:"stays,omitempty"`
 }
 
+// Renewal is the primary's question for more time, and its sign of life: package healing/fence.
+type Renewal struct {
+	Epoch uint64        `json:"epoch"` // of the record that it goes by
+	TTL   time.Duration `json:"ttl"`
+	// Open says that its server may take writes: who agrees has no other opened for TTL.
+	Open bool `json:"open"`
+	// Silent is how long ago that server last answered, and Last what it had then; nil: it has not
+	// since the asker was started.
+	Silent time.Duration `json:"silent"`
+	Last   *LastSeen     `json:"last,omitempty"`
+}
+
+// LastSeen is what a primary had a while ago.
+type LastSeen struct {
+	Ago        time.Duration `json:"ago"`
+	Executed   string        `json:"executed"`
+	Replicated string        `json:"replicated,omitempty"`
+	ServerID   uint32        `json:"server_id"`
+	// Awaits says that its commits waited for replicas.
+	Awaits bool `json:"awaits"`
+}
+
+// Signs are what a sidecar has heard of the recorded primary. All are ages, as clocks differ.
+type Signs struct {
+	// Promised is for how long it may yet be open by this sidecar's word.
+	Promised time.Duration `json:"promised"`
+	// Silent is the age of its server's last sign of life, and Unrenewed that of its last renewal;
+	// where there was none, both count from when this sidecar began to listen.
+	Silent    time.Duration `json:"silent"`
+	Unrenewed time.Duration `json:"unrenewed"`
+	// Greeted is the age of the last answer that the server gave without a renewal; nil: none since one.
+	Greeted *time.Duration `json:"greeted,omitempty"`
+	Last    *LastSeen      `json:"last,omitempty"`
+}
+
+// Testimony is what a node says when the primary is silent.
+type Testimony struct {
+	PeerState
+	// Epoch is that of its record before all else here was looked at.
+	Epoch  uint64 `json:"epoch"`
+	Signs  Signs  `json:"signs"`
+	Duties Duties `json:"duties"`
+	// Closed is said by that primary: its server takes no writes, and none is let open it.
+	Closed bool `json:"closed"`
+}
+
 // Party is a node's sidecar, as the one that makes a switch asks it.
 type Party interface {
 	// Switch is asked of the primary. An answer whose guards do not all pass is no error.
@@ -67,6 +118,10 @@ type Party interface {
 	// Move has the node do now what the group's record asks of it. Where that was to open its
 	// server, it says how long after the question that was open.
 	Move(ctx context.Context) (opened time.Duration, err error)
+	// Testify changes nothing.
+	Testify(ctx context.Context) (Testimony, error)
+	// Fetch has the node replicate from another, as long as the record of a failover has that epoch.
+	Fetch(ctx context.Context, epoch uint64, from string) error
 }
 
 // Resigned is a primary that is closed to writers; on MariaDB to all accounts until Release.
@@ -75,4 +130,22 @@ type Resigned interface {
 	Position(ctx context.Context) (string, error)
 	// Release leaves it read-only, and lets go of the rest.
 	Release(ctx context.Context)
+}
+
+// FailedOver is a failover as the history tells it.
+type FailedOver struct {
+	From string `json:"from" tell:"all"`
+	// Lossless and Lacks are as in state.Failover; Death and Kept say it all in words.
+	Lossless bool   `json:"lossless"`
+	Lacks    string `json:"lacks" tell:"always,all"`
+	Death    string `json:"death" tell:"all"`
+	Kept     string `json:"kept" tell:"all"`
+}
+
+// FailoverRecord is the history's record of one that is done.
+func FailoverRecord(s state.Switch) Record {
+	f := s.Failover
+	return Record{ID: fmt.Sprintf("%s-failover-%d", f.Died.UTC().Format("20060102-150405"), s.Begun), Node: s.To, Trigger: state.TriggerFailover, By: s.By,
+		Cause: state.State{}.With(state.Condition{ID: f.Cause}).Cause(), Started: f.Died, Ended: f.Opened, Outcome: Healed, OutageSeconds: new(f.Rested().Seconds()),
+		Failover: &FailedOver{From: s.From, Lossless: f.Lossless, Lacks: f.Lacks, Death: f.Death(s.From), Kept: f.Kept(s.From)}}
 }

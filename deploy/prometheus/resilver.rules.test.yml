@@ -366,6 +366,31 @@ tests:
               description: "No server of cluster orders is its primary and accepts writes. Why, and what ends that, on any node: resilver status"
       - {alertname: ResilverNoPrimary, eval_time: 25m}
 
+  - name: the primary is failed over without semi-sync, to a node that cannot be failed over itself
+    interval: 1m
+    input_series:
+      - {series: 'resilver_failover_timestamp_seconds{job="resilver",instance="db2:7375",cluster="orders"}', values: '_x10 600x80'}
+      - {series: 'resilver_failover_lossless{job="resilver",instance="db2:7375",cluster="orders"}', values: '_x10 0x80'}
+      - {series: 'resilver_condition{job="resilver",instance="db2:7375",cluster="orders",condition="unleased"}', values: '_x10 1x80'}
+    alert_rule_test:
+      - {alertname: ResilverFailedOver, eval_time: 9m}
+      - alertname: ResilverFailedOver
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: the primary has died, and was failed over, perhaps without its last writes"
+              description: "What died, who took over, how long writes rested and what was kept, on any node: resilver events"
+      - {alertname: ResilverFailedOver, eval_time: 75m}
+      - {alertname: ResilverNoFailover, eval_time: 20m}
+      - alertname: ResilverNoFailover
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
+            exp_annotations:
+              summary: "db2: this primary would not be failed over, though policy.failover is auto"
+              description: "Why, and what ends that, on any node: resilver status"
+
   - name: the primary has a sidecar that does not tell yet where writes go
     interval: 1m
     input_series:

@@ -39,6 +39,26 @@ groups:
           summary: "{{ $labels.cluster }}: no node takes writes"
           description: "No server of cluster {{ $labels.cluster }} is its primary and accepts writes. Why, and what ends that, on any node: resilver status"
 
+      # Writes go on, so nobody is woken.
+      - alert: ResilverFailedOver
+        expr: |
+          min by (job, cluster) (resilver_failover_lossless)
+            and time() - max by (job, cluster) (resilver_failover_timestamp_seconds) < 3600
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: the primary has died, and was failed over{{ if eq $value 0.0 }}, perhaps without its last writes{{ end }}"
+          description: "What died, who took over, how long writes rested and what was kept, on any node: resilver events"
+
+      - alert: ResilverNoFailover
+        expr: max without (condition) (resilver_condition{condition="unleased"}) == 1
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance | stripPort }}: this primary would not be failed over, though policy.failover is auto"
+          description: "Why, and what ends that, on any node: resilver status"
+
       # A rebuild is due, and a guard refuses. Not while the fault is younger than
       # policy.broken_for, nor while this node or another one has the lease; guard
       # lease fails then. Or it has been broken for six hours, whatever is in the way:

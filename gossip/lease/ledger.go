@@ -41,6 +41,8 @@ type ledger struct {
 	Removed []removal `json:"removed,omitempty"`
 	Primary *primacy  `json:"primary,omitempty"`
 	Config  *shared   `json:"config,omitempty"`
+	// Failovers are the last ones, the newest first.
+	Failovers []state.Switch `json:"failovers,omitempty"`
 	// Founded is the command by which the group was formed anew, until no lease from
 	// before can be in force.
 	Founded uint64 `json:"founded,omitempty"`

@@ -287,7 +287,7 @@ func (m *machine) view(now time.Time) watchdog.LeaseState {
 	s.shift(m.step(now), now.UnixMilli())
 	v := watchdog.LeaseState{
 		ClusterID: s.ClusterID, Breaker: s.Breaker, LastToken: s.LastToken,
-		History: slices.Clone(s.History), Accepted: s.Accepted,
+		History: slices.Clone(s.History), Accepted: s.Accepted, Failovers: s.Failovers,
 		Attempts: watchdog.Attempts{Charges: slices.Clone(s.Charges), Nodes: maps.Clone(s.Nodes)},
 	}
 	if p := m.primary.Load(); p != nil {

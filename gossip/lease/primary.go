@@ -47,6 +47,9 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 			if next.Since = was.Since; next.Switch == nil && !was.Switching() {
 				next.Switch = was.Switch
 			}
+			if c.Op == opPrimary {
+				next.Lease = was.Lease
+			}
 		}
 		former = append(slices.Clone(was.Former), was.Server)
 	}
@@ -58,19 +61,38 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 	return answer{Code: codeOK}
 }
 
-// advance records the next stage of a switch. Each is written by the node that the record names
-// until then, and the first only while no node is rebuilt.
+// maxFailovers bounds how many are remembered.
+const maxFailovers = 16
+
+// advance records the next stage of a switch, or other terms of the primary's lease. A switch begins
+// only while no node is rebuilt; a failover cannot wait for that, and passes that node over.
 func (s *ledger) advance(serial uint64, c command) answer {
-	switch {
-	case c.Primary == nil || c.Primary.Switch == nil:
-		return invalid("no switch")
-	case s.Primary == nil || s.Primary.Node != c.Node:
-		return answer{Code: codeStale}
-	case c.Primary.Stage() == state.StageClosing && (s.Lease != nil || s.Founded != 0):
-		return refused("lease", "a node may be being rebuilt")
+	if c.Primary == nil {
+		return invalid("no record")
 	}
-	c.Primary.Switch.By, c.Primary.Switch.GivenUp = cut(c.Primary.Switch.By), cut(c.Primary.Switch.GivenUp)
-	return s.appoint(serial, c)
+	was, next := s.Primary, &c.Primary.PrimaryRecord
+	switch {
+	case was == nil || c.Was != was.Epoch || was.Node != c.Node && !was.failsOverTo(next):
+		return answer{Code: codeStale}
+	case next.Stage() == state.StageClosing && (s.Lease != nil || s.Founded != 0):
+		return refused("lease", "a node may be being rebuilt")
+	case next.Node != was.Node && s.Lease != nil && s.Lease.Holder == next.Node && !state.Drill(s.Lease.Trigger):
+		return refused("lease", next.Node+" is being rebuilt")
+	}
+	if next.Switch != nil {
+		next.Switch.By, next.Switch.GivenUp = cut(next.Switch.By), cut(next.Switch.GivenUp)
+	}
+	a := s.appoint(serial, c)
+	if a.Code == codeOK && was.Switching() && !next.Switching() && next.FailedOver() != nil && next.Switch.GivenUp == "" {
+		s.Failovers = append([]state.Switch{*next.Switch}, s.Failovers[:min(len(s.Failovers), maxFailovers-1)]...)
+	}
+	return a
+}
+
+// failsOverTo says that any node may write the next record: it ends the lease, or follows on that.
+func (p *primacy) failsOverTo(next *state.PrimaryRecord) bool {
+	ends := next.Stage() == state.StageEnding && next.Node == p.Node
+	return p.Lease != nil && (ends || p.Stage() == state.StageEnding && next.Stage() == state.StageOpening)
 }
 
 const (
@@ -159,7 +181,7 @@ func (n *Node) Appoint(ctx context.Context, was *state.PrimaryRecord, p state.Pr
 	return n.operate(ctx, "appoint "+p.Node, c)
 }
 
-// Advance has the group record the next stage of a switch, if the record is of that epoch still;
+// Advance has the group record the next stage of a switch, or another lease, if the record is of that epoch still;
 // else watchdog.ErrChanged. After either Primary is as a majority has it. After any other error it
 // may yet be recorded.
 func (n *Node) Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error {

@@ -88,6 +88,37 @@ func TestStagesOfASwitch(t *testing.T) {
 	w.want(codeOK, w.drill("db3", "r2", state.TriggerDrill))
 }
 
+// TestStagesOfAFailover: any node proposes them, of a primary with a lease alone, and one proposal counts.
+func TestStagesOfAFailover(t *testing.T) {
+	w := newWorld(t)
+	leased := func(by string, stage state.Stage, node string) command {
+		c := staged(by, w.s.Primary.Epoch, stage, node)
+		c.Primary.Lease, c.Primary.Switch.To, c.Primary.Switch.Failover = &state.WriteLease{After: time.Minute}, node, &state.Failover{}
+		if stage == "" {
+			c.Primary.Switch = nil
+		}
+		return c
+	}
+	w.want(codeOK, w.do(found("db1", 0)))
+	w.want(codeStale, w.do(leased("db2", state.StageEnding, "db1")))
+	w.want(codeStale, w.do(leased("db2", "", "db1")))
+	w.want(codeOK, w.do(leased("db1", "", "db1")))
+	w.want(codeOK, w.do(found("db1", w.s.Primary.Epoch))) // which leaves it the lease
+	w.want(codeStale, w.do(leased("db2", state.StageOpening, "db2")))
+	w.grant("db3", "r1")
+	w.want(codeOK, w.do(leased("db2", state.StageEnding, "db1")))
+	w.wantGuard("lease", w.do(leased("db2", state.StageOpening, "db3")))
+	back := leased("db1", state.StageOpening, "db1")
+	w.want(codeOK, w.do(leased("db3", state.StageOpening, "db2")))
+	w.want(codeStale, w.do(back))
+	w.want(codeStale, w.do(leased("db3", state.StageDone, "db2")))
+	w.want(codeOK, w.do(leased("db2", state.StageDone, "db2")))
+	w.want(codeOK, w.do(leased("db2", state.StageDone, "db2"))) // other terms
+	if told := restored(t, w.machine()).view(w.now).Failovers; len(told) != 1 || told[0].To != "db2" {
+		t.Errorf("it remembers %+v", told)
+	}
+}
+
 // TestWriterBesideANamedPrimary: a server that accepts writes beside the one that an operator
 // names counts as a former primary.
 func TestWriterBesideANamedPrimary(t *testing.T) {

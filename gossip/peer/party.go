@@ -2,6 +2,9 @@ package peer
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
 	"time"
 
 	"resilver/watchdog"
@@ -13,11 +16,16 @@ const (
 	standingPath = "/v1/switch/standing"
 	awaitPath    = "/v1/switch/await"
 	movePath     = "/v1/switch/move"
+	testifyPath  = "/v1/switch/testimony"
+	fetchPath    = "/v1/switch/fetch"
+	renewPath    = "/v1/renew"
 )
 
 // asking is what goes with all but the first.
 type asking struct {
 	Next     string        `json:"next,omitempty"`
+	From     string        `json:"from,omitempty"`
+	Epoch    uint64        `json:"epoch,omitempty"`
 	Position string        `json:"position,omitempty"`
 	Within   time.Duration `json:"within,omitempty"`
 }
@@ -46,4 +54,26 @@ func (p party) Await(ctx context.Context, position string, within time.Duration)
 
 func (p party) Move(ctx context.Context) (time.Duration, error) {
 	return question[time.Duration]{path: movePath, what: "to do its part"}.ask(ctx, p.c, p.node, asking{})
+}
+
+func (p party) Testify(ctx context.Context) (watchdog.Testimony, error) {
+	return question[watchdog.Testimony]{path: testifyPath, what: "what it knows of the primary"}.ask(ctx, p.c, p.node, nil)
+}
+
+func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
+	_, err := question[bool]{path: fetchPath, what: "to fetch from " + from}.ask(ctx, p.c, p.node, asking{Epoch: epoch, From: from})
+	return err
+}
+
+// Renew asks a node for the primary's lease. It goes by the address, as not every asker has gossip:
+// who agrees says his name.
+func (c *Client) Renew(ctx context.Context, node, address string, r watchdog.Renewal) error {
+	body, err := json.Marshal(r)
+	if err == nil {
+		body, err = c.do(ctx, c.byAddr, http.MethodPost, address, renewPath, body)
+	}
+	if err == nil && string(body) != node {
+		err = fmt.Errorf("another node answers at %s", address)
+	}
+	return err
 }

@@ -133,6 +133,19 @@ func Listen(o Options) (*Port, error) {
 	return p, nil
 }
 
+// Dial makes a client that ends with ctx, for a process of the node that has no port. Of the options
+// it takes names, certificates and logger.
+func Dial(ctx context.Context, o Options) (*Client, error) {
+	id, err := loadIdentity(o)
+	if err != nil {
+		return nil, err
+	}
+	o.Nodes = func() map[string]string { return nil }
+	c := newClient(&Port{opts: o, id: id, ctx: ctx, ends: map[string]time.Time{}})
+	context.AfterFunc(ctx, c.close)
+	return c, nil
+}
+
 // Address is the address that this port advertises, host:port.
 func (p *Port) Address() string { return p.advertise }
 

@@ -61,7 +61,15 @@ var routes = map[string]answering{
 	"POST " + awaitPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
 		return true, h.Party.Await(ctx, q.Position, q.Within)
 	}),
-	"POST " + movePath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Party.Move(ctx) },
+	"POST " + movePath:   func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Party.Move(ctx) },
+	"GET " + testifyPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Party.Testify(ctx) },
+	"POST " + fetchPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
+		return true, h.Party.Fetch(ctx, q.Epoch, q.From)
+	}),
+	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q watchdog.Renewal) (any, error) {
+		node, err := h.Renew(caller, q)
+		return []byte(node), err
+	}),
 }
 
 // reading is for questions that are asked in JSON.

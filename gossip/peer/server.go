@@ -52,6 +52,8 @@ type Handlers struct {
 	Origin func(ctx context.Context, gtid string) (watchdog.Origin, error)
 	// Party does this node's part in a switch.
 	Party watchdog.Party
+	// Renew gives the primary more time, and this node's name.
+	Renew func(caller string, r watchdog.Renewal) (node string, err error)
 	// Tunnel admits a tunnel or refuses it with an error. The function it
 	// returns is given the opened tunnel, and closes it; its context ends with
 	// the port, and its error is logged.

@@ -1,17 +1,21 @@
 // Package role keeps a node's server in the role that the group's record gives it: it opens the
-// primary, makes a switch, has replicas follow at once, and runs the node's own program.
+// primary, makes a switch or a failover, has replicas follow at once, and runs the node's own program.
 //
 // A sidecar changes its own server alone, and does what the record and one look ask for, whoever
 // prompts it and whatever it did before: so a switch goes on after a crash by the code that makes
-// it. Nobody is promoted here without an operator's order.
+// it. Nobody is promoted here but by an operator's order, or in the place of a dead primary that has held
+// the lease of package healing/fence.
 //
 // Where to look:
-//   - keeper.go: what is due, and opening and following.
+//   - keeper.go: what is due, and following; open.go: opening.
 //   - plan.go: the guards of a switch; switch.go: its steps at the old primary.
+//   - lease.go: the terms on which a primary is failed over.
+//   - inquest.go: the guards of a failover, and who takes over; failover.go: its steps, at any replica.
 //   - program.go: node.on_role.
 package role
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +26,9 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/fence"
 	"resilver/healing/retry"
+	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -32,14 +38,16 @@ type Server interface {
 	Observe(ctx context.Context) state.Observation
 	Duties(ctx context.Context) (watchdog.Duties, error)
 	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	Position(ctx context.Context) (string, error)
 	Await(ctx context.Context, position string, within time.Duration) error
 
 	Resign(ctx context.Context) (watchdog.Resigned, error)
-	OpenToWriters(ctx context.Context, semiSync map[string]string) error
+	OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error
 	RunEvents(ctx context.Context, events []state.Event, run bool) error
 	Acknowledge(ctx context.Context) (anew bool, err error)
 
+	StopReceiver(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error
 	Reconnect(ctx context.Context) error
@@ -51,6 +59,7 @@ type Manager interface {
 	StartClosed() error
 	StartAsConfigured() error
 	MayLack(started time.Time) bool
+	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
 }
 
 // Follower gives it another source; see threads.Curer.
@@ -65,6 +74,7 @@ type Group interface {
 	State() watchdog.LeaseState
 	Confirm(ctx context.Context) error
 	Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error
+	YieldLeadership(ctx context.Context) error
 }
 
 // Peers are the other sidecars; see peer.Client.
@@ -87,6 +97,13 @@ type Options struct {
 	// Opens is policy.open_primary; MaxLag is how far the next primary may be behind.
 	Opens  func() bool
 	MaxLag func() time.Duration
+	// Holder keeps this node's lease as the primary, and Witness has heard of another's. FailsOver is
+	// policy.failover_after, or 0 and, where policy.failover is auto all the same, why.
+	Holder    *fence.Holder
+	Witness   *fence.Witness
+	FailsOver func() (after time.Duration, unless state.Condition)
+	// Addresses are those of the sidecars that are alive.
+	Addresses func() map[string]string
 	// Look has the loop look now, and Confirmed tells it that the record holds for the mysqld that
 	// was started then.
 	Look      func()
@@ -114,6 +131,12 @@ type Note struct {
 	// Followed is the last switch in which it had its part as a replica: a chain that is made
 	// afterwards is somebody's plan.
 	Followed uint64 `json:"followed,omitempty"`
+	// Stopped says that a failover has stopped its receiver, and Retired is the last one after which its
+	// events were disabled.
+	Stopped bool   `json:"stopped,omitempty"`
+	Retired uint64 `json:"retired,omitempty"`
+	// Leased is a lease that was given up, until the server is seen open: it is opened as under that.
+	Leased *state.WriteLease `json:"leased,omitempty"`
 	// Acknowledges is the start of mysqld since which it does as the last switch wants.
 	Acknowledges state.Stamp `json:"acknowledges,omitzero"`
 }
@@ -137,6 +160,11 @@ type Keeper struct {
 	told  atomic.Pointer[Note] // for who has no turn
 	holds atomic.Bool
 	waits atomic.Pointer[state.Condition]
+
+	examined examined
+	unleased atomic.Pointer[state.Condition] // why this primary would not be failed over
+	inquiry  chan struct{}                   // has room for one: who makes a failover here
+	stays    atomic.Pointer[state.Condition] // why a dead one is not
 }
 
 // New makes a Keeper that does nothing by itself until it runs.
@@ -144,7 +172,7 @@ func New(o Options) *Keeper {
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
 	}
-	k := &Keeper{o: o, note: o.Note, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1)}
+	k := &Keeper{o: o, note: o.Note, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1), inquiry: make(chan struct{}, 1)}
 	k.told.Store(&o.Note)
 	return k
 }
@@ -170,23 +198,29 @@ func (k *Keeper) hold() (end func()) {
 }
 
 // Conditions are what this node waits for.
-func (k *Keeper) Conditions() []state.Condition {
-	if c := k.waits.Load(); c != nil {
-		return []state.Condition{*c}
+func (k *Keeper) Conditions() (out []state.Condition) {
+	for _, c := range []*state.Condition{k.waits.Load(), k.unleased.Load(), k.stays.Load()} {
+		if c != nil {
+			out = append(out, *c)
+		}
 	}
-	return nil
+	return out
 }
 
 const (
 	// confirmLimit bounds a question to the group, and partLimit all that is due at one look.
 	confirmLimit = 5 * time.Second
 	partLimit    = time.Minute
-	// What has failed is tried again at the next look, and from the third time on after failedPause.
+	// What has failed is tried again at the next look, and from the third time on after failedPause, unless
+	// a failover may be waiting for it.
 	failedPause = 10 * time.Second
 )
 
 // Run does what is due, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { k.watch(ctx) })
 	for said, failures := "", 0; ; {
 		var obs state.Observation
 		select {
@@ -205,7 +239,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		if errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
 			continue
 		}
-		if failures++; failures >= 3 && retry.Wait(ctx, failedPause) != nil {
+		if failures++; failures >= 3 && k.record().Leased() == nil && retry.Wait(ctx, failedPause) != nil {
 			return nil
 		}
 	}
@@ -227,11 +261,12 @@ func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
 	if obs.At.Before(k.acted) {
 		return nil
 	}
+	k.remember(k.record(), &obs)
+	unleased := k.keepLease(ctx, &obs)
 	record := k.record()
-	k.remember(record, &obs)
 	if t := k.due(record, &obs); t == nothing {
 		k.waits.Store(nil)
-		return nil
+		return unleased
 	} else if k.waits.Load() == nil {
 		k.wait(t, record, false, nil)
 	}
@@ -256,26 +291,34 @@ func (k *Keeper) remember(r *state.PrimaryRecord, obs *state.Observation) {
 	case !obs.Reachable, r.Switching():
 		return
 	case r != nil && r.Node != k.o.Node, r == nil && len(obs.Sources) > 0:
-		n.Open, n.Sourced, n.Held = false, false, false
+		n.Open, n.Sourced, n.Held, n.Leased = false, false, false, nil
 	case obs.Writable():
-		if !n.Open && r != nil {
+		if (!n.Open || n.Leased != nil) && r != nil {
 			k.startAsConfigured()
 		}
+		n.Leased = nil
 		n.Open, n.Sourced, n.Async, n.Held = true, len(obs.Sources) > 0, !obs.SemiSync.On, false
-	case obs.Shut:
+	case k.shut(obs):
 		n.Open, n.Held = false, true
 	}
 	if obs.Shut {
 		n.Reopened = state.Stamp{}
 	}
 	n.Opens = n.Opens && obs.Writable() && r != nil && r.Node != k.o.Node
+	n.Stopped = n.Stopped && obs.Source() != nil
 	if src := obs.Source(); r.Stage() != "" && src != nil && src.UUID != "" && src.UUID != r.Switch.FromServer {
 		n.Followed = r.Switch.Begun
 	}
 	k.keep(n)
 }
 
+// shut says that somebody has closed the server on purpose.
+func (k *Keeper) shut(obs *state.Observation) bool { return obs.Shut && !k.o.Holder.Fenced() }
+
 func (k *Keeper) startAsConfigured() {
+	if k.o.Holder.Armed() != nil {
+		return
+	}
 	if err := k.o.Manager.StartAsConfigured(); err != nil {
 		k.o.Logger.Warn("mysqld would still start closed to writers", "error", err)
 	}
@@ -285,33 +328,48 @@ func (k *Keeper) startAsConfigured() {
 type task int
 
 const (
-	nothing     task = iota
-	giveUp           // a switch that nobody makes any more
-	takeOver         // as a switch has left it to this node
-	reopen           // a primary that was started closed
-	withdraw         // one that was opened in a switch, though an operator has named another
-	follow           // the primary that a switch has made
-	acknowledge      // as before mysqld was started
+	nothing       task = iota
+	giveUp             // a switch that nobody makes any more
+	takeOver           // as a switch has left it to this node
+	reopen             // a primary that was started closed
+	withdraw           // one that was opened in a switch, though an operator has named another
+	follow             // the primary that a switch has made
+	acknowledge        // as before mysqld was started
+	yield              // a primary that is being failed over, or was replaced under its lease
+	stopReceiving      // from a primary that is being failed over
+	retire             // the events of one that was
 )
 
 // due is what the record asks of a server that was seen so.
 func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
-	named := r != nil && r.Node == k.o.Node
-	startedClosed := !obs.Writable() && !obs.Shut && !k.note.Held && (len(obs.Sources) == 0 || k.note.Sourced)
+	named, ending := r != nil && r.Node == k.o.Node, r.Stage() == state.StageEnding
+	startedClosed := !obs.Writable() && !k.shut(obs) && !k.note.Held && (len(obs.Sources) == 0 || k.note.Sourced)
 	switch {
-	case named && r.Stage() == state.StageClosing:
+	case named && (r.Stage() == state.StageClosing || ending && obs.Reachable && r.Server == obs.ServerUUID):
 		return giveUp
+	case r != nil && (ending || !named) && k.o.Holder.Armed() != nil && k.o.Holder.MayBeOpen():
+		return yield
 	case !obs.Reachable:
+		return nothing
+	case ending && !named && receivesFrom(r.Server, obs):
+		return stopReceiving
+	case ending:
 		return nothing
 	case named && r.Stage() == state.StageOpening:
 		return takeOver
 	case r != nil && !named && k.note.Opens && obs.Writable():
 		return withdraw
-	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switched() || k.o.Opens()),
+	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switched() || r.Lease != nil || k.note.Leased != nil || k.o.Opens()),
 		r == nil && startedClosed && k.note.Open && k.o.Opens():
 		return reopen
-	case named, !r.Switched(), r.Stage() == state.StageClosing, obs.Writable():
+	case named, r == nil, r.Stage() == state.StageClosing, obs.Writable():
 		return nothing
+	case k.note.Stopped:
+		return follow
+	case !r.Switched():
+		return nothing
+	case r.FailedOver() != nil && r.Switch.From == k.o.Node && k.note.Retired != r.Switch.Begun:
+		return retire
 	case len(obs.Sources) == 0 && !obs.Shut && k.o.Manager.MayLack(obs.StartedAt): // the loop finds out whether it has crashed
 		return nothing
 	case r.Switch.GivenUp == "" && k.note.Followed != r.Switch.Begun && leftBehind(r.Switch, obs):
@@ -332,6 +390,13 @@ func leftBehind(s *state.Switch, obs *state.Observation) bool {
 	return src.UUID == s.FromServer && src.AutoPosition && src.Applier.Running == state.ThreadRunning && src.Receiver.Running != state.ThreadStopped
 }
 
+// receivesFrom says that a server's receiver is at that one, or tries to get there: MariaDB does not name
+// a source that it has not reached since its start.
+func receivesFrom(server string, obs *state.Observation) bool {
+	src := obs.Source()
+	return src != nil && (src.UUID == server || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
+}
+
 // wait tells what keeps a task from being done.
 func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 	var c state.Condition
@@ -339,8 +404,12 @@ func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 	switch {
 	case kept:
 		c, err = state.Condition{ID: state.KeptClosed, Node: string(rival)}, nil
+	case t == reopen && k.o.Holder.Fenced():
+		c.ID = state.Fenced
 	case t == reopen:
 		c.ID = state.Unopened
+	case t == stopReceiving:
+		c = r.Switch.Condition()
 	case t == giveUp, t == takeOver:
 		if c = r.Switch.Condition(); open && err != nil && !errors.Is(err, watchdog.ErrNoQuorum) {
 			c.Object = k.o.Node
@@ -377,12 +446,21 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	unconfirmed := k.confirm(ctx)
 	r, obs := k.record(), k.o.Server.Observe(ctx)
 	t := k.due(r, &obs)
+	if unconfirmed == nil && (t == takeOver || t == reopen) {
+		r, unconfirmed = k.armFor(ctx, r, &obs)
+	}
 	switch {
 	case t == nothing:
+	case t == yield: // for which nobody has to be asked
+		k.o.Holder.Close(ctx, "another node takes its place")
 	case unconfirmed != nil && r != nil: // without a record nobody can have taken its place
 		err = unconfirmed
 	case t == giveUp:
-		if err = k.giveUp(ctx, r, "it was cut off: the sidecar of "+k.o.Node+" was restarted, or no majority answered"); err == nil {
+		why := "it was cut off: the sidecar of " + k.o.Node + " was restarted, or no majority answered"
+		if r.FailedOver() != nil {
+			why = k.o.Node + " is back"
+		}
+		if err = k.giveUp(ctx, r, why); err == nil {
 			return k.move(ctx, prompted)
 		}
 	case t == takeOver:
@@ -395,9 +473,15 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 		err = k.withdraw(ctx)
 	case t == follow:
 		defer k.hold()()
-		err = k.follow(ctx, r, obs.StartedAt)
+		err = k.followOrLeave(ctx, r, &obs)
 	case t == acknowledge:
 		err = k.acknowledge(ctx, &obs)
+	case t == stopReceiving:
+		err = k.stopReceiving(ctx)
+	case t == retire:
+		if err = k.retire(ctx, r, &obs); err == nil {
+			return k.move(ctx, prompted)
+		}
 	}
 	if err == nil {
 		t = nothing
@@ -412,11 +496,15 @@ func (k *Keeper) confirm(ctx context.Context) error {
 	return k.o.Group.Confirm(ctx)
 }
 
-// advance has the group record the next stage of r's switch, for a node's server.
+// advance has the group record the next stage of r's switch, for a node's server, which takes the lease over.
 func (k *Keeper) advance(ctx context.Context, r *state.PrimaryRecord, node, server string, s state.Switch) error {
+	return k.propose(ctx, r, state.PrimaryRecord{Node: node, Server: server, Switch: &s, Lease: r.Lease})
+}
+
+func (k *Keeper) propose(ctx context.Context, r *state.PrimaryRecord, next state.PrimaryRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
-	return k.o.Group.Advance(ctx, r.Epoch, state.PrimaryRecord{Node: node, Server: server, Switch: &s})
+	return k.o.Group.Advance(ctx, r.Epoch, next)
 }
 
 // giveUp has the old primary stay. Where the next one was proposed, the group takes one of the two.
@@ -429,205 +517,10 @@ func (k *Keeper) giveUp(ctx context.Context, r *state.PrimaryRecord, why string)
 	return nil
 }
 
-const (
-	// awaitLimit is how long the next primary may take for what is left once writes rest.
-	awaitLimit = 5 * time.Second
-	// attachLimit is how long it waits for replicas that acknowledge. Then its commits do.
-	attachLimit = 5 * time.Second
-	lookPace    = 10 * time.Millisecond
-)
-
-// takeOver opens the server that a switch has named, and ends the switch.
-func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, prompted bool) (opened time.Time, err error) {
-	s := *r.Switch
-	if obs.ServerUUID != r.Server {
-		return opened, fmt.Errorf("this server is not the one that the switch has named: `resilver accept --role-only %s` names the primary once it is open", quote.Shell(s.From))
-	}
-	if !obs.Writable() && !prompted {
-		if err := k.unrivalled(ctx); err != nil {
-			return opened, err
-		}
-	}
-	if opened, err = k.open(ctx, r, obs); err == nil {
-		err = k.o.Server.RunEvents(ctx, s.Events, true)
-	}
-	if err != nil {
-		return opened, err
-	}
-	k.startAsConfigured()
-	s.Stage, s.Position, s.Events = state.StageDone, "", nil
-	if err = k.advance(ctx, r, r.Node, r.Server, s); err == nil {
-		n := k.note
-		n.Open, n.Held, n.Sourced, n.Async, n.Opens = true, false, false, s.SemiSync == nil, false
-		k.keep(n)
-	}
-	k.o.Look()
-	return opened, err
-}
-
-// opens notes that the server is about to be opened in a switch.
-func (k *Keeper) opens() {
-	n := k.note
-	n.Opens = true
-	k.keep(n)
-}
-
-// withdraw closes it again. The loop would take it for one that is being promoted.
-func (k *Keeper) withdraw(ctx context.Context) error {
-	closed, err := k.o.Server.Resign(ctx)
-	if err != nil {
-		return fmt.Errorf("close this server, as an operator has named another primary: %w", err)
-	}
-	closed.Release(ctx)
-	k.keep(Note{})
-	k.o.Look()
-	return nil
-}
-
-// open is all of takeOver that load balancers wait for; it says since when writers do not.
-func (k *Keeper) open(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (opened time.Time, err error) {
-	defer k.hold()()
-	if !obs.Writable() {
-		k.opens()
-		if err := k.ready(ctx, r.Switch, obs); err != nil {
-			return opened, err
-		}
-		if k.record().Epoch != r.Epoch { // that may have taken a while
-			return opened, watchdog.ErrChanged
-		}
-		if err := k.o.Server.OpenToWriters(ctx, r.Switch.SemiSync); err != nil {
-			return opened, err
-		}
-		opened = time.Now()
-	}
-	k.o.Failpoint("switch-opened")
-	if len(obs.Sources) > 0 {
-		err = k.o.Server.ResetSource(ctx)
-	}
-	return opened, err
-}
-
-// ready has the server stand where the old primary stood, with replicas that acknowledge.
-func (k *Keeper) ready(ctx context.Context, s *state.Switch, obs *state.Observation) error {
-	// It had all that, unless its machine has crashed since.
-	if err := k.o.Server.Await(ctx, s.Position, awaitLimit); err != nil {
-		return fmt.Errorf("wait for all that %s had: %w; where that does not come, promote %[1]s by hand, and `resilver accept --role-only %[3]s`", s.From, err, quote.Shell(s.From))
-	}
-	if len(obs.Sources) > 0 {
-		if err := k.o.Server.StopReplica(ctx); err != nil {
-			return err
-		}
-	}
-	k.o.Failpoint("switch-stopped")
-	if s.SemiSync != nil {
-		_ = retry.Until(ctx, attachLimit, lookPace, func() (bool, error) {
-			now := k.o.Server.Observe(ctx)
-			return !now.Reachable || now.SemiSync.Clients >= s.Wants(), nil
-		})
-	}
-	return nil
-}
-
-// reopen opens a primary that was started closed; r is nil before the group has a record.
-func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
-	defer k.hold()()
-	if len(obs.Sources) > 0 { // it was left, and has started with the server
-		if err := k.o.Server.StopReplica(ctx); err != nil {
-			return err
-		}
-	}
-	var semiSync map[string]string
-	n := k.note
-	if r.Stage() != "" && !n.Async {
-		semiSync = r.Switch.SemiSync
-	}
-	if !obs.Writable() && !obs.Shut {
-		n.Reopened = state.StampOf(obs.StartedAt)
-		k.keep(n)
-	}
-	if err := k.o.Server.OpenToWriters(ctx, semiSync); err != nil {
-		return err
-	}
-	k.o.Confirmed(obs.StartedAt)
-	k.o.Logger.Info("opened the primary to writers")
-	return nil
-}
-
-// errRival is that of every rivalError.
-var errRival = errors.New("another server may have been promoted")
-
-// rivalError names a node whose server somebody has opened.
-type rivalError string
-
-func (e rivalError) Error() string {
-	c := state.Condition{ID: state.KeptClosed, Node: string(e)}
-	return c.Words() + ": " + c.Cure()
-}
-
-func (rivalError) Unwrap() error { return errRival }
-
-// askLimit is how long writers wait for a node that may be gone.
-const askLimit = time.Second
-
-// unrivalled asks the others whether a person or a tool has promoted one, of which the group does not
-// know yet. One that was the primary before, and has just stayed open, is closed once this one serves.
-func (k *Keeper) unrivalled(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
-	defer cancel()
-	v, group := k.o.View(), k.o.Group.State()
-	others := v.Which(func(name string, n state.NodeView) bool { return name != k.o.Node && n.Alive })
-	said := each(others, func(name string) (watchdog.PeerState, error) { return k.o.Peers.State(ctx, name) })
-	for _, name := range others {
-		obs, report := said[name].is.Observation, said[name].is.Report
-		free := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().Halted()
-		rival := free && (obs.Opened && (report.Promoted || !slices.Contains(group.Former, obs.ServerUUID)) || obs.Writable() && group.Primary == nil)
-		if heard := v.Nodes[name]; rival || !obs.Reachable && heard.Writable && heard.Promoted {
-			return rivalError(name)
-		}
-	}
-	return nil
-}
-
-// Open opens this node's server as the primary on an operator's word, which may stand in for that
-// of a majority.
-func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
-	return k.inTurn(ctx, func(ctx context.Context) error {
-		defer func() { k.acted = time.Now() }()
-		unconfirmed := k.confirm(ctx)
-		r, obs := k.record(), k.o.Server.Observe(ctx)
-		no := func(format string, args ...any) error {
-			return &watchdog.Refusal{Guard: "primary", Reason: fmt.Sprintf(format, args...)}
-		}
-		switch {
-		case r != nil && r.Node != k.o.Node && unconfirmed != nil:
-			return no("the primary was %s when a majority last agreed; where most nodes are lost for good, promote this one by hand (docs/failover.md), "+
-				"and name them in `resilver node remove NODE... --majority-lost`", r.Node)
-		case r != nil && r.Node != k.o.Node:
-			return no("the primary is %s: `resilver switch %s` makes this node that", r.Node, quote.Shell(k.o.Node))
-		case !obs.Reachable:
-			return no("mysqld does not answer: start it")
-		case len(obs.Sources) > 0 && !k.note.Sourced && !r.Switching():
-			return no("this server has a source: where it is to be the primary, `STOP REPLICA; RESET REPLICA ALL` there")
-		case unconfirmed != nil && !noMajority:
-			return no("no majority of the sidecars says who the primary is: start those that are silent; where you know that no other node was promoted, `resilver open --no-majority`")
-		case r.Stage() == state.StageClosing:
-			return no("%s, and only a majority knows how that has ended: start the sidecars that are silent, or name those that are lost in `resilver node remove NODE... --majority-lost`", r.Switch.Condition().Words())
-		}
-		if err := k.unrivalled(ctx); err != nil {
-			return no("%v", err)
-		}
-		if r.Stage() == state.StageOpening {
-			k.o.Confirmed(obs.StartedAt)
-			_, err := k.open(ctx, r, &obs)
-			return err
-		}
-		return k.reopen(ctx, r, &obs)
-	})
-}
-
 // follow has the server that was started then replicate from the primary that a switch has made.
 func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started time.Time) error {
-	if slices.Contains(r.Switch.Acknowledge, k.o.Node) {
+	s := cmp.Or(r.Switch, &state.Switch{}) // an operator's word may have ended it
+	if slices.Contains(s.Acknowledge, k.o.Node) {
 		if _, err := k.o.Server.Acknowledge(ctx); err != nil {
 			return err
 		}
@@ -636,14 +529,18 @@ func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started tim
 	if err := k.o.Follower.Follow(ctx, r.Node); err != nil {
 		return fmt.Errorf("follow %s: %w", r.Node, err)
 	}
-	k.keep(Note{Followed: r.Switch.Begun, Acknowledges: state.StampOf(started)})
-	// The loop would take a receiver that connects for a fault.
+	k.keep(Note{Followed: s.Begun, Retired: k.note.Retired, Acknowledges: state.StampOf(started)})
+	return k.connected(ctx, r.Node, r.Server)
+}
+
+// connected waits for the receiver: the loop would take one that connects for a fault.
+func (k *Keeper) connected(ctx context.Context, node, server string) error {
 	return retry.Until(ctx, attachLimit, lookPace, func() (bool, error) {
 		obs := k.o.Server.Observe(ctx)
-		if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == r.Server {
+		if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == server {
 			return true, nil
 		}
-		return !obs.Reachable, fmt.Errorf("it does not replicate from %s yet: `resilver status` says why", r.Node)
+		return !obs.Reachable, fmt.Errorf("it does not replicate from %s yet: `resilver status` says why", node)
 	})
 }
 

@@ -47,7 +47,7 @@ func Overridable() (ids []string) {
 			ids = append(ids, c.id)
 		}
 	}
-	return ids
+	return append(ids, guardFenced)
 }
 
 // facts are what the guards go by.
@@ -211,13 +211,14 @@ func (f *facts) primary() (seen, why, cure string) {
 	return f.self, "", ""
 }
 
+const startClosed = "add `read_only=ON` (MySQL: `super_read_only=ON`) to its option file, and remove a `read_only` that `SET PERSIST` has left"
+
 func (f *facts) startsClosed() (seen, why, cure string) {
-	const closes = "add `read_only=ON` (MySQL: `super_read_only=ON`) to its option file, and remove a `read_only` that `SET PERSIST` has left"
 	switch {
 	case f.closes.err != nil:
 		return "unknown", "how " + f.self + " starts next is not known: " + f.closes.err.Error(), "`resilver doctor` there names the cause"
 	case !f.closes.is:
-		return "open", "after its next start " + f.self + " would accept writes beside the new primary", closes
+		return "open", "after its next start " + f.self + " would accept writes beside the new primary", startClosed
 	}
 	return "closed", "", ""
 }

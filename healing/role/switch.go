@@ -158,12 +158,12 @@ func (k *Keeper) handOver(ctx context.Context, closed watchdog.Resigned, next st
 // back opens the old primary again, for which nobody is asked: no other can be recorded. What is left
 // undone here the record has this node do later.
 func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) error {
-	if now := k.record(); now.Node != r.Node { // by an operator's word
+	if now := k.record(); now.Node != r.Node { // by an operator's word, or a failover
 		return fmt.Errorf("the switch was given up, and the primary is %s now: %w", now.Node, why)
 	}
 	is := "is open again"
 	k.opens()
-	if err := k.o.Server.OpenToWriters(ctx, r.Switch.SemiSync); err != nil {
+	if err := k.openServer(ctx, r.Switch.SemiSync); err != nil {
 		is = fmt.Sprintf("is opened again once it can be (%v)", err)
 	} else if err := k.o.Server.RunEvents(ctx, r.Switch.Events, true); err != nil {
 		k.o.Logger.Warn("events do not run again yet", "error", err)

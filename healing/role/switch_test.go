@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var seeds = flag.Int("role.seeds", 20, "how many runs of TestSwitchesAmidMishaps")
+var seeds = flag.Int("role.seeds", 20, "how many runs of the tests amid mishaps")
 
 // mishaps are all that go wrong.
 func mishaps() []mishap {
@@ -49,7 +49,7 @@ func mishaps() []mishap {
 // inWorld runs a test by the clock of its own world.
 func inWorld(t *testing.T, semiSync, opens bool, test func(*testing.T, *world)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t, semiSync, opens)) })
+	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t, setting{semiSync: semiSync, opens: opens})) })
 }
 
 // TestSwitchWithAMishapAtEachStep: never are two servers open, or one that lacks an acknowledged
@@ -229,7 +229,7 @@ func TestGuardsOfASwitch(t *testing.T) {
 		"rows too many":        {is(state.RowsSurplus), "candidate"},
 		"a table is missing":   {is(state.ObjectsMissing), "candidate"},
 		"a full disk":          {is(state.DiskFull), "candidate"},
-		"its own transactions": {func(w *world) { w.nodes[1].rows = make([]int, 1000) }, "own-transactions"},
+		"its own transactions": {func(w *world) { w.nodes[1].rows = w.nodes[1].rows.with(rows{{"db2", 9000, 9001}}) }, "own-transactions"},
 		"a newer series":       {func(w *world) { w.nodes[1].version = 100000 }, "series"},
 		"a refused login":      {func(w *world) { w.nodes[2].stays = errors.New("refused") }, "followers"},
 		"no semi-sync":         {duties(func(d *watchdog.Duties) { d.Awaits = false }), "semi-sync"},

@@ -1,6 +1,7 @@
 package role
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,25 +13,33 @@ import (
 	"testing"
 	"time"
 
+	"resilver/healing/fence"
+	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
-// world is three modelled servers and their group, around real Keepers. Whatever one of these asks
+// world is modelled servers and their group, around real Keepers. Whatever one of these asks
 // is a step, before which a client writes wherever it can, and at which something may go wrong.
 type world struct {
-	t         *testing.T
-	mu        sync.Mutex
-	running   sync.WaitGroup
-	life      context.Context
-	nodes     []*node
-	record    *state.PrimaryRecord
-	lease     *watchdog.Holding
-	semiSync  bool
-	opens     bool // policy.open_primary; db1's option file leaves it open otherwise
-	overruled bool // by an operator, so that two may be open for a moment
-	written   int  // acknowledged rows: they are numbered
-	story     []string
+	t                      *testing.T
+	mu                     sync.Mutex
+	running                sync.WaitGroup
+	life                   context.Context
+	nodes                  []*node
+	record                 *state.PrimaryRecord
+	lease                  *watchdog.Holding
+	semiSync               bool
+	opens                  bool // policy.open_primary; db1's option file leaves it open otherwise
+	overruled              bool // by an operator, so that two may be open for a moment
+	written                int  // rows are numbered
+	acknowledged, archived rows
+	failsOver              time.Duration // policy.failover_after; 0: never
+	wants                  int           // acknowledgements
+	pauses                 []watchdog.Pause
+	failovers              int
+	born                   time.Time
+	story                  []string
 	// trouble is asked at each step; nil: there is none.
 	trouble func(n *node) mishap
 }
@@ -40,32 +49,36 @@ type node struct {
 	w    *world
 	name string
 
-	down, open, shut, locked bool
-	started                  time.Time
-	startsClosed             bool // by its manager
-	rows                     []int
-	source                   *node
-	halted                   bool
-	awaits, acknowledges     bool
-	runsEvent                bool
-	lossy                    bool      // a crash may cost it rows
-	stalled                  time.Time // until when it receives nothing
-	version                  int
-	conditions               []state.Condition
-	duties                   func(*watchdog.Duties)
-	stays                    error
+	down, open, shut, locked   bool
+	started                    time.Time
+	startsClosed               bool // by its manager
+	rows, received, unanswered rows
+	source                     *node
+	halted, deaf               bool // both threads are stopped, or the receiver alone
+	awaits, acknowledges       bool
+	runsEvent                  bool
+	lossy                      bool      // a crash may cost it rows
+	stalled                    time.Time // until when it receives nothing
+	version                    int
+	conditions                 []state.Condition
+	duties                     func(*watchdog.Duties)
+	stays                      error
+	filters                    string
 
 	sidecar *sidecar  // nil: it does not run
 	cut     time.Time // until when it reaches nobody
 	known   *state.PrimaryRecord
 	note    Note
+
+	machine
 }
 
 // sidecar is one process. One that was killed may run on here, and has no effect.
 type sidecar struct {
 	*node
-	keeper *Keeper
-	end    context.CancelFunc
+	keeper  *Keeper
+	end     context.CancelFunc
+	witness *fence.Witness
 }
 
 // mishap is what goes wrong at a step.
@@ -80,11 +93,20 @@ type mishap struct {
 
 var errLost = errors.New("no answer")
 
-func newWorld(t *testing.T, semiSync, opens bool) *world {
+// setting is how a world begins.
+type setting struct {
+	semiSync, opens bool
+	nodes, wants    int // 0: three, and one
+	failsOver       time.Duration
+}
+
+func newWorld(t *testing.T, is setting) *world {
+	semiSync, opens := is.semiSync, is.opens
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", Server: "db1", Epoch: 1}}
-	for _, name := range []string{"db1", "db2", "db3"} {
-		w.nodes = append(w.nodes, &node{w: w, name: name, started: time.Now(), known: w.record, version: 90704})
+	w.failsOver, w.wants, w.born = is.failsOver, max(1, is.wants), time.Now()
+	for i := range max(3, is.nodes) {
+		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704})
 	}
 	db1 := w.nodes[0]
 	db1.open, db1.runsEvent, db1.awaits = true, true, semiSync
@@ -95,9 +117,14 @@ func newWorld(t *testing.T, semiSync, opens bool) *world {
 	w.with(func() {
 		for _, n := range w.nodes {
 			n.startSidecar()
+			n.startStandby()
 		}
 	})
 	time.Sleep(2 * time.Second)
+	if is.failsOver > 0 {
+		w.running.Go(w.goesOn)
+		time.Sleep(is.failsOver)
+	}
 	return w
 }
 
@@ -143,13 +170,14 @@ func (w *world) check() {
 	if w.overruled {
 		return
 	}
-	if open := w.which(func(n *node) bool { return n.open }); len(open) > 1 {
+	if open := w.which((*node).serves); len(open) > 1 {
 		w.fail("%v are open", open)
 	}
-	if run := w.which(func(n *node) bool { return n.runsEvent }); len(run) > 1 {
+	if run := w.which(func(n *node) bool { return n.runsEvent && (w.failsOver == 0 || n.serves()) }); len(run) > 1 {
 		w.fail("%v run the event", run)
 	}
-	if lack := w.which(func(n *node) bool { return n.open && len(n.rows) != w.written }); len(lack) > 0 {
+	lossless := w.semiSync || w.failsOver == 0
+	if lack := w.which(func(n *node) bool { return n.serves() && lossless && !n.rows.hold(w.acknowledged) }); len(lack) > 0 {
 		w.fail("%v is open, and lacks acknowledged rows", lack)
 	}
 	if alone := w.which(func(n *node) bool { return n.open && w.semiSync && !n.awaits }); len(alone) > 0 {
@@ -157,33 +185,47 @@ func (w *world) check() {
 	}
 }
 
-// goOn has each replica receive, and then a client write: replicas are always behind.
+// goOn has each replica apply and receive, and then a client write: replicas are always behind.
 func (w *world) goOn() {
 	for _, n := range w.nodes {
-		if n.receives() && !n.awaits && len(n.source.rows) > len(n.rows) {
-			n.rows = slices.Clone(n.source.rows)
+		if n.runs() && n.source != nil && !n.halted && !n.awaits && !n.slow.lasts() {
+			n.rows = n.rows.with(n.received)
+		}
+		if n.receives() {
+			n.received = n.received.with(n.source.rows)
 		}
 	}
 	for _, n := range w.nodes {
-		if n.open {
-			w.written++
-			n.rows = append(n.rows, w.written)
+		if !n.open || !n.runs() {
+			n.unanswered = nil
+			continue
+		}
+		have := w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() })
+		if len(have) >= w.wants {
+			w.acknowledged, n.unanswered = w.acknowledged.with(n.unanswered), nil
+		}
+		w.written++
+		row := rows{{n.name, w.written, w.written}}
+		if n.rows = n.rows.with(row); n.awaits {
+			n.unanswered = n.unanswered.with(row)
+		} else {
+			w.acknowledged = w.acknowledged.with(row)
 		}
 	}
 }
 
 func (n *node) receives() bool {
-	return !n.down && n.source != nil && !n.halted && !n.source.down && time.Now().After(n.stalled)
+	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts()
 }
 
 func (n *node) killServer(back time.Duration) {
 	if n.down {
 		return
 	}
-	n.down, n.open, n.locked = true, false, false
+	n.down, n.open, n.locked, n.received, n.hung = true, false, false, nil, until{}
 	n.w.after(back, func() {
 		first := n == n.w.nodes[0]
-		n.down, n.shut, n.halted, n.started = false, false, false, time.Now()
+		n.down, n.shut, n.halted, n.deaf, n.started = false, false, false, false, time.Now()
 		n.open = first && !n.w.opens && !n.startsClosed
 		n.awaits, n.acknowledges = n.w.semiSync && first, n.w.semiSync && !first // by its option file
 	})
@@ -192,7 +234,7 @@ func (n *node) killServer(back time.Duration) {
 func (n *node) killSidecar(back time.Duration) {
 	if n.sidecar != nil {
 		n.sidecar.end()
-		n.sidecar, n.locked = nil, false
+		n.sidecar, n.locked, n.frozen[0] = nil, false, until{}
 		n.w.after(back, n.startSidecar)
 	}
 }
@@ -200,8 +242,12 @@ func (n *node) killSidecar(back time.Duration) {
 func (n *node) startSidecar() {
 	ctx, end := context.WithCancel(n.w.life)
 	s := &sidecar{node: n, end: end}
+	holder := n.newHolder(ctx, false)
+	s.witness = fence.NewWitness(group{s}.Primary)
 	s.keeper = New(Options{
-		Node: n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
+		Holder: holder, Witness: s.witness, FailsOver: func() (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
+		Addresses: func() map[string]string { return nil },
+		Node:      n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
 		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },
 		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
 		Look: func() {}, Confirmed: func(time.Time) {}, Note: n.note, Logger: slog.New(slog.DiscardHandler),
@@ -215,9 +261,14 @@ func (n *node) startSidecar() {
 	})
 	n.sidecar = s
 	n.w.running.Go(func() { _ = s.keeper.Run(ctx) })
+	n.w.running.Go(func() { _ = holder.Run(ctx) })
+	n.w.running.Go(func() {
+		_ = s.witness.Run(ctx, n.name, func(ctx context.Context, node string) bool { return process{n, ctx, false}.Knock(ctx, node) == nil })
+	})
 	n.w.running.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
 			var obs state.Observation
+			n.thaws(false)
 			n.w.with(func() {
 				if n.w.goOn(); n.inTouch() {
 					n.known = n.w.record
@@ -229,15 +280,20 @@ func (n *node) startSidecar() {
 	})
 }
 
-func (n *node) reaches() bool { return n.sidecar != nil && time.Now().After(n.cut) }
+func (n *node) reaches() bool {
+	return n.sidecar != nil && time.Now().After(n.cut) && !n.severed.lasts() && !n.stands(false)
+}
 
-func (n *node) inTouch() bool { return n.reaches() && len(n.w.which((*node).reaches)) >= 2 }
+func (n *node) inTouch() bool {
+	return n.reaches() && len(n.w.which((*node).reaches)) > len(n.w.nodes)/2 && !n.w.nodes[0].election.lasts()
+}
 
 func (n *node) view() state.View {
 	v := state.View{Self: n.name, Nodes: map[string]state.NodeView{}}
 	n.w.with(func() {
 		for _, other := range n.w.nodes {
-			v.Nodes[other.name] = state.NodeView{Report: state.Report{Node: other.name, Reachable: !other.down}, Alive: other.sidecar != nil}
+			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
+				Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
 		}
 	})
 	return v
@@ -247,16 +303,24 @@ func (n *node) look() state.Observation {
 	if n.down {
 		return state.Observation{At: time.Now(), Err: "down", Trouble: state.TroubleDown}
 	}
+	if !n.runs() {
+		return state.Observation{At: time.Now(), Err: "hung", Trouble: state.TroubleHung}
+	}
 	obs := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", VersionNumber: n.version, ServerUUID: n.name, StartedAt: n.started,
-		ReadOnly: !n.open, Opened: n.open && n.shut, Shut: !n.open && n.shut, LogBin: true, LogUpdates: true, Executed: strconv.Itoa(len(n.rows))}
-	obs.SemiSync = state.SemiSync{On: n.awaits, Wants: 1, Replica: n.acknowledges && n.receives(),
+		ReadOnly: !n.open, Opened: n.open && n.shut, Shut: !n.open && n.shut, LogBin: true, LogUpdates: true, Executed: n.rows.String(),
+		Attached: n.w.which(func(r *node) bool { return r.source == n && r.receives() })}
+	obs.SemiSync = state.SemiSync{On: n.awaits, Wants: n.w.wants, Replica: n.acknowledges && n.receives(),
 		Clients: len(n.w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() }))}
 	if n.source != nil {
 		runs := state.ThreadStatus{Running: state.ThreadRunning}
 		if n.halted {
 			runs.Running = state.ThreadStopped
 		}
-		obs.Sources = []state.SourceStatus{{UUID: n.source.name, Receiver: runs, Applier: runs, AutoPosition: true, Lag: state.Lag{Known: true}}}
+		receives := runs
+		if n.deaf {
+			receives.Running = state.ThreadStopped
+		}
+		obs.Sources = []state.SourceStatus{{UUID: n.source.name, Retrieved: n.received.String(), Filters: n.filters, Receiver: receives, Applier: runs, AutoPosition: true, Lag: state.Lag{Known: true}}}
 	}
 	return obs
 }
@@ -280,6 +344,7 @@ func (s *sidecar) step(what string, do func() error) (err error) {
 		}
 	})
 	time.Sleep(time.Millisecond + m.pause)
+	s.thaws(false)
 	s.w.with(func() {
 		switch s.w.goOn(); {
 		case s.node.sidecar != s, m.lost:
@@ -299,7 +364,7 @@ func (s *sidecar) step(what string, do func() error) (err error) {
 // sql is a step at its server.
 func (s *sidecar) sql(what string, do func() error) error {
 	return s.step(what, func() error {
-		if s.down {
+		if !s.runs() {
 			return errors.New("server is down")
 		}
 		return do()
@@ -311,7 +376,7 @@ func (s *sidecar) set(what string, do func()) error {
 }
 
 func (s *sidecar) Observe(context.Context) (obs state.Observation) {
-	if err := s.set("looks", func() { obs = s.look() }); err != nil {
+	if err := s.step("looks", func() error { obs = s.look(); return nil }); err != nil {
 		return state.Observation{At: time.Now(), Err: err.Error()}
 	}
 	return obs
@@ -321,8 +386,8 @@ var nightly = state.Event{Schema: "shop", Name: "nightly"}
 
 func (s *sidecar) Duties(context.Context) (d watchdog.Duties, err error) {
 	err = s.set("reads its duties", func() {
-		if d = (watchdog.Duties{Awaits: true, Acknowledges: true, Scheduler: true}); s.awaits {
-			d.SemiSync = map[string]string{"timeout": "1000"}
+		if d = (watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: true}); s.awaits {
+			d.SemiSync = map[string]string{"timeout": "60000", "wait_for_replica_count": strconv.Itoa(s.w.wants)}
 		}
 		if s.runsEvent {
 			d.Events = []state.Event{nightly}
@@ -335,22 +400,21 @@ func (s *sidecar) Duties(context.Context) (d watchdog.Duties, err error) {
 }
 
 func (s *sidecar) GTIDBeyond(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	if own := number(set) - number(primary.Executed); own > 0 {
-		return strconv.Itoa(own), nil
-	}
-	return "", nil
+	return rowsOf(set).without(rowsOf(primary.Executed)).String(), nil
 }
 
-func number(position string) int { n, _ := strconv.Atoi(position); return n }
+func (s *sidecar) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	return rowsOf(a).with(rowsOf(b)).String(), nil
+}
 
 func (s *sidecar) Position(context.Context) (position string, err error) {
-	err = s.set("reads its position", func() { position = strconv.Itoa(len(s.rows)) })
+	err = s.set("reads its position", func() { position = s.rows.String() })
 	return position, err
 }
 
 func (s *sidecar) Await(_ context.Context, position string, within time.Duration) error {
 	for began, has := time.Now(), false; time.Since(began) < within; time.Sleep(time.Since(began)) {
-		if err := s.set("waits", func() { has = len(s.rows) >= number(position) }); has || err != nil {
+		if err := s.set("waits", func() { has = s.rows.hold(rowsOf(position)) }); has || err != nil {
 			return err
 		}
 	}
@@ -374,7 +438,7 @@ func (s *sidecar) Resign(context.Context) (watchdog.Resigned, error) {
 
 func (c closed) Position(context.Context) (position string, err error) {
 	err = c.sql("reads its last position", func() error {
-		if position = strconv.Itoa(len(c.rows)); c.open || !c.started.Equal(c.of) {
+		if position = c.rows.String(); c.open || !c.started.Equal(c.of) {
 			return errors.New("it is closed no more")
 		}
 		return nil
@@ -384,14 +448,27 @@ func (c closed) Position(context.Context) (position string, err error) {
 
 func (c closed) Release(context.Context) { c.w.with(func() { c.locked = false }) }
 
-func (s *sidecar) OpenToWriters(_ context.Context, semiSync map[string]string) error {
-	return s.set("opens", func() { s.open, s.shut, s.awaits = true, true, s.awaits || semiSync != nil })
+func (s *sidecar) OpenToWriters(_ context.Context, semiSync map[string]string, may func() error) error {
+	var session time.Time
+	if err := s.set("is about to open", func() { session = s.started }); err != nil {
+		return err
+	}
+	if err := may(); err != nil {
+		return err
+	}
+	return s.sql("opens", func() error {
+		if !session.Equal(s.started) {
+			return errors.New("its session has ended")
+		}
+		s.open, s.shut, s.awaits = true, true, s.awaits || semiSync != nil
+		return nil
+	})
 }
 
 func (s *sidecar) RunEvents(_ context.Context, events []state.Event, run bool) error {
 	return s.sql("alters events", func() error {
 		if len(events) > 0 && s.runsEvent != run {
-			if !s.open {
+			if !s.open && s.w.failsOver == 0 {
 				return errors.New("it is read-only")
 			}
 			s.runsEvent = run
@@ -416,10 +493,21 @@ func (s *sidecar) StopReplica(context.Context) error {
 }
 
 func (s *sidecar) ResetSource(context.Context) error {
-	return s.set("removes its source", func() { s.source = nil })
+	return s.set("removes its source", func() { s.source, s.received, s.deaf = nil, nil, false })
 }
 
-func (s *sidecar) Reconnect(context.Context) error { return s.set("connects anew", func() {}) }
+func (s *sidecar) StopReceiver(context.Context) error {
+	return s.set("stops its receiver", func() { s.deaf = true })
+}
+
+func (s *sidecar) Reconnect(context.Context) error {
+	return s.set("connects anew", func() { s.deaf = false })
+}
+
+func (s *sidecar) Process(context.Context, state.Observation) (p service.Identity, err error) {
+	err = s.set("finds its process", func() { p = s.process() })
+	return p, err
+}
 
 func (s *sidecar) MayStartClosed(context.Context, state.Observation) (bool, error) { return true, nil }
 
@@ -443,10 +531,13 @@ func (s *sidecar) Prepare(context.Context, string) error {
 func (s *sidecar) Follow(_ context.Context, primary string) error {
 	return s.sql("follows "+primary, func() error {
 		p := s.w.named(primary)
-		if s.open || s.locked || p.down || !p.reaches() || !s.reaches() || len(s.rows) > len(p.rows) {
+		if !p.runs() || !p.reaches() || !s.reaches() {
+			return watchdog.ErrNotYet
+		}
+		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received)) {
 			return errors.New("it cannot")
 		}
-		s.source, s.halted = p, false
+		s.source, s.halted, s.deaf, s.received = p, false, false, nil
 		return nil
 	})
 }
@@ -460,7 +551,9 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 }
 
 func (g group) State() (s watchdog.LeaseState) {
-	g.w.with(func() { s = watchdog.LeaseState{Primary: g.known, Lease: g.w.lease} })
+	g.w.with(func() {
+		s = watchdog.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.which(func(*node) bool { return true })}
+	})
 	return s
 }
 
@@ -482,11 +575,15 @@ func (g group) Advance(_ context.Context, was uint64, next state.PrimaryRecord) 
 		if g.known = g.w.record; g.known.Epoch != was {
 			return watchdog.ErrChanged
 		}
-		next.Epoch = was + 1
+		if next.Epoch = was + 1; g.known.Stage() == state.StageEnding && next.Node != g.known.Node {
+			g.w.failovers++
+		}
 		g.w.record, g.known = &next, &next
 		return nil
 	})
 }
+
+func (group) YieldLeadership(context.Context) error { return nil }
 
 // peers are the others as a sidecar asks them, and party is one of them.
 type (
@@ -540,6 +637,15 @@ func (p party) Move(ctx context.Context) (time.Duration, error) {
 	return call(p, "its part", func(k *Keeper) (time.Duration, error) { return k.Move(ctx) })
 }
 
+func (p party) Testify(ctx context.Context) (watchdog.Testimony, error) {
+	return call(p, "its testimony", func(k *Keeper) (watchdog.Testimony, error) { return k.Testify(ctx) })
+}
+
+func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
+	_, err := call(p, "a fetch", func(k *Keeper) (bool, error) { return true, k.Fetch(ctx, epoch, from) })
+	return err
+}
+
 // keeperOf is that of a node; nil where its sidecar does not run.
 func (w *world) keeperOf(name string) (k *Keeper) {
 	w.with(func() {
@@ -565,13 +671,17 @@ func (w *world) switches(o watchdog.SwitchOrder) (watchdog.Switched, error) {
 func (w *world) amiss() string {
 	p := w.named(w.record.Node)
 	others := w.which(func(n *node) bool {
-		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != w.semiSync || len(n.rows) < len(p.rows)-1)
+		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != w.semiSync || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > 2)
 	})
 	switch {
 	case w.record.Switching():
 		return "the switch is at " + string(w.record.Stage())
 	case !p.open || p.source != nil || !p.runsEvent || p.locked:
 		return fmt.Sprintf("%s: open %t, has a source %t, runs the event %t", p.name, p.open, p.source != nil, p.runsEvent)
+	case w.failsOver > 0 && w.record.Lease == nil:
+		return "the primary has no lease"
+	case !p.rows.with(w.archived).hold(w.acknowledged):
+		return "acknowledged rows are nowhere: " + w.acknowledged.without(p.rows.with(w.archived)).String()
 	case len(others) > 0:
 		return fmt.Sprint(others, " do not follow as they should")
 	}

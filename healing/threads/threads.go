@@ -39,7 +39,8 @@ type Curer struct {
 	Hidden func(ctx context.Context, own string, primary state.Observation) (string, error)
 	// Primary is the node that the group has on record, empty where that is this one, or none.
 	Primary func() string
-	// Opening says that a switch has made that node the primary, whose sidecar is about to open it.
+	// Opening says that a switch has made that node the primary, whose sidecar is about to open it,
+	// or that in a failover a replica may catch up from it.
 	Opening func(node string) bool
 	// Reopen lets clients in again where a failed rebuild has left the server closed to them.
 	Reopen   func(ctx context.Context) error

@@ -43,6 +43,8 @@ type Status struct {
 	KeptOut []string `json:"kept_out" tell:"always"`
 	// Writes is where load balancers send writes; null where an older sidecar answers.
 	Writes *state.Writes `json:"writes" tell:"all"`
+	// FailoverSeconds is after how long a silent primary is failed over; null: it is not.
+	FailoverSeconds *float64 `json:"failover_seconds"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
 	FirstStart *watchdog.FirstStart `json:"first_start"`

@@ -75,6 +75,7 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 	name(reflect.ValueOf(&r).Elem(), "")
 	if got, want := shown(t, Open([]watchdog.Record{r})), strings.Fields(`
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Compared.Mode Compared.Position Compared.With Donor
+		Failover.Death Failover.From Failover.Kept Failover.Lacks
 		Guards.Cure Guards.ID Guards.Verdict Guards.Want Held.With ID Method Node OnlyHere.File Outcome Repaired.File Repaired.Followers Repaired.From Repaired.Unlogged
 		Steps.Name Trigger`); !slices.Equal(got, want) {
 		t.Errorf("the open history has\n%s\nwant\n%s", got, want)

@@ -38,6 +38,7 @@ type Facts struct {
 	Waits     bool             // for that, before a copy heals this node by itself
 	Bytes     int64            // of the copy
 	MaxBytes  int64            // policy.max_bytes; 0: no limit
+	Failover  Failover
 	Peers     []Peer
 	Ignored   []Ignored
 	Files     []admin.NodeConfig // of all nodes, where something is ignored
@@ -74,6 +75,7 @@ func Judge(facts Facts) Findings {
 			settings[p.Node] = p.Said.Settings
 		}
 	}
+	f.failover(facts.Failover)
 	f.logins(facts)
 	f.settings(settings)
 	for _, setting := range facts.Ignored {

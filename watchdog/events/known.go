@@ -127,6 +127,9 @@ func (k *Known) switched(r *state.PrimaryRecord, now time.Time) []watchdog.Event
 	k.Switched = r.Switch.Begun
 	k.Primary.tell(now, r.Node, "", "")
 	k.Primary.seen = fact{is: r.Node}
+	if r.FailedOver() != nil && r.Switch.GivenUp == "" { // the history tells it, also where this sidecar was away
+		return nil
+	}
 	return []watchdog.Event{{Time: state.StampOf(now), Node: r.Node, Kind: watchdog.EventPrimary, Text: r.Switch.Outcome()}}
 }
 

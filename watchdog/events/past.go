@@ -16,6 +16,10 @@ import (
 func Merge(noted []watchdog.Event, history []watchdog.Record, since time.Time) []watchdog.Event {
 	var all []watchdog.Event
 	for _, r := range history {
+		if r.Failover != nil {
+			all = append(all, failedOver(r)...)
+			continue
+		}
 		all = append(all, begin(r))
 		if r.Outcome != "" {
 			all = append(all, end(r))
@@ -27,6 +31,18 @@ func Merge(noted []watchdog.Event, history []watchdog.Record, since time.Time) [
 	})
 	slices.SortStableFunc(all, func(a, b watchdog.Event) int { return a.Time.Compare(b.Time.Time) })
 	return all
+}
+
+func failedOver(r watchdog.Record) []watchdog.Event {
+	f, by := r.Failover, ""
+	if r.By != "" {
+		by = ", by " + r.By
+	}
+	return []watchdog.Event{
+		{Time: r.Started, Node: f.From, Kind: watchdog.EventPrimary, Text: "its last sign of life as the primary: " + f.Death, ID: r.ID},
+		{Time: r.Ended, Node: r.Node, Kind: watchdog.EventPrimary, ID: r.ID,
+			Text: fmt.Sprintf("is the primary now, in the place of %s: failed over%s; writes rested %s; %s", f.From, by, state.Took(r.Ended.Sub(r.Started.Time)), f.Kept)},
+	}
 }
 
 // what is the record's kind in a word.

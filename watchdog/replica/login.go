@@ -87,6 +87,19 @@ func OutOfReach(err error) bool {
 // Answers says of an error that the server itself has given it, and so is there.
 func Answers(err error) bool { return err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) }
 
+// Knock asks the server at host:port for any answer: nil where it gives one.
+func Knock(ctx context.Context, address string) error {
+	host, port, err := net.SplitHostPort(address)
+	number, wrong := strconv.Atoi(port)
+	if err = cmp.Or(err, wrong); err != nil {
+		return err
+	}
+	if err = TryLogin(ctx, SourceConfig{Host: host, Port: number}); Answers(err) {
+		return nil
+	}
+	return err
+}
+
 // OffersTLS says whether the source that c names offers TLS: it logs in as
 // TryLogin does, with TLS if it can, else without, as the replica will: a source
 // logs whoever goes before the login. One that is refused says so as well;

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -132,6 +134,69 @@ func (r resigned) Release(ctx context.Context) {
 	r.ss.drop()
 }
 
+// Fence closes a primary whose lease ends, whatever is in the way, and tells no client that a commit is
+// done which no replica has. After an error it may be open, and without semi-sync: it has to be killed.
+func (s *Server) Fence(ctx context.Context) error {
+	closer, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	closed := make(chan error, 1)
+	go func() {
+		defer closer.drop()
+		closed <- closer.exec(ctx, closeLimit, "close the primary", "SET GLOBAL "+closer.version.words().closes+" = ON")
+	}()
+	return s.with(ctx, func(ss *session) error {
+		for {
+			select {
+			case err := <-closed:
+				return errors.Join(err, ss.endClients(ctx))
+			case <-time.After(followPause / 5):
+			}
+			if err := ss.clearTheWay(ctx, closer.id); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// clearTheWay ends what the session that closes the server waits for. Writers that come later wait
+// behind that one, so none is left to hear it when MySQL lets go of commits that wait for a replica, which
+// KILL does not make it do.
+func (ss *session) clearTheWay(ctx context.Context, closer uint64) error {
+	waits, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.words().sessions+" WHERE ID = ? AND COMMAND = 'Query'", closer)
+	if err != nil || len(waits) == 0 {
+		return err
+	}
+	if err := ss.endClients(ctx); err != nil || ss.version.flavor == flavorMariaDB {
+		return err
+	}
+	v, err := ss.semiSync(ctx)
+	if err == nil {
+		_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
+	}
+	return err
+}
+
+// Greets says that the server speaks to a new connection, as it does beside a lock or a full disk.
+func (s *Server) Greets(ctx context.Context) bool {
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", s.o.Socket)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_, err = conn.Read(make([]byte, 1))
+	return err == nil
+}
+
+// StopReceiver leaves the appliers running, and so the relay logs.
+func (s *Server) StopReceiver(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		return ss.exec(ctx, slowLimit, "stop the receiver", ss.version.words().stopReplica+" IO_THREAD")
+	})
+}
+
 // StopReplica stops both threads of all channels.
 func (s *Server) StopReplica(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
@@ -140,13 +205,17 @@ func (s *Server) StopReplica(ctx context.Context) error {
 }
 
 // OpenToWriters ends read_only, and super_read_only with it. Where semiSync is given, as Duties has
-// it, the source's side is turned on before; in one session, which a restart would end.
-func (s *Server) OpenToWriters(ctx context.Context, semiSync map[string]string) error {
+// it, the source's side is turned on before; in one session, which a restart would end, and after
+// may has agreed, whose word is then for no later start.
+func (s *Server) OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error {
 	return s.with(ctx, func(ss *session) error {
 		if semiSync != nil {
 			if err := ss.awaitAcknowledgements(ctx, semiSync); err != nil {
 				return err
 			}
+		}
+		if err := may(); err != nil {
+			return err
 		}
 		return ss.exec(ctx, closeLimit, "end read_only", "SET GLOBAL read_only = OFF")
 	})
@@ -189,7 +258,7 @@ func (v semiSync) set(ctx context.Context, ss *session, name, value string) (cha
 func (ss *session) semiSyncDuties(ctx context.Context, d *watchdog.Duties) error {
 	v, err := ss.semiSync(ctx)
 	d.Awaits, d.Acknowledges = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
-	if !isYes(v[sourceSide+"enabled"].Value) {
+	if d.Acknowledging = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
 		return err
 	}
 	d.SemiSync = map[string]string{}
@@ -229,5 +298,29 @@ func (s *Server) Acknowledge(ctx context.Context) (anew bool, err error) {
 			return false, err
 		}
 		return v.set(ctx, ss, replicaSide+"enabled", "ON")
+	})
+}
+
+// toolAccounts and toolSchemas are how the names begin that the manuals of failover tools give theirs.
+var (
+	toolAccounts = []string{"orchestrator", "orc_", "maxscale", "repman", "replication-manager", "replication_manager", "xenon"}
+	toolSchemas  = []string{"orchestrator", "_pseudo_gtid_", "replication_manager_schema"}
+)
+
+// ToolMarks are signs that another tool may promote servers here: accounts that are connected, and schemas.
+func (s *Server) ToolMarks(ctx context.Context) ([]string, error) {
+	return in(ctx, s, func(ss *session) (marks []string, err error) {
+		look := func(what, query string, names []string) error {
+			rows, err := ss.query(ctx, "look for failover tools", query)
+			for _, r := range rows {
+				if name := r.text("name"); slices.ContainsFunc(names, func(begins string) bool { return strings.HasPrefix(name, begins) }) {
+					marks = append(marks, what+" "+name)
+				}
+			}
+			return errors.Join(err, rows.err())
+		}
+		err = errors.Join(look("account", "SELECT DISTINCT USER AS name FROM "+ss.version.words().sessions+" "+clients, toolAccounts),
+			look("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas))
+		return marks, err
 	})
 }

@@ -166,6 +166,13 @@ var (
 	Unopened     = is("unopened", unsaid, noClass, byClass, 0, nil, explains|Passes, "it was started closed, and is opened once a majority of the sidecars has confirmed that it is the primary", "start the sidecars that are silent; where no majority will come, `resilver open --no-majority` there")
 	KeptClosed   = is("kept-closed", unsaid, noClass, byClass, 0, nil, explains, "it is not opened while {node} accepts writes and follows nobody", "`resilver accept --role-only {node}` if the data there count; else close that server")
 
+	// Of failovers.
+	NoCandidate   = is("no-candidate", unsaid, noClass, byClass, Lead, nil, 0, "it is not to become the primary (node.candidate)", "")
+	Unleased      = is("unleased", same, noClass, byClass, 0, nil, lacking, "it would not be failed over, though policy.failover is auto: {object}", "{way}")
+	Fenced        = is("fenced", unsaid, noClass, byClass, Write, nil, explains|Passes, "it was closed, as no majority of the sidecars has renewed its lease, and is opened once one does", "start the sidecars that are silent, or mend the network; where no majority will come and no other node was promoted, `resilver open --no-majority` there")
+	FailingOver   = is("failing-over", unsaid, noClass, byClass, 0, nil, explains|Passes, "the primary[ {source}] is dead, and is being failed over[ to {node}]", "[it is tried again; where that does not help, do the rest by hand, and end it by `resilver accept --role-only {object}`]")
+	NotFailedOver = is("not-failed-over", unsaid, noClass, byClass, 0, nil, explains, "the primary[ {source}] is dead, and is not failed over: {object}", "{way}")
+
 	// Both threads run, or there is none to run.
 	OtherSource  = is("other-source", same, noClass, byClass, Rely|Lead, nil, between, "it replicates from {source}, but the primary is {node}", rejoins)
 	Behind       = is("lag", same, ClassLagging, byClass, Count, nil, late|Passes|lacking, "{lag} behind[, allowed are {limit}][; its source {source} is {span} behind itself]", "")

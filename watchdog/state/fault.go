@@ -48,6 +48,8 @@ func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limi
 		s = s.With(m.setCure(s, fault, obs, limits.Errors, now)...)
 	case !s.Replicates(): // not seen: an open fault stays open, and nothing is proven
 		m.clean, m.cleanMoves = Stamp{}, 0
+	case obs.Writable() && len(obs.Sources) == 0: // it has taken the place of the source that it had lost
+		m.end()
 	case m.proving(moved, now, limits.Stable):
 		s = s.With(Condition{ID: Recovering})
 	}

@@ -2,10 +2,11 @@ package state
 
 import (
 	"fmt"
-	"resilver/config/quote"
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/config/quote"
 )
 
 // PrimaryRecord is the server that the group holds for the primary. It outlives crashes,
@@ -19,6 +20,8 @@ type PrimaryRecord struct {
 	Epoch uint64 `json:"index"`
 	// Switch is the one under way, or the one by which this server is the primary; nil: none.
 	Switch *Switch `json:"switch,omitempty"`
+	// Lease is nil where it is not failed over. With one no promotion by others moves the record.
+	Lease *WriteLease `json:"lease,omitempty"`
 }
 
 // Names says that the record is of this node's server.
@@ -54,7 +57,7 @@ func NextPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
 		// A look from before a switch shows the old primary open, and followed.
 		return v.opened(n, fresh) == Heir && (v.Primary.Switch == nil || n.Epoch >= v.Primary.Epoch)
 	})
-	if len(next) != 1 {
+	if len(next) != 1 || v.Primary.Lease != nil {
 		return nil
 	}
 	return recordOf(v.Nodes[next[0]])

@@ -13,6 +13,9 @@ const (
 	// StageClosing: the record names the old primary, whose sidecar closes it. Nobody else
 	// proposes the next one.
 	StageClosing Stage = "closing"
+	// StageEnding stands for that in a failover: the record names the old primary, whose lease nobody
+	// renews any more. Any node proposes the next one; the old one does so too, where it is back.
+	StageEnding Stage = "ending"
 	// StageOpening: the old one is closed, or the switch was given up. The sidecar of the node
 	// that the record names opens its server.
 	StageOpening Stage = "opening"
@@ -41,6 +44,8 @@ type Switch struct {
 	// variables; nil: it does not. Acknowledge are the nodes that give them while they are replicas.
 	SemiSync    map[string]string `json:"semi_sync,omitempty"`
 	Acknowledge []string          `json:"acknowledge,omitempty"`
+	// Failover is nil in a planned one.
+	Failover *Failover `json:"failover,omitempty"`
 }
 
 // Event is one of a server's scheduler.
@@ -67,16 +72,26 @@ func (p *PrimaryRecord) Switched() bool {
 }
 
 // Condition is that of a node which has a part in the switch left to do.
-func (s *Switch) Condition() Condition { return Condition{ID: Switching, Source: s.From, Node: s.To} }
+func (s *Switch) Condition() Condition {
+	if s.Failover != nil {
+		return Condition{ID: FailingOver, Source: s.From, Node: s.To}
+	}
+	return Condition{ID: Switching, Source: s.From, Node: s.To}
+}
 
 // Wants is how many replicas have to acknowledge a commit, where semi-sync is on.
-func (s *Switch) Wants() int {
-	n, _ := strconv.Atoi(s.SemiSync["wait_for_replica_count"]) // MariaDB has none
+func (s *Switch) Wants() int { return wants(s.SemiSync) }
+
+func wants(semiSync map[string]string) int {
+	n, _ := strconv.Atoi(semiSync["wait_for_replica_count"]) // MariaDB has none
 	return max(n, 1)
 }
 
 // Outcome says what a switch has come to that is done.
 func (s *Switch) Outcome() string {
+	if s.Failover != nil && s.GivenUp != "" {
+		return "stays the primary: it was back before another took its place"
+	}
 	if s.GivenUp != "" {
 		return fmt.Sprintf("stays the primary: the switch to %s by %s was given up: %s", s.To, s.By, s.GivenUp)
 	}

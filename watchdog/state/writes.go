@@ -74,6 +74,9 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	case v.Primary == nil:
 		return Writes{Reason: "no node is known to be the primary", Cure: "`resilver plan` on a replica says what is in doubt"}
 	}
+	if c := v.whyNoFailover(fresh); c.ID != "" {
+		return Writes{Reason: c.Words(), Cure: c.Cure()}
+	}
 	if w := v.aboutToOpen(fresh); w.Reason != "" {
 		return w
 	}
@@ -90,6 +93,8 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	case len(open) > 1:
 		w.Reason += "; " + strings.Join(open, " and ") + " accept writes"
 		w.Cure, back = accepting(open[0])+", or another one of them, says whose data count", ""
+	case v.Primary.Lease != nil:
+		w.Cure = fmt.Sprintf("wait: a server that gives no sign of life for %s is failed over, where a majority of the sidecars answers", Took(v.Primary.Lease.After))
 	default:
 		w.Cure = "have your failover tool promote a replica"
 	}
@@ -103,11 +108,14 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 func (v View) aboutToOpen(fresh time.Duration) Writes {
 	n := v.Nodes[v.Primary.Node]
 	told := n.Told()
-	if c := cmp.Or(told.Get(KeptClosed), told.Get(Unopened)); c.ID != "" && n.Fresh(fresh) {
+	if c := cmp.Or(told.Get(KeptClosed), told.Get(Fenced), told.Get(Unopened)); c.ID != "" && n.Fresh(fresh) {
 		return Writes{Reason: "the primary " + n.Node + " is read-only: " + c.Words(), Cure: c.Cure()}
 	}
 	if reported := v.Primary.Stage() == "" || !n.Fresh(fresh) || n.Epoch >= v.Primary.Epoch; reported && !v.Primary.Switching() {
 		return Writes{}
+	}
+	if v.Primary.Stage() == StageEnding {
+		return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: "it goes on by itself while a majority of the sidecars answers, once the next primary has applied all that the replicas have received"}
 	}
 	return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: fmt.Sprintf("it goes on by itself while sidecar and server of %s run, and a majority answers; "+
 		"where that node is lost, promote another by hand, and name it by `resilver accept --role-only NODE`", v.Primary.Node)}

@@ -20,7 +20,7 @@ import (
 func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "history [ID]", GroupID: "look", Args: cobra.MaximumNArgs(1),
-		Short: "show the cluster's rebuilds, newest first, or one of them in full",
+		Short: "show the cluster's rebuilds and failovers, newest first, or one of them in full",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return show(a, c, "history", func(rs []watchdog.Record) { historyText(a.Stdout, rs) })
@@ -67,6 +67,9 @@ func historyText(w io.Writer, records []watchdog.Record) {
 	for _, r := range records {
 		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, orDash(r.Trigger), outcomeText(r), causeText(r.Cause), orDash(r.Donor),
 			orDash(r.Method), size.Text(r.Bytes), totalText(r), secondsOrDash(r.OutageSeconds), r.Error})
+		if f := r.Failover; f != nil && !f.Lossless {
+			rows[len(rows)-1][len(rows[0])-1] = f.Kept
+		}
 	}
 	table(w, rows)
 }
@@ -81,6 +84,9 @@ func recordText(w io.Writer, r watchdog.Record) {
 		{"cause", cause}, {"trigger", orDash(r.Trigger)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
 		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
 		{"total", totalText(r)}, {"outage", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
+	}
+	if f := r.Failover; f != nil {
+		rows = append(rows, []string{"took over", f.Death}, []string{"kept", f.Kept})
 	}
 	if a := r.Archive; a != nil {
 		rows = append(rows, []string{"archive", fmt.Sprintf("%d transactions (%s, %s) and the definitions of %d objects that existed only here, in %s", a.Transactions, orDash(a.GTIDs), size.Text(a.Bytes), a.Objects, a.Path)})

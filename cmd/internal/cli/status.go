@@ -134,6 +134,9 @@ func statusText(w io.Writer, s admin.Status) {
 	if l := leaseLine(s); l != "" {
 		say(w, "lease: %s\n", l)
 	}
+	if s.FailoverSeconds != nil {
+		say(w, "failover: after %g s without a sign of life\n", *s.FailoverSeconds)
+	}
 	if !s.CutOffSince.IsZero() {
 		say(w, "%s\n", &watchdog.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})
 	} else if s.Leader == "" { // an older daemon does not speak of a quorum

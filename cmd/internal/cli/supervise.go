@@ -101,11 +101,40 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 	if err != nil {
 		return err
 	}
+	defer sidecar.StandByBeside(ctx, stateDir, a.logger(log))()
 	if err := s.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
 }
+
+func (a *app) fenceCommand() *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "fence", GroupID: "daemon", Args: cobra.NoArgs,
+		Short: "stand by for the sidecar: keep the primary's lease, or close the primary, where that is dead or frozen",
+		Long: `With policy.failover: auto a primary is failed over only where this runs beside its
+sidecar. resilver-fence.service runs it, and resilver supervise has it built in.
+It does nothing until the sidecar has taken the lease.`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			stateDir, log, err := bootStateDir(file)
+			if err != nil {
+				return err
+			}
+			ctx, done := untilReplaced(c.Context(), neverBusy{}, file, a.logger(log))
+			defer done()
+			return sidecar.StandBy(ctx, stateDir, a.logger(log))
+		},
+	}
+	configFlag(c, &file)
+	return c
+}
+
+// neverBusy may end for a new program at any time: the sidecar holds the lease meanwhile.
+type neverBusy struct{}
+
+func (neverBusy) Busy() string   { return "" }
+func (neverBusy) Retire() string { return "" }
 
 // started is the JSON of supervise --start.
 type started struct {

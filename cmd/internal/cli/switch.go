@@ -21,7 +21,9 @@ func (a *app) switchCommand() *cobra.Command {
 Semi-sync and events move with the role. Clients lose their connections once.
 
 It can be run on any node. Whatever fails before the sidecars have recorded NODE
-opens the old primary again; after that the switch goes on by itself.`,
+opens the old primary again; after that the switch goes on by itself.
+
+With policy.failover: auto it also replaces a dead primary whose failover waits.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				order.To = args[0]
@@ -43,6 +45,7 @@ opens the old primary again; after that the switch goes on by itself.`,
 		},
 	}
 	c.Flags().BoolVar(&order.Plan, "plan", false, "say what would be done, and what refuses it; change nothing")
+	c.Flags().BoolVar(&order.Lose, "lose", false, "replace a dead primary though writes that it has acknowledged may be lost")
 	c.Flags().StringSliceVar(&order.Override, "override", nil, "let guards fail: "+strings.Join(role.Overridable(), ", "))
 	return c
 }
@@ -54,6 +57,9 @@ func (a *app) switchText(s watchdog.Switched, plan bool) {
 		return
 	case !plan && s.RestedSeconds != nil:
 		a.printf("%s is the primary now, in the place of %s; writes rested %.2f s\n", s.To, s.From, *s.RestedSeconds)
+		if f := s.Failover; f != nil {
+			a.printf("%s; %s\n", f.Death(s.From), f.Kept(s.From))
+		}
 	case len(watchdog.Failing(s.Guards)) > 0:
 		a.printf("no switch would be made: %s\n", refusing(s.Guards))
 	default:

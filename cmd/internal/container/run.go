@@ -83,6 +83,7 @@ func Run(ctx context.Context, o Options) error {
 		n.sendAway()
 		shut()
 	})
+	defer sidecar.StandByBeside(ctx, n.cfg.StateDir, o.Logger)()
 	return s.Run(serves)
 }
 

@@ -256,7 +256,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
 		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
 		Reopened:   s.role.Reopened,
-		Duties:     func() []state.Condition { return append(s.role.Conditions(), s.onRole.Conditions()...) },
+		Duties:     s.duties,
 		RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,
 	})
@@ -283,7 +283,9 @@ func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Dec
 	s.seenInRole(obs, &serving)
 	s.metrics.purges(watchdog.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.show(s.scanner.Status())
-	s.metrics.drilled(watchdog.LastDrill(s.leases.State().History, s.cfg.Node.Name))
+	group := s.leases.State()
+	s.metrics.drilled(watchdog.LastDrill(group.History, s.cfg.Node.Name))
+	s.metrics.failedOver(group.Failovers)
 }
 
 // secretOf reads a secret file; no path is no secret.

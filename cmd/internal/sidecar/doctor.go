@@ -54,8 +54,9 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 			s.o.Logger.Debug("whether the server's next start is read-only is not known", "error", err)
 		}
 		facts.Opens = err == nil && len(facts.Closes) == 0
-		facts.Reopens = s.now().Policy.OpenPrimary == config.OpenAuto || s.leases.Primary().Switched()
+		facts.Reopens = s.now().Policy.OpenPrimary == config.OpenAuto || s.leases.Primary().Switched() || s.leases.Primary().Leased() != nil
 	}
+	facts.Failover = s.askFailover(ctx)
 	all.Wait()
 	if logins { // after the rest, which takes all sessions in the server
 		s.tryLogins(ctx, facts.Peers)
@@ -132,4 +133,18 @@ func (s *Sidecar) askUnit(ctx context.Context, facts *checkup.Facts) {
 		s.o.Logger.Debug("whether a socket starts mysqld is not known", "error", err)
 	}
 	facts.Sockets = sockets
+}
+
+// askFailover leaves out what the server does not say: other findings name the cause.
+func (s *Sidecar) askFailover(ctx context.Context) checkup.Failover {
+	r := s.leases.Primary()
+	is := checkup.Failover{Auto: s.now().Policy.Failover == config.FailoverAuto, Lease: r.Leased(), StandsBy: s.holder.StandsBy()}
+	if r != nil {
+		primary := s.gossip.View().Nodes[r.Node]
+		is.Unleased = primary.Told().Get(state.Unleased)
+	}
+	is.Marks, _ = s.server.ToolMarks(ctx)
+	duties, _ := s.server.Duties(ctx)
+	is.Grant = duties.Grant
+	return is
 }

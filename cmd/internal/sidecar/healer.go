@@ -55,7 +55,7 @@ func (s *Sidecar) buildHealer() error {
 		},
 		Opening: func(node string) bool {
 			r := s.leases.Primary()
-			return r.Stage() == state.StageOpening && r.Node == node
+			return r.Stage() == state.StageOpening && r.Node == node || r.Stage() == state.StageEnding
 		},
 		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, Reopen: facts.Reopen}
 	s.healer, err = healing.New(rebuild.Options{

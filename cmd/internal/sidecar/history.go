@@ -12,7 +12,11 @@ import (
 // rebuild under way raft knows only the grant: how far it is says its own node, here
 // or by gossip.
 func (d *daemon) History(ctx context.Context) ([]watchdog.Record, error) {
-	history := slices.Clone(d.leases.State().History)
+	group := d.leases.State()
+	history := slices.Clone(group.History)
+	for _, s := range group.Failovers {
+		history = append(history, watchdog.FailoverRecord(s))
+	}
 	own, view := d.healer.Running(), d.gossip.View()
 	for i, r := range history {
 		if r.Outcome != "" {

@@ -14,27 +14,28 @@ import (
 // metrics of one sidecar. Labels are closed sets, created up front; what is
 // not known is absent, never zero.
 type metrics struct {
-	registry *prometheus.Registry
-	others   prometheus.Registerer // for gossip and raft: it adds the cluster to what they tell
-	nodes    *prometheus.GaugeVec
-	role     *prometheus.GaugeVec
-	class    *prometheus.GaugeVec
-	is       *prometheus.GaugeVec
-	was      []state.Condition // what that shows
-	lag      *prometheus.GaugeVec
-	guards   *prometheus.GaugeVec
-	rebuilds *prometheus.CounterVec
-	drills   *prometheus.CounterVec
-	failing  *prometheus.GaugeVec
-	drillEnd *prometheus.GaugeVec
-	cutOff   *prometheus.GaugeVec
-	purged   *prometheus.GaugeVec
-	steps    *prometheus.HistogramVec
-	copied   prometheus.Counter
-	sent     prometheus.Counter
-	writes   *prometheus.GaugeVec
-	outage   *prometheus.GaugeVec
-	scan     scanMetrics
+	registry                   *prometheus.Registry
+	others                     prometheus.Registerer // for gossip and raft: it adds the cluster to what they tell
+	nodes                      *prometheus.GaugeVec
+	role                       *prometheus.GaugeVec
+	class                      *prometheus.GaugeVec
+	is                         *prometheus.GaugeVec
+	was                        []state.Condition // what that shows
+	lag                        *prometheus.GaugeVec
+	guards                     *prometheus.GaugeVec
+	rebuilds                   *prometheus.CounterVec
+	drills                     *prometheus.CounterVec
+	failing                    *prometheus.GaugeVec
+	drillEnd                   *prometheus.GaugeVec
+	cutOff                     *prometheus.GaugeVec
+	purged                     *prometheus.GaugeVec
+	steps                      *prometheus.HistogramVec
+	copied                     prometheus.Counter
+	sent                       prometheus.Counter
+	writes                     *prometheus.GaugeVec
+	outage                     *prometheus.GaugeVec
+	failover, rested, lossless *prometheus.GaugeVec
+	scan                       scanMetrics
 }
 
 func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
@@ -62,6 +63,9 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		copied:   counter("resilver_copied_bytes_total", "Bytes copied from donors for rebuilds of this node."),
 		sent:     counter("resilver_donated_bytes_total", "Bytes given to other nodes as their donor."),
 		outage:   gauge("resilver_last_outage_seconds", "How long the replica was away in its last rebuild; absent before one."),
+		failover: gauge("resilver_failover_timestamp_seconds", "When the cluster's last failover opened the next primary; absent before one."),
+		rested:   gauge("resilver_failover_rested_seconds", "How long writes rested in the cluster's last failover; absent before one."),
+		lossless: gauge("resilver_failover_lossless", "1 where the last failover kept all that was acknowledged, 0 where that is not certain; absent before one."),
 		failing:  gauge("resilver_drill_failing", "1 where the node's last drill or backup failed, 0 where it passed; absent before one."),
 		drillEnd: gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup passed or failed; absent before one."),
 		cutOff:   gauge("resilver_cut_off_timestamp_seconds", "Since when this node is cut off from its group; absent while it is in touch."),
@@ -203,4 +207,15 @@ func truth(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+// failedOver shows the group's last failover, of these that are newest first.
+func (m *metrics) failedOver(all []state.Switch) {
+	if len(all) == 0 {
+		return
+	}
+	last := all[0].Failover
+	m.failover.WithLabelValues().Set(float64(last.Opened.Unix()))
+	m.rested.WithLabelValues().Set(last.Rested().Seconds())
+	m.lossless.WithLabelValues().Set(truth(last.Lossless))
 }

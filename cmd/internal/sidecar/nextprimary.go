@@ -2,8 +2,6 @@ package sidecar
 
 import (
 	"context"
-	"net"
-	"strconv"
 	"sync"
 	"time"
 
@@ -30,13 +28,8 @@ func (p *silentPrimary) is(address string) (alive bool) {
 	if p.address == address && time.Since(p.asked) < askedAgain {
 		return p.answers
 	}
-	host, port, err := net.SplitHostPort(address)
-	number, wrong := strconv.Atoi(port)
-	if err != nil || wrong != nil {
-		return false
-	}
-	err = replica.TryLogin(context.Background(), replica.SourceConfig{Host: host, Port: number})
-	p.address, p.asked, p.answers = address, time.Now(), replica.Answers(err)
+	p.answers = replica.Knock(context.Background(), address) == nil
+	p.address, p.asked = address, time.Now()
 	return p.answers
 }
 

@@ -22,7 +22,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
 		State: s.peerState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, GTIDBeyond: s.server.GTIDBeyond,
 		Lease: s.leases.Handle, Checksums: s.peerChecksums, Checkup: s.peerCheckup, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
-		Secrets: s.secret.said, Party: s.role,
+		Secrets: s.secret.said, Party: s.role, Renew: s.renew,
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
 			return s.donor.Tunnel(ctx, donor.Lease(r))
 		},

@@ -17,6 +17,7 @@ import (
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
 
@@ -35,11 +36,21 @@ func (s *Sidecar) buildRole() error {
 			return watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx)}
 		},
 		Opens: func() bool { return s.now().Policy.OpenPrimary == config.OpenAuto }, MaxLag: func() time.Duration { return s.now().Verify.MaxLag },
+		Holder: s.holder, Witness: s.promises, FailsOver: s.failsOver, Addresses: s.peerAddresses,
 		Look: look, Confirmed: func(started time.Time) { s.loop.Confirmed(started) },
 		Note: note, Keep: func(n role.Note) { s.keep(keptRole, n) }, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
 	})
 	s.onRole = &role.Program{Exec: s.runOnRole, Last: recall[role.Told](s, keptTold), Keep: func(t role.Told) { s.keep(keptTold, t) }, Look: look, Logger: s.o.Logger}
 	return nil
+}
+
+// duties are the conditions of this node's role.
+func (s *Sidecar) duties() []state.Condition {
+	out := append(s.role.Conditions(), s.onRole.Conditions()...)
+	if s.cfg.Node.Candidate == config.CandidateNever {
+		out = append(out, state.Condition{ID: state.NoCandidate})
+	}
+	return out
 }
 
 func (s *Sidecar) runOnRole(ctx context.Context, t role.Told) error {
@@ -107,6 +118,8 @@ func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watch
 		return refuse("lease", state.AwaitedText(group.Awaited), "update the sidecars")
 	case r == nil:
 		return refuse("primary", "the sidecars have not agreed on a primary yet", "`resilver status` says why")
+	case r.Lease != nil && d.dead(within, r) && r.Node != o.To:
+		return d.failOver(ctx, r, o)
 	case r.Node == o.To && !r.Switching():
 		return watchdog.Switched{From: r.Node, To: r.Node}, nil
 	}
@@ -128,12 +141,36 @@ func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watch
 	return out, err
 }
 
+// dead says that the primary's server does not answer, as far as can be told in a moment.
+func (d *daemon) dead(ctx context.Context, r *state.PrimaryRecord) bool {
+	if r.Node == d.cfg.Node.Name {
+		return d.server.Observe(ctx).Trouble == state.TroubleDown || r.Stage() == state.StageEnding
+	}
+	return d.role.Silent() || replica.Knock(ctx, d.gossip.View().Nodes[r.Node].SQLAddress) != nil && !d.isUp(ctx, r.Node)
+}
+
+func (d *daemon) isUp(ctx context.Context, node string) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	said, err := d.port.Client().State(ctx, node)
+	return err == nil && said.Observation.Reachable
+}
+
+// failOver is an operator's. It takes a server that answers, to count GTIDs.
+func (d *daemon) failOver(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder) (watchdog.Switched, error) {
+	if r.Node == d.cfg.Node.Name || !d.seen().Reachable {
+		return watchdog.Switched{From: r.Node, To: o.To, Guards: []watchdog.Guard{{ID: "primary", Verdict: watchdog.Fail,
+			Reason: "the primary is dead, and this node's server does not answer", Cure: "run this on a replica"}}}, nil
+	}
+	return d.role.FailOver(ctx, o)
+}
+
 // awaitReports waits a little until this node's next answers show what a switch has done.
 func (d *daemon) awaitReports(ctx context.Context, s watchdog.Switched) {
 	_ = retry.Until(ctx, 2*d.cfg.Probe.Interval, 20*time.Millisecond, func() (bool, error) {
 		v := d.gossip.View()
 		behind := v.Which(func(name string, n state.NodeView) bool {
-			return n.Fresh(d.fresh()) && n.Reachable && (n.Writable != (name == s.To) || name == s.To && n.Channels > 0 || name == s.From && n.Channels == 0 || state.SourceName(v, name) == s.From)
+			return n.Fresh(d.fresh()) && n.Reachable && (n.Writable != (name == s.To) || name == s.To && n.Channels > 0 || name == s.From && n.Channels == 0 && s.Failover == nil || state.SourceName(v, name) == s.From)
 		})
 		return v.PrimaryServes(d.fresh()) && (len(behind) == 0 || len(s.Left) > 0), nil
 	})

@@ -43,6 +43,9 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.NotPrimary() != "" { // which knows more of its own server
 		w = state.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
 	}
+	if l := group.Primary.Leased(); l != nil {
+		out.FailoverSeconds = new(l.After.Seconds())
+	}
 	out.Writes, out.Unheard, out.Secret = &w, d.unheard(), d.secret.findings()
 	return out, nil
 }

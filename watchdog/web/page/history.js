@@ -39,6 +39,7 @@ function wording(r) {
   const cause = r.cause.reason ?? r.cause.class ?? "";
   switch (r.trigger) {
     case "drill": case "backup": return r.trigger + " from " + r.donor;
+    case "failover": return "took over from " + r.failover.from + (r.failover.lossless ? ", nothing lost" : ", perhaps without its last writes");
     case "rollback": return "went back to its old data";
     case "scan": return "rows repaired, as they are at " + r.donor;
   }
@@ -59,7 +60,8 @@ function chart(r, longest) {
 
 function facts(r) {
   const rows = [["id", r.id], ["asked for by", r.by ?? "the sidecar"], ["method", r.method], ["copied", r.bytes ? bytes(r.bytes) : null],
-    ["closed to clients", r.outage_seconds === null ? null : seconds(r.outage_seconds)], ["error", r.error], ["kept in", r.backup],
+    ["what died", r.failover?.death], ["kept", r.failover?.kept],
+    [r.failover ? "writes rested" : "closed to clients", r.outage_seconds === null ? null : seconds(r.outage_seconds)], ["error", r.error], ["kept in", r.backup],
     ["rows", r.repaired ? `${r.repaired.removed} removed, ${r.repaired.added} written as at ${r.repaired.from}` : null], ["they are in", r.repaired?.file]];
   for (const s of r.steps ?? []) rows.push([s.name, seconds(s.seconds)]);
   return el("dl", {}, ...rows.filter(([, value]) => value).flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]));

@@ -24,7 +24,7 @@ async function look() {
   try {
     last = await ask("status.json");
     render(last);
-    const now = JSON.stringify([last.lease?.id, last.nodes.map(n => n.health)]);
+    const now = JSON.stringify([last.lease?.id, last.writes?.node, last.nodes.map(n => n.health)]);
     if (now !== work || Date.now() - asked > slowly) {
       history(await ask("history.json"));
       [work, asked] = [now, Date.now()];

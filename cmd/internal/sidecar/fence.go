@@ -1,0 +1,146 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"resilver/config"
+	"resilver/config/quote"
+	"resilver/config/secret"
+	"resilver/gossip/peer"
+	"resilver/healing/fence"
+	"resilver/healing/retry"
+	"resilver/healing/service"
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
+)
+
+// fenced is a node as those reach it who hold the primary's lease.
+type fenced struct {
+	*replica.Server
+	*peer.Client
+	// seen is a look that was made anyway; nil: there are none.
+	seen func() state.Observation
+}
+
+// lookedLately is how old such a look may be.
+const lookedLately = 1200 * time.Millisecond
+
+func (f fenced) Observe(ctx context.Context) state.Observation {
+	if f.seen != nil {
+		if obs := f.seen(); obs.Writable() && time.Since(obs.At) < lookedLately {
+			return obs
+		}
+	}
+	return f.Server.Observe(ctx)
+}
+
+func (fenced) Gone(p service.Identity) bool                    { return p.Gone() }
+func (fenced) Kill(p service.Identity) error                   { return p.Kill() }
+func (fenced) Knock(ctx context.Context, address string) error { return replica.Knock(ctx, address) }
+
+// buildFence builds this node's part in the primary's lease, as the primary and as a witness.
+func (s *Sidecar) buildFence() error {
+	c, m := s.cfg.Cluster, s.cfg.MySQL
+	access := fence.Access{Cluster: c.Name, Node: s.cfg.Node.Name, CA: c.TLS.CA, Cert: c.TLS.Cert, Key: c.TLS.Key, Socket: m.Socket, User: m.User, PasswordFile: m.PasswordFile}
+	if m.Service.Kind == config.ServiceSystemd {
+		access.Unit = m.Service.Unit
+	}
+	s.holder = fence.NewHolder(fence.Options{Node: fenced{s.server, s.port.Client(), s.seen}, Shared: fence.Files{Dir: s.cfg.StateDir, Access: access},
+		Clock: retry.SinceBoot, Closed: func() { s.loop.Look() }, Logger: s.o.Logger})
+	s.promises = fence.NewWitness(s.leases.Primary)
+	return nil
+}
+
+func (s *Sidecar) renew(caller string, r watchdog.Renewal) (string, error) {
+	return s.cfg.Node.Name, s.promises.Renew(caller, r)
+}
+
+func (s *Sidecar) listenForPrimary(ctx context.Context) error {
+	return s.promises.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
+		return replica.Knock(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
+	})
+}
+
+func (s *Sidecar) failsOver() (after time.Duration, unless state.Condition) {
+	switch p := s.now().Policy; {
+	case p.Failover != config.FailoverAuto:
+		return 0, state.Condition{}
+	case p.Mode == config.ModeObserve:
+		return 0, state.Condition{ID: state.Unleased, Object: "policy.mode is observe", Way: "`resilver config set policy.mode=heal`"}
+	default:
+		return p.FailoverAfter, state.Condition{}
+	}
+}
+
+// StandBy holds the primary's lease for the sidecar of a state_dir while that is dead or frozen, until ctx
+// ends. It does nothing, and reads nothing else, until that sidecar has left orders.
+func StandBy(ctx context.Context, stateDir string, log *slog.Logger) error {
+	files := fence.Files{Dir: stateDir}
+	release, err := files.StandBy()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = release() }()
+	for said := ""; retry.Wait(ctx, retry.Beat(time.Second)) == nil; {
+		if access, given := files.Given(); given {
+			if err := standBy(ctx, files, access, log); err != nil && quote.News(&said, err.Error()) {
+				log.Error("nobody stands by for the sidecar", "error", err)
+			}
+		}
+	}
+	return nil
+}
+
+// StandByBeside is StandBy in a process that supervises the server. It outlasts ctx, as that server does,
+// until end is called.
+func StandByBeside(ctx context.Context, stateDir string, log *slog.Logger) (end func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var runs sync.WaitGroup
+	runs.Go(func() {
+		for said := ""; ctx.Err() == nil; _ = retry.Wait(ctx, 5*time.Second) {
+			if err := StandBy(ctx, stateDir, log); err != nil && quote.News(&said, err.Error()) {
+				log.Warn("this process does not stand by for the sidecar", "error", err)
+			}
+		}
+	})
+	return func() { cancel(); runs.Wait() }
+}
+
+// standBy ends where the orders do, or name another way to server and nodes.
+func standBy(ctx context.Context, files fence.Files, a fence.Access, log *slog.Logger) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	peers, err := peer.Dial(ctx, peer.Options{Cluster: a.Cluster, Node: a.Node, CAFile: a.CA, CertFile: a.Cert, KeyFile: a.Key, Logger: log})
+	if err != nil {
+		return err
+	}
+	o := replica.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
+		password, _ := secretOf(a.PasswordFile) // a server that refuses it is killed instead of closed
+		return []secret.Secret{password}
+	}}
+	if a.Unit != "" {
+		unit, err := service.NewSystemd(service.SystemdOptions{Unit: a.Unit, HoldFile: service.HoldPath(files.Dir), Logger: log})
+		if err != nil {
+			return err
+		}
+		o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, unit) }
+	}
+	server, err := replica.Open(o)
+	if err != nil {
+		return err
+	}
+	holder := fence.NewHolder(fence.Options{Standby: true, Node: fenced{Server: server, Client: peers}, Shared: files, Clock: retry.SinceBoot, Closed: func() {}, Logger: log})
+	ended := make(chan error, 1)
+	go func() { ended <- holder.Run(ctx) }()
+	for same := true; same && retry.Wait(ctx, retry.Beat(time.Second)) == nil; {
+		now, given := files.Given()
+		same = given && now == a || !given && holder.Armed() != nil
+	}
+	cancel()
+	return errors.Join(<-ended, server.Disconnect())
+}

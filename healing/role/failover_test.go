@@ -1,0 +1,313 @@
+package role
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+const after = 10 * time.Second
+
+// inLeased runs a test in a world whose primary is failed over.
+func inLeased(t *testing.T, is setting, test func(w *world)) {
+	t.Helper()
+	is.failsOver = after
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, is)
+		w.with(func() {
+			if w.record.Lease == nil {
+				w.fail("no lease was taken")
+			}
+		})
+		test(w)
+	})
+}
+
+// opened waits for another server to be, and says how long that has taken; 0: none was.
+func (w *world) opened(but *node, patience time.Duration) (name string, took time.Duration) {
+	for began := time.Now(); time.Since(began) < patience; time.Sleep(100 * time.Millisecond) {
+		var open []string
+		w.with(func() { open = w.which(func(n *node) bool { return n.open && n != but }) })
+		if len(open) > 0 {
+			return open[0], time.Since(began)
+		}
+	}
+	return "", 0
+}
+
+// TestDeaths: each is failed over in time, named, and the old primary comes home.
+func TestDeaths(t *testing.T) {
+	const away = 40 * time.Second
+	for name, c := range map[string]struct {
+		dies  func(*node)
+		cause state.ID
+	}{
+		"its server":                    {func(n *node) { n.killServer(away) }, state.ServerDown},
+		"its machine":                   {func(n *node) { n.dies(away) }, state.NoReport},
+		"it is cut off":                 {func(n *node) { n.severed = lasting(away) }, state.NoReport},
+		"it sleeps":                     {func(n *node) { n.asleep = lasting(away) }, state.NoReport},
+		"its server hangs":              {func(n *node) { n.hung = lasting(away) }, state.NoAnswer},
+		"server and sidecar":            {func(n *node) { n.killServer(2 * time.Second); n.killSidecar(away) }, state.NoReport},
+		"cut off, without its sidecar":  {func(n *node) { n.severed = lasting(away); n.killSidecar(away) }, state.NoReport},
+		"cut off, its sidecar frozen":   {func(n *node) { n.severed, n.frozen[0] = lasting(away), lasting(away) }, state.NoReport},
+		"cut off, its standby frozen":   {func(n *node) { n.severed, n.frozen[1] = lasting(away), lasting(away) }, state.NoReport},
+		"cut off, and cannot be closed": {func(n *node) { n.severed, n.stuck = lasting(away), lasting(away) }, state.NoReport},
+	} {
+		for _, is := range []setting{{}, {semiSync: true}, {semiSync: true, nodes: 5, wants: 2}} {
+			inLeased(t, is, func(w *world) {
+				db1 := w.nodes[0]
+				w.with(func() { c.dies(db1) })
+				next, took := w.opened(db1, away)
+				time.Sleep(time.Second)
+				w.with(func() {
+					f := w.record.FailedOver()
+					if took < after-1500*time.Millisecond || took > after+2*time.Second || f == nil || f.Cause != c.cause || f.Lossless != is.semiSync {
+						w.fail("%s, %+v: %q is open after %s: %+v", name, is, next, took, f)
+					}
+				})
+				if primary := w.settles(); primary != next {
+					t.Errorf("%s: the primary is %s", name, primary)
+				}
+			})
+		}
+	}
+}
+
+// TestNoDeaths: the primary stays, and is not closed for a moment where it is well.
+func TestNoDeaths(t *testing.T) {
+	const away = 40 * time.Second
+	for name, c := range map[string]struct {
+		happens func(w *world, db1 *node)
+		closes  bool
+	}{
+		"its sidecar is dead":      {func(_ *world, n *node) { n.killSidecar(away) }, false},
+		"its sidecar is frozen":    {func(_ *world, n *node) { n.frozen[0] = lasting(away) }, false},
+		"its standby is dead":      {func(_ *world, n *node) { n.killStandby(away) }, false},
+		"both are":                 {func(_ *world, n *node) { n.killSidecar(away); n.killStandby(away) }, false},
+		"a replica dies":           {func(w *world, _ *node) { w.nodes[1].dies(away) }, false},
+		"the group has no leader":  {func(_ *world, n *node) { n.election = lasting(away) }, false},
+		"both other sidecars stop": {func(w *world, _ *node) { w.nodes[1].killSidecar(away); w.nodes[2].killSidecar(away) }, false},
+		"it is restarted in time":  {func(_ *world, n *node) { n.killServer(4 * time.Second) }, true},
+		"at the last moment":       {func(_ *world, n *node) { n.killServer(8 * time.Second) }, true},
+		"both replicas die":        {func(w *world, _ *node) { w.nodes[1].dies(away); w.nodes[2].dies(away) }, true},
+		"it hears no answers":      {func(_ *world, n *node) { n.mute = lasting(away) }, true},
+	} {
+		inLeased(t, setting{semiSync: true}, func(w *world) {
+			db1, closed := w.nodes[0], false
+			w.with(func() { c.happens(w, db1) })
+			for range 600 {
+				time.Sleep(100 * time.Millisecond)
+				w.with(func() { closed = closed || !db1.open })
+			}
+			primary := w.settles()
+			w.with(func() {
+				if primary != "db1" || closed != c.closes || db1.kills > 0 {
+					w.fail("%s: the primary is %s; db1 was closed: %t, and killed %d times", name, primary, closed, db1.kills)
+				}
+			})
+		})
+	}
+}
+
+// TestFailoverWaits: nothing is changed, a replica says why, and an operator's word goes on where one can.
+func TestFailoverWaits(t *testing.T) {
+	is := func(id state.ID, nodes ...int) func(*world) {
+		return func(w *world) {
+			for _, i := range nodes {
+				w.nodes[i].conditions = []state.Condition{{ID: id}}
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		before func(*world)
+		cure   string
+		order  *watchdog.SwitchOrder
+	}{
+		"a pause":           {func(w *world) { w.pauses = []watchdog.Pause{{By: "ann"}} }, "resilver resume", &watchdog.SwitchOrder{}},
+		"no candidate":      {is(state.NoCandidate, 1, 2), "by hand", nil},
+		"rows that differ":  {is(state.RowsDiffer, 1, 2), "by hand", nil},
+		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &watchdog.SwitchOrder{Lose: true}},
+		"only filters have it": {func(w *world) {
+			w.nodes[2].filters, w.nodes[1].stalled = "Replicate_Do_DB=shop", time.Now().Add(20*time.Second)
+		}, "--lose", &watchdog.SwitchOrder{Lose: true}},
+		"it was unguarded": {func(w *world) { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killStandby(time.Hour) },
+			"--override fenced", &watchdog.SwitchOrder{Override: []string{"fenced"}}},
+		"a second one": {func(w *world) {
+			w.record.Lease.Unwhole, w.nodes[2].stalled = state.StampOf(time.Now()), time.Now().Add(20*time.Second)
+		}, "`resilver switch`", &watchdog.SwitchOrder{}},
+	} {
+		inLeased(t, setting{semiSync: true}, func(w *world) {
+			w.with(func() { c.before(w) })
+			time.Sleep(after)
+			w.with(func() { w.nodes[0].dies(time.Hour) })
+			next, _ := w.opened(nil, time.Minute)
+			says := state.State{Conditions: w.keeperOf("db2").Conditions()}.Get(state.NotFailedOver)
+			w.with(func() {
+				if next != "" || w.record.Switching() || w.nodes[1].deaf || !strings.Contains(says.Cure(), c.cure) {
+					w.fail("%s: %q is open, the stage is %q, and db2 says: %s -> %s", name, next, w.record.Stage(), says.Words(), says.Cure())
+				}
+				w.overruled = c.order != nil && c.order.Lose
+			})
+			if c.order == nil {
+				return
+			}
+			c.order.By = "ann"
+			if out, err := w.keeperOf("db2").FailOver(w.life, *c.order); err != nil || out.RestedSeconds == nil || out.Failover.Lossless == c.order.Lose {
+				t.Errorf("%s, by an operator: %+v, %v", name, out, err)
+			}
+		})
+	}
+}
+
+// TestRestartedReplicaProvesNothing: what it has acknowledged may have gone with its relay logs.
+func TestRestartedReplicaProvesNothing(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		w.with(func() { w.nodes[2].stalled, w.nodes[1].slow = time.Now().Add(time.Minute), lasting(time.Minute) })
+		time.Sleep(300 * time.Millisecond)
+		w.with(func() { w.nodes[0].dies(time.Minute); w.nodes[1].killServer(time.Second) })
+		if primary := w.settles(); primary != "db1" {
+			t.Errorf("the primary is %s", primary)
+		}
+	})
+}
+
+// TestFitOneCatchesUp from the fullest, which is not to take over, and has much to apply.
+func TestFitOneCatchesUp(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db2, db3 := w.nodes[1], w.nodes[2]
+		w.with(func() {
+			db2.conditions, db2.slow, db3.stalled = []state.Condition{{ID: state.NoCandidate}}, lasting(30*time.Second), time.Now().Add(after)
+		})
+		time.Sleep(5 * time.Second)
+		w.with(func() { w.nodes[0].dies(time.Minute) })
+		if primary := w.settles(); primary != "db3" {
+			t.Errorf("the primary is %s", primary)
+		}
+	})
+}
+
+// TestLeaseIsGivenUp with the policy: a lack of majority closes nothing then.
+func TestLeaseIsGivenUp(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		w.with(func() { w.failsOver = 0 })
+		time.Sleep(3 * time.Second)
+		w.with(func() { w.nodes[0].severed = lasting(time.Hour) })
+		time.Sleep(time.Minute)
+		w.with(func() {
+			if db1 := w.nodes[0]; !db1.open || db1.startsClosed || w.record.Lease != nil {
+				w.fail("open %t, starts closed %t, lease %v", db1.open, db1.startsClosed, w.record.Lease)
+			}
+		})
+	})
+}
+
+// TestOpenWithoutAMajority: an operator's word holds against the lease, until a majority is back.
+func TestOpenWithoutAMajority(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() { w.nodes[1].dies(time.Minute); w.nodes[2].dies(time.Minute) })
+		time.Sleep(after)
+		if k := w.keeperOf("db1"); !(state.State{Conditions: k.Conditions()}).Has(state.Fenced) || k.Open(w.life, false) == nil || k.Open(w.life, true) != nil {
+			t.Fatalf("it says %v", k.Conditions())
+		}
+		for range 70 {
+			time.Sleep(time.Second)
+			w.with(func() {
+				if !db1.open {
+					w.fail("it is closed")
+				}
+			})
+		}
+		w.with(func() { db1.severed = lasting(time.Minute) })
+		if next, _ := w.opened(db1, time.Minute); next == "" {
+			t.Error("it is not failed over")
+		}
+	})
+}
+
+// blows are what befalls a node for a while.
+func blows(w *world, n *node, d time.Duration) []mishap {
+	of := func(what string, do func()) mishap {
+		return mishap{name: fmt.Sprint(n.name, " ", what, " for ", d), to: func(*world, *node) { do() }}
+	}
+	// A node whose two holders are both out is not fenced: the others see that only after a while.
+	spare := func(i int, do func()) func() {
+		return func() {
+			if n.sidecar != nil && (process{node: n}).StandsBy() && !n.frozen[i].lasts() {
+				do()
+			}
+		}
+	}
+	return []mishap{
+		of("loses its server", func() { n.killServer(d) }), of("dies", func() { n.dies(d) }),
+		of("is severed", func() { n.severed = lasting(d) }), of("is mute", func() { n.mute = lasting(d) }),
+		of("loses its peers", func() { n.cut = time.Now().Add(d) }), of("sleeps", func() { n.asleep = lasting(d) }),
+		of("hangs", func() { n.hung = lasting(d) }), of("cannot be closed", func() { n.stuck = lasting(d) }),
+		of("applies nothing", func() { n.slow = lasting(d) }), of("receives nothing", func() { n.stalled = time.Now().Add(d) }),
+		of("loses its sidecar", spare(1, func() { n.killSidecar(d) })), of("has its sidecar frozen", spare(1, func() { n.frozen[0] = lasting(d) })),
+		of("loses its standby", spare(0, func() { n.killStandby(d) })), of("has its standby frozen", spare(0, func() { n.frozen[1] = lasting(d) })),
+		of("sees an election", func() { w.nodes[0].election = lasting(d) }),
+	}
+}
+
+// TestFailoversAmidMishaps: whatever comes at whichever step, and with switches in between, never are two
+// servers open, or with semi-sync one that lacks an acknowledged row; and the cluster is whole afterwards.
+func TestFailoversAmidMishaps(t *testing.T) {
+	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
+	failovers := 0
+	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
+		random := rand.New(rand.NewPCG(uint64(seed), 1))
+		is := []setting{{}, {semiSync: true}, {nodes: 5}, {semiSync: true, nodes: 5, wants: 2}}[seed%4]
+		inLeased(t, is, func(w *world) {
+			blow := func(n *node) mishap {
+				all := blows(w, n, time.Duration(1+random.IntN(30))*time.Second)
+				return all[random.IntN(len(all))]
+			}
+			strike := func(m mishap) { w.story = append(w.story, strings.ToUpper(m.name)); m.to(w, nil) }
+			for range 4 {
+				w.with(func() {
+					w.trouble = func(*node) mishap {
+						switch dice := random.IntN(300); {
+						case !w.record.Switching() || dice > 5:
+							return mishap{}
+						case dice < 4:
+							return mishaps()[dice]
+						}
+						return blow(w.nodes[random.IntN(len(w.nodes))])
+					}
+				})
+				if random.IntN(4) == 0 {
+					w.running.Go(func() { _, _ = w.switches(watchdog.SwitchOrder{}) })
+					time.Sleep(time.Duration(random.IntN(1200)) * time.Millisecond)
+				}
+				for i := range 3 {
+					w.with(func() {
+						n := w.named(w.record.Node)
+						if i == 0 {
+							strike(blows(w, n, 25*time.Second)[random.IntN(7)])
+						} else if n = []*node{n, w.nodes[random.IntN(len(w.nodes))]}[random.IntN(2)]; random.IntN(2) == 0 {
+							strike(blow(n))
+						}
+					})
+					time.Sleep(time.Duration(random.IntN(9000)) * time.Millisecond)
+				}
+				time.Sleep(after)
+				w.settles()
+			}
+			if w.with(func() { failovers += w.failovers }); t.Failed() {
+				t.Logf("RESILVER_SEED=%d", seed)
+			}
+		})
+	}
+	if t.Logf("%d failovers in %d rounds", failovers, 4**seeds); failovers < *seeds/2 {
+		t.Error("too few")
+	}
+}

@@ -1,0 +1,126 @@
+package state
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// WriteLease is the terms on which a primary is open under policy.failover: auto. The primary has them
+// recorded itself, once it keeps to them: no other is ever failed over. They hold all that the others
+// cannot ask it any more then.
+type WriteLease struct {
+	// After is policy.failover_after, and Members are all nodes, a majority of which renews the lease.
+	After   time.Duration `json:"after"`
+	Members []string      `json:"members"`
+	// Events and SemiSync are as in Switch.
+	Events   []Event           `json:"events,omitempty"`
+	SemiSync map[string]string `json:"semi_sync,omitempty"`
+	// Unwhole is when the failover was after which not all nodes have followed yet; absent: they have.
+	Unwhole Stamp `json:"unwhole,omitzero"`
+}
+
+// TTL is how long a renewal lasts. What is left of After is for comparing the replicas.
+func (l *WriteLease) TTL() time.Duration { return l.After * 7 / 10 }
+
+// Majority is how many of the members are one.
+func (l *WriteLease) Majority() int { return len(l.Members)/2 + 1 }
+
+// Wants is how many replicas have to acknowledge a commit, where semi-sync is on.
+func (l *WriteLease) Wants() int { return wants(l.SemiSync) }
+
+// Holds says that semi-sync keeps a primary that is cut off from acknowledging anything by itself,
+// until its lease has ended.
+func (l *WriteLease) Holds() bool { return Outlasts(l.SemiSync, l.TTL()) }
+
+// Outlasts says that commits wait for longer than that with these settings of semi-sync.
+func Outlasts(semiSync map[string]string, d time.Duration) bool {
+	ms, _ := strconv.ParseFloat(semiSync["timeout"], 64)
+	return ms > float64(d.Milliseconds()) && semiSync["wait_no_replica"] != "OFF"
+}
+
+// Leased is the record's lease, nil without one or without a record.
+func (p *PrimaryRecord) Leased() *WriteLease {
+	if p == nil {
+		return nil
+	}
+	return p.Lease
+}
+
+// Failover is what a switch tells beyond a planned one, where the old primary has had no part in it.
+type Failover struct {
+	// Cause is the condition that it was in, and Died its last sign of life.
+	Cause ID    `json:"cause" tell:"all"`
+	Died  Stamp `json:"died"`
+	// Lossless says that the next primary has all that was acknowledged. Else Lacks is what it is
+	// known to lack; what else the old one had not sent shows when that is back.
+	Lossless bool   `json:"lossless"`
+	Lacks    string `json:"lacks" tell:"always,all"`
+	// Opened is when the next primary took writes; absent before.
+	Opened Stamp `json:"opened"`
+}
+
+// FailedOver is what the last switch tells as a failover, nil where it is none.
+func (p *PrimaryRecord) FailedOver() *Failover {
+	if p.Stage() == "" {
+		return nil
+	}
+	return p.Switch.Failover
+}
+
+// Rested is how long it was from the last sign of life to the opening.
+func (f *Failover) Rested() time.Duration { return max(0, f.Opened.Sub(f.Died.Time)) }
+
+// Death says what became of the old primary.
+func (f *Failover) Death(node string) string {
+	switch f.Cause {
+	case ShutDown:
+		return node + " was shut down (`resilver switch` beforehand saves the wait)"
+	case NoReport:
+		return node + " went silent with its sidecar: its machine is down or cut off"
+	case NoAnswer:
+		return "the server of " + node + " hung"
+	}
+	return "the server of " + node + " died"
+}
+
+// Kept says what became of the old primary's last transactions.
+func (f *Failover) Kept(node string) string {
+	switch {
+	case f.Lossless:
+		return "nothing that was acknowledged is lost"
+	case f.Lacks != "":
+		return fmt.Sprintf("missing are %s, and whatever else %s had not sent: that is named and kept when it is back", f.Lacks, node)
+	}
+	return fmt.Sprintf("what %s had not sent, if anything, is missing: that is named and kept when it is back", node)
+}
+
+// AgainstTakingOver is the gravest condition that keeps a node from taking a dead primary's place; one
+// without an id where there is none. That it has no source any more, and is behind, goes without
+// saying then, and what it has of its own is asked anew.
+func (s State) AgainstTakingOver() Condition {
+	for _, c := range s.Against(Lead | Prefer) {
+		ofTheDeath := c.Thread == receiver || c.ID == ReceiverStopped || c.ID == Standstill || c.ID == NoSource || c.Is(cutOff) || c.Is(between) && !c.Is(Closes)
+		if !ofTheDeath {
+			return c
+		}
+	}
+	return s.first(func(c Condition) bool { return c.Is(OfMachine) })
+}
+
+// whyNoFailover is what a node says of a dead primary that is not replaced; without an id where none does.
+func (v View) whyNoFailover(fresh time.Duration) Condition {
+	for _, name := range append([]string{v.Self}, v.Names()...) {
+		n := v.Nodes[name]
+		if c := n.Told().Get(NotFailedOver); c.ID != "" && n.Fresh(fresh) && c.Source == v.Primary.Node {
+			return c
+		}
+	}
+	return Condition{}
+}
+
+// TriggerFailover is of the history's record of one. It has held no lease, and is in no budget.
+const TriggerFailover = "failover"
+
+// StartsFence is the way to a process that stands by for a sidecar.
+const StartsFence = "`systemctl start resilver-fence`; under `resilver supervise` restart that; else have `resilver fence` run beside the sidecar"
