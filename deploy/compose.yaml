@@ -11,6 +11,7 @@ x-node: &node
   environment:
     RESILVER_CLUSTER_NAME: orders
     RESILVER_CLUSTER_JOIN: db1:7373,db2:7373,db3:7373
+    RESILVER_POLICY_FAILOVER: auto                # a replica takes a dead primary's place; writes stop where two nodes are lost
     RESILVER_SECRET_FILE: /run/secrets/cluster
     MYSQL_ROOT_PASSWORD_FILE: /run/secrets/root   # of the first start, as all that the image knows
 

@@ -19,6 +19,7 @@ contents:
   - {src: "${BUILD}/resilver", dst: /usr/bin/resilver, expand: true, file_info: {mode: 0755}}
   - {src: deploy/systemd/resilver.service, dst: /usr/lib/systemd/system/resilver.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/resilver-finish.service, dst: /usr/lib/systemd/system/resilver-finish.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/resilver-fence.service, dst: /usr/lib/systemd/system/resilver-fence.service, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/resilver/LICENSE, file_info: {mode: 0644}}
   - {src: "${BUILD}/NOTICES", dst: /usr/share/doc/resilver/NOTICES, expand: true, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/resilver/CHANGELOG.md, file_info: {mode: 0644}}

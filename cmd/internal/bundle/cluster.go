@@ -39,6 +39,8 @@ type Cluster struct {
 	Dir   string `yaml:"-"`
 	Name  string `yaml:"cluster"`
 	Nodes []Node `yaml:"nodes"`
+	// Failover is policy.failover in its bundles; empty: nobody has chosen.
+	Failover string `yaml:"failover,omitempty"`
 }
 
 // ErrNotMade means that the directory holds no cluster yet.
@@ -96,6 +98,12 @@ func (c *Cluster) write(nodes []Node) error {
 		return fmt.Errorf("write the cluster's nodes: %w", err)
 	}
 	return renameio.WriteFile(filepath.Join(c.Dir, nodesFile), text, 0o600)
+}
+
+// Choose has later bundles name that as policy.failover.
+func (c *Cluster) Choose(failover string) error {
+	c.Failover = failover
+	return c.write(c.Nodes)
 }
 
 // Remove takes a node off the list: later bundles do not name it.
@@ -201,6 +209,9 @@ cluster:
     cert: %[8]s%[1]s.crt
     key: %[8]s%[1]s.key
 `+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), Etc+GossipKeyFile, Etc+peer.CACertFile, quote.YAML(n.Name), Etc)
+	if c.Failover != "" {
+		text += "  failover: " + c.Failover + "\n"
+	}
 	return text, nil
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ type installFlags struct {
 	provision                        bool
 	bundle                           string // its file
 	mode, socket, passwordFile       string
+	failover                         string
 	replicationUser, replicationFile string
 }
 
@@ -35,7 +37,7 @@ func (a *app) installCommand() *cobra.Command {
 			"option that somebody has set. It only says what it would heal until `resilver mode heal`, on any node, has all of them heal.\n" +
 			"Without a bundle it brings an installed sidecar up to date, with this program.",
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := checkMode(f.mode); err != nil {
+			if err := cmp.Or(checkMode(f.mode), checkFailover(f.failover)); err != nil {
 				return err
 			}
 			var from *bundle.Bundle
@@ -52,6 +54,7 @@ func (a *app) installCommand() *cobra.Command {
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "say what would be changed, and change nothing")
 	c.Flags().BoolVar(&f.restart, "restart", false, "restart mysqld where an option needs that")
 	c.Flags().StringVar(&f.mode, "mode", "", "heal | observe: what the sidecar does; without it as configured, at first observe")
+	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: whether a replica takes a dead primary's place; without it as configured, or you are asked where setup has not")
 	c.Flags().BoolVar(&f.bare, "no-systemd", false, "install all but the units, for machines without systemd")
 	c.Flags().StringVar(&f.socket, "mysql-socket", "", "unix socket of the server, where several run here")
 	c.Flags().StringVar(&f.passwordFile, "root-password-file", "", "file with the password of the server's root, where it has one; without it you are asked")
@@ -101,12 +104,12 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 	if err != nil {
 		return fmt.Errorf("find this program's own file: %w", err)
 	}
-	o := install.Options{Machine: install.Machine{Run: install.Run}, Bundle: from, Program: program, Mode: f.mode, Restart: f.restart, Bare: f.bare, Server: server, Provision: f.provision, Join: a.join}
+	o := install.Options{Machine: install.Machine{Run: install.Run}, Bundle: from, Program: program, Mode: f.mode, Failover: f.failover, Restart: f.restart, Bare: f.bare, Server: server, Provision: f.provision, Join: a.join}
 	if o.ReplicateAs, err = replicateAs(f); err != nil {
 		return err
 	}
 	if !f.dryRun && !a.json() {
-		o.Agree = agree()
+		o.Agree, o.AskFailover = agree(), askFailover()
 	}
 	if from != nil {
 		o.Others = func(ctx context.Context, cfg *config.Config) install.Others {

@@ -1,12 +1,17 @@
 package cli
 
 import (
+	"bufio"
 	"errors"
+	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"golang.org/x/term"
 
 	"resilver/cmd/internal/install"
+	"resilver/config"
 	"resilver/config/secret"
 )
 
@@ -44,4 +49,32 @@ func typed(prompt string) (secret.Secret, error) {
 		err = errors.New("no password was given")
 	}
 	return secret.New(string(text)), err
+}
+
+const failoverQuestion = `When the primary dies, shall resilver make a replica the primary (policy.failover: auto)?
+  Then writes also stop where a majority of the nodes is lost. Say no where another tool promotes. [y/N] `
+
+// askFailover asks for policy.failover; nil means that nobody is there to be asked.
+func askFailover() func() (string, error) {
+	if !term.IsTerminal(int(os.Stdin.Fd())) {
+		return nil
+	}
+	return func() (string, error) {
+		say(onTerminal(os.Stderr), failoverQuestion)
+		line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		if err != nil {
+			return "", fmt.Errorf("read the answer: %w", err)
+		}
+		if slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
+			return config.FailoverAuto, nil
+		}
+		return config.FailoverNever, nil
+	}
+}
+
+func checkFailover(given string) error {
+	if given == "" || given == config.FailoverAuto || given == config.FailoverNever {
+		return nil
+	}
+	return &usageError{fmt.Errorf("--failover %s: it is %s or %s", given, config.FailoverAuto, config.FailoverNever)}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ type setupFlags struct {
 	cluster, dir string
 	add, renew   bool
 	remove       string
+	failover     string
 	ssh          bool
 	remote       installFlags // what install gets over ssh
 }
@@ -53,6 +55,7 @@ func (a *app) setupCommand() *cobra.Command {
 	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart mysqld where an option needs that")
 	c.Flags().BoolVar(&f.remote.provision, "provision", false, "with --ssh: make replicas of empty servers")
 	c.Flags().StringVar(&f.remote.mode, "mode", "", "with --ssh: heal | observe")
+	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: whether a replica takes a dead primary's place; without it you are asked")
 	_ = c.MarkFlagRequired("cluster")
 	return c
 }
@@ -81,7 +84,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 	if !f.ssh && (f.remote.restart || f.remote.provision || f.remote.mode != "") {
 		return &usageError{errors.New("--restart, --provision and --mode are for --ssh; without it, they are flags of `resilver install`")}
 	}
-	if err := checkMode(f.remote.mode); err != nil {
+	if err := cmp.Or(checkMode(f.remote.mode), checkFailover(f.failover)); err != nil {
 		return err
 	}
 	nodes, logins, err := nodesOf(args, f.renew)
@@ -90,6 +93,9 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 	}
 	cluster, err := openOrMake(ctx, f, nodes)
 	if err != nil {
+		return err
+	}
+	if err := a.chooseFailover(cluster, f); err != nil {
 		return err
 	}
 	if f.renew {
@@ -132,6 +138,17 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 	}
 	a.saySetup(f, out)
 	return nil
+}
+
+// chooseFailover asks once, when a cluster is made that is large enough.
+func (a *app) chooseFailover(cluster *bundle.Cluster, f setupFlags) (err error) {
+	if ask := askFailover(); f.failover == "" && ask != nil && !f.add && !f.renew && !a.json() && len(cluster.Nodes) >= 3 {
+		f.failover, err = ask()
+	}
+	if err != nil || f.failover == "" {
+		return err
+	}
+	return cluster.Choose(f.failover)
 }
 
 // nodesOf reads NODE=ADDRESS, or NODE alone where the cluster knows it, and as whom

@@ -44,6 +44,9 @@ func (p *planning) configure(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := p.chooseFailover(len(existing) == 0); err != nil {
+		return err
+	}
 	if p.ReplicateAs.User != "" {
 		if err := p.replicateAs(p.ReplicateAs); err != nil {
 			return err
@@ -116,6 +119,24 @@ func (p *planning) setMode(mode string) error {
 	}
 	p.text = strings.Replace(p.text, "mode: "+mode+" "+from, "mode: "+mode+" "+to, 1)
 	return nil
+}
+
+func (p *planning) chooseFailover(first bool) (err error) {
+	var named struct {
+		Policy map[string]any `yaml:"policy"`
+	}
+	_ = yaml.Unmarshal([]byte(p.text), &named) // load says what is wrong
+	// An empty server joins nodes for which that has been chosen.
+	if first && p.Failover == "" && named.Policy["failover"] == nil && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && (p.Server.Leads() > 0 || len(p.Server.Seen.Sources) > 0) {
+		p.Failover, err = p.AskFailover()
+	}
+	if err != nil || p.Failover == "" {
+		return err
+	}
+	if p.Failover == config.FailoverAuto {
+		p.Notes = append(p.Notes, "policy.failover has to be auto on all nodes: `resilver config set policy.failover=auto` does that, once they are installed")
+	}
+	return p.set("policy.failover", p.Failover)
 }
 
 // set changes a key of the configuration, and leaves the rest of it to its owner.

@@ -1,12 +1,14 @@
 package install
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/watchdog/state"
 )
 
 // TestKeysStayInMemory: the configuration is checked with the keys that are still to be
@@ -44,5 +46,28 @@ func TestKeysStayInMemory(t *testing.T) {
 	}
 	if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
 		t.Errorf("written: %v, %v", left, err)
+	}
+}
+
+// TestFailoverIsAskedForOnce: not where setup has been told, nor at a later installation.
+func TestFailoverIsAskedForOnce(t *testing.T) {
+	cluster, err := bundle.Make(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"},
+		bundle.Node{Name: "db2", Address: "192.0.2.2"}, bundle.Node{Name: "db3", Address: "192.0.2.3"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		setup string
+		first bool
+		want  string
+	}{{"", true, "\n  failover: auto\n"}, {"", false, ""}, {"never", true, "\n  failover: never\n"}} {
+		err := cluster.Choose(c.setup)
+		b, failed := cluster.Bundle(t.Context(), "db2")
+		s := &Server{}
+		s.Seen.Sources = make([]state.SourceStatus, 1)
+		p := &planning{Options: Options{Bundle: &b, Server: s, AskFailover: func() (string, error) { return "auto", nil }}, text: b.Files[bundle.ConfigFile]}
+		if err = errors.Join(err, failed, p.chooseFailover(c.first)); err != nil || !strings.Contains(p.text, c.want) || c.want == "" && strings.Contains(p.text, "failover") {
+			t.Errorf("%+v: %v\n%s", c, err, p.text)
+		}
 	}
 }

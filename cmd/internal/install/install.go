@@ -27,6 +27,10 @@ type Options struct {
 	Server  *Server        // nil: it does not run, and all that is its own stays as it is
 	// ReplicateAs is the account for replicating, where the operator names one.
 	ReplicateAs Login
+	// Failover is policy.failover. Where it is not said, nor in the bundle of a first installation,
+	// AskFailover asks; that may be nil.
+	Failover    string
+	AskFailover func() (string, error)
 	// Provision has an empty server made a replica; where it is not said, Agree asks, and
 	// nil asks nobody.
 	Provision bool

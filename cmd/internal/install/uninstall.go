@@ -15,6 +15,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/datadir"
 	"resilver/healing/donor"
+	"resilver/healing/fence"
 	"resilver/healing/journal"
 	"resilver/healing/layout"
 	"resilver/healing/mysqld"
@@ -61,6 +62,12 @@ func Remove(ctx context.Context, o RemoveOptions) (plan *Plan, kept []Kept, err 
 		return nil, nil, err
 	}
 	p.removeUnits(ctx)
+	if orders := filepath.Join(cfg.StateDir, fence.OrdersFile); p.exists(orders) { // by which a supervisor would go on closing it
+		p.remove(orders)
+		if last.Observation.Writable() || last.Role == state.RolePrimary {
+			p.remove(service.ClosedPath(cfg.StateDir))
+		}
+	}
 	// The largest first: whoever ends it in the middle can find the rest.
 	for _, path := range append(oldData(last, cfg.Rebuild.StagingDir), cfg.StateDir, bundle.Etc) {
 		switch {
@@ -116,7 +123,7 @@ func (p *planning) leaveOpen(last mysqld.Last) error {
 }
 
 func (p *planning) removeUnits(ctx context.Context) {
-	for _, unit := range []string{SidecarUnit, service.FinishUnit} {
+	for _, unit := range ownUnits {
 		enabled, _ := p.Run(ctx, "systemctl", "is-enabled", unit)
 		active, _ := p.Run(ctx, "systemctl", "is-active", unit)
 		if strings.TrimSpace(enabled) == "enabled" || strings.TrimSpace(active) == "active" {
@@ -130,7 +137,7 @@ func (p *planning) removeUnits(ctx context.Context) {
 			p.remove(strings.TrimPrefix(path, p.Root))
 		}
 	}
-	for _, unit := range []string{SidecarUnit, service.FinishUnit} {
+	for _, unit := range ownUnits {
 		if p.exists(units + unit) {
 			p.remove(units + unit)
 		}

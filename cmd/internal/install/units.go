@@ -25,8 +25,13 @@ const (
 	socketDropIn = "mariadb.socket.d/resilver.conf"
 )
 
-// SidecarUnit is the sidecar under systemd.
-const SidecarUnit = "resilver.service"
+// SidecarUnit is the sidecar under systemd, which starts fenceUnit.
+const (
+	SidecarUnit = "resilver.service"
+	fenceUnit   = "resilver-fence.service"
+)
+
+var ownUnits = []string{SidecarUnit, service.FinishUnit, fenceUnit}
 
 // shipped is a file of systemd's with this node's program in it.
 func shipped(name, program string) (string, error) {
@@ -44,7 +49,7 @@ func shipped(name, program string) (string, error) {
 // unitFiles are the units, where no package has brought them.
 func unitFiles(program string) ([]file, error) {
 	var out []file
-	for _, name := range []string{SidecarUnit, service.FinishUnit} {
+	for _, name := range ownUnits {
 		text, err := shipped(name, program)
 		if err != nil {
 			return nil, err

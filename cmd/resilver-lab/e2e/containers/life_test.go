@@ -47,9 +47,14 @@ func live(t *testing.T, engine string) {
 	c.sql("db1", "UPDATE "+table+" SET n=n+10")
 	c.equal("db1")
 
-	t.Log("db1 is lost, and db2 made the primary by hand")
+	t.Log("db1 is lost, and db2 takes over")
+	c.says("db2", "status", "failover: after 10 s")
+	c.docker("exec", c.container("db2"), "resilver", "pause", "--node", "db3", "--reason", "so that it is db2")
 	c.stops("db1")
-	c.sql("db2", c.engine.promote...)
+	c.says("db3", "events", "db2  is the primary now, in the place of db1: failed over")
+	c.docker("exec", c.container("db2"), "resilver", "resume", "--node", "db3")
+	c.docker("exec", c.container("db2"), "resilver", "config", "set", "policy.failover_after=5m") // restarts are to come
+	c.says("db2", "status", "failover: after 300 s")
 	c.sql("db2", "INSERT INTO "+table+" (n) VALUES (6), (7)")
 	c.compose("rm", "--force", "-v", "db1")
 	for _, volume := range []string{"_db1", "_db1-state"} {

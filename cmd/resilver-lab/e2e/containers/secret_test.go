@@ -30,7 +30,7 @@ func TestSecretMySQL(t *testing.T) { secrets(t, "mysql") }
 
 // secrets is the life of a cluster's secret. Each part begins where the one before has ended.
 func secrets(t *testing.T, engine string) {
-	c := up(t, engine, simpleSecret)
+	c := up(t, engine, simpleSecret, "RESILVER_POLICY_FAILOVER: never") // the primary is away for long
 	for _, part := range []func(*cluster){simpleIsRefused, simpleGoesOn, changedWhileItRuns, primaryWithAnother, accountIsAltered} {
 		if part(c); t.Failed() {
 			return

@@ -30,7 +30,7 @@ func pack(t *testing.T, version string) (deb, rpm string) {
 }
 
 // packaged are the files that a package brings for the machine to run.
-var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service"}
+var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service", "/usr/lib/systemd/system/resilver-fence.service"}
 
 // TestPackage: installing one touches no server and starts nothing; a newer one
 // is taken up by the sidecar itself; one goes only where resilver lets it.
