@@ -40,7 +40,7 @@ build: ## put resilver and resilver-lab into bin/
 # guard runs it; one that runs changes to it by itself.
 bindir  = $(DESTDIR)$(PREFIX)/bin
 unitdir = $(DESTDIR)$(PREFIX)/lib/systemd/system
-units   = resilver.service resilver-finish.service
+units   = resilver.service resilver-finish.service resilver-fence.service
 here    = [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]
 
 .PHONY: install
@@ -209,7 +209,7 @@ networks:
 clients:
 	$(call need,command -v haproxy && command -v chromium,haproxy chromium,some of the long proofs look at a cluster as its clients do)
 
-seen = $(filter TestWritesFollowThePrimary TestBalancerFile TestReadsGoOnThroughABalancer TestStatusPage TestPageShowsTextAsText,$(proofs))
+seen = $(filter TestPrimaryDies TestWritesFollowThePrimary TestBalancerFile TestReadsGoOnThroughABalancer TestStatusPage TestPageShowsTextAsText,$(proofs))
 
 .PHONY: proof
 proof: disks networks $(if $(seen),clients) cc lab ## run the long proofs on real clusters: faults, crashes, refusals; PART=2/3 for a third of them
@@ -253,6 +253,14 @@ switches: lab ## switch the primary a hundred times under writes, and kill each 
 	@go test -tags proof -timeout 20m -parallel 4 -count=1 -v -run '^TestSwitches/$(ENGINES)' ./cmd/resilver-lab/e2e \
 		> >(tee .lab/switches.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE|writes rested|check: ') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/switches.log:"; awk '$(said)' .lab/switches.log; exit 1; }
+
+.PHONY: failovers
+failovers: disks networks clients lab ## fail the primary over amid kills, cuts, frozen programs and full disks: six clusters for MINUTES=10 each, three at a time; SEED=7 for other blows, ENGINES=mariadb for those alone
+	@mkdir -p .lab
+	@echo "TestFailovers  (all of its output goes to .lab/failovers.log)"
+	@RESILVER_SEED=$(SEED) go test -tags proof -timeout 0 -parallel 3 -count=1 -v -run '^TestFailovers$$/$(ENGINES)' ./cmd/resilver-lab/e2e -failovers.minutes $(MINUTES) \
+		> >(tee .lab/failovers.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|writes rested|check: ') 2>&1 || { \
+		sleep 1; echo "=== what failed, from .lab/failovers.log:"; awk '$(said)' .lab/failovers.log; exit 1; }
 
 # Other cells at another revision, and the same ones again at the same.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -16,6 +17,7 @@ var (
 	switchLoaded  = Figure{Name: "switch.loaded", Text: "a switch under load", Unit: seconds}
 	restartIdle   = Figure{Name: "restart.idle", Text: "a graceful restart of the primary", Unit: seconds}
 	restartLoaded = Figure{Name: "restart.loaded", Text: "a graceful restart under load", Unit: seconds}
+	deathLoaded   = Figure{Name: "death.loaded", Text: "the primary's machine dies under load, with `policy.failover_after: 10s`", Unit: seconds}
 )
 
 // balanced is the figure of a client of HAProxy.
@@ -25,8 +27,8 @@ func (f Figure) balanced() Figure {
 }
 
 func switchFigures(*Options) (fs figures) {
-	fs.declare("Without an acknowledged write, at the servers", switchIdle, switchLoaded, restartIdle, restartLoaded)
-	fs.declare("The same through HAProxy", switchIdle.balanced(), switchLoaded.balanced(), restartIdle.balanced(), restartLoaded.balanced())
+	fs.declare("Without an acknowledged write, at the servers", switchIdle, switchLoaded, restartIdle, restartLoaded, deathLoaded)
+	fs.declare("The same through HAProxy", switchIdle.balanced(), switchLoaded.balanced(), restartIdle.balanced(), restartLoaded.balanced(), deathLoaded.balanced())
 	return fs
 }
 
@@ -35,11 +37,12 @@ func switchGoals(*Options) []goal {
 		{"a switch, at the servers", nil, plain(switchIdle), 0.5, false, seconds},
 		{"a switch under load, at the servers", nil, plain(switchLoaded), 0.5, false, seconds},
 		{"a switch under load, through HAProxy", nil, plain(switchLoaded.balanced()), 1, false, seconds},
+		{"a death under load, through HAProxy", nil, plain(deathLoaded.balanced()), 12, false, seconds},
 	}
 }
 
 // switchSettings have every server start closed, as `resilver setup` does.
-var switchSettings = map[string]string{"policy.open_primary": "auto"}
+var switchSettings = map[string]string{"policy.open_primary": "auto", "policy.errant": "archive", "policy.errant_confirm": "2s", "policy.budget.node_per_day": "100", "policy.budget.cluster_per_hour": "100"}
 
 // clientRate is how often the client tries to write, a second; its figures are no finer than that.
 const clientRate = 100
@@ -65,8 +68,59 @@ func (b *bench) switches(ctx context.Context) error {
 		}{{switchIdle, false, s.switchOver}, {switchLoaded, true, s.switchOver}, {restartIdle, false, s.restartPrimary}, {restartLoaded, true, s.restartPrimary}} {
 			list = append(list, s.rests(m.figure, m.loaded, m.act, s.c.Addresses()...), s.rests(m.figure.balanced(), m.loaded, m.act, balancer))
 		}
-		return s.rounds(ctx, "writes rest", list...)
+		if err := s.rounds(ctx, "writes rest", list...); err != nil {
+			return err
+		}
+		return s.deaths(ctx, balancer)
 	})
+}
+
+// deaths come last: a restart that takes long would be failed over, too.
+func (s *site) deaths(ctx context.Context, balancer string) error {
+	if err := s.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
+		return err
+	}
+	dies := func(f Figure, addresses ...string) measure {
+		m := s.rests(f, true, func(context.Context) error { return s.primary.Die() }, addresses...)
+		return measure{s, m.name, func(ctx context.Context) error { return inTurn(ctx, s.leased, m.run, s.comesBack) }}
+	}
+	if err := s.rounds(ctx, "the primary dies", dies(deathLoaded, s.c.Addresses()...), dies(deathLoaded.balanced(), balancer)); err != nil {
+		return err
+	}
+	history, err := s.primary.History(ctx)
+	var archives []string
+	for _, r := range history {
+		if r.Archive != nil {
+			archives = append(archives, r.Archive.Path)
+		}
+	}
+	_, forgets := s.c.ForgetArchived(ctx, archives) // replication is asynchronous
+	return errors.Join(err, forgets)
+}
+
+// leased waits until the primary would be failed over.
+func (s *site) leased(ctx context.Context) error {
+	err := lab.WaitFor(ctx, bootDeadline, "the primary's lease", func(ctx context.Context) (bool, string) {
+		status, err := s.primary.Status(ctx)
+		return err == nil && status.FailoverSeconds != nil, fmt.Sprint(err)
+	})
+	return errors.Join(err, lab.Pause(ctx, 3*time.Second)) // for it to note that the last failover has ended whole
+}
+
+// comesBack starts the node that has died, and waits until it follows the new primary.
+func (s *site) comesBack(ctx context.Context) error {
+	next, err := s.c.Primary(ctx)
+	if err != nil {
+		return err
+	}
+	if next == s.donor {
+		s.donor = s.replica
+	}
+	s.primary, s.replica = next, s.primary
+	if err := errors.Join(s.replica.StartServer(ctx), s.replica.StartSidecar()); err != nil {
+		return err
+	}
+	return s.replica.WaitReplicating(ctx, bootDeadline)
 }
 
 // rests notes for how long they do for a client of these addresses.

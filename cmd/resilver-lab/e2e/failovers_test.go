@@ -1,0 +1,301 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+var failoverMinutes = flag.Float64("failovers.minutes", 10, "how long each run of TestFailovers strikes")
+
+// failing is a lab on hosts whose primary is failed over, under a client of HAProxy.
+type failing struct {
+	*lab.Cluster
+	t        *testing.T
+	client   *lab.Load
+	semiSync bool
+
+	mu       sync.Mutex
+	asleep   map[*lab.Node]time.Time // until when it may be open beside another
+	archives map[string]bool
+	told     map[string]watchdog.Record // failovers
+}
+
+// failingOver is a kind of cluster.
+type failingOver struct {
+	engine   string
+	nodes    int
+	semiSync bool
+}
+
+func (k failingOver) String() string {
+	return fmt.Sprintf("%s-%d-%s", k.engine, k.nodes, map[bool]string{true: "semi-sync", false: "asynchronous"}[k.semiSync])
+}
+
+func upToFail(t *testing.T, k failingOver) *failing {
+	t.Helper()
+	f, ctx, is := &failing{t: t, semiSync: k.semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]watchdog.Record{}}, t.Context(), semiSyncs[k.engine]
+	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: map[string]string{"policy.open_primary": "auto", "policy.former_primary": "close",
+		"policy.errant": "archive", "policy.errant_confirm": "2s", "policy.cooldown": "0s", "policy.budget.node_per_day": "1000", "policy.budget.cluster_per_hour": "1000"}}
+	if k.semiSync {
+		o.Mysqld = is.lines
+	}
+	f.Cluster = upWith(t, o)
+	db1 := f.Node(1)
+	must(t, f.WaitRecorded(ctx, db1, time.Minute))
+	must(t, f.Stop(ctx))
+	for _, n := range f.Nodes {
+		must(t, n.OwnDisk(ctx, 8<<10))
+	}
+	must(t, f.Start(ctx))
+	f.whole()
+	if k.semiSync {
+		must(t, db1.SQL(ctx, "SET GLOBAL "+is.source+"_timeout=3600000", "SET GLOBAL "+is.source+"_enabled=ON"))
+	}
+	if code, said := resilver(t, db1, "config", "set", "policy.failover=auto"); code != 0 {
+		t.Fatal(said)
+	}
+	balancer, stop, err := f.StartBalancer(ctx)
+	must(t, err)
+	t.Cleanup(stop)
+	f.client, err = f.StartClient(ctx, 20, balancer)
+	must(t, err)
+	watching, end := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { f.neverTwo(watching) })
+	t.Cleanup(func() { end(); watcher.Wait(); _, _ = f.client.Stop() })
+	return f
+}
+
+// neverTwo looks for a server that is open before and after another is.
+func (f *failing) neverTwo(ctx context.Context) {
+	open := func(n *lab.Node) bool {
+		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+		defer cancel()
+		return isOpen(ctx, n)
+	}
+	for lab.Pause(ctx, 100*time.Millisecond) == nil {
+		began := time.Now()
+		f.mu.Lock()
+		awake := slices.DeleteFunc(slices.Clone(f.Nodes), func(n *lab.Node) bool { return began.Before(f.asleep[n]) })
+		f.mu.Unlock()
+		if are := slices.DeleteFunc(awake, func(n *lab.Node) bool { return !open(n) }); len(are) > 1 && open(are[0]) {
+			f.t.Errorf("%s and %s are open at %s", are[0].Name, are[1].Name, time.Now().UTC())
+			return
+		}
+	}
+}
+
+// whole waits until all nodes are healthy below one primary, and notes what the history has.
+func (f *failing) whole() (primary *lab.Node) {
+	f.t.Helper()
+	must(f.t, lab.Poll(f.t.Context(), 5*time.Minute, 500*time.Millisecond, "a whole cluster", func(ctx context.Context) (bool, string) {
+		var err error
+		if primary, err = f.Primary(ctx); err != nil {
+			return false, err.Error()
+		}
+		for _, n := range f.Nodes {
+			source, err := n.Replica(ctx)
+			if runs, why := n.Replicating(ctx); n != primary && (err != nil || !runs || source["Source_Host"] != primary.Address) {
+				return false, fmt.Sprintf("%s: its source is %q: %s, %v", n.Name, source["Source_Host"], why, err)
+			}
+		}
+		status, err := primary.Status(ctx)
+		amiss := slices.ContainsFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Health != state.HealthHealthy || n.Rebuild != nil })
+		return err == nil && status.Writes.Node == primary.Name && status.Writes.Reason == "" && !amiss, fmt.Sprintf("%+v, %v", status, err)
+	}))
+	var history []watchdog.Record
+	must(f.t, primary.Ask(f.t.Context(), &history, "history"))
+	for _, r := range history {
+		if r.Archive != nil {
+			f.archives[r.Archive.Path] = true
+		}
+		if r.Failover != nil {
+			f.told[r.ID] = r
+		}
+	}
+	return primary
+}
+
+// leased waits until the cluster is whole, takes writes, and would fail its primary over.
+func (f *failing) leased() *lab.Node {
+	f.t.Helper()
+	primary := f.whole()
+	must(f.t, lab.WaitFor(f.t.Context(), time.Minute, "the primary's lease", func(ctx context.Context) (bool, string) {
+		status, err := primary.Status(ctx)
+		return err == nil && status.FailoverSeconds != nil, fmt.Sprintf("%+v, %v", status, err)
+	}))
+	_, err := f.client.Rested(f.t.Context(), time.Minute)
+	must(f.t, err)
+	must(f.t, lab.Pause(f.t.Context(), 2*time.Second)) // for it to note that the last failover has ended whole
+	return primary
+}
+
+// blow is what befalls a node; its result ends that.
+type blow struct {
+	name   string
+	strike func(f *failing, n *lab.Node) (end func())
+}
+
+// freezes stops programs of a node.
+func freezes(programs ...lab.Program) func(*failing, *lab.Node) func() {
+	return func(f *failing, n *lab.Node) func() {
+		sleeps := func(until time.Duration) {
+			if f.mu.Lock(); len(programs) == 3 {
+				f.asleep[n] = time.Now().Add(until)
+			}
+			f.mu.Unlock()
+		}
+		sleeps(time.Hour)
+		var pids []int
+		for _, p := range programs {
+			if pid := n.PID(p); pid != 0 && syscall.Kill(pid, syscall.SIGSTOP) == nil {
+				pids = append(pids, pid)
+			}
+		}
+		return func() {
+			for _, pid := range pids {
+				_ = syscall.Kill(pid, syscall.SIGCONT) // it may have been killed
+			}
+			sleeps(3 * time.Second) // to look at its deadline, on a busy machine
+		}
+	}
+}
+
+func kills(p lab.Program) func(*failing, *lab.Node) func() {
+	return func(f *failing, n *lab.Node) func() {
+		_ = n.Kill(f.t.Context(), p) // another blow may have come first
+		return func() {}
+	}
+}
+
+func cuts(cut func(f *failing, n, other *lab.Node) error, all bool) func(*failing, *lab.Node) func() {
+	return func(f *failing, n *lab.Node) func() {
+		others := slices.DeleteFunc(slices.Clone(f.Nodes), func(other *lab.Node) bool { return other == n })
+		for _, other := range others[:map[bool]int{true: len(others), false: 1}[all]] {
+			must(f.t, cut(f, n, other))
+		}
+		return func() { must(f.t, f.Mend(f.t.Context())) }
+	}
+}
+
+func fills(f *failing, n *lab.Node) func() {
+	filler, err := os.CreateTemp(filepath.Dir(n.StateDir()), "filler")
+	if err != nil { // it is full already
+		return func() {}
+	}
+	for size, at := int64(8<<30), int64(0); size >= 4096; size /= 2 {
+		for unix.Fallocate(int(filler.Fd()), 0, at, size) == nil {
+			at += size
+		}
+	}
+	return func() { must(f.t, errors.Join(filler.Close(), os.Remove(filler.Name()))) }
+}
+
+// The first deadly blows end a primary.
+const deadly = 6
+
+var blows = []blow{
+	{"dies", func(f *failing, n *lab.Node) func() { must(f.t, n.Die()); return func() {} }},
+	{"is cut off", cuts(func(f *failing, n, other *lab.Node) error { return f.Cut(f.t.Context(), n, other) }, true)},
+	{"is not heard", cuts(func(f *failing, n, other *lab.Node) error { return f.CutOneWay(f.t.Context(), n, other) }, true)},
+	{"hears nobody", cuts(func(f *failing, n, other *lab.Node) error { return f.CutOneWay(f.t.Context(), other, n) }, true)},
+	{"sleeps", freezes(lab.Sidecar, lab.Supervisor, lab.Mysqld)},
+	{"has its server frozen", freezes(lab.Mysqld)},
+	{"loses its server", kills(lab.Mysqld)},
+	{"loses its sidecar", kills(lab.Sidecar)},
+	{"has its sidecar frozen", freezes(lab.Sidecar)},
+	{"has its supervisor frozen", freezes(lab.Supervisor)},
+	{"is cut from one", cuts(func(f *failing, n, other *lab.Node) error { return f.Cut(f.t.Context(), n, other) }, false)},
+	{"has a full disk", fills},
+}
+
+// restart starts what does not run, as managers would.
+func (f *failing) restart() {
+	for _, n := range f.Nodes {
+		must(f.t, n.StartSidecar())
+		if n.PID(lab.Supervisor) == 0 {
+			must(f.t, n.StartServer(f.t.Context()))
+		}
+	}
+}
+
+// mixture strikes for so long, two blows at once, and has the cluster become whole between them.
+func (f *failing) mixture(seed uint64, lasts time.Duration) {
+	random, ctx := rand.New(rand.NewPCG(seed, 69)), f.t.Context()
+	for began, round := time.Now(), 1; time.Since(began) < lasts && !f.t.Failed(); round++ {
+		primary, at := f.leased(), time.Now()
+		first, second, other := blows[random.IntN(len(blows))], blows[random.IntN(len(blows))], f.Nodes[random.IntN(len(f.Nodes))]
+		if round%2 == 1 {
+			first = blows[random.IntN(deadly)]
+		}
+		if random.IntN(3) == 0 {
+			other = primary
+		}
+		endFirst := first.strike(f, primary)
+		must(f.t, lab.Pause(ctx, time.Duration(random.IntN(12000))*time.Millisecond))
+		endSecond := second.strike(f, other)
+		must(f.t, lab.Pause(ctx, time.Duration(3+random.IntN(15))*time.Second))
+		f.t.Logf("seed %d, round %d, from %s for %s: the primary %s %s, and %s %s", seed, round, at.UTC().Format(time.TimeOnly), time.Since(at).Round(time.Second), primary.Name, first.name, other.Name, second.name)
+		endSecond()
+		endFirst()
+		f.restart()
+	}
+}
+
+// lostNothing wants equal tables, and each acknowledged row there; or, without semi-sync, in an archive.
+func (f *failing) lostNothing() {
+	f.t.Helper()
+	f.leased()
+	result, err := f.client.Stop()
+	must(f.t, err)
+	archived := 0
+	if !f.semiSync {
+		archived, err = f.ForgetArchived(f.t.Context(), slices.Collect(maps.Keys(f.archives)))
+		must(f.t, err)
+	}
+	equal(f.t, f.Cluster)
+	var rests []string
+	for _, id := range slices.Sorted(maps.Keys(f.told)) {
+		rests = append(rests, strconv.FormatFloat(*f.told[id].OutageSeconds, 'f', 1, 64))
+	}
+	f.t.Logf("%s: %d failovers, writes rested %s s; %d rows acknowledged, %d of them only in archives", f.t.Name(), len(rests), strings.Join(rests, " "), result.Acknowledged, archived)
+}
+
+func seedOfRun() uint64 {
+	seed, _ := strconv.ParseUint(os.Getenv("RESILVER_SEED"), 10, 64)
+	return seed
+}
+
+// TestFailovers is `make failovers`.
+func TestFailovers(t *testing.T) {
+	for i, k := range []failingOver{{lab.MySQL, 3, true}, {lab.MariaDB, 5, true}, {lab.MariaDB, 3, false}, {lab.MySQL, 5, false}, {lab.MariaDB, 3, true}, {lab.MySQL, 3, false}} {
+		t.Run(k.String(), func(t *testing.T) {
+			t.Parallel()
+			f := upToFail(t, k)
+			f.mixture(seedOfRun()+uint64(i), time.Duration(*failoverMinutes*float64(time.Minute)))
+			f.lostNothing()
+		})
+	}
+}

@@ -1,0 +1,61 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestPrimaryDies is a night with policy.failover: auto, and then a minute of `make failovers`.
+func TestPrimaryDies(t *testing.T) { onEngines(t, failoverNight) }
+
+func failoverNight(t *testing.T, engine string) {
+	f, ctx := upToFail(t, failingOver{engine, 3, true}), t.Context()
+	says := func(n *lab.Node, code int, words string, args ...string) {
+		t.Helper()
+		must(t, lab.WaitFor(ctx, time.Minute, "resilver "+strings.Join(args, " ")+" to say "+words, func(context.Context) (bool, string) {
+			got, said := resilver(t, n, args...)
+			return got == code && strings.Contains(said, words), said
+		}))
+	}
+	db1, db2, db3 := f.leased(), f.Node(2), f.Node(3)
+
+	// No death: its sidecar, and then all others.
+	for _, silent := range [][]*lab.Node{{db1}, {db2, db3}} {
+		for _, n := range silent {
+			must(t, n.Kill(ctx, lab.Sidecar))
+		}
+		for began := time.Now(); time.Since(began) < 12*time.Second; time.Sleep(200 * time.Millisecond) {
+			if !isOpen(ctx, db1) {
+				t.Fatalf("db1 is closed without the sidecar of %s", silent[0].Name)
+			}
+		}
+		f.restart()
+		f.leased()
+	}
+
+	// A pause holds it, and an operator goes on.
+	says(db2, 0, "", "pause", "--reason", "a move")
+	must(t, db1.StopServer(ctx))
+	statusSays(t, db3, "NO NODE TAKES WRITES: the primary db1 is dead, and is not failed over: resilver is paused")
+	says(db3, 0, "db2 is the primary now, in the place of db1", "switch", "db2")
+	says(db2, 0, "", "resume")
+	f.restart()
+	f.leased()
+
+	// Cut off, with a commit that waits for a replica.
+	must(t, f.CutOff(ctx, db2))
+	says(db3, 0, "in the place of db2: failed over; writes rested", "events")
+	says(db3, 0, "nothing that was acknowledged is lost", "events")
+	says(db3, 0, "failover", "history")
+	statusSays(t, db2, "no majority of the sidecars has renewed its lease")
+	must(t, f.Mend(ctx))
+
+	f.mixture(seedOfRun(), time.Minute)
+	f.lostNothing()
+}
