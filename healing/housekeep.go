@@ -26,7 +26,10 @@ const openedEvery = 2 * time.Second
 
 // leaveOpened ends that once somebody has opened it: it may be the primary by its next start.
 func (h *Healer) leaveOpened(ctx context.Context) {
-	if obs := h.o.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil || h.o.Leases.State().Primary.Switching() {
+	if r := h.o.Leases.State().Primary; r.Switching() || r.Leased() != nil { // these want it so
+		return
+	}
+	if obs := h.o.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil {
 		return
 	}
 	if err := h.o.StartAsConfigured(); err != nil {

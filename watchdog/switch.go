@@ -79,8 +79,9 @@ type LastSeen struct {
 	Executed   string        `json:"executed"`
 	Replicated string        `json:"replicated,omitempty"`
 	ServerID   uint32        `json:"server_id"`
-	// Awaits says that its commits waited for replicas.
-	Awaits bool `json:"awaits"`
+	// Awaits says that its commits waited for replicas, and Stuck for how long one may have by then.
+	Awaits bool          `json:"awaits"`
+	Stuck  time.Duration `json:"stuck,omitempty"`
 }
 
 // Signs are what a sidecar has heard of the recorded primary. All are ages, as clocks differ.

@@ -96,6 +96,7 @@ type Holder struct {
 	alive      time.Duration     // when the server last answered
 	seen       state.Observation // the last look at which it did so in full,
 	seenAt     time.Duration     // and when
+	flowed     time.Duration     // when commits last got through, or none waited
 }
 
 // NewHolder goes on with what an earlier process has left.
@@ -308,16 +309,21 @@ func (h *Holder) look(ctx context.Context, o *Orders) {
 	if h.rests(o) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*o.beat())
+	ctx, cancel := context.WithTimeout(ctx, 4*o.beat())
 	defer cancel()
-	obs := h.o.Node.Observe(ctx)
+	first, stop := context.WithTimeout(ctx, 2*o.beat())
+	obs := h.o.Node.Observe(first)
+	stop()
 	at := h.o.Clock() - time.Since(obs.At)
 	lives, shut := obs.Trouble != state.TroubleDown, obs.Reachable && !obs.Writable()
 	switch {
 	case obs.Trouble == state.TroubleHung:
 		lives = h.o.Node.Greets(ctx)
-	case !lives: // one that is shutting down is let finish
-		shut = h.o.Node.Gone(o.Process) || errors.Is(h.o.Node.Knock(ctx, o.Member(o.Node).SQL), syscall.ECONNREFUSED)
+	case !lives && h.o.Node.Gone(o.Process):
+		shut = true
+	case !lives: // it may only have lost its socket; and one that is shutting down is let finish
+		err := h.o.Node.Knock(ctx, o.Member(o.Node).SQL)
+		lives, shut = err == nil, errors.Is(err, syscall.ECONNREFUSED)
 	case h.o.Standby && shut && (!obs.Shut || h.Fenced()): // only a sidecar would open it
 		lives = false
 	}
@@ -325,6 +331,9 @@ func (h *Holder) look(ctx context.Context, o *Orders) {
 	defer h.mu.Unlock()
 	if lives {
 		h.alive = h.o.Clock()
+	}
+	if obs.Reachable && (obs.SemiSync.Waiting == 0 || h.seen.Reachable && obs.Executed != h.seen.Executed) {
+		h.flowed = at
 	}
 	if obs.Reachable {
 		h.seen, h.seenAt = obs, at
@@ -368,7 +377,7 @@ func (h *Holder) renewal(o *Orders, open bool) (r watchdog.Renewal, attached []s
 	now := h.o.Clock()
 	r = watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Silent: now - h.alive}
 	if s := &h.seen; s.Reachable {
-		r.Last = &watchdog.LastSeen{Ago: now - h.seenAt, Executed: s.Executed, Replicated: s.Replicated, ServerID: s.ServerID,
+		r.Last = &watchdog.LastSeen{Ago: now - h.seenAt, Stuck: h.seenAt - h.flowed, Executed: s.Executed, Replicated: s.Replicated, ServerID: s.ServerID,
 			Awaits: !s.Writable() || s.SemiSync.On && !s.SemiSync.Lapsed}
 	}
 	if now-h.seenAt < 2*o.beat() {

@@ -41,14 +41,15 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r, now := w.record(), time.Now()
+	var refused error
 	switch {
 	case r == nil || q.Epoch > r.Epoch:
 	case r.Node != node:
 		return fmt.Errorf("the primary is %s", r.Node)
-	case r.Stage() == state.StageEnding:
-		return fmt.Errorf("%s is being failed over", node)
+	case r.Stage() == state.StageEnding: // what it tells still counts: a server that answers may be one that nobody will open
+		refused = fmt.Errorf("%s is being failed over", node)
 	}
-	if until := now.Add(withDrift(q.TTL)); q.Open && until.After(w.promised) {
+	if until := now.Add(withDrift(q.TTL)); q.Open && refused == nil && until.After(w.promised) {
 		w.promised = until
 	}
 	w.about(node)
@@ -59,7 +60,7 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 	if q.Last != nil && now.Add(-q.Last.Ago).After(w.lastAt) {
 		w.last, w.lastAt = q.Last, now.Add(-q.Last.Ago)
 	}
-	return nil
+	return refused
 }
 
 // about begins anew for another primary.

@@ -246,6 +246,8 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 	var err error
 	if src := obs.Source(); src != nil && src.Applier.Running != state.ThreadRunning {
 		err = errors.New("its applier stands")
+	} else if obs.Writable() {
+		err = errors.New("it accepts writes")
 	} else {
 		err = k.follow(ctx, r, obs.StartedAt)
 	}
@@ -256,7 +258,7 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 	if !now.Reachable {
 		return err
 	}
-	if src := now.Source(); k.note.Stopped && src != nil && src.Receiver.Running == state.ThreadStopped { // as if by an operator
+	if src := now.Source(); k.note.Stopped && src != nil && src.Receiver.Running == state.ThreadStopped && !(now.Writable() && src.Halted()) { // else somebody promotes it
 		if err := k.o.Server.Reconnect(ctx); err != nil {
 			return err
 		}

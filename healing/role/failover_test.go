@@ -194,6 +194,42 @@ func TestFitOneCatchesUp(t *testing.T) {
 	})
 }
 
+// TestClosedServerWithoutItsSidecar answers again while the replicas have much to apply: nobody would open it.
+func TestClosedServerWithoutItsSidecar(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		w.with(func() { w.nodes[1].slow, w.nodes[2].slow = lasting(40*time.Second), lasting(40*time.Second) })
+		time.Sleep(2 * time.Second)
+		w.with(func() { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killServer(2 * time.Second) })
+		if next, _ := w.opened(w.nodes[0], time.Minute); next == "" {
+			w.with(func() { w.fail("it is not failed over") })
+		}
+	})
+}
+
+// TestWritableReplicaReceivesAgain: it was opened by mistake, and is no rival.
+func TestWritableReplicaReceivesAgain(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		db3 := w.nodes[2]
+		w.with(func() { w.overruled, db3.open = true, true; w.nodes[0].dies(time.Hour) })
+		time.Sleep(30 * time.Second)
+		w.with(func() {
+			if w.record.Node != "db2" || db3.deaf {
+				w.fail("the primary is %s, and the receiver of db3 is stopped: %t", w.record.Node, db3.deaf)
+			}
+		})
+	})
+}
+
+// TestLeasedPrimaryStartsClosed, whoever has ended that meanwhile.
+func TestLeasedPrimaryStartsClosed(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		w.with(func() { w.nodes[0].startsClosed = false })
+		time.Sleep(2 * time.Second)
+		w.with(func() { w.nodes[0].killServer(time.Minute) })
+		w.settles()
+	})
+}
+
 // TestLeaseIsGivenUp with the policy: a lack of majority closes nothing then.
 func TestLeaseIsGivenUp(t *testing.T) {
 	inLeased(t, setting{}, func(w *world) {

@@ -51,7 +51,7 @@ const (
 	guardFenced = "fenced"
 )
 
-const majorityCure = "start the sidecars that are silent, or mend the network; where most nodes are lost for good, `resilver node remove NODE... --majority-lost`"
+const majorityCure = "start the sidecars that are silent, or mend the network; where most nodes are lost for good, `resilver node remove NODE... --majority-lost`, then `resilver switch`"
 
 // verdict has the guards in the order in which they are told.
 func (q *inquest) verdict() watchdog.Switched {
@@ -125,9 +125,17 @@ func (q *inquest) dead() (seen, why, cure string) {
 	return "silent for " + state.Took(silent), "", ""
 }
 
-// count is how many of the lease's members have answered so.
+// voters are those of whom it takes a majority. Nodes that were removed as lost while the primary was dead
+// are still in its lease, and count unless an operator makes the failover.
+func (q *inquest) voters() []string {
+	return slices.DeleteFunc(slices.Clone(q.record.Lease.Members), func(name string) bool {
+		return q.order.By != "" && len(q.group.Members) > 0 && !slices.Contains(q.group.Members, name)
+	})
+}
+
+// count is how many of these have answered so.
 func (q *inquest) count(is func(*watchdog.Testimony) bool) (n int) {
-	for _, name := range q.record.Lease.Members {
+	for _, name := range q.voters() {
 		if t := q.said[name]; t != nil && is(t) {
 			n++
 		}
@@ -140,7 +148,7 @@ func (q *inquest) majority() (seen, why, cure string) {
 	if q.old != nil {
 		n++
 	}
-	if seen = fmt.Sprintf("%d of %d", n, len(q.record.Lease.Members)); n < q.record.Lease.Majority() {
+	if seen = fmt.Sprintf("%d of %d", n, len(q.voters())); n <= len(q.voters())/2 {
 		return seen, "no majority of the sidecars answers, so it may be alive beyond a cut", majorityCure
 	}
 	return seen, "", ""
@@ -153,7 +161,7 @@ func (q *inquest) closed() bool {
 		return true
 	}
 	over := func(t *watchdog.Testimony) bool { return t.Epoch == q.record.Epoch && t.Signs.Promised == 0 }
-	return q.count(over) >= q.record.Lease.Majority()
+	return q.count(over) > len(q.voters())/2
 }
 
 // unaware are the nodes that have yet to do their part in ending the lease.
@@ -162,7 +170,7 @@ func (q *inquest) unaware() (names []string) {
 		names = append(names, q.record.Node)
 	}
 	for name, t := range q.said {
-		if t.Epoch != q.record.Epoch || receivesFrom(q.record.Server, &t.Observation) {
+		if t.Epoch != q.record.Epoch || slices.ContainsFunc(q.replicas, func(r *replica) bool { return r.name == name && receivesFrom(q.record.Server, &r.Observation) }) {
 			names = append(names, name)
 		}
 	}
@@ -431,8 +439,10 @@ func (q *inquest) failover() *state.Failover {
 	if n := q.view.Nodes[q.record.Node]; n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
 		f.Cause = state.ShutDown
 	}
-	_, why, _ := q.acknowledged()
-	f.Lossless = q.awaited() && why == "" && q.record.Lease.Holds()
+	if _, why, _ := q.acknowledged(); why == "" && q.awaited() {
+		last := q.last()
+		f.Lossless = q.record.Lease.Holds(last.Stuck + max(0, last.Ago-q.silent()))
+	}
 	return f
 }
 

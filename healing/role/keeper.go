@@ -57,6 +57,7 @@ type Server interface {
 type Manager interface {
 	MayStartClosed(ctx context.Context, obs state.Observation) (bool, error)
 	StartClosed() error
+	StartsClosed() bool
 	StartAsConfigured() error
 	MayLack(started time.Time) bool
 	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
@@ -102,6 +103,8 @@ type Options struct {
 	Holder    *fence.Holder
 	Witness   *fence.Witness
 	FailsOver func() (after time.Duration, unless state.Condition)
+	// Leaving says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.
+	Leaving func() bool
 	// Addresses are those of the sidecars that are alive.
 	Addresses func() map[string]string
 	// Look has the loop look now, and Confirmed tells it that the record holds for the mysqld that
@@ -211,8 +214,8 @@ const (
 	// confirmLimit bounds a question to the group, and partLimit all that is due at one look.
 	confirmLimit = 5 * time.Second
 	partLimit    = time.Minute
-	// What has failed is tried again at the next look, and from the third time on after failedPause, unless
-	// a failover may be waiting for it.
+	// What has failed is tried again at the next look, and from the third time on after failedPause; sooner
+	// where a failover may be waiting for it.
 	failedPause = 10 * time.Second
 )
 
@@ -239,7 +242,11 @@ func (k *Keeper) Run(ctx context.Context) error {
 		if errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
 			continue
 		}
-		if failures++; failures >= 3 && k.record().Leased() == nil && retry.Wait(ctx, failedPause) != nil {
+		pause := failedPause
+		if k.record().Leased() != nil {
+			pause = time.Second
+		}
+		if failures++; failures >= 3 && retry.Wait(ctx, pause) != nil {
 			return nil
 		}
 	}
@@ -313,7 +320,10 @@ func (k *Keeper) remember(r *state.PrimaryRecord, obs *state.Observation) {
 }
 
 // shut says that somebody has closed the server on purpose.
-func (k *Keeper) shut(obs *state.Observation) bool { return obs.Shut && !k.o.Holder.Fenced() }
+func (k *Keeper) shut(obs *state.Observation) bool {
+	leased := k.o.Holder.Armed() != nil || k.note.Leased != nil
+	return obs.Shut && !(leased && k.o.Holder.Fenced())
+}
 
 func (k *Keeper) startAsConfigured() {
 	if k.o.Holder.Armed() != nil {
@@ -349,7 +359,7 @@ func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
 		return giveUp
 	case r != nil && (ending || !named) && k.o.Holder.Armed() != nil && k.o.Holder.MayBeOpen():
 		return yield
-	case !obs.Reachable:
+	case !obs.Reachable, k.o.Leaving():
 		return nothing
 	case ending && !named && receivesFrom(r.Server, obs):
 		return stopReceiving
@@ -362,11 +372,11 @@ func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
 	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switched() || r.Lease != nil || k.note.Leased != nil || k.o.Opens()),
 		r == nil && startedClosed && k.note.Open && k.o.Opens():
 		return reopen
-	case named, r == nil, r.Stage() == state.StageClosing, obs.Writable():
+	case named, r == nil, r.Stage() == state.StageClosing:
 		return nothing
 	case k.note.Stopped:
 		return follow
-	case !r.Switched():
+	case !r.Switched(), obs.Writable():
 		return nothing
 	case r.FailedOver() != nil && r.Switch.From == k.o.Node && k.note.Retired != r.Switch.Begun:
 		return retire

@@ -176,7 +176,7 @@ func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.Write
 		n, known := v.Nodes[name], was.Member(name)
 		o.Members = append(o.Members, fence.Member{Name: name, Peer: cmp.Or(addresses[name], known.Peer), SQL: cmp.Or(n.SQLAddress, known.SQL), Server: cmp.Or(n.ServerUUID, known.Server)})
 	}
-	if was == nil {
+	if !k.o.Manager.StartsClosed() {
 		err = k.o.Manager.StartClosed()
 	}
 	if err == nil {
@@ -185,7 +185,7 @@ func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.Write
 	if err == nil || errors.Is(err, watchdog.ErrNoQuorum) {
 		return state.Condition{}, err
 	}
-	if was != nil && was.Process == o.Process && was.TTL == o.TTL && len(was.Members) == len(o.Members) { // those in force will do
+	if was != nil && k.o.Manager.StartsClosed() && was.Process == o.Process && was.TTL == o.TTL && len(was.Members) == len(o.Members) { // those in force will do
 		return state.Condition{}, nil
 	}
 	c := unleased("its sidecar cannot write to state_dir", "make room there")

@@ -246,8 +246,8 @@ func (n *node) startSidecar() {
 	s.witness = fence.NewWitness(group{s}.Primary)
 	s.keeper = New(Options{
 		Holder: holder, Witness: s.witness, FailsOver: func() (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
-		Addresses: func() map[string]string { return nil },
-		Node:      n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
+		Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
+		Node: n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
 		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },
 		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
 		Look: func() {}, Confirmed: func(time.Time) {}, Note: n.note, Logger: slog.New(slog.DiscardHandler),
@@ -518,6 +518,11 @@ func (s *sidecar) MayLack(time.Time) (may bool) {
 
 func (s *sidecar) StartClosed() error {
 	return s.step("is to start closed", func() error { s.startsClosed = true; return nil })
+}
+
+func (s *sidecar) StartsClosed() (closed bool) {
+	s.w.with(func() { closed = s.startsClosed })
+	return closed
 }
 
 func (s *sidecar) StartAsConfigured() error {

@@ -33,7 +33,7 @@ func (f *Findings) failover(is Failover) {
 		f.Warn(id, "policy.failover is auto here, and the primary has not taken its lease", "`resilver config set policy.failover=auto` sets it for all nodes; `resilver status` says what else is amiss")
 	case l.SemiSync == nil:
 		f.Pass(id, "a dead primary is failed over after %s; without semi-sync what it had not sent is missing then, and kept when it is back", state.Took(l.After))
-	case !l.Holds():
+	case !l.Holds(0):
 		f.Warn(id, fmt.Sprintf("semi-sync stops waiting for replicas before the primary's lease of %s ends: a failover may lose acknowledged writes", state.Took(l.TTL())),
 			fmt.Sprintf("on the primary set semi-sync's time-out above %d ms, and leave its wait_no_replica on", l.TTL()/time.Millisecond))
 	default:

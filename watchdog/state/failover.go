@@ -23,20 +23,14 @@ type WriteLease struct {
 // TTL is how long a renewal lasts. What is left of After is for comparing the replicas.
 func (l *WriteLease) TTL() time.Duration { return l.After * 7 / 10 }
 
-// Majority is how many of the members are one.
-func (l *WriteLease) Majority() int { return len(l.Members)/2 + 1 }
-
 // Wants is how many replicas have to acknowledge a commit, where semi-sync is on.
 func (l *WriteLease) Wants() int { return wants(l.SemiSync) }
 
-// Holds says that semi-sync keeps a primary that is cut off from acknowledging anything by itself,
-// until its lease has ended.
-func (l *WriteLease) Holds() bool { return Outlasts(l.SemiSync, l.TTL()) }
-
-// Outlasts says that commits wait for longer than that with these settings of semi-sync.
-func Outlasts(semiSync map[string]string, d time.Duration) bool {
-	ms, _ := strconv.ParseFloat(semiSync["timeout"], 64)
-	return ms > float64(d.Milliseconds()) && semiSync["wait_no_replica"] != "OFF"
+// Holds says that semi-sync keeps a primary that is cut off from acknowledging anything by itself until
+// its lease has ended, though a commit has waited so long before.
+func (l *WriteLease) Holds(waited time.Duration) bool {
+	ms, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
+	return ms > float64((l.TTL()+waited).Milliseconds()) && l.SemiSync["wait_no_replica"] != "OFF"
 }
 
 // Leased is the record's lease, nil without one or without a record.

@@ -138,6 +138,7 @@ type SemiSync struct {
 	On      bool
 	Lapsed  bool // on, but the source goes on without acknowledgements until a replica gives them again
 	Clients int  // replicas that acknowledge now
+	Waiting int  `json:",omitempty"` // commits that wait for them now; MariaDB has these in Executed instead
 	Wants   int  // rpl_semi_sync_source_wait_for_replica_count
 	Replica bool // this server's own receiver acknowledges
 }

@@ -37,7 +37,8 @@ func (s *Sidecar) buildRole() error {
 		},
 		Opens: func() bool { return s.now().Policy.OpenPrimary == config.OpenAuto }, MaxLag: func() time.Duration { return s.now().Verify.MaxLag },
 		Holder: s.holder, Witness: s.promises, FailsOver: s.failsOver, Addresses: s.peerAddresses,
-		Look: look, Confirmed: func(started time.Time) { s.loop.Confirmed(started) },
+		Leaving: func() bool { p := s.healer.Progress(); return p != nil && p.Leaving() },
+		Look:    look, Confirmed: func(started time.Time) { s.loop.Confirmed(started) },
 		Note: note, Keep: func(n role.Note) { s.keep(keptRole, n) }, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
 	})
 	s.onRole = &role.Program{Exec: s.runOnRole, Last: recall[role.Told](s, keptTold), Keep: func(t role.Told) { s.keep(keptTold, t) }, Look: look, Logger: s.o.Logger}
