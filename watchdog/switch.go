@@ -73,9 +73,11 @@ type Renewal struct {
 	Last   *LastSeen     `json:"last,omitempty"`
 }
 
-// LastSeen is what a primary had a while ago.
+// LastSeen is what a primary was a while ago.
 type LastSeen struct {
-	Ago        time.Duration `json:"ago"`
+	Ago time.Duration `json:"ago"`
+	// Executed and Replicated are of a look so long Before that: none of it waited for a replica any more.
+	Before     time.Duration `json:"before,omitempty"`
 	Executed   string        `json:"executed"`
 	Replicated string        `json:"replicated,omitempty"`
 	ServerID   uint32        `json:"server_id"`

@@ -12,6 +12,7 @@
 // Where to look:
 //   - holder.go: renewing, closing and killing at the primary.
 //   - witness.go: the promises, and what is known of the primary, at the other nodes.
+//   - sights.go: what the primary tells of its transactions.
 //   - files.go: what the two processes share.
 package fence
 
@@ -93,10 +94,8 @@ type Holder struct {
 	orders     *Orders
 	armed      chan struct{} // is closed when they change
 	own, other Slot
-	alive      time.Duration     // when the server last answered
-	seen       state.Observation // the last look at which it did so in full,
-	seenAt     time.Duration     // and when
-	flowed     time.Duration     // when commits last got through, or none waited
+	alive      time.Duration // when the server last answered
+	sights     sights
 }
 
 // NewHolder goes on with what an earlier process has left.
@@ -137,6 +136,9 @@ func (h *Holder) Arm(ctx context.Context, o Orders) error {
 		return nil
 	}
 	if was == nil {
+		h.mu.Lock()
+		h.sights = sights{} // of a time as the primary that is over
+		h.mu.Unlock()
 		h.look(ctx, &o)
 		if err := h.renew(ctx, &o, true); err != nil {
 			return err
@@ -332,11 +334,8 @@ func (h *Holder) look(ctx context.Context, o *Orders) {
 	if lives {
 		h.alive = h.o.Clock()
 	}
-	if obs.Reachable && (obs.SemiSync.Waiting == 0 || h.seen.Reachable && obs.Executed != h.seen.Executed) {
-		h.flowed = at
-	}
 	if obs.Reachable {
-		h.seen, h.seenAt = obs, at
+		h.sights.add(sight{obs, at})
 	}
 	if (shut || obs.Reachable) && at > h.own.Looked {
 		h.own.Looked, h.own.Shut = at, shut
@@ -375,15 +374,10 @@ func (h *Holder) renewal(o *Orders, open bool) (r watchdog.Renewal, attached []s
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.o.Clock()
-	r = watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Silent: now - h.alive}
-	if s := &h.seen; s.Reachable {
-		r.Last = &watchdog.LastSeen{Ago: now - h.seenAt, Stuck: h.seenAt - h.flowed, Executed: s.Executed, Replicated: s.Replicated, ServerID: s.ServerID,
-			Awaits: !s.Writable() || s.SemiSync.On && !s.SemiSync.Lapsed}
+	if now-h.sights.last.at < 2*o.beat() {
+		attached = h.sights.last.Attached
 	}
-	if now-h.seenAt < 2*o.beat() {
-		attached = h.seen.Attached
-	}
-	return r, attached
+	return watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Silent: now - h.alive, Last: h.sights.told(now)}, attached
 }
 
 // renew asks all others, and returns once the lease is longer.

@@ -269,7 +269,7 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 	last := q.last()
 	missing := slices.DeleteFunc(slices.Clone(q.members), func(name string) bool {
 		return name == q.record.Node || last != nil && slices.ContainsFunc(q.replicas, func(r *replica) bool {
-			return r.name == name && r.Observation.At.Sub(r.Observation.StartedAt) > last.Ago+time.Second
+			return r.name == name && r.Observation.At.Sub(r.Observation.StartedAt) > last.Ago+last.Before+time.Second
 		})
 	})
 	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)

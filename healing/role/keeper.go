@@ -397,7 +397,8 @@ func leftBehind(s *state.Switch, obs *state.Observation) bool {
 	if src == nil {
 		return len(obs.Sources) == 0 && obs.ServerUUID == s.FromServer
 	}
-	return src.UUID == s.FromServer && src.AutoPosition && src.Applier.Running == state.ThreadRunning && src.Receiver.Running != state.ThreadStopped
+	gaveUp := s.Failover != nil && src.Receiver.Errno != 0 // on a source that was dead for long
+	return src.UUID == s.FromServer && src.AutoPosition && src.Applier.Running == state.ThreadRunning && (src.Receiver.Running != state.ThreadStopped || gaveUp)
 }
 
 // receivesFrom says that a server's receiver is at that one, or tries to get there: MariaDB does not name

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+
+	"resilver/healing/retry"
 )
 
 // ResetSource removes every source configuration, relay logs included. A
@@ -13,8 +15,31 @@ func (s *Server) ResetSource(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error { return ss.version.resetSource(ctx, ss) })
 }
 
-func (d mySQL) resetSource(ctx context.Context, ss *session) error {
-	if err := ss.exec(ctx, stopLimit, "stop replica", d.words().stopReplica); err != nil {
+// halfReceived are MySQL's coordinators that have applied all but a transaction whose source has gone in
+// the middle of it.
+const halfReceived = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.replication_applier_status_by_coordinator AS c
+	JOIN performance_schema.replication_connection_status AS r ON r.CHANNEL_NAME = c.CHANNEL_NAME
+	JOIN performance_schema.threads AS t ON t.THREAD_ID = c.THREAD_ID
+	WHERE r.SERVICE_STATE <> 'ON' AND c.PROCESSING_TRANSACTION <> '' AND GTID_SUBSET(r.RECEIVED_TRANSACTION_SET, @@GLOBAL.gtid_executed)`
+
+// stopReplica stops both threads of all channels. MySQL would wait a minute for the rest of such a
+// transaction, and roll it back then (seen on 9.7); a coordinator that is killed does so at once.
+func (ss *session) stopReplica(ctx context.Context) error {
+	if ss.version.flavor == flavorMySQL {
+		// Until it has ended: STOP would have it wait all the same, as it does where this fails.
+		_ = retry.Until(ctx, patient, followPause/5, func() (bool, error) {
+			rows, err := ss.query(ctx, "look for a transaction that was cut off", halfReceived)
+			for _, r := range rows {
+				err = errors.Join(err, ss.exec(ctx, closeLimit, "end the applier", "KILL CONNECTION ?", r.int("id")))
+			}
+			return err != nil || len(rows) == 0, err
+		})
+	}
+	return ss.exec(ctx, stopLimit, "stop replica", ss.version.words().stopReplica)
+}
+
+func (mySQL) resetSource(ctx context.Context, ss *session) error {
+	if err := ss.stopReplica(ctx); err != nil {
 		return err
 	}
 	return ss.exec(ctx, slowLimit, "reset replica", "RESET REPLICA ALL")

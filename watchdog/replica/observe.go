@@ -127,6 +127,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 		Lapsed:  isYes(values["rpl_semi_sync_source_enabled"]) && !isYes(values["rpl_semi_sync_source_status"]),
 		Clients: number("rpl_semi_sync_source_clients"),
 		Waiting: number("rpl_semi_sync_source_wait_sessions"),
+		Through: number("rpl_semi_sync_source_yes_tx"),
 		Wants:   number("rpl_semi_sync_source_wait_for_replica_count"),
 		Replica: isYes(values["rpl_semi_sync_replica_status"]),
 	}

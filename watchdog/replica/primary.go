@@ -199,9 +199,7 @@ func (s *Server) StopReceiver(ctx context.Context) error {
 
 // StopReplica stops both threads of all channels.
 func (s *Server) StopReplica(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
-		return ss.exec(ctx, stopLimit, "stop replica", ss.version.words().stopReplica)
-	})
+	return s.with(ctx, func(ss *session) error { return ss.stopReplica(ctx) })
 }
 
 // OpenToWriters ends read_only, and super_read_only with it. Where semiSync is given, as Duties has

@@ -138,9 +138,10 @@ type SemiSync struct {
 	On      bool
 	Lapsed  bool // on, but the source goes on without acknowledgements until a replica gives them again
 	Clients int  // replicas that acknowledge now
-	Waiting int  `json:",omitempty"` // commits that wait for them now; MariaDB has these in Executed instead
 	Wants   int  // rpl_semi_sync_source_wait_for_replica_count
 	Replica bool // this server's own receiver acknowledges
+	// Waiting commits do for that now, and Through have got it since the server's start.
+	Waiting, Through int `json:",omitempty"`
 }
 
 // Writable says that ordinary clients can write here.

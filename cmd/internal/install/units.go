@@ -76,7 +76,7 @@ func dropIns(program, unit, stateDir, live string, elsewhere []string, hasSocket
 	}
 	guard = strings.ReplaceAll(guard, service.ClosedPath(config.Default().StateDir), closed)
 	if !slices.Contains(knownUnits, unit) {
-		guard += "\n[Unit]\nRequires=" + service.FinishUnit + "\nAfter=" + service.FinishUnit + " " + fenceUnit + "\n"
+		guard += "\n[Unit]\nRequires=" + service.FinishUnit + "\nAfter=" + service.FinishUnit + "\nAfter=" + fenceUnit + "\n"
 	}
 	out := []file{{units + unit + ".d/resilver.conf", 0o644, guard}}
 	if hasSocket {

@@ -4,6 +4,8 @@ package e2e
 
 import (
 	"context"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -48,10 +50,30 @@ func failoverNight(t *testing.T, engine string) {
 	f.restart()
 	f.leased()
 
-	// Cut off, with a commit that waits for a replica.
+	// Cut off in the middle of a large transaction, for whose rest MySQL's replicas would wait a minute.
+	shape := func(args ...string) {
+		out, err := exec.CommandContext(ctx, "tc", append([]string{"-n", filepath.Base(db2.Namespace), "qdisc"}, args...)...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("tc: %v: %s", err, out)
+		}
+	}
+	must(t, db2.SQL(ctx, "CREATE TABLE lab.large (id INT PRIMARY KEY AUTO_INCREMENT, text TEXT)"))
+	shape("add", "dev", "eth0", "root", "tbf", "rate", "8mbit", "burst", "64kb", "latency", "50ms")
+	large := make(chan error, 1)
+	go func() {
+		large <- db2.SQL(ctx, "INSERT INTO lab.large (text) SELECT REPEAT('x', 8000) FROM lab.bulk a, lab.bulk b LIMIT 1000")
+	}()
+	must(t, lab.Pause(ctx, 3*time.Second))
 	must(t, f.CutOff(ctx, db2))
+	shape("del", "dev", "eth0", "root")
+	if err := <-large; err == nil {
+		t.Error("a commit was acknowledged that no replica has")
+	}
 	says(db3, 0, "in the place of db2: failed over; writes rested", "events")
 	says(db3, 0, "nothing that was acknowledged is lost", "events")
+	if _, said := resilver(t, db3, "events"); strings.Contains(said, "failed over; writes rested 1m") {
+		t.Error(said)
+	}
 	says(db3, 0, "failover", "history")
 	statusSays(t, db2, "no majority of the sidecars has renewed its lease")
 	must(t, f.Mend(ctx))

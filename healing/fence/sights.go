@@ -1,0 +1,50 @@
+package fence
+
+import (
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// sight is a look at which the server answered.
+type sight struct {
+	state.Observation
+	at time.Duration
+}
+
+// sights are those by which the others know what a replica must have, once the primary is dead.
+type sights struct {
+	last sight
+	// settled is one whose transactions are all acknowledged: MariaDB names those that wait, too. Where
+	// some always do, settling becomes that after a while.
+	settled, settling sight
+	flowed            time.Duration // when a commit last got through, or none waited
+}
+
+// settlesIn is longer than any commit waits whose replicas are well.
+const settlesIn = 30 * time.Second
+
+func (s *sights) add(now sight) {
+	waits := now.SemiSync.On && now.SemiSync.Waiting > 0
+	if !waits || s.last.Reachable && now.SemiSync.Through != s.last.SemiSync.Through {
+		s.flowed = now.at
+	}
+	switch s.last = now; {
+	case !waits || !s.settled.Reachable:
+		s.settled, s.settling = now, sight{}
+	case !s.settling.Reachable:
+		s.settling = now
+	case now.at-s.settling.at > settlesIn:
+		s.settled, s.settling = s.settling, now
+	}
+}
+
+// told is nil before the first.
+func (s *sights) told(now time.Duration) *watchdog.LastSeen {
+	if !s.last.Reachable {
+		return nil
+	}
+	return &watchdog.LastSeen{Ago: now - s.last.at, Before: s.last.at - s.settled.at, Executed: s.settled.Executed, Replicated: s.settled.Replicated,
+		ServerID: s.last.ServerID, Awaits: !s.last.Writable() || s.last.SemiSync.On && !s.last.SemiSync.Lapsed, Stuck: s.last.at - s.flowed}
+}
