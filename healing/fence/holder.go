@@ -409,7 +409,7 @@ func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
 		}
 	}
 	if agreed <= len(o.Members)/2 && !h.allAbsent(ctx, o, against) {
-		return fmt.Errorf("%w for the primary's lease: %w", watchdog.ErrNoQuorum, errors.Join(against...))
+		return fmt.Errorf("renew the primary's lease: %w: %w", watchdog.ErrNoQuorum, errors.Join(against...))
 	}
 	if open {
 		_ = h.note(func(s *Slot) { s.Until = max(s.Until, sent+o.TTL) }) // the other holder finds out by itself

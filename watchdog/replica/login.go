@@ -85,7 +85,9 @@ func OutOfReach(err error) bool {
 }
 
 // Answers says of an error that the server itself has given it, and so is there.
-func Answers(err error) bool { return err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) }
+func Answers(err error) bool {
+	return err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin)
+}
 
 // Knock asks the server at host:port for any answer: nil where it gives one.
 func Knock(ctx context.Context, address string) error {
@@ -109,7 +111,7 @@ func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
 	offers, err := login(ctx, c, true, mayReplicate)
-	if err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin) {
+	if Answers(err) {
 		return offers, nil
 	}
 	return false, fmt.Errorf("ask %s for TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))

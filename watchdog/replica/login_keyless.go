@@ -45,6 +45,7 @@ func (k *keyless) Write(b []byte) (int, error) {
 	case !k.greeted && !bytes.Contains(b, []byte("sha256_password\x00")):
 		k.greeted = true
 	case k.greeted && slices.Contains(hashes, len(b)-4):
+	case k.greeted && len(b) == 5 && b[4] == 0: // no password, as sha256_password says it: MySQL has a third of unknown accounts use that
 	default:
 		k.held = true
 		k.wanted = k.greeted && len(b) == 5 && b[4] == 2

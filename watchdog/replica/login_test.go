@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"math/big"
 	"net"
 	"os"
@@ -56,6 +57,9 @@ func TestTryLogin(t *testing.T) {
 	lab.source.must(t, "CREATE USER cold@'%' IDENTIFIED BY 'cold-pw'", "GRANT REPLICATION SLAVE ON *.* TO cold@'%'")
 	defer lab.source.must(t, "DROP USER cold@'%'")
 	c := SourceConfig{Host: "127.0.0.1", Port: lab.source.port, User: "cold", Password: pw("cold-pw")}
+	for i := range 12 { // a third of the unknown accounts is asked for sha256_password
+		lab.login(t, "nobody, as at a knock", SourceConfig{Host: c.Host, Port: c.Port, User: fmt.Sprint("nobody", i)}, "Access denied")
+	}
 	lab.login(t, "cold cache, neither TLS nor key", c, "wants TLS or GET_SOURCE_PUBLIC_KEY")
 	c.PublicKeyPath = "/nowhere/key.pem"
 	lab.login(t, "a key that the server has", c, "?")
