@@ -78,6 +78,10 @@ func failoverNight(t *testing.T, engine string) {
 	statusSays(t, db2, "no majority of the sidecars has renewed its lease")
 	must(t, f.Mend(ctx))
 
+	// A switch hands the lease on.
+	f.leased()
+	says(db1, 0, "is the primary now", "switch")
+
 	f.mixture(seedOfRun(), time.Minute)
 	f.lostNothing()
 }

@@ -31,7 +31,7 @@ type way struct {
 // TestSetupBookworm: the program is copied beside its bundle, and a package replaces
 // it later.
 func TestSetupBookworm(t *testing.T) {
-	fromNothing(t, way{suite: "bookworm", engine: mariadb, bring: byCopy, upgrade: "dpkg --install /root/next.deb", remove: "dpkg --remove resilver", first: []part{{"ComeAndGo", comeAndGo}}})
+	fromNothing(t, way{suite: "bookworm", engine: mariadb, bring: byCopy, upgrade: "dpkg --install /root/next.deb", remove: "dpkg --remove resilver", first: []part{{"Fence", fence}, {"ComeAndGo", comeAndGo}}})
 }
 
 // TestSetupTrixie: a package brings it, and db2 has its data where systemd and a shell
@@ -260,6 +260,36 @@ func reboot(f *fleet, l *load) {
 	m.cut()
 	f.together()
 	m.wait("it knows the history again", func() bool { return len(records(m)) == known })
+	f.equal(l)
+}
+
+// fence: within the limits of its unit it closes a primary that has neither its sidecar nor a majority.
+func fence(f *fleet, l *load) {
+	primary := f.nodes[0]
+	says := func(leased bool) {
+		primary.wait("the primary's lease is as policy has it", func() bool {
+			out, _ := primary.try("resilver status")
+			return strings.Contains(out, "failover: after 10 s") == leased
+		})
+	}
+	others := func(signal string) {
+		for _, m := range f.nodes[1:] {
+			m.sh("systemctl kill --signal " + signal + " resilver")
+		}
+	}
+	primary.sh("resilver config set policy.failover=auto")
+	says(true)
+	primary.sh("resilver pause --reason fence && systemctl stop resilver && sleep 8")
+	if primary.sql("SELECT @@read_only + 0") != "0" {
+		f.t.Error("it is closed without its sidecar")
+	}
+	others("STOP")
+	primary.wait("the fence has closed it", func() bool { return primary.sql("SELECT @@read_only + 0") == "1" })
+	others("CONT")
+	primary.sh("systemctl start resilver")
+	f.together()
+	primary.sh("resilver config unset policy.failover && resilver resume")
+	says(false)
 	f.equal(l)
 }
 
