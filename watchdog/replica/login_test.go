@@ -58,7 +58,9 @@ func TestTryLogin(t *testing.T) {
 	defer lab.source.must(t, "DROP USER cold@'%'")
 	c := SourceConfig{Host: "127.0.0.1", Port: lab.source.port, User: "cold", Password: pw("cold-pw")}
 	for i := range 12 { // a third of the unknown accounts is asked for sha256_password
-		lab.login(t, "nobody, as at a knock", SourceConfig{Host: c.Host, Port: c.Port, User: fmt.Sprint("nobody", i)}, "Access denied")
+		if err := TryLogin(t.Context(), SourceConfig{Host: c.Host, Port: c.Port, User: fmt.Sprint("nobody", i)}); !errors.Is(err, ErrRefused) {
+			t.Errorf("nobody, as at a knock: %v", err)
+		}
 	}
 	lab.login(t, "cold cache, neither TLS nor key", c, "wants TLS or GET_SOURCE_PUBLIC_KEY")
 	c.PublicKeyPath = "/nowhere/key.pem"
