@@ -67,6 +67,8 @@ type Renewal struct {
 	TTL   time.Duration `json:"ttl"`
 	// Open says that its server may take writes: who agrees has no other opened for TTL.
 	Open bool `json:"open"`
+	// Leaves says that the sidecar was told to end, as when its machine or container is shut down.
+	Leaves bool `json:"leaves,omitempty"`
 	// Silent is how long ago that server last answered, and Last what it had then; nil: it has not
 	// since the asker was started.
 	Silent time.Duration `json:"silent"`
@@ -94,6 +96,8 @@ type Signs struct {
 	// where there was none, both count from when this sidecar began to listen.
 	Silent    time.Duration `json:"silent"`
 	Unrenewed time.Duration `json:"unrenewed"`
+	// Left says that its sidecar was told to end shortly before that sign.
+	Left bool `json:"left,omitempty"`
 	// Greeted is the age of the last answer that the server gave without a renewal; nil: none since one.
 	Greeted *time.Duration `json:"greeted,omitempty"`
 	Last    *LastSeen      `json:"last,omitempty"`

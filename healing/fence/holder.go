@@ -24,6 +24,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -87,6 +88,7 @@ type Options struct {
 type Holder struct {
 	o       Options
 	asking  sync.WaitGroup
+	leaves  atomic.Bool
 	writing sync.Mutex    // of the slot
 	closing chan struct{} // has room for one
 
@@ -253,7 +255,6 @@ func (h *Holder) Open(ctx context.Context, open func(may func() error) error) er
 func (h *Holder) Run(ctx context.Context) error {
 	defer h.asking.Wait()
 	var parts sync.WaitGroup
-	defer parts.Wait()
 	if o := h.Armed(); o != nil { // the lease may have run out for no other reason than that nobody asked
 		h.look(ctx, o)
 		_ = h.renew(ctx, o, h.MayBeOpen())
@@ -263,6 +264,10 @@ func (h *Holder) Run(ctx context.Context) error {
 	parts.Go(func() { h.each(ctx, 4, h.watch) })
 	for h.o.Standby && retry.Wait(ctx, retry.Beat(time.Second/2)) == nil {
 		h.takeOrders()
+	}
+	if parts.Wait(); !h.o.Standby && h.Armed() != nil {
+		h.leaves.Store(true)
+		_ = h.renew(ctx, h.Armed(), h.MayBeOpen()) // the other holder goes on
 	}
 	return nil
 }
@@ -377,7 +382,7 @@ func (h *Holder) renewal(o *Orders, open bool) (r watchdog.Renewal, attached []s
 	if now-h.sights.last.at < 2*o.beat() {
 		attached = h.sights.last.Attached
 	}
-	return watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Silent: now - h.alive, Last: h.sights.told(now)}, attached
+	return watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Leaves: h.leaves.Load(), Silent: now - h.alive, Last: h.sights.told(now)}, attached
 }
 
 // renew asks all others, and returns once the lease is longer.

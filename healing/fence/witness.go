@@ -23,6 +23,7 @@ type Witness struct {
 	alive    time.Time
 	renewed  time.Time
 	greeted  time.Time
+	left     time.Time
 	last     *watchdog.LastSeen
 	lastAt   time.Time
 }
@@ -31,6 +32,9 @@ type Witness struct {
 func NewWitness(record func() *state.PrimaryRecord) *Witness {
 	return &Witness{record: record, started: time.Now()}
 }
+
+// shutdownTakes is how long a server may outlive its sidecar where both are shut down.
+const shutdownTakes = 30 * time.Second
 
 // withDrift is a time as another machine may count it: one per cent is a hundred times a bad quartz.
 func withDrift(d time.Duration) time.Duration { return d + d/100 }
@@ -54,6 +58,9 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 	}
 	w.about(node)
 	w.renewed, w.greeted = now, time.Time{}
+	if q.Leaves {
+		w.left = now
+	}
 	if alive := now.Add(-q.Silent); alive.After(w.alive) {
 		w.alive = alive
 	}
@@ -66,6 +73,7 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 // about begins anew for another primary.
 func (w *Witness) about(node string) {
 	if now := time.Now(); node != w.of {
+		w.left = time.Time{}
 		w.of, w.alive, w.renewed, w.greeted, w.last, w.lastAt = node, now, now, time.Time{}, nil, time.Time{}
 	}
 }
@@ -83,6 +91,7 @@ func (w *Witness) Signs() (s watchdog.Signs, epoch uint64) {
 	w.about(r.Node)
 	s.Promised = max(0, time.Until(w.promised), withDrift(r.Lease.TTL())-time.Since(w.started))
 	s.Silent, s.Unrenewed = time.Since(w.alive), time.Since(w.renewed)
+	s.Left = w.alive.Sub(w.left) < shutdownTakes
 	if !w.greeted.IsZero() {
 		s.Greeted = new(time.Since(w.greeted))
 	}

@@ -187,6 +187,9 @@ func (q *inquest) brakes() (seen, why, cure string) {
 	if q.order.By != "" {
 		return "by " + q.order.By, "", ""
 	}
+	if q.record.Stage() == state.StageEnding {
+		return "it is under way", "", ""
+	}
 	if !q.auto {
 		return "policy", cmp.Or(q.unless.Object, "policy.failover is never"), byWord
 	}
@@ -249,7 +252,7 @@ func (q *inquest) candidate() (seen, why, cure string) {
 			reasons = append(reasons, name+": "+cmp.Or(q.replicas[i].unfit, "the replicas have different transactions, and none has all"))
 		}
 	}
-	return "none", "no replica fits (" + strings.Join(reasons, "; ") + ")", "start " + q.record.Node + ", or mend a replica; or promote one by hand, as docs/failover.md says"
+	return "none", "no replica fits (" + strings.Join(reasons, "; ") + ")", "start " + q.record.Node + ", or mend a replica; or promote one by hand (docs/failover.md), and `resilver accept --role-only NODE`"
 }
 
 // awaited says that the primary's commits waited for replicas when it was last heard of.
@@ -436,7 +439,8 @@ func (q *inquest) failover() *state.Failover {
 			f.Cause = state.NoAnswer
 		}
 	}
-	if n := q.view.Nodes[q.record.Node]; n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
+	left := q.old == nil && q.count(func(t *watchdog.Testimony) bool { return t.Signs.Left }) > 0
+	if n := q.view.Nodes[q.record.Node]; left || n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
 		f.Cause = state.ShutDown
 	}
 	if _, why, _ := q.acknowledged(); why == "" && q.awaited() {

@@ -153,7 +153,7 @@ func (a *app) modeCommand() *cobra.Command {
 		Use: "mode heal|observe", GroupID: "brake", Args: cobra.ExactArgs(1), ValidArgs: []string{config.ModeHeal, config.ModeObserve},
 		Short: "have all nodes heal, or only say what they would do",
 		Long: "Sets policy.mode for all nodes. They observe at once. One that only observed heals as soon as its\n" +
-			"`resilver doctor` finds nothing that keeps it from that.",
+			"`resilver doctor` finds nothing that keeps it from that. policy.failover: auto holds only while they heal.",
 		RunE: func(c *cobra.Command, args []string) error {
 			mode := args[0]
 			if mode != config.ModeHeal && mode != config.ModeObserve {

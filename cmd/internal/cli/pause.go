@@ -20,7 +20,7 @@ func (a *app) pauseCommand() *cobra.Command {
 	var length time.Duration
 	c := &cobra.Command{
 		Use: "pause --reason R", GroupID: "brake", Args: cobra.NoArgs,
-		Short: "let no rebuild begin, on any node or on one; one under way goes on",
+		Short: "let no rebuild or failover begin, on any node or on one; one under way goes on",
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
 			case req.Reason == "":

@@ -52,7 +52,8 @@ func typed(prompt string) (secret.Secret, error) {
 }
 
 const failoverQuestion = `When the primary dies, shall resilver make a replica the primary (policy.failover: auto)?
-  Then writes also stop where a majority of the nodes is lost. Say no where another tool promotes. [y/N] `
+  Then writes also stop where a majority of the nodes is lost: the primary is closed, or killed.
+  It holds from "resilver mode heal" on. Say no where another tool promotes. [y/N] `
 
 // askFailover asks for policy.failover; nil means that nobody is there to be asked.
 func askFailover() func() (string, error) {

@@ -135,7 +135,11 @@ func statusText(w io.Writer, s admin.Status) {
 		say(w, "lease: %s\n", l)
 	}
 	if s.FailoverSeconds != nil {
-		say(w, "failover: after %g s without a sign of life\n", *s.FailoverSeconds)
+		held := ""
+		if s.Paused != nil && s.Paused.Node == "" {
+			held = "; held by a pause"
+		}
+		say(w, "failover: after %g s without a sign of life%s\n", *s.FailoverSeconds, held)
 	}
 	if !s.CutOffSince.IsZero() {
 		say(w, "%s\n", &watchdog.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})

@@ -16,14 +16,16 @@ func (a *app) switchCommand() *cobra.Command {
 	var order watchdog.SwitchOrder
 	c := &cobra.Command{
 		Use: "switch [NODE]", GroupID: "act", Args: cobra.MaximumNArgs(1),
-		Short: "make NODE the primary, or the replica that fits best; no acknowledged write is lost",
+		Short: "make NODE the primary, or the replica that fits best",
 		Long: `The primary is closed, NODE catches up and is opened, and the others follow it.
-Semi-sync and events move with the role. Clients lose their connections once.
+Semi-sync and events move with the role. Clients lose their connections once,
+and no acknowledged write.
 
 It can be run on any node. Whatever fails before the sidecars have recorded NODE
 opens the old primary again; after that the switch goes on by itself.
 
-With policy.failover: auto it also replaces a dead primary whose failover waits.`,
+With policy.failover: auto it also replaces a dead primary whose failover waits;
+without semi-sync what that had not sent is missing then.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				order.To = args[0]

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/fence"
 	"resilver/healing/retry"
 	"resilver/healing/service"
 	"resilver/watchdog/admin"
@@ -57,6 +59,8 @@ func (p *planning) planUnits(ctx context.Context) error {
 func (p *planning) planRestart(context.Context) error {
 	switch {
 	case len(p.lacking.Restart) == 0:
+	case p.Restart && !p.Bare && p.exists(filepath.Join(p.Config.StateDir, fence.OrdersFile)):
+		return errors.New("this is the primary, and a restart that takes long would be failed over: `resilver switch` first, and run this again")
 	case p.Restart && !p.Bare:
 		p.change("systemctl restart "+p.Server.Unit, func(ctx context.Context) error {
 			if _, err := p.Run(ctx, "systemctl", "restart", p.Server.Unit); err != nil {

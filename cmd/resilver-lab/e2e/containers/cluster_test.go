@@ -68,7 +68,7 @@ var engines = map[string]engine{
 }
 
 // up builds the image and starts a cluster of it with two commands, as the manual says.
-func up(t *testing.T, name, secret string, more ...string) *cluster {
+func up(t *testing.T, name, secret string) *cluster {
 	t.Helper()
 	e := engines[name]
 	system, err := testmachine.Image(t.Context(), e.system, t.Logf)
@@ -77,7 +77,7 @@ func up(t *testing.T, name, secret string, more ...string) *cluster {
 	}
 	c := &cluster{t: t, dir: t.TempDir(), image: tag(name), engine: e, password: "it's \"secret\""}
 	c.build(name, system)
-	c.write("compose.override.yaml", strings.Replace(quicker, "MYSQL_USER:", strings.Join(append(more, "MYSQL_USER:"), ", "), 1))
+	c.write("compose.override.yaml", quicker)
 	c.write("secrets/cluster", secret+"\n")
 	c.write("secrets/root", c.password+"\n")
 	for _, name := range []string{"cluster", "root"} { // as `make image` has them

@@ -52,6 +52,7 @@ func live(t *testing.T, engine string) {
 	c.docker("exec", c.container("db2"), "resilver", "pause", "--node", "db3", "--reason", "so that it is db2")
 	c.stops("db1")
 	c.says("db3", "events", "db2  is the primary now, in the place of db1: failed over")
+	c.says("db3", "events", "db1 was shut down")
 	c.docker("exec", c.container("db2"), "resilver", "resume", "--node", "db3")
 	c.docker("exec", c.container("db2"), "resilver", "config", "set", "policy.failover_after=5m") // restarts are to come
 	c.says("db2", "status", "failover: after 300 s")

@@ -30,7 +30,7 @@ func TestSecretMySQL(t *testing.T) { secrets(t, "mysql") }
 
 // secrets is the life of a cluster's secret. Each part begins where the one before has ended.
 func secrets(t *testing.T, engine string) {
-	c := up(t, engine, simpleSecret, "RESILVER_POLICY_FAILOVER: never") // the primary is away for long
+	c := up(t, engine, simpleSecret)
 	for _, part := range []func(*cluster){simpleIsRefused, simpleGoesOn, changedWhileItRuns, primaryWithAnother, accountIsAltered} {
 		if part(c); t.Failed() {
 			return
@@ -131,6 +131,8 @@ func changedWhileItRuns(c *cluster) {
 
 func primaryWithAnother(c *cluster) {
 	c.t.Log("the primary is restarted with another secret")
+	c.docker("exec", c.container("db2"), "resilver", "config", "set", "policy.failover_after=10m") // it is to stay that
+	c.says("db2", "status", "failover: after 600 s")
 	accounts := "SELECT user, host, HEX(authentication_string) FROM mysql.user ORDER BY 1, 2"
 	before, file := c.sql("db1", accounts), filepath.Join(c.dir, "secrets/cluster")
 	if err := os.Rename(file, file+".kept"); err != nil { // which the others have mounted
