@@ -220,7 +220,7 @@ func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
 			return watchdog.ErrChanged
 		}
 		defer k.hold()()
-		k.stopped() // whoever is the primary in the end, it is to follow that one
+		k.stopped(true) // whoever is the primary in the end, it is to follow that one
 		if err := k.o.Follower.Follow(ctx, from); err != nil {
 			return err
 		}
@@ -228,15 +228,15 @@ func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
 	})
 }
 
-func (k *Keeper) stopped() {
+func (k *Keeper) stopped(applies bool) {
 	n := k.note
-	n.Stopped = true
+	n.Stopped, n.Applied = true, applies || n.Stopped && n.Applied
 	k.keep(n)
 }
 
 // stopReceiving has a replica acknowledge nothing more, and keep all that it has received.
-func (k *Keeper) stopReceiving(ctx context.Context) error {
-	k.stopped()
+func (k *Keeper) stopReceiving(ctx context.Context, src *state.SourceStatus) error {
+	k.stopped(src.Applier.Running == state.ThreadRunning)
 	return k.o.Server.StopReceiver(ctx)
 }
 
@@ -244,7 +244,8 @@ func (k *Keeper) stopReceiving(ctx context.Context) error {
 // with a fault, is the loop's: that keeps and takes back what only it has.
 func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
 	var err error
-	if src := obs.Source(); src != nil && src.Applier.Running != state.ThreadRunning {
+	ours := k.note.Stopped && k.note.Applied // an earlier try may have stopped the applier, too
+	if src := obs.Source(); src != nil && src.Applier.Running != state.ThreadRunning && (!ours || src.Applier.Errno != 0) {
 		err = errors.New("its applier stands")
 	} else if obs.Writable() {
 		err = errors.New("it accepts writes")
@@ -255,11 +256,15 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 		return err
 	}
 	now := k.o.Server.Observe(ctx)
-	if !now.Reachable {
+	if !now.Reachable || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if src := now.Source(); k.note.Stopped && src != nil && src.Receiver.Running == state.ThreadStopped && !(now.Writable() && src.Halted()) { // else somebody promotes it
-		if err := k.o.Server.Reconnect(ctx); err != nil {
+		resume := k.o.Server.Reconnect
+		if ours && src.Halted() && src.Applier.Errno == 0 {
+			resume = k.o.Server.StartApplier
+		}
+		if err := resume(ctx); err != nil {
 			return err
 		}
 	}

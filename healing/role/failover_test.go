@@ -220,6 +220,20 @@ func TestWritableReplicaReceivesAgain(t *testing.T) {
 	})
 }
 
+// TestFollowerWithAFullDisk: threads that it has stopped itself are not taken for an operator's.
+func TestFollowerWithAFullDisk(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		db3 := w.nodes[2]
+		w.with(func() { db3.full = lasting(20 * time.Second); w.nodes[0].dies(time.Hour) })
+		time.Sleep(25 * time.Second)
+		w.with(func() {
+			if db3.halted || db3.deaf {
+				w.fail("both threads of db3 are stopped: %t; its receiver: %t", db3.halted, db3.deaf)
+			}
+		})
+	})
+}
+
 // TestLeasedPrimaryStartsClosed, whoever has ended that meanwhile.
 func TestLeasedPrimaryStartsClosed(t *testing.T) {
 	inLeased(t, setting{}, func(w *world) {

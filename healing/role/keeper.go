@@ -51,6 +51,7 @@ type Server interface {
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error
 	Reconnect(ctx context.Context) error
+	StartApplier(ctx context.Context) error
 }
 
 // Manager starts that server; see mysqld.Instance.
@@ -134,8 +135,9 @@ type Note struct {
 	// Followed is the last switch in which it had its part as a replica: a chain that is made
 	// afterwards is somebody's plan.
 	Followed uint64 `json:"followed,omitempty"`
-	// Stopped says that a failover has stopped its receiver, and Retired is the last one after which its
-	// events were disabled.
+	// Stopped says that a failover has stopped its receiver, and Applied that its applier ran then. Retired
+	// is the last one after which its events were disabled.
+	Applied bool   `json:"applied,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"`
 	Retired uint64 `json:"retired,omitempty"`
 	// Leased is a lease that was given up, until the server is seen open: it is opened as under that.
@@ -488,7 +490,7 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	case t == acknowledge:
 		err = k.acknowledge(ctx, &obs)
 	case t == stopReceiving:
-		err = k.stopReceiving(ctx)
+		err = k.stopReceiving(ctx, obs.Source())
 	case t == retire:
 		if err = k.retire(ctx, r, &obs); err == nil {
 			return k.move(ctx, prompted)

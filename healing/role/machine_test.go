@@ -99,6 +99,7 @@ type machine struct {
 	severed, mute until // from all others and their servers; it is heard, and hears no answer
 	asleep, hung  until // all of it; its server
 	slow          until // its applier stands
+	full          until // its disk
 	stuck         until // its server cannot be closed
 	election      until // of the first node: the group decides nothing
 	frozen        [2]until

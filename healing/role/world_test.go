@@ -504,6 +504,10 @@ func (s *sidecar) Reconnect(context.Context) error {
 	return s.set("connects anew", func() { s.deaf = false })
 }
 
+func (s *sidecar) StartApplier(context.Context) error {
+	return s.set("starts both threads", func() { s.halted, s.deaf = false, false })
+}
+
 func (s *sidecar) Process(context.Context, state.Observation) (p service.Identity, err error) {
 	err = s.set("finds its process", func() { p = s.process() })
 	return p, err
@@ -538,6 +542,10 @@ func (s *sidecar) Follow(_ context.Context, primary string) error {
 		p := s.w.named(primary)
 		if !p.runs() || !p.reaches() || !s.reaches() {
 			return watchdog.ErrNotYet
+		}
+		if s.full.lasts() {
+			s.halted = true
+			return errors.New("it has stopped its threads, and got no further")
 		}
 		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received)) {
 			return errors.New("it cannot")

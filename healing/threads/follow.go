@@ -177,7 +177,9 @@ func (m *Curer) finish(ctx context.Context) error {
 	if found, err := statedir.Load(m.intentPath(), &was); err != nil || !found {
 		return err
 	}
-	if obs := m.Server.Observe(ctx); obs.Writable() || obs.Source() != nil && !obs.Source().Halted() {
+	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
+		return fmt.Errorf("%w: mysqld does not answer: %s", watchdog.ErrNotYet, obs.Err)
+	} else if obs.Writable() || obs.Source() != nil && !obs.Source().Halted() {
 		return m.done() // somebody has taken the server in hand, or it has started by itself
 	}
 	// Another one may be the primary since: the old one may even accept writes again.
