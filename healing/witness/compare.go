@@ -24,6 +24,12 @@ const (
 // another one, and judge nothing.
 func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *watchdog.Loss, judged bool, err error) {
 	was, now := w.is.Primary, sight{Node: n.Node, Server: n.ServerUUID, Executed: n.Executed, Log: n.Log}
+	if r := w.o.Leases.State().Primary; r.Names(n) {
+		now.Reign = r.Since.UnixMilli()
+	}
+	if was.Reign != 0 && now.Reign > was.Reign { // another was the primary in between, unseen: this one may have been rebuilt
+		was.Server = "earlier " + was.Server
+	}
 	if now.Log == "" && was.Server == now.Server {
 		now.Log = was.Log // not known just now
 	}

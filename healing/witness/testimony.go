@@ -34,6 +34,8 @@ type sight struct {
 	Server   string `json:"server"` // its server_uuid
 	Executed string `json:"executed"`
 	Log      string `json:"log"` // see binlog.Logs.Newest
+	// Reign is since when the group has had it on record, in milliseconds; 0: not known.
+	Reign int64 `json:"reign,omitempty"`
 }
 
 // maxLosses bounds how many old datadirs are remembered.

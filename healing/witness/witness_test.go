@@ -256,6 +256,22 @@ func TestResetHereToo(t *testing.T) {
 	}
 }
 
+// TestPrimaryOnceMore: it was replaced, rebuilt and promoted again while this node did not look. On MariaDB it
+// is the same server by its id, with logs that have begun anew.
+func TestPrimaryOnceMore(t *testing.T) {
+	for between, lost := range map[time.Duration]bool{0: true, time.Minute: false} {
+		s, since := newScene(t), time.Now()
+		s.leases.Primary = &state.PrimaryRecord{Node: "db1", Server: "u1", Since: state.StampOf(since)}
+		s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab")
+		s.looks(t)
+		s.leases.Primary.Since = state.StampOf(since.Add(between))
+		s.primary("db1", "u1", "a1 a2 a3 a4 b1 a5", "b1", "binlog.000001@bb")
+		if doubt := s.looks(t); (doubt != nil) != lost {
+			t.Errorf("recorded again after %s: %+v", between, doubt)
+		}
+	}
+}
+
 // TestAcceptedInTheMiddleOfARepair: a primary is in doubt until an operator says that its
 // data count, and only if that is said of this node.
 func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
