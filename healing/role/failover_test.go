@@ -314,7 +314,8 @@ func TestFailoversAmidMishaps(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
 	failovers := 0
 	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
-		random := rand.New(rand.NewPCG(uint64(seed), 1))
+		// One is for the steps of the sidecars, which have the world's lock, and one for the test's own.
+		random, pace := rand.New(rand.NewPCG(uint64(seed), 1)), rand.New(rand.NewPCG(uint64(seed), 2))
 		is := []setting{{}, {semiSync: true}, {nodes: 5}, {semiSync: true, nodes: 5, wants: 2}}[seed%4]
 		inLeased(t, is, func(w *world) {
 			blow := func(n *node) mishap {
@@ -334,9 +335,9 @@ func TestFailoversAmidMishaps(t *testing.T) {
 						return blow(w.nodes[random.IntN(len(w.nodes))])
 					}
 				})
-				if random.IntN(4) == 0 {
+				if pace.IntN(4) == 0 {
 					w.running.Go(func() { _, _ = w.switches(watchdog.SwitchOrder{}) })
-					time.Sleep(time.Duration(random.IntN(1200)) * time.Millisecond)
+					time.Sleep(time.Duration(pace.IntN(1200)) * time.Millisecond)
 				}
 				for i := range 3 {
 					w.with(func() {
@@ -347,7 +348,7 @@ func TestFailoversAmidMishaps(t *testing.T) {
 							strike(blow(n))
 						}
 					})
-					time.Sleep(time.Duration(random.IntN(9000)) * time.Millisecond)
+					time.Sleep(time.Duration(pace.IntN(9000)) * time.Millisecond)
 				}
 				time.Sleep(after)
 				w.settles()
