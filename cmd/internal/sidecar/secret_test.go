@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -34,6 +36,22 @@ type contained struct {
 	end  func()
 }
 
+// loggerOf shows its lines if the test fails. Memberlist and raft leave goroutines behind that may say a
+// last word, which the test's own output answers with a panic once the test is over.
+func loggerOf(t *testing.T) *slog.Logger {
+	t.Helper()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if lines, _ := os.ReadFile(log.Name()); log.Close() != nil || t.Failed() {
+			t.Logf("%s", lines)
+		}
+	})
+	return slog.New(slog.NewTextHandler(log, nil))
+}
+
 func (c *contained) start(t *testing.T, file string) *admin.Client {
 	t.Helper()
 	c.file.Store(file)
@@ -44,7 +62,7 @@ func (c *contained) start(t *testing.T, file string) *admin.Client {
 	}
 	cert := ring.File(clustersecret.CertFile)
 	c.cfg.Cluster.TLS, c.cfg.Cluster.GossipKeyFile = config.TLS{CA: ring.File(peer.CACertFile), Cert: cert, Key: cert}, ring.File(bundle.GossipKeyFile)
-	s, err := New(c.cfg, Options{Logger: slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
+	s, err := New(c.cfg, Options{Logger: loggerOf(t).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
 	if err != nil {
 		t.Fatal(err)
 	}

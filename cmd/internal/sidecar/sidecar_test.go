@@ -24,7 +24,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// Memberlist waits for the answer to its last ping for up to a second after its end.
+func TestMain(m *testing.M) {
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+}
 
 // alone is the configuration of a cluster of one node on the loopback, beside
 // a mysqld that is not there.
