@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"resilver/watchdog"
@@ -109,4 +110,16 @@ func (p *Port) CertificateEnd(ctx context.Context, node string) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.ends[node]
+}
+
+// Ending are those of these nodes whose certificates are known to end before a time. One that
+// seems to is looked at again: a connection outlasts the certificate with which it began.
+func (p *Port) Ending(ctx context.Context, nodes []string, before time.Time) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		p.mu.Lock()
+		seen := p.ends[node]
+		p.mu.Unlock()
+		lasts := node != p.opts.Node && (seen.IsZero() || seen.After(before))
+		return lasts || p.CertificateEnd(ctx, node).After(before)
+	})
 }

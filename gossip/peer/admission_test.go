@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -89,4 +91,24 @@ func TestCertificateEnd(t *testing.T) {
 			t.Errorf("%s: %v", node, end)
 		}
 	}
+}
+
+// TestEnding: a certificate that was renewed is seen so, though nothing else would meet its node again.
+func TestEnding(t *testing.T) {
+	c := newCluster(t, "orders")
+	a, _ := c.port("db1"), c.port("db2")
+	a.CertificateEnd(within(t), "db2")
+	ending := func(in time.Duration, want ...string) {
+		t.Helper()
+		if got := a.Ending(within(t), []string{"db1", "db2", "db9"}, time.Now().Add(in)); !slices.Equal(got, want) {
+			t.Errorf("within %s end %v, want %v", in, got, want)
+		}
+	}
+	ending(time.Minute)
+	ending(2*time.Hour, "db1", "db2")
+	o := c.options("db2")
+	if err := errors.Join(os.Remove(o.CertFile), os.Remove(o.KeyFile), os.Remove(o.CAFile), Issue(c.ca, c.dir, c.name, "db2", nil, 3*time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	ending(2*time.Hour, "db1")
 }

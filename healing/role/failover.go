@@ -294,7 +294,7 @@ func (k *Keeper) retire(ctx context.Context, r *state.PrimaryRecord, obs *state.
 
 // inquire asks all nodes, and weighs what they say.
 func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder, passed map[string]string) (*inquest, error) {
-	after, unless := k.o.FailsOver()
+	after, unless := k.o.FailsOver(ctx)
 	q := &inquest{record: r, order: o, group: k.o.Group.State(), view: k.o.View(), maxLag: k.o.MaxLag(), passed: passed,
 		auto: after > 0, unless: unless, said: map[string]*watchdog.Testimony{}}
 	members := slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lease.Members, q.group.Members))))

@@ -103,7 +103,7 @@ type Options struct {
 	// policy.failover_after, or 0 and, where policy.failover is auto all the same, why.
 	Holder    *fence.Holder
 	Witness   *fence.Witness
-	FailsOver func() (after time.Duration, unless state.Condition)
+	FailsOver func(context.Context) (after time.Duration, unless state.Condition)
 	// Leaving says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.
 	Leaving func() bool
 	// Addresses are those of the sidecars that are alive.

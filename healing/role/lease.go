@@ -106,7 +106,7 @@ func (k *Keeper) lease(ctx context.Context, r *state.PrimaryRecord, terms *state
 
 // terms are those that should be recorded now, or nil and, where policy wants some, why.
 func (k *Keeper) terms(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (*state.WriteLease, state.Condition) {
-	after, unless := k.o.FailsOver()
+	after, unless := k.o.FailsOver(ctx)
 	group := k.o.Group.State()
 	switch {
 	case after == 0:

@@ -245,7 +245,7 @@ func (n *node) startSidecar() {
 	holder := n.newHolder(ctx, false)
 	s.witness = fence.NewWitness(group{s}.Primary)
 	s.keeper = New(Options{
-		Holder: holder, Witness: s.witness, FailsOver: func() (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
+		Holder: holder, Witness: s.witness, FailsOver: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
 		Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
 		Node: n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
 		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },

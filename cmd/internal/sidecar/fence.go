@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -66,15 +68,32 @@ func (s *Sidecar) listenForPrimary(ctx context.Context) error {
 	})
 }
 
-func (s *Sidecar) failsOver() (after time.Duration, unless state.Condition) {
-	switch p := s.now().Policy; {
+// certificatesLead is how long before certificates end the primary gives its lease up. Later no majority
+// could record that, and a date that nobody has minded would close it.
+const certificatesLead = 20 * time.Minute
+
+// certificatesEnding names the nodes whose certificates will leave this one without a majority soon.
+func (s *Sidecar) certificatesEnding(ctx context.Context) string {
+	members := s.leases.State().Members
+	ending := s.port.Ending(ctx, members, time.Now().Add(certificatesLead))
+	if 2*len(ending) < len(members) && !slices.Contains(ending, s.cfg.Node.Name) {
+		return ""
+	}
+	return strings.Join(ending, ", ")
+}
+
+func (s *Sidecar) failsOver(ctx context.Context) (after time.Duration, unless state.Condition) {
+	p := s.now().Policy
+	switch {
 	case p.Failover != config.FailoverAuto:
 		return 0, state.Condition{}
 	case p.Mode == config.ModeObserve:
 		return 0, state.Condition{ID: state.Unleased, Object: "policy.mode is observe", Way: "`resilver config set policy.mode=heal`"}
-	default:
-		return p.FailoverAfter, state.Condition{}
 	}
+	if nodes := s.ending.answer(ctx, s.certificatesEnding); nodes != "" {
+		return 0, state.Condition{ID: state.Unleased, Object: "the certificates of " + nodes + " end", Way: "`resilver setup --renew`, and install its bundles"}
+	}
+	return p.FailoverAfter, state.Condition{}
 }
 
 // StandBy holds the primary's lease for the sidecar of a state_dir while that is dead or frozen, until ctx

@@ -107,6 +107,7 @@ type Sidecar struct {
 	mysqld      *donor.Mysqld              // what a donor knows of the server
 	others      lasting[[]watchdog.Record] // cures of the other nodes
 	candidate   lasting[string]            // why this node is none
+	ending      lasting[string]            // see certificatesEnding
 	looked      chan struct{}              // closed after the first look at the server
 	once        sync.Once                  // closes it
 	comparing   chan struct{}              // one question for checksums at a time

@@ -4,6 +4,9 @@ package e2e
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -11,6 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/gossip/peer"
 )
 
 // TestPrimaryDies is a night with policy.failover: auto, and then a minute of `make failovers`.
@@ -40,6 +44,23 @@ func failoverNight(t *testing.T, engine string) {
 		f.restart()
 		f.leased()
 	}
+
+	// Certificates that end close nobody: the lease is given up before.
+	certify := func(validity time.Duration) {
+		dir := filepath.Join(f.Dir, "certs")
+		for _, n := range f.Nodes {
+			must(t, errors.Join(os.Remove(filepath.Join(dir, n.Name+".crt")), os.Remove(filepath.Join(dir, n.Name+".key"))))
+			must(t, peer.Issue(dir, dir, "lab", n.Name, []string{n.Address}, validity))
+		}
+	}
+	certify(10 * time.Minute)
+	statusSays(t, db2, "it would not be failed over, though policy.failover is auto: the certificates of db1")
+	must(t, lab.WaitFor(ctx, time.Minute, "the end of the lease", func(ctx context.Context) (bool, string) {
+		status, err := db2.Status(ctx)
+		return err == nil && status.FailoverSeconds == nil && isOpen(ctx, db1), fmt.Sprint(err)
+	}))
+	certify(time.Hour)
+	f.leased()
 
 	// A pause holds it, and an operator goes on.
 	says(db2, 0, "", "pause", "--reason", "a move")
