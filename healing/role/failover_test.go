@@ -141,7 +141,13 @@ func TestFailoverWaits(t *testing.T) {
 		"it was unguarded": {func(w *world) { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killStandby(time.Hour) },
 			"--override fenced", &watchdog.SwitchOrder{Override: []string{"fenced"}}},
 		"a second one": {func(w *world) {
-			w.record.Lease.Unwhole, w.nodes[2].stalled = state.StampOf(time.Now()), time.Now().Add(20*time.Second)
+			next := *w.record // the sidecars read the one that they have without a lock
+			next.Epoch, next.Lease = next.Epoch+1, new(*next.Lease)
+			next.Lease.Unwhole, w.nodes[2].stalled = state.StampOf(time.Now()), time.Now().Add(20*time.Second)
+			w.record = &next
+			for _, n := range w.nodes {
+				n.known = &next
+			}
 		}, "`resilver switch`", &watchdog.SwitchOrder{}},
 	} {
 		inLeased(t, setting{semiSync: true}, func(w *world) {
@@ -231,6 +237,27 @@ func TestFollowerWithAFullDisk(t *testing.T) {
 				w.fail("both threads of db3 are stopped: %t; its receiver: %t", db3.halted, db3.deaf)
 			}
 		})
+	})
+}
+
+// TestCutOffWhileItTakesOver: it has stopped replicating by then, and goes on once it is failed over.
+func TestCutOffWhileItTakesOver(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		db2 := w.nodes[1]
+		w.with(func() {
+			w.nodes[2].conditions = []state.Condition{{ID: state.NoCandidate}} // so that its source is the primary again
+			w.trouble = func(n *node) mishap {
+				if n != db2 || !n.halted || !n.severed.IsZero() {
+					return mishap{}
+				}
+				return mishap{name: "is severed", to: func(*world, *node) { db2.severed = lasting(time.Minute) }, lost: true}
+			}
+		})
+		w.running.Go(func() { _, _ = w.switches(watchdog.SwitchOrder{To: "db2"}) })
+		time.Sleep(3 * after)
+		if primary := w.settles(); primary != "db1" {
+			t.Errorf("the primary is %s", primary)
+		}
 	})
 }
 

@@ -135,8 +135,8 @@ type Note struct {
 	// Followed is the last switch in which it had its part as a replica: a chain that is made
 	// afterwards is somebody's plan.
 	Followed uint64 `json:"followed,omitempty"`
-	// Stopped says that a failover has stopped its receiver, and Applied that its applier ran then. Retired
-	// is the last one after which its events were disabled.
+	// Stopped says that a switch has stopped its receiver, and Applied that its applier ran then. Retired
+	// is the last failover after which its events were disabled.
 	Applied bool   `json:"applied,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"`
 	Retired uint64 `json:"retired,omitempty"`

@@ -118,6 +118,7 @@ func (k *Keeper) ready(ctx context.Context, s *state.Switch, obs *state.Observat
 		return fmt.Errorf("wait for all that %s had: %w; where that does not come, promote %[1]s by hand, and `resilver accept --role-only %[3]s`", s.From, err, quote.Shell(s.From))
 	}
 	if len(obs.Sources) > 0 {
+		k.stopped(obs.Sources[0].Applier.Running == state.ThreadRunning) // another may yet become the primary
 		if err := k.o.Server.StopReplica(ctx); err != nil {
 			return err
 		}
