@@ -75,6 +75,9 @@ func changedWhileItRuns(c *cluster) {
 		c.t.Errorf("node remove says %s", said)
 	}
 	c.stops("db3")
+	for _, node := range []string{"db1", "db2"} { // db3 may have led, and a primary with a lease does not
+		c.says(node, "status", "leader db2")
+	}
 	gossipKey := ""
 	c.eventually("the removal has changed the gossip key, to one that the removed node could fetch", func() (err error) {
 		if gossipKey = c.gossipKey("db1"); !strings.Contains(gossipKey, "#") {
