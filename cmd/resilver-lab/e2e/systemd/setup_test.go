@@ -198,10 +198,12 @@ func (f *fleet) refusesPositions(m *machine, program string) {
 	m.sql(cure)
 }
 
-// refusesSecondPrimary: once the primary's sidecar runs, a server that follows nobody
-// is in everybody's way.
+// refusesSecondPrimary: once the primary's sidecar has opened its server, one that follows
+// nobody is in everybody's way.
 func (f *fleet) refusesSecondPrimary(m *machine, program string) {
 	f.t.Helper()
+	primary := f.nodes[0]
+	primary.wait("the primary is open", func() bool { return primary.sql("SELECT @@read_only + 0") == "0" })
 	m.sql("STOP REPLICA; RESET REPLICA ALL")
 	if out, code := m.try("cd /root && " + program + " install " + m.name + ".bundle"); code == 0 || !strings.Contains(out, "db1 is the primary") {
 		f.t.Errorf("a second primary: %d %s", code, out)
