@@ -87,7 +87,7 @@ type Options struct {
 // Holder keeps the lease in one process.
 type Holder struct {
 	o       Options
-	asking  sync.WaitGroup
+	asking  errands
 	leaves  atomic.Bool
 	writing sync.Mutex    // of the slot
 	closing chan struct{} // has room for one
@@ -505,4 +505,29 @@ func (h *Holder) kill(o *Orders, why string, unclosed error) {
 	}
 	err := h.o.Node.Kill(o.Process)
 	h.o.Logger.Error("killed the primary, as it could not be closed to writers in time; it starts closed", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
+}
+
+// errands are goroutines that Run waits for. Others may close the server or renew its lease while Run
+// ends, which a WaitGroup alone does not allow.
+type errands struct {
+	mu      sync.Mutex
+	awaited bool
+	all     sync.WaitGroup
+}
+
+func (e *errands) Go(do func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.awaited {
+		go do()
+	} else {
+		e.all.Go(do)
+	}
+}
+
+func (e *errands) Wait() {
+	e.mu.Lock()
+	e.awaited = true
+	e.mu.Unlock()
+	e.all.Wait()
 }
