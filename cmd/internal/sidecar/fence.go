@@ -91,7 +91,8 @@ func (s *Sidecar) failsOver(ctx context.Context) (after time.Duration, unless st
 		return 0, state.Condition{ID: state.Unleased, Object: "policy.mode is observe", Way: "`resilver config set policy.mode=heal`"}
 	}
 	if nodes := s.ending.answer(ctx, s.certificatesEnding); nodes != "" {
-		return 0, state.Condition{ID: state.Unleased, Object: "the certificates of " + nodes + " end", Way: "`resilver setup --renew`, and install its bundles"}
+		renew := "`resilver setup --cluster " + quote.Shell(s.cfg.Cluster.Name) + " --renew`, and install its bundles"
+		return 0, state.Condition{ID: state.Unleased, Object: "the certificates of " + nodes + " end", Way: renew}
 	}
 	return p.FailoverAfter, state.Condition{}
 }
