@@ -114,6 +114,9 @@ func (r *Rebuild) archive(ctx context.Context, t archive.Trail, set string) erro
 
 // dropArchive removes what was archived of a datadir that stays in its place.
 func (r *Rebuild) dropArchive() error {
+	if r.j.Bare { // it is all that is left of one that was wiped
+		return nil
+	}
 	err := errors.Join(r.place.DiscardArchive(r.j.Record.ID), r.place.DiscardOnlyHere(r.j.Record.ID))
 	if err != nil || r.j.Record.Archive == nil && r.j.Record.OnlyHere == nil {
 		return err
