@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"resilver/healing/asuser"
 	"resilver/healing/private"
 	"resilver/healing/transfer"
 	"resilver/watchdog/replica"
@@ -158,12 +159,12 @@ func (r *cloning) ended(cause, err error) error {
 // discard removes what a clone that ended left in the staging directory,
 // which did not exist when Stage began: what is there was made here.
 func (r *cloning) discard() error {
-	area, err := private.OpenArea(r.job.Area)
+	area, err := asuser.Open(r.job.Area)
 	if err != nil {
 		return fmt.Errorf("discard a refused clone: %w", err)
 	}
-	defer func() { _ = area.Close() }()
-	if err := area.RemoveAll(filepath.Base(r.job.Staging)); err != nil {
+	defer area.Close()
+	if err := area.Remove(filepath.Base(r.job.Staging)); err != nil {
 		return fmt.Errorf("discard a refused clone: %w", err)
 	}
 	return nil

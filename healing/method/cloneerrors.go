@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
+	"resilver/healing/asuser"
 
-	"resilver/healing/private"
+	"github.com/go-sql-driver/mysql"
 )
 
 // StallError is a copy in which nothing moved for too long.
@@ -229,20 +229,21 @@ func Overtaken(complaint string) bool { return overtaken.MatchString(complaint) 
 // complete checks the marks that CLONE leaves in a directory: one of a clone
 // in progress, or none at all, is no copy.
 func complete(staging string) error {
-	dir, err := private.OpenArea(staging)
-	if err != nil {
-		return fmt.Errorf("check the copy: %w", err)
+	at := func(name string) (info asuser.Info, err error) {
+		path := filepath.Join(staging, name)
+		err = asuser.With(filepath.Dir(path), func(dir *asuser.Dir) error {
+			info, err = dir.Stat(filepath.Base(path))
+			return err
+		})
+		return info, err
 	}
-	defer func() { _ = dir.Close() }()
-	if _, err := dir.Lstat(filepath.Join("#clone", "#status_in_progress")); !errors.Is(err, os.ErrNotExist) {
-		return errors.New("check the copy: it is marked as unfinished")
+	if _, err := at("#clone/#status_in_progress"); !errors.Is(err, os.ErrNotExist) {
+		return errors.Join(errors.New("check the copy: it is marked as unfinished"), err)
 	}
-	for _, name := range []string{filepath.Join("#clone", "#status_fix"), "ibdata1", "mysql.ibd"} {
-		info, err := dir.Lstat(name)
-		if err != nil {
+	for _, name := range []string{"#clone/#status_fix", "ibdata1", "mysql.ibd"} {
+		if info, err := at(name); err != nil {
 			return fmt.Errorf("check the copy: %w", err)
-		}
-		if !info.Mode().IsRegular() {
+		} else if !info.IsFile() {
 			return fmt.Errorf("check the copy: %s is not a file", name)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"resilver/healing/private"
+	"resilver/healing/asuser"
 	"resilver/healing/tool"
 )
 
@@ -106,11 +106,11 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	if err != nil {
 		return Copy{}, err
 	}
-	dir, err := private.OpenArea(job.Staging)
+	dir, err := asuser.Open(job.Staging)
 	if err != nil {
 		return Copy{}, err
 	}
-	defer func() { _ = dir.Close() }()
+	defer dir.Close()
 	is, err := readCheckpoints(dir)
 	if err != nil {
 		return Copy{}, err
@@ -124,13 +124,9 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 
 // makeStaging makes the directory that the copy goes to, for its owner alone.
 func makeStaging(job Job) error {
-	area, err := private.OpenArea(job.Area)
-	if err != nil {
-		return fmt.Errorf("make the staging directory: %w", err)
-	}
-	defer func() { _ = area.Close() }()
-	if err := private.MakeDir(area, filepath.Base(job.Staging), 0o700, job.Program); err != nil {
-		return fmt.Errorf("make the staging directory: %w", err)
-	}
-	return nil
+	return asuser.With(job.Area, func(area *asuser.Dir) error {
+		dir, err := area.Mkdir(filepath.Base(job.Staging), 0o700, job.Program.Owner())
+		dir.Close()
+		return err
+	})
 }

@@ -4,13 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"resilver/healing/regular"
+	"resilver/healing/asuser"
 	"resilver/healing/tool"
 )
 
@@ -29,7 +28,7 @@ const maxInfo = 4 << 20
 // executed of its source where it is a replica, else what it had written
 // itself; MySQL's executed set is both. There is no third place to look: the table inside a copy of a
 // primary is empty or old. replicated says which of the two it is.
-func position(dir *os.Root, by tool.Name) (set string, replicated bool, err error) {
+func position(dir *asuser.Dir, by tool.Name) (set string, replicated bool, err error) {
 	type place struct {
 		names      []string
 		parse      func(text string, valid func(string) error) (string, error)
@@ -141,7 +140,7 @@ type checkpoints struct {
 	from, to, latest uint64 // log sequence numbers
 }
 
-func readCheckpoints(dir *os.Root) (checkpoints, error) {
+func readCheckpoints(dir *asuser.Dir) (checkpoints, error) {
 	name, text, err := readInfo(dir, checkpointsNames)
 	var c checkpoints
 	if err == nil {
@@ -187,16 +186,12 @@ func parseCheckpoints(text string) (checkpoints, error) {
 
 // readInfo reads the first of the named files, which the copy's owner may have
 // made into anything.
-func readInfo(dir *os.Root, names []string) (name, text string, err error) {
+func readInfo(dir *asuser.Dir, names []string) (name, text string, err error) {
 	for _, name := range names {
-		f, err := regular.OpenIn(dir, name)
+		b, err := dir.Read(name, maxInfo)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err != nil {
-			return name, "", err
-		}
-		b, err := regular.ReadAll(f, maxInfo)
 		return name, string(b), err
 	}
 	return names[0], "", fs.ErrNotExist

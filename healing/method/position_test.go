@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"resilver/healing/asuser"
 	"resilver/healing/tool"
 )
 
@@ -16,7 +17,7 @@ const (
 )
 
 // infoDir is a copy with the given files.
-func infoDir(t *testing.T, files map[string]string) *os.Root {
+func infoDir(t *testing.T, files map[string]string) *asuser.Dir {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -24,11 +25,11 @@ func infoDir(t *testing.T, files map[string]string) *os.Root {
 			t.Fatal(err)
 		}
 	}
-	root, err := os.OpenRoot(dir)
+	root, err := asuser.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = root.Close() })
+	t.Cleanup(root.Close)
 	return root
 }
 
@@ -77,11 +78,11 @@ func TestPosition(t *testing.T) {
 // The copy's owner may have made these files into anything.
 func TestPositionOfNoFile(t *testing.T) {
 	dir := t.TempDir()
-	root, err := os.OpenRoot(dir)
+	root, err := asuser.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = root.Close() }()
+	defer root.Close()
 	name := filepath.Join(dir, "xtrabackup_binlog_info")
 	for what, mk := range map[string]func() error{
 		"a pipe":      func() error { return syscall.Mkfifo(name, 0o600) },

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"resilver/healing/private"
+	"resilver/healing/asuser"
 	"resilver/healing/tool"
 )
 
@@ -25,11 +25,11 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	if err != nil {
 		return err
 	}
-	dir, err := private.OpenArea(job.Staging)
+	dir, err := asuser.Open(job.Staging)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = dir.Close() }()
+	defer dir.Close()
 	before, err := readCheckpoints(dir)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	case after.to != before.to:
 		return fmt.Errorf("the copy ended at log sequence number %d before, and ends at %d now", before.to, after.to)
 	}
-	if info, err := dir.Lstat("ibdata1"); err != nil || !info.Mode().IsRegular() {
+	if info, err := dir.Stat("ibdata1"); err != nil || !info.IsFile() {
 		return errors.Join(errors.New("there is no ibdata1 in the copy"), err)
 	}
 	return nil

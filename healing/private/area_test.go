@@ -2,8 +2,6 @@ package private
 
 import (
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -49,9 +47,6 @@ func TestAreaBehindALink(t *testing.T) {
 	check(t, os.Symlink("canary/area", filepath.Join(base, "last")))
 	check(t, os.Symlink("canary", filepath.Join(base, "first")))
 	for _, area := range []string{filepath.Join(base, "last"), filepath.Join(base, "first", "area")} {
-		if _, err := OpenArea(area); err == nil {
-			t.Errorf("%s was opened", area)
-		}
 		if w, err := openWork(area, roleScratch, "", self()); err == nil {
 			w.close()
 			t.Errorf("%s was worked in", area)
@@ -65,42 +60,6 @@ func TestAreaBehindALink(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(canary, "area", nameWork, roleScratch, "tmp")); err != nil {
 		t.Error(err)
-	}
-	root, err := OpenArea(filepath.Join(canary, "area"))
-	check(t, err)
-	check(t, root.Close())
-	if _, err := OpenArea(filepath.Join(base, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("of none: %v", err)
-	}
-}
-
-// TestCopyTreeTakesNoStrangers: what mysqld's user has put into a template
-// that is no file of its own is not copied, nor waited for.
-func TestCopyTreeTakesNoStrangers(t *testing.T) {
-	kinds := map[string]func(secret, path string) error{
-		"link": os.Symlink,
-		"pipe": func(_, path string) error { return unix.Mkfifo(path, 0o600) },
-	}
-	if os.Geteuid() == 0 { // else there is but one user
-		kinds["second name"] = func(secret, path string) error {
-			return errors.Join(os.Link(secret, path), os.Chown(filepath.Dir(path), 1, 1))
-		}
-	}
-	for kind, put := range kinds {
-		area := t.TempDir()
-		secret := filepath.Join(area, "secret")
-		check(t, os.WriteFile(secret, []byte("secret"), 0o600))
-		check(t, os.Mkdir(filepath.Join(area, "from"), 0o700))
-		check(t, put(secret, filepath.Join(area, "from", "x")))
-		root, err := OpenArea(area)
-		check(t, err)
-		if err := inTime(t, func() error { return copyTree(t.Context(), root, "from", "to", self()) }); err == nil {
-			t.Errorf("%s: copied", kind)
-		}
-		if err := inTime(t, func() error { return copyFile(root, filepath.Join("from", "x"), "y", self()) }); err == nil {
-			t.Errorf("%s: copied as a file", kind)
-		}
-		check(t, root.Close())
 	}
 }
 
@@ -130,29 +89,6 @@ func TestFIFOsHoldNothingUp(t *testing.T) {
 	check(t, inTime(t, func() error { lines = ReadOnlyLines([]string{"--defaults-file=" + file}); return nil }))
 	if len(lines) != 1 || lines[0] != file+":4" {
 		t.Errorf("the option files say %q", lines)
-	}
-}
-
-// TestMakeDirGivesNothingAway: a directory that is another one's is not given
-// to mysqld's user, and neither is what is none.
-func TestMakeDirGivesNothingAway(t *testing.T) {
-	area := t.TempDir()
-	root, err := OpenArea(area)
-	check(t, err)
-	defer func() { _ = root.Close() }()
-	check(t, os.WriteFile(filepath.Join(area, "file"), nil, 0o600))
-	check(t, os.Symlink("dir", filepath.Join(area, "link")))
-	for _, name := range []string{"file", "link"} {
-		if err := MakeDir(root, name, 0o755, self()); !errors.Is(err, fs.ErrExist) {
-			t.Errorf("%s: %v", name, err)
-		}
-		if err := ensureDir(root, name, 0o755, self()); err == nil {
-			t.Errorf("%s was taken for a directory", name)
-		}
-	}
-	check(t, MakeDir(root, "dir", 0o751, self()))
-	if info, err := root.Stat("dir"); err != nil || info.Mode().Perm() != 0o751 {
-		t.Errorf("%v, %v", info, err)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 
 	"resilver/watchdog/replica"
 )
@@ -20,12 +19,12 @@ func (o *Options) owning(w *work) ([]string, error) {
 	if len(o.Extensions) == 0 {
 		return nil, nil
 	}
-	f, err := w.root.OpenFile(nameOwn, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := w.root.Create(nameOwn, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("rehearsal server: %w", err)
 	}
 	_, err = f.WriteString(o.Extensions.Script())
-	if err = errors.Join(err, f.Chown(int(o.Program.UID), int(o.Program.GID)), f.Close()); err != nil {
+	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("rehearsal server: %w", err)
 	}
 	return append(o.Extensions.Loads(), "--init-file="+w.place.Work+"/"+nameOwn), nil

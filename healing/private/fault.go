@@ -68,7 +68,7 @@ func (s *Server) log() string {
 // readLog is the end of its log, its standard error first.
 func (s *Server) readLog() string {
 	text := s.out.String()
-	f, err := regular.OpenIn(s.work.root, "mysqld.err")
+	f, err := s.work.root.Open("mysqld.err")
 	if err != nil {
 		return text
 	}

@@ -18,6 +18,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"resilver/healing/asuser"
 	"resilver/watchdog/replica"
 )
 
@@ -153,11 +154,11 @@ func withTemplate(t *testing.T, o Options) Options {
 		}
 		return o
 	}
-	area, err := os.OpenRoot(o.Area)
+	area, err := asuser.Open(o.Area)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = area.Close() }()
+	defer area.Close()
 	version, err := VersionOf(t.Context(), o.Program)
 	if err != nil {
 		t.Fatal(err)

@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
+	"resilver/healing/asuser"
 	"resilver/healing/regular"
 )
 
@@ -38,7 +38,7 @@ func (w *work) record(pid int) error {
 		return fmt.Errorf("record the process: %w", err)
 	}
 	_ = w.root.Remove(recordName)
-	f, err := w.root.OpenFile(recordName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := w.root.Create(recordName, 0o600)
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
@@ -47,21 +47,6 @@ func (w *work) record(pid int) error {
 		return fmt.Errorf("record the process: %w", err)
 	}
 	return nil
-}
-
-// readRecord reads the record in a work directory. It is root's, and a backup may
-// have linked it.
-func readRecord(area *os.Root, work string) ([]byte, error) {
-	dir, err := area.Open(asDir(work))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = dir.Close() }()
-	f, err := regular.AnyAt(dir, recordName, os.O_RDONLY)
-	if err != nil {
-		return nil, err
-	}
-	return regular.ReadAll(f, maxRecord)
 }
 
 // forget removes the record of a process that is gone.
@@ -73,39 +58,33 @@ func (w *work) forget() { _ = w.root.Remove(recordName) }
 // datadir inside the area. It returns how many there were; an error means
 // that one may still run, and that nothing of the area may be removed.
 func EndOrphans(area string) (int, error) {
-	root, err := OpenArea(area)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("look for stray servers: %w", err)
-	}
-	defer func() { _ = root.Close() }()
 	ended := 0
-	var errs []error
-	for _, role := range roles {
-		work := filepath.Join(nameWork, role)
-		b, err := readRecord(root, work)
+	err := eachWork(area, func(role string, dir *asuser.Dir) error {
+		f, _, err := dir.OpenAny(recordName, os.O_RDONLY) // that of an earlier release is root's
 		if errors.Is(err, fs.ErrNotExist) {
-			continue
+			return nil
+		}
+		var record []byte
+		if err == nil {
+			record, err = regular.ReadAll(f, maxRecord)
 		}
 		killed := false
 		if err == nil {
-			killed, err = endOrphan(root, area, b)
+			killed, err = endOrphan(area, record)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("end the stray %s server: %w", role, err))
-			continue
+			return fmt.Errorf("end the stray %s server: %w", role, err)
 		}
 		if killed {
 			ended++
 		}
-		_ = root.Remove(filepath.Join(work, recordName))
-	}
-	return ended, errors.Join(errs...)
+		_ = dir.Remove(recordName)
+		return nil
+	})
+	return ended, err
 }
 
-func endOrphan(root *os.Root, area string, record []byte) (bool, error) {
+func endOrphan(area string, record []byte) (bool, error) {
 	var b birth
 	// The file belongs to mysqld's user: it is a claim to be checked. One cut
 	// by a crash names no process.
@@ -117,7 +96,7 @@ func endOrphan(root *os.Root, area string, record []byte) (bool, error) {
 		return false, err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	if err := worksIn(b.PID, root, area, b.Datadir); err != nil {
+	if err := worksIn(b.PID, area, b.Datadir); err != nil {
 		// One that is dying has no directory any more, but its last threads
 		// may still write.
 		if _, dying, again := startTicks(b.PID); dying || errors.Is(again, fs.ErrNotExist) {
@@ -130,11 +109,11 @@ func endOrphan(root *os.Root, area string, record []byte) (bool, error) {
 
 // worksIn checks that a process has the datadir, which must be directly in
 // the area, as its working directory: mysqld changes into its datadir.
-func worksIn(pid int, root *os.Root, area, datadir string) error {
+func worksIn(pid int, area, datadir string) error {
 	if filepath.Dir(datadir) != filepath.Clean(area) {
 		return fmt.Errorf("process %d: the recorded datadir %s is not in %s", pid, datadir, area)
 	}
-	want, err := root.Lstat(filepath.Base(datadir)) // a link could lead to any directory
+	want, err := os.Lstat(datadir) // a link could lead to any directory
 	if err != nil {
 		return fmt.Errorf("process %d: %w", pid, err)
 	}
@@ -165,14 +144,9 @@ func workdir(pid int) (info fs.FileInfo, err error) {
 	if !ok {
 		return nil, err
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // for good: the thread ends with this goroutine
-		if unix.Setfsgid(int(stat.Gid)) == nil && unix.Setfsuid(int(stat.Uid)) == nil {
-			info, err = os.Stat(process + "/cwd")
-		}
-	}()
-	<-done
+	err = asuser.As(stat.Uid, stat.Gid, func() error {
+		info, err = os.Stat(process + "/cwd")
+		return err
+	})
 	return info, err
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"resilver/healing/asuser"
 )
 
 // Program is how the live mysqld is run: what is before its options, its
@@ -52,6 +54,9 @@ func (p Program) command(ctx context.Context, options ...[]string) *exec.Cmd {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }
+
+// Owner is whose the files of a private server are.
+func (p Program) Owner() asuser.Owner { return asuser.Owner{UID: p.UID, GID: p.GID} }
 
 // dropped are options of the live command line that a private server must not
 // have, and cannot be told otherwise by a later option. True: the option

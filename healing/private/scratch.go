@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/healing/asuser"
 	"resilver/watchdog/replica"
 )
 
@@ -70,22 +71,24 @@ func Scratch(ctx context.Context, o Options, settings map[string]string) (*Serve
 	if err != nil {
 		return nil, fmt.Errorf("scratch server: %w", err)
 	}
-	area, err := OpenArea(o.Area)
+	area, err := asuser.Open(o.Area)
 	if err != nil {
 		return nil, fmt.Errorf("scratch server: %w", err)
 	}
 	from, err := template(ctx, area, o, version, settings[pageSize])
 	if err == nil {
-		err = area.RemoveAll(nameScratch)
+		err = area.Remove(nameScratch)
 	}
 	if err == nil {
-		err = copyTree(ctx, area, from, nameScratch, o.Program)
+		err = area.Copy(ctx, from, asuser.Copying{To: area, As: nameScratch})
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("scratch server: %w", err), area.RemoveAll(nameScratch), area.Close())
+		defer area.Close()
+		return nil, errors.Join(fmt.Errorf("scratch server: %w", err), area.Remove(nameScratch))
 	}
 	remove := func() {
-		if err := errors.Join(area.RemoveAll(nameScratch), area.Close()); err != nil {
+		defer area.Close()
+		if err := area.Remove(nameScratch); err != nil {
 			o.Logger.Warn("scratch datadir remains", "error", err)
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
+
+	"resilver/healing/asuser"
 )
 
 const versionTimeout = 20 * time.Second
@@ -20,12 +21,12 @@ var versionText = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
 // template returns the name of the initialised datadir that scratch servers
 // begin with, and makes it where it is missing: under another name first, so
 // that a crash leaves no half template.
-func template(ctx context.Context, area *os.Root, o Options, version, page string) (string, error) {
+func template(ctx context.Context, area *asuser.Dir, o Options, version, page string) (string, error) {
 	name := nameTemplate + version
 	if page != "" {
 		name += "-" + page
 	}
-	info, err := area.Lstat(name)
+	info, err := area.Stat(name)
 	if err == nil && info.IsDir() {
 		return name, nil
 	}
@@ -33,13 +34,13 @@ func template(ctx context.Context, area *os.Root, o Options, version, page strin
 		return "", fmt.Errorf("make a template: %w", err)
 	}
 	half := name + ".half"
-	if err := area.RemoveAll(half); err != nil {
+	if err := area.Remove(half); err != nil {
 		return "", fmt.Errorf("make a template: %w", err)
 	}
 	if err := initialize(ctx, half, o, page); err != nil {
-		return "", errors.Join(err, area.RemoveAll(half))
+		return "", errors.Join(err, area.Remove(half))
 	}
-	if err := area.Rename(half, name); err != nil {
+	if err := area.Rename(half, area, name); err != nil {
 		return "", fmt.Errorf("make a template: %w", err)
 	}
 	if err := dropTemplates(area, version); err != nil {
@@ -50,12 +51,12 @@ func template(ctx context.Context, area *os.Root, o Options, version, page strin
 
 // dropTemplates removes the templates of all versions but this one: the server
 // was upgraded, and nothing begins with them any more.
-func dropTemplates(area *os.Root, version string) error {
+func dropTemplates(area *asuser.Dir, version string) error {
 	ours := regexp.MustCompile("^" + regexp.QuoteMeta(nameTemplate+version) + "(-(4096|8192|16384|32768|65536))?$")
-	entries, err := fs.ReadDir(area.FS(), ".")
-	for _, e := range entries {
-		if name := e.Name(); strings.HasPrefix(name, nameTemplate) && !ours.MatchString(name) {
-			err = errors.Join(err, area.RemoveAll(name))
+	names, err := area.Names()
+	for _, name := range names {
+		if strings.HasPrefix(name, nameTemplate) && !ours.MatchString(name) {
+			err = errors.Join(err, area.Remove(name))
 		}
 	}
 	return err

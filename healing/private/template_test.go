@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"resilver/healing/asuser"
 )
 
 // TestTemplateReplacesThoseOfOtherVersions: making the template of the server
@@ -34,11 +36,11 @@ done
 			t.Fatal(err)
 		}
 	}
-	area, err := os.OpenRoot(o.Area)
+	area, err := asuser.Open(o.Area)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = area.Close() }()
+	defer area.Close()
 	made, err := template(t.Context(), area, o, version, "")
 	if err != nil {
 		t.Fatal(err)

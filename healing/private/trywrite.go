@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/asuser"
 )
 
 // roleProbe is a server that is started to end at once.
@@ -34,10 +35,7 @@ func TryWrite(ctx context.Context, o Options) error {
 	}
 	defer func() {
 		w.close()
-		if area, err := OpenArea(o.Area); err == nil {
-			_ = area.RemoveAll(filepath.Join(nameWork, roleProbe))
-			_ = area.Close()
-		}
+		_ = asuser.With(filepath.Join(o.Area, nameWork), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
 	}()
 	dir := w.place.Work
 	args := []string{"--no-defaults"}
@@ -63,7 +61,7 @@ func TryWrite(ctx context.Context, o Options) error {
 	case err != nil && !errors.As(err, &status):
 		return fmt.Errorf("try to write as mysqld: %w", err)
 	}
-	if _, err := w.root.Lstat(filepath.Base(w.place.log())); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := w.root.Stat(filepath.Base(w.place.log())); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for line := range strings.Lines(string(out)) {

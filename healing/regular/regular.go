@@ -27,11 +27,6 @@ func Open(path string) (*os.File, error) {
 	return within(os.OpenFile, path, unix.O_NOFOLLOW, true)
 }
 
-// OpenIn is Open below root.
-func OpenIn(root *os.Root, name string) (*os.File, error) {
-	return within(root.OpenFile, name, unix.O_NOFOLLOW, true)
-}
-
 // Follow is Open for a file that an administrator may have put behind a symbolic
 // link, which counts as one more name of it.
 func Follow(path string) (*os.File, error) { return within(os.OpenFile, path, 0, true) }

@@ -25,9 +25,7 @@ func readers(t *testing.T, path string) map[string]func() ([]byte, error) {
 	t.Helper()
 	dir, err := os.Open(filepath.Dir(path))
 	must(t, err)
-	root, err := os.OpenRoot(dir.Name())
-	must(t, err)
-	t.Cleanup(func() { must(t, dir.Close(), root.Close()) })
+	t.Cleanup(func() { must(t, dir.Close()) })
 	all := func(f *os.File, err error) ([]byte, error) {
 		if err != nil {
 			return nil, err
@@ -37,7 +35,6 @@ func readers(t *testing.T, path string) map[string]func() ([]byte, error) {
 	name := filepath.Base(path)
 	return map[string]func() ([]byte, error){
 		"ReadFile":    func() ([]byte, error) { return ReadFile(path, 10) },
-		"OpenIn":      func() ([]byte, error) { return all(OpenIn(root, name)) },
 		"OpenAt":      func() ([]byte, error) { return all(OpenAt(dir, name)) },
 		"Follow":      func() ([]byte, error) { return all(Follow(path)) },
 		"AnyAt":       func() ([]byte, error) { return all(AnyAt(dir, name, os.O_RDONLY)) },
@@ -48,7 +45,7 @@ func readers(t *testing.T, path string) map[string]func() ([]byte, error) {
 // TestKindsOfFiles: which of the ways reads what stands at a name in a directory of
 // mysqld's user. The others refuse it at once, by name, and not as if nothing were there.
 func TestKindsOfFiles(t *testing.T) {
-	const all = "ReadFile OpenIn OpenAt Follow AnyAt ReadSetting"
+	const all = "ReadFile OpenAt Follow AnyAt ReadSetting"
 	user := os.Geteuid()
 	if user == 0 {
 		user = 1

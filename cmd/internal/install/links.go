@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"resilver/healing/private"
+	"resilver/healing/asuser"
 )
 
 // maxLinks are followed in one path, as by the kernel.
@@ -67,24 +67,22 @@ func openOptions(path string, flag int) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := private.OpenArea(filepath.Dir(path))
+	dir, err := asuser.Open(filepath.Dir(path))
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = dir.Close() }()
-	f, err := dir.OpenFile(filepath.Base(path), flag|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
+	defer dir.Close()
+	if info, err := dir.Stat(filepath.Base(path)); err == nil && !info.IsFile() {
+		return nil, fmt.Errorf(notPlain, path)
 	}
-	info, err := f.Stat()
-	if err == nil && (!info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink != 1 && othersWrite(filepath.Dir(path))) {
-		err = fmt.Errorf("%s is no plain file with a single name: put one in its place, and run this again", path)
+	f, info, err := dir.OpenAny(filepath.Base(path), flag)
+	if err == nil && info.Nlink != 1 && othersWrite(dir.Path) {
+		return nil, errors.Join(fmt.Errorf(notPlain, path), f.Close())
 	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+	return f, err
 }
+
+const notPlain = "%s is no plain file with a single name: put one in its place, and run this again"
 
 func readOptions(path string) ([]byte, error) {
 	f, err := openOptions(path, os.O_RDONLY)

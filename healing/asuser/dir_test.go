@@ -1,0 +1,187 @@
+package asuser
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"unsafe"
+
+	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const mysql = 4711
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// theirs is a directory of mysqld's user, and beside it a secret of root's. Without root there is
+// but one user, whose both are.
+func theirs(t *testing.T) (dir *Dir, secret string) {
+	t.Helper()
+	base, err := filepath.EvalSymlinks(t.TempDir())
+	path, secret := filepath.Join(base, "theirs"), filepath.Join(base, "secret")
+	must(t, err, os.Mkdir(path, 0o750), os.WriteFile(secret, []byte("secret"), 0o660))
+	if os.Geteuid() == 0 {
+		must(t, os.Chown(path, mysql, mysql))
+	}
+	dir, err = Open(path)
+	must(t, err)
+	t.Cleanup(dir.Close)
+	return dir, secret
+}
+
+// TestWorkIsTheOwners: what is made belongs to the directory's owner without being given away, and
+// what that user may not read is not read, nor added to.
+func TestWorkIsTheOwners(t *testing.T) {
+	dir, secret := theirs(t)
+	must(t, dir.Write("file", []byte("text"), 0o640))
+	if made, err := dir.Stat("file"); err != nil || made.Owner() != dir.Owner() || made.Mode&0o777 != 0o640 {
+		t.Errorf("made %+v, %v", made, err)
+	}
+	if os.Geteuid() != 0 {
+		return
+	}
+	must(t, os.Chmod(secret, 0o660), os.Rename(secret, dir.Join("secret")))
+	groups, err := unix.Getgroups()
+	must(t, err)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	must(t, unix.Setgroups([]int{0})) // as root has it after a login
+	defer func() { must(t, unix.Setgroups(groups)) }()
+	_, unread := dir.Read("secret", 10)
+	if _, unopened := dir.Append("secret"); !errors.Is(unread, fs.ErrPermission) || !errors.Is(unopened, fs.ErrPermission) {
+		t.Errorf("read: %v; added to: %v", unread, unopened)
+	}
+}
+
+// TestThreadIsGivenBack as it was, and no other one is somebody else meanwhile.
+func TestThreadIsGivenBack(t *testing.T) {
+	_, secret := theirs(t)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	groups, err := unix.Getgroups()
+	must(t, err, unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGWINCH), 0, 0, 0))
+	must(t, As(mysql, mysql, func() error {
+		if _, err := os.ReadFile(secret); err == nil && os.Geteuid() == 0 {
+			t.Error("it has root's rights")
+		}
+		var others sync.WaitGroup
+		for range 20 {
+			others.Go(func() {
+				now, _ := unix.Getgroups()
+				if _, err := os.ReadFile(secret); err != nil || !slices.Equal(now, groups) {
+					t.Errorf("another thread: %v, groups %v", err, now)
+				}
+			})
+		}
+		others.Wait()
+		return nil
+	}))
+	var signal int32
+	_, _, _ = unix.RawSyscall(unix.SYS_PRCTL, unix.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&signal)), 0)
+	now, _ := unix.Getgroups()
+	if _, err := os.ReadFile(secret); err != nil || !slices.Equal(now, groups) || signal != int32(unix.SIGWINCH) {
+		t.Errorf("afterwards: %v, groups %v, signal %d", err, now, signal)
+	}
+}
+
+// TestWithoutTheRightToBeAnother: under a unit of an earlier release a swap is finished all the same.
+func TestWithoutTheRightToBeAnother(t *testing.T) {
+	dir, _ := theirs(t)
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		head := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+		var sets [2]unix.CapUserData
+		err := unix.Capget(&head, &sets[0])
+		sets[0].Effective &^= 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID
+		err = errors.Join(err, unix.Capset(&head, &sets[0]))
+		sub, unmade := dir.Ensure("sub", 0o700, dir.Owner())
+		defer sub.Close()
+		done <- errors.Join(err, unmade, dir.Write("file", nil, 0o600), dir.Rename("file", sub, "file"))
+	}()
+	must(t, <-done)
+	for _, name := range []string{"sub", "sub/file"} {
+		if made, err := dir.Stat(name); err != nil || made.Owner() != dir.Owner() {
+			t.Errorf("%s belongs to %+v, %v", name, made.Owner(), err)
+		}
+	}
+}
+
+// TestNoLinkOnTheWay to a directory, and no FIFO in its place is waited at.
+func TestNoLinkOnTheWay(t *testing.T) {
+	dir, _ := theirs(t)
+	must(t, os.MkdirAll(dir.Join("real/sub"), 0o700), os.Symlink("real", dir.Join("link")), unix.Mkfifo(dir.Join("fifo"), 0o600))
+	for _, name := range []string{"link", "link/sub", "fifo"} {
+		if _, err := Open(dir.Join(name)); err == nil || errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), dir.Join(name)) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if _, err := Open(dir.Join("none")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("of none: %v", err)
+	}
+}
+
+// TestNothingIsGivenAway that the user has given a name of ours: a file, a link, a directory of root's.
+func TestNothingIsGivenAway(t *testing.T) {
+	dir, secret := theirs(t)
+	names := []string{"file", "link"}
+	must(t, os.WriteFile(dir.Join("file"), nil, 0o600), os.Symlink(filepath.Dir(secret), dir.Join("link")))
+	if os.Geteuid() == 0 {
+		names = append(names, "lost+found")
+		must(t, os.MkdirAll(dir.Join("lost+found/#12"), 0o700))
+	}
+	for _, name := range names {
+		before, err := dir.Stat(name)
+		must(t, err)
+		_, unmade := dir.Mkdir(name, 0o755, dir.Owner())
+		_, untaken := dir.Ensure(name, 0o755, dir.Owner())
+		if after, _ := dir.Stat(name); !errors.Is(unmade, fs.ErrExist) || untaken == nil || after.Owner() != before.Owner() || after.Mode != before.Mode {
+			t.Errorf("%s: %v; %v", name, unmade, untaken)
+		}
+	}
+}
+
+// TestCopyTakesNoStrangers: what is no file of that user's own is not copied, nor waited for.
+func TestCopyTakesNoStrangers(t *testing.T) {
+	kinds := map[string]func(secret, path string) error{
+		"link": os.Symlink,
+		"pipe": func(_, path string) error { return unix.Mkfifo(path, 0o600) },
+	}
+	if os.Geteuid() == 0 {
+		kinds["second name"] = os.Link
+	}
+	for kind, put := range kinds {
+		dir, secret := theirs(t)
+		from, err := dir.Mkdir("from", 0o700, dir.Owner())
+		must(t, err, put(secret, from.Join("x")))
+		from.Close()
+		if err := dir.Copy(t.Context(), "from", Copying{To: dir, As: "to"}); err == nil {
+			t.Errorf("%s: copied", kind)
+		}
+	}
+}
+
+// TestCopiedFileIsNoProgramOfOurs: one that runs as its owner does not do so as a copy. A second
+// name, as a backup by cp -al gives it, is no hindrance.
+func TestCopiedFileIsNoProgramOfOurs(t *testing.T) {
+	dir, secret := theirs(t)
+	must(t, dir.Write("from", []byte("#!/bin/sh"), 0o755), os.Chmod(dir.Join("from"), 0o755|os.ModeSetuid|os.ModeSetgid), os.Link(dir.Join("from"), secret+"2"))
+	must(t, dir.Copy(t.Context(), "from", Copying{To: dir, As: "to"}))
+	if to, err := dir.Stat("to"); err != nil || to.Mode&0o7777 != 0o755 || to.Size != 9 {
+		t.Errorf("the copy is %+v, %v", to, err)
+	}
+}
