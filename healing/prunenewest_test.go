@@ -53,13 +53,13 @@ type aftermath struct {
 func healed(t *testing.T, only string) *aftermath {
 	half := journaltest.New(t, state.StepSwap, true)
 	place := half.Place(t)
-	_, err := place.Prepare()
+	err := place.Prepare()
 	half.Do(t, err)
-	_, err = datadir.Exchange(half.J.Live, half.J.Staged)
-	half.Do(t, err)
+	half.SwapUntil(t, "")
+	half.Do(t, journal.Remove(half.State))
 	a := &aftermath{t: t, server: &live{dir: place.Live.Path}, place: place}
 	a.well.Store(true)
-	a.old, err = place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live, Served: &datadir.Served{Executed: "a:1-7", Judged: true, Only: only}})
+	a.old, err = place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), Served: &datadir.Served{Executed: "a:1-7", Judged: true, Only: only}})
 	half.Do(t, err)
 	a.start(half.State)
 	return a

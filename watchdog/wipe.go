@@ -23,9 +23,9 @@ func (w *Wiped) Condition() state.Condition {
 
 // Wipe is what only a rebuild that wipes first must know.
 type Wipe struct {
-	Bytes int64  // that the live datadir takes
-	Flat  Answer // why removing it would not be enough, or too much
-	Login Answer // why its login at the source did not succeed
+	Bytes  int64  // that the live data take on the datadir's file system
+	Layout Answer // why removing them would take too much with them
+	Login  Answer // why its login at the source did not succeed
 }
 
 // granted are the overridden guards; on a wiped node also those that protect data
@@ -90,7 +90,7 @@ func (g *guards) unwipeable(f *Facts) string {
 	why, _ := obstacle(
 		topic{"transactions that the primary lacks, and they would be lost", f.Errant},
 		topic{"objects made by SQL here alone, and they would be lost", Answer{Asked: f.Local.Asked, Err: f.Local.Err, Text: strings.Join(f.Local.Objects, ", ")}},
-		topic{"the layout", f.Wipe.Flat},
+		topic{"the layout", f.Wipe.Layout},
 		topic{"the login at the source", f.Wipe.Login})
 	return why
 }

@@ -15,7 +15,7 @@ func wiping() Input {
 	in := broken()
 	in.Manual, in.WipeFirst = true, true
 	in.Facts.Free, in.Facts.Need = 5, 10
-	in.Facts.Wipe = Wipe{Bytes: 8, Flat: none, Login: none}
+	in.Facts.Wipe = Wipe{Bytes: 8, Layout: none, Login: none}
 	for i := range in.Facts.Donors {
 		in.Facts.Donors[i].State.Diagnosis.Class = state.ClassHealthy
 	}
@@ -52,8 +52,8 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"objects", func(in *Input) { in.Facts.Local.Objects = []string{"table a.b"} }, "wipe-first"},
 		{"objects unknown", func(in *Input) { in.Facts.Local = Local{Asked: true, Err: "no answer"} }, "wipe-first"},
 		{"objects never asked", func(in *Input) { in.Facts.Local = Local{} }, "wipe-first"},
-		{"not flat", func(in *Input) { in.Facts.Wipe.Flat = text("logs elsewhere") }, "wipe-first"},
-		{"layout unknown", func(in *Input) { in.Facts.Wipe.Flat = Answer{} }, "wipe-first"},
+		{"state_dir in it", func(in *Input) { in.Facts.Wipe.Layout = text("state_dir is inside the datadir") }, "wipe-first"},
+		{"layout unknown", func(in *Input) { in.Facts.Wipe.Layout = Answer{} }, "wipe-first"},
 		{"login refused", func(in *Input) { in.Facts.Wipe.Login = text("Access denied") }, "wipe-first"},
 		{"login not judged", func(in *Input) { in.Facts.Wipe.Login = Answer{Err: "out of reach"} }, "wipe-first"},
 		{"the other replica is broken", func(in *Input) { in.Facts.Donors[1].State.Diagnosis.Class = state.ClassDivergent }, "wipe-first"},

@@ -1,6 +1,7 @@
 package boot
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
+	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
@@ -16,8 +18,8 @@ import (
 
 // Finish makes the datadir fit to be started on, right before mysqld starts
 // and without a sidecar: after a reboot in the middle of a swap it completes
-// the exchange, after one in an unfinished stop, or a wipe that has removed
-// nothing yet, it takes the way back. The sidecar goes on from there once it
+// the exchange; after one in an unfinished stop, in a wipe that has removed
+// nothing yet, or on the way back, it goes back. The sidecar goes on from there once it
 // runs. Nothing left to do is no error; something left that a running sidecar
 // is about to do is ErrStateInUse, and mysqld must wait for it.
 func Finish(stateDir string, log *slog.Logger) error {
@@ -56,16 +58,13 @@ func unfinished(j *journal.Journal) (bool, error) {
 	renumbered := *j
 	renumbered.Outside = slices.Clone(j.Outside)
 	moved := renumbered.Renumber()
-	next, err := renumbered.Next()
-	switch {
-	case err != nil:
-		return false, err
+	switch next := renumbered.Next(); {
 	case next == journal.Settle:
 		return false, nil
 	case moved, next == journal.FinishSwap, next == journal.GoBack && !j.Back:
 		return true, nil
 	case next == journal.GoBack, next == journal.GoForward && j.At(state.StepStart):
-		// What is left is to take the marker off.
+		// A server without the marker may be in use, and only the sidecar can tell.
 		marked, _, err := datadir.Marked(j.Live.Path)
 		return marked, err
 	}
@@ -92,11 +91,8 @@ func (b *boot) finish() error {
 			return err
 		}
 	}
-	next, err := b.j.Next()
-	if err != nil {
-		return err
-	}
-	switch {
+	var err error
+	switch next := b.j.Next(); {
 	case next == journal.FinishSwap:
 		err = b.swap()
 	case next == journal.GoBack:
@@ -104,13 +100,17 @@ func (b *boot) finish() error {
 	case next != journal.GoForward || !b.j.At(state.StepStart):
 		return nil
 	}
-	if err != nil {
+	if err != nil || b.j.Back && b.j.Bare { // the way back leads to no data
 		return err
 	}
-	if b.j.Back && b.j.Bare {
-		return nil // the way back leads to no data
+	marked, _, err := datadir.Marked(b.j.Live.Path)
+	if err == nil && b.j.Back && (marked || !b.j.Renames.Placed) {
+		err = b.back()
 	}
-	if err := b.open(); err != nil {
+	if err == nil {
+		err = datadir.Unmark(b.j.Live.Path)
+	}
+	if err != nil {
 		return err
 	}
 	b.log.Info("datadir made fit to be started on", "stood_in", was, "step", b.j.Step, "back", b.j.Back)
@@ -131,7 +131,7 @@ func (b *boot) swap() error {
 			return err
 		}
 	}
-	if err := b.j.DoSwap(b.note, func(string) {}); err != nil {
+	if err := b.j.Swapping(b.note, func(string) {}).Forward(); err != nil {
 		return err
 	}
 	if !b.j.Done {
@@ -143,22 +143,17 @@ func (b *boot) swap() error {
 	return b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepStart, false })
 }
 
-// open takes the marker off the datadir that is to be started on: the new one
-// in start, the old one on the way back. A way back that has the exchange
-// still before it is the sidecar's, which knows whether the new server was
-// taken into use.
-func (b *boot) open() error {
-	state, err := b.j.Swap().State()
+// back puts the old data into their place again. No server was started on the new ones, or
+// the sidecar has ended it.
+func (b *boot) back() error {
+	swap := b.j.Swapping(b.note, func(string) {})
+	var locks place.Locks
+	begun, err := swap.Begun()
+	if begun {
+		locks, err = swap.Lock()
+	}
 	if err != nil {
 		return err
 	}
-	if want := map[bool]datadir.State{true: datadir.NotYet, false: datadir.Done}[b.j.Back]; state != want {
-		return nil
-	}
-	if b.j.Back {
-		if err := b.j.Swap().MoveOldOutsideBack(); err != nil {
-			return err
-		}
-	}
-	return datadir.Unmark(b.j.Live.Path)
+	return errors.Join(swap.Back(), locks.Release())
 }

@@ -21,7 +21,8 @@ import (
 // the old data or the finished new data, and lets mysqld start on it.
 func TestFinish(t *testing.T) {
 	mark := func(h journaltest.Half) error { return datadir.Mark(h.J.Live.Path, "r1") }
-	swap := func(h journaltest.Half) error { _, err := datadir.Exchange(h.J.Live, h.J.Staged); return err }
+	exchange := func(h journaltest.Half) error { h.SwapUntil(t, "exchanged"); return nil }
+	swap := func(h journaltest.Half) error { h.SwapUntil(t, ""); return datadir.Unmark(h.J.Live.Path) }
 	cases := []struct {
 		name    string
 		step    state.Step
@@ -40,13 +41,14 @@ func TestFinish(t *testing.T) {
 		{name: "closed", step: state.StepStop, prepare: []func(journaltest.Half) error{mark}, live: "old", wantStep: state.StepStop, wantBack: true},
 		{name: "stopped", step: state.StepStop, done: true, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: state.StepStart},
 		{name: "swap begun", step: state.StepSwap, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: state.StepStart},
-		{name: "exchanged", step: state.StepSwap, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: state.StepStart},
+		{name: "exchanged", step: state.StepSwap, prepare: []func(journaltest.Half) error{exchange}, live: "new", wantStep: state.StepStart},
 		{name: "swap done", step: state.StepSwap, done: true, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: state.StepStart},
 		{name: "starting", step: state.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, live: "new", wantStep: state.StepStart},
 		{name: "started", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: state.StepStart},
 		{name: "attaching", step: state.StepAttach, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: state.StepAttach},
 		{name: "going back, exchanged back", step: state.StepStart, prepare: []func(journaltest.Half) error{mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
-		{name: "going back, not exchanged back", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
+		{name: "going back, the new server may be in use", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
+		{name: "going back, the new server ended", step: state.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
 		{name: "ended", step: state.StepSwap, outcome: watchdog.RolledBack, live: "old", wantStep: state.StepSwap},
 	}
 	for _, c := range cases {
@@ -183,9 +185,6 @@ func TestFinishRollback(t *testing.T) {
 		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
 		if got := h.Live(t); got != c.want {
 			t.Errorf("%s, done %t: the %s data are live", c.step, c.done, got)
-		}
-		if j := h.Load(t); j.Version != 4 {
-			t.Errorf("%s: version %d", c.step, j.Version)
 		}
 		if _, err := os.Stat(filepath.Join(shelf, "r0", "which")); err != nil {
 			t.Errorf("%s: %v", c.step, err)

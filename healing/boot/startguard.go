@@ -22,10 +22,7 @@ func StartGuard(stateDir, given string) error {
 	if err != nil {
 		return err
 	}
-	may, err := j.MayStart()
-	switch {
-	case err != nil:
-		return fmt.Errorf("rebuild %s is in step %s, and what lies in the datadir's place is not known: mysqld must not start until `resilver finish` or the sidecar has looked: %w", j.Record.ID, j.Step, err)
+	switch may := j.MayStart(); {
 	case !may && j.Bare:
 		return fmt.Errorf("rebuild %s is in step %s, and there are no data here yet: mysqld must not start until a rebuild has put a copy in their place", j.Record.ID, j.Step)
 	case !may:

@@ -14,12 +14,16 @@ type cell struct {
 	order    string
 	layout   layout
 	strike   strike
+	turns    bool   // the server that is to come does not boot, and so it goes back
 	second   int    // places from the first death to the next one; 0: none
 	onResume string // what the next sidecar does as soon as it has resumed
 }
 
 func (c cell) String() string {
 	s := fmt.Sprintf("%s, %s, %s at %s", c.order, c.layout, c.strike.by, c.strike.at)
+	if c.turns {
+		s += " on the way back"
+	}
 	if c.onResume != "" {
 		s += ", then " + c.onResume
 	}
@@ -31,7 +35,7 @@ func (c cell) String() string {
 
 var (
 	orderNames = []string{"rebuild", "repair", "rollback", "wipe", "drill", "follow", "rewind"}
-	layouts    = []layout{flat, logsAway, mounted, apart}
+	layouts    = []layout{flat, logsAway, mounted, apart, scattered}
 )
 
 // course is a rebuild that nothing happens to.
@@ -45,8 +49,8 @@ type course struct {
 func undisturbed(t *testing.T) (out []course) {
 	for _, order := range orderNames {
 		for _, l := range layouts {
-			if slices.Contains([]string{"wipe", "repair", "follow", "rewind"}, order) && l != flat || order == "rollback" && (l == mounted || l == apart) {
-				continue // refused
+			if slices.Contains([]string{"repair", "follow", "rewind"}, order) && l != flat {
+				continue // they move no files
 			}
 			w := runCell(t, cell{order: order, layout: l})
 			if order == "follow" && len(w.history) == 0 {
@@ -66,8 +70,29 @@ func undisturbed(t *testing.T) (out []course) {
 // no points: there it is what the server is asked for.
 func atPoints(courses []course) []cell {
 	return cells(courses, func(order string, p place, _ blow) bool {
-		return !strings.Contains(p.name, " ") || order == "follow" && (p.name == "before TryLogin" || strings.HasSuffix(p.name, " Follow"))
+		return !strings.Contains(p.name, " ") && !amid(p.name) || order == "follow" && (p.name == "before TryLogin" || strings.HasSuffix(p.name, " Follow"))
 	})
+}
+
+// atRenames are deaths between any two renames of each order on each layout, forward and on the
+// way back: of the sidecar or of the machine, by turns.
+func atRenames(t *testing.T, courses []course, turn int) (out []cell) {
+	for _, c := range courses {
+		ways := map[bool][]place{false: c.places}
+		if c.order == "rebuild" || c.order == "rollback" {
+			ways[true] = runCell(t, cell{order: c.order, layout: c.layout, turns: true}).places
+		}
+		for _, back := range []bool{false, true} {
+			for _, p := range ways[back] {
+				// The swap that follows a wipe is that of any rebuild.
+				if amid(p.name) && strings.Contains(p.name, "-back") == back && (c.order != "wipe" || strings.HasPrefix(p.name, "wipe.")) {
+					turn++
+					out = append(out, cell{order: c.order, layout: c.layout, turns: back, strike: strike{[]blow{killed, rebooted}[turn%2], p.name}})
+				}
+			}
+		}
+	}
+	return out
 }
 
 // atChanges are deaths and promotions right before and after each call that
@@ -109,23 +134,21 @@ func cells(courses []course, wanted func(string, place, blow) bool) (out []cell)
 	return out
 }
 
-// pairwise leaves out cells of which every pair is in another one. A swap is
-// another one on each layout: there the sidecar dies at every point of all.
+// pairwise leaves out cells of which every pair is in another one.
 func pairwise(all []cell) []cell {
-	return fresh(all, func(c cell) []string { return []string{c.order, string(c.layout), c.strike.at, string(c.strike.by)} },
-		func(c cell) bool { return c.strike.by == killed && strings.HasPrefix(c.strike.at, "swap.") })
+	return fresh(all, func(c cell) []string { return []string{c.order, string(c.layout), c.strike.at, string(c.strike.by)} })
 }
 
 // once leaves one cell of each blow at each place.
 func once(all []cell) []cell {
-	return fresh(all, func(c cell) []string { return []string{c.strike.at, string(c.strike.by)} }, func(cell) bool { return false })
+	return fresh(all, func(c cell) []string { return []string{c.strike.at, string(c.strike.by)} })
 }
 
-// fresh leaves the cells that have a new pair of what they are, or must be there.
-func fresh(all []cell, is func(cell) []string, must func(cell) bool) (out []cell) {
+// fresh leaves the cells that have a new pair of what they are.
+func fresh(all []cell, is func(cell) []string) (out []cell) {
 	met := map[[2]string]bool{}
 	for _, c := range all {
-		wanted, parts := must(c), is(c)
+		wanted, parts := false, is(c)
 		for i := range parts {
 			for _, other := range parts[:i] {
 				pair := [2]string{other, parts[i]}

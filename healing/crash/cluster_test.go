@@ -84,6 +84,7 @@ func (w *world) State(name string) (watchdog.PeerState, error) {
 		return watchdog.PeerState{}, errors.New("i/o timeout")
 	}
 	is := watchdogtest.Server(name, w.source(name), allSet)
+	is.Contents.Scattered = w.tablespaces()
 	is.Report, is.Observation.At = w.View().Nodes[name].Report, w.now
 	is.Observation.ReadOnly, is.Observation.SuperReadOnly = !is.Report.Writable, !is.Report.Writable
 	return is, nil

@@ -14,8 +14,8 @@ import (
 )
 
 // TestCrash disturbs each order at each point in each way, so that every pair of
-// order, layout, point and blow is met, and the rest by seed; and right before and
-// after each call that changes something. What dies with its machine or its
+// order, layout, point and blow is met, and the rest by seed; between any two renames;
+// and right before and after each call that changes something. What dies with its machine or its
 // sidecar may die once more, anywhere, or an operator cancels it as soon as it is
 // back.
 func TestCrash(t *testing.T) {
@@ -26,6 +26,8 @@ func TestCrash(t *testing.T) {
 	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	r.Shuffle(len(changing), func(i, j int) { changing[i], changing[j] = changing[j], changing[i] })
 	chosen, calls := pairwise(all), once(changing)
+	renames := atRenames(t, courses, r.IntN(2))
+	all, chosen = append(all, renames...), append(chosen, renames...)
 	res.All, res.Cells, res.Calls, res.Points = len(all), len(chosen), len(calls), countPoints(all)
 	t.Logf("%d of %d cells, and %d at calls: RESILVER_SEED=%d", res.Cells, res.All, res.Calls, res.Seed)
 	var failed atomic.Int32
@@ -80,7 +82,7 @@ func runCell(t *testing.T, c cell) *world {
 	if rejoining(c.order) {
 		w.demote(c.order)
 	}
-	w.began, w.strike, w.next, w.sound = w.server.data, c.strike, c.second, c.order == "drill"
+	w.began, w.strike, w.next, w.turns, w.sound = w.server.data, c.strike, c.second, c.turns, c.order == "drill"
 	w.through(c.order, c)
 	for range 3 { // a node without data is rebuilt until it has some
 		if _, err := os.Stat(filepath.Join(w.state, "wiped.json")); err != nil {

@@ -32,7 +32,9 @@ func (s server) Observe(context.Context) state.Observation {
 func (s server) Paths(context.Context) (map[string]string, error) {
 	return ask[map[string]string](s.pipe, "Paths")
 }
-func (s server) Scattered(context.Context) ([]string, error)    { return nil, does(s.pipe, "Answer") }
+func (s server) Scattered(context.Context) ([]string, error) {
+	return ask[[]string](s.pipe, "Scattered")
+}
 func (s server) StartsReadOnly(context.Context) (string, error) { return "", does(s.pipe, "Answer") }
 func (s server) Objects(context.Context) ([]replica.Object, error) {
 	return nil, does(s.pipe, "Answer")
@@ -110,7 +112,11 @@ func (machine) OptionFiles(context.Context, private.Program) ([]string, error) {
 func (machine) TryWrite(context.Context, private.Options) error { return nil }
 func (m machine) Rehearse(_ context.Context, o private.RehearseOptions) (private.Rehearsed, error) {
 	executed, err := ask[string](m.pipe, "Rehearse", o.Datadir)
-	return private.Rehearsed{Executed: executed, Persisted: replica.Persisted{}}, err
+	out := private.Rehearsed{Executed: executed, Persisted: replica.Persisted{}}
+	for _, cover := range o.Covers {
+		out.Scattered = append(out.Scattered, filepath.Join(cover.Over, "t.ibd"))
+	}
+	return out, err
 }
 
 // greeting is all that a connection to the donor is opened for here.
@@ -131,6 +137,11 @@ func (c copier) Stage(_ context.Context, job method.Job, report func(done, total
 	}
 	if err := os.WriteFile(filepath.Join(job.Staging, "ibdata1"), nil, 0o600); err != nil {
 		return method.Copy{}, err
+	}
+	for _, cover := range job.Covers {
+		if err := os.WriteFile(filepath.Join(cover.From, "t.ibd"), []byte(anew), 0o640); err != nil {
+			return method.Copy{}, err
+		}
 	}
 	report(1, 2)
 	c.at("stage.half")

@@ -23,7 +23,7 @@ func (w *world) judge(c cell) {
 		w.wrong("no server runs: %s", w.manager.said)
 		return
 	}
-	data, err := kind(w.live, w.logs)
+	data, err := w.kind(w.live, w.logs)
 	if err != nil || data != w.server.data {
 		w.wrong("%s data are live, the server runs on %s ones: %v", data, w.server.data, err)
 	}
@@ -100,7 +100,11 @@ func (w *world) leftovers(order, data string) {
 	if order == "rollback" || order != "wipe" && data == anew {
 		want = []string{anew, old}
 	}
-	for _, name := range []string{"ibdata1", "binlog.000001"} {
+	names := []string{"ibdata1", "binlog.000001"}
+	if w.far != "" {
+		names = append(names, filepath.Base(w.far))
+	}
+	for _, name := range names {
 		var have []string
 		for _, f := range w.files() {
 			if filepath.Base(f) == name {
@@ -123,6 +127,7 @@ func (w *world) leftovers(order, data string) {
 // expected are the files that may be there when all is over.
 var expected = regexp.MustCompile(`^(/state/(lock|last\.json|journal\.reserve)` +
 	`|/(mysql|logs)(/\.resilver|\.resilver)/(old/[^/]+(\.json|/resilver\.(no-start|repair))|repairs/[^/]+\.sql|old/[^/]+\.archive/(manifest\.json|\d\d-binlog\.\d+))` +
+	`|/far(/\.resilver/old/[^/]+)?/t\.ibd|/logs/\.resilver/old/found-[^/]+/binlog\.state` + // which a recording has put there amid a swap
 	`|/(mysql|logs)((/\.resilver|\.resilver)/old/[^/]+)?/(ibdata1|rows|resilver\.repair|mysql\.ibd|gtids|source|auto\.cnf|binlog\.\d+|binlog\.index))$`)
 
 // files are all that there are.
@@ -141,7 +146,7 @@ func (w *world) logger() *slog.Logger { return slog.New(slog.NewTextHandler(&w.s
 // tree lists all files with owner and contents.
 func (w *world) tree() (out []string) {
 	w.check(filepath.WalkDir(w.base, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.Name() == "last.json" {
+		if err != nil || d.Name() == "last.json" || d.Name() == "journal.reserve" {
 			return err
 		}
 		info, err := d.Info()

@@ -78,7 +78,7 @@ func bootOn(w *world, dir, logs string) (*daemon, error) {
 	if w.full {
 		return nil, errors.New("could not create ibtmp1: no space left on device")
 	}
-	f, err := os.OpenFile(filepath.Join(dir, "ibdata1"), os.O_RDWR, 0)
+	f, err := os.OpenFile(filepath.Join(w.home(dir, logs), "ibdata1"), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func bootOn(w *world, dir, logs string) (*daemon, error) {
 		return nil, errors.Join(fmt.Errorf("unable to lock ./ibdata1: %w", err), f.Close())
 	}
 	m := &daemon{w: w, lock: f, began: w.now, open: replica.Openness{ReadOnly: true, SuperReadOnly: true}}
-	if m.data, err = kind(dir, logs); err != nil {
+	if m.data, err = w.kind(dir, logs); err != nil {
 		w.wrong("a server booted on what is no whole: %v", err)
 		return nil, errors.Join(err, m.end())
 	}
@@ -101,6 +101,11 @@ func bootOn(w *world, dir, logs string) (*daemon, error) {
 	}
 	_, text, _ := strings.Cut(string(id), "server-uuid=")
 	m.uuid = strings.TrimSpace(text)
+	if index := filepath.Join(logs, "binlog.index"); dir == w.live && !w.former { // it is another file after each start
+		if err := errors.Join(os.WriteFile(index+"_crash_safe", []byte("./binlog.000001\n"), 0o640), os.Chown(index+"_crash_safe", w.owner, w.owner), os.Rename(index+"_crash_safe", index)); err != nil {
+			return nil, errors.Join(err, m.end())
+		}
+	}
 	if dir == w.live && (m.data != w.began || m.uuid != uuid) && w.now.Before(w.doomed) {
 		return nil, errors.Join(errors.New("assertion failure"), m.end())
 	}
@@ -126,9 +131,13 @@ func bootOn(w *world, dir, logs string) (*daemon, error) {
 }
 
 // kind is which data lie there; files of both are an error.
-func kind(dir, logs string) (string, error) {
+func (w *world) kind(dir, logs string) (string, error) {
 	found := ""
-	for _, path := range []string{filepath.Join(dir, "ibdata1"), filepath.Join(dir, "mysql.ibd"), filepath.Join(logs, "binlog.000001")} {
+	paths := []string{filepath.Join(w.home(dir, logs), "ibdata1"), filepath.Join(dir, "mysql.ibd"), filepath.Join(logs, "binlog.000001")}
+	if dir == w.live {
+		paths = append(paths, w.tablespaces()...)
+	}
+	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) && filepath.Base(path) == "binlog.000001" && found == anew {
 			continue // a copy need not bring any
@@ -202,6 +211,7 @@ func (m *daemon) Observe() state.Observation {
 }
 
 func (m *daemon) Paths() (map[string]string, error)        { return m.w.paths(), nil }
+func (m *daemon) Scattered() ([]string, error)             { return m.w.tablespaces(), nil }
 func (m *daemon) Answer() error                            { return nil }
 func (m *daemon) Openness() (replica.Openness, error)      { return m.open, nil }
 func (m *daemon) TryLogin(replica.SourceConfig) error      { return nil }

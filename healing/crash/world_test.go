@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,6 +29,7 @@ type world struct {
 	state  string // state_dir
 	live   string // the datadir
 	logs   string // of the binary log
+	far    string // of a tablespace at a path of its own; empty: there is none
 	owner  int
 
 	now      time.Time // the sidecar's clock: it runs as fast as nothing is waited for
@@ -48,6 +50,7 @@ type world struct {
 	mute     bool      // the primary sends nothing
 	copied   bool      // there was a finished copy then
 	doomed   time.Time // until then only the data that were in service boot
+	turns    bool      // that begins with the next swap
 
 	lease   *watchdog.Holding
 	token   uint64
@@ -77,6 +80,8 @@ const (
 	logsAway layout = "logs elsewhere"
 	mounted  layout = "mount point"
 	apart    layout = "mount point and logs elsewhere"
+	// The system tablespace lies with the logs, and a table at a path of its own.
+	scattered layout = "tablespaces elsewhere"
 )
 
 // newWorld has a broken replica in service.
@@ -90,11 +95,16 @@ func newWorld(t *testing.T, dir string, l layout) *world {
 	if l == mounted || l == apart {
 		w.check(syscall.Mount("tmpfs", w.live, "tmpfs", 0, roomy+",mode=0750"))
 	}
-	if w.logs = w.live; l == logsAway || l == apart {
+	if w.logs = w.live; l == logsAway || l == apart || l == scattered {
 		w.logs = filepath.Join(dir, "logs")
 		w.check(os.Mkdir(w.logs, 0o750), os.Chown(w.logs, w.owner, w.owner))
 	}
 	w.check(os.Chown(w.live, w.owner, w.owner), initialise(w.live, w.logs, old, oldSet, &primary, w.owner))
+	if l == scattered {
+		w.far = filepath.Join(dir, "far", "t.ibd")
+		w.check(os.Rename(filepath.Join(w.live, "ibdata1"), filepath.Join(w.logs, "ibdata1")), os.Mkdir(filepath.Dir(w.far), 0o750),
+			os.WriteFile(w.far, []byte(old), 0o640), os.Chown(filepath.Dir(w.far), w.owner, w.owner), os.Chown(w.far, w.owner, w.owner))
+	}
 	w.check(w.Tick())
 	if w.server == nil {
 		t.Fatalf("the server does not start: %s", w.manager.said)
@@ -132,11 +142,31 @@ func (w *world) wrong(format string, args ...any) {
 }
 
 func (w *world) paths() map[string]string {
-	return map[string]string{
+	paths := map[string]string{
 		"log_bin_basename": filepath.Join(w.logs, "binlog"), "log_bin_index": filepath.Join(w.logs, "binlog.index"),
 		"innodb_data_file_path": "ibdata1:12M:autoextend", "pid_file": "/run/mysqld/mysqld.pid", "datadir": w.live,
 		"socket": "/run/mysqld/mysqld.sock", "tmpdir": "/tmp", "log_error": "stderr", "innodb_log_group_home_dir": "./", "innodb_undo_directory": "./",
 	}
+	if w.layout == scattered {
+		paths["innodb_data_home_dir"], paths["innodb_directories"] = w.logs, filepath.Dir(w.far)
+	}
+	return paths
+}
+
+// home is where a server on these directories has its system tablespace.
+func (w *world) home(dir, logs string) string {
+	if w.layout == scattered {
+		return logs
+	}
+	return dir
+}
+
+// tablespaces are those at paths of their own, on every node.
+func (w *world) tablespaces() []string {
+	if w.far == "" {
+		return []string{}
+	}
+	return []string{w.far}
 }
 
 // room makes the disks full, or gives them back.
@@ -159,11 +189,20 @@ func (w *world) room(is bool) {
 
 // At is told of every point that a rebuild passes.
 func (w *world) At(point string) error {
+	if amid(point) { // each is a point of its own
+		point += "." + strconv.Itoa(1+strings.Count(strings.Join(w.path, " "), point+"."))
+	}
+	if point == "swap.begin" && w.turns {
+		w.doomed, w.turns = w.now.Add(fullFor), false
+	}
 	w.at, w.path = point, append(w.path, point)
 	w.inspect()
 	w.reach(point)
 	return nil
 }
+
+// amid says that a point lies between two renames.
+func amid(point string) bool { return strings.Contains(point, ".moving") }
 
 // GivenUp is told of a rebuild that an operator's cancel was accepted for.
 func (w *world) GivenUp(id string) error {
@@ -179,7 +218,7 @@ func (w *world) guarded() {
 	if w.server != nil {
 		return
 	}
-	if _, err := kind(w.live, w.logs); err != nil && boot.StartGuard(w.state, w.live) == nil {
+	if _, err := w.kind(w.live, w.logs); err != nil && boot.StartGuard(w.state, w.live) == nil {
 		w.wrong("the start guard lets mysqld start on %v", err)
 	}
 }
@@ -191,10 +230,10 @@ func (w *world) inspect() {
 	if marked.MatchString(w.at) && boot.StartGuard(filepath.Join(w.base, "lost"), w.live) == nil {
 		w.wrong("without the state directory mysqld may start")
 	}
-	if !strings.HasPrefix(w.at, "swap.") || w.server != nil {
+	if !strings.HasPrefix(w.at, "swap.") && !amid(w.at) || w.server != nil {
 		return
 	}
-	unlock, err := datadir.LockSystemTablespace(w.live)
+	unlock, err := datadir.LockSystemTablespace(w.home(w.live, w.logs))
 	if err == nil {
 		w.wrong("the data that are exchanged can be opened")
 		w.check(unlock())
@@ -202,4 +241,4 @@ func (w *world) inspect() {
 }
 
 // marked are the points where the live datadir must have its marker.
-var marked = regexp.MustCompile(`^(swap\..*|(stop|wipe)\.(closed|ending|end)|wipe\.(exchanged|removing))$`)
+var marked = regexp.MustCompile(`^(swap\..*|(stop|wipe)\.(closed|ending|end)|wipe\.(moving.*|exchanged|removing))$`)

@@ -2,12 +2,18 @@ package datadir
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"resilver/healing/asuser"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,30 +40,29 @@ type Keeping struct {
 // BackupInto is the directory that the operator names for backups: one of those
 // allowed, or below one of them, that exists, wherever links lead. Only its
 // owner and its group may write to it.
-func BackupInto(dir string, allowed []string) (Ref, error) {
-	f, st, err := withStat(openReal(dir))
-	if err != nil {
-		return Ref{}, err
-	}
-	defer f.Close()
-	inside := func(top string) bool {
-		top, err := filepath.EvalSymlinks(top)
-		return err == nil && (f.Name() == top || strings.HasPrefix(f.Name(), top+"/"))
-	}
-	if !slices.ContainsFunc(allowed, inside) {
-		return Ref{}, fmt.Errorf("%s is in none of %s", dir, strings.Join(allowed, ", "))
-	}
-	if st.Mode&0o002 != 0 {
-		return Ref{}, fmt.Errorf("%s is writable by every user", dir)
-	}
-	return Ref{Path: f.Name(), Dev: uint64(st.Dev), Ino: st.Ino}, nil
+func BackupInto(path string, allowed []string) (into Ref, err error) {
+	err = withReal(path, func(dir *asuser.Dir) error {
+		inside := func(top string) bool {
+			top, err := filepath.EvalSymlinks(top)
+			return err == nil && Within(dir.Path, top)
+		}
+		if !slices.ContainsFunc(allowed, inside) {
+			return fmt.Errorf("%s is in none of %s", path, strings.Join(allowed, ", "))
+		}
+		if dir.Mode&0o002 != 0 {
+			return fmt.Errorf("%s is writable by every user", path)
+		}
+		into = Of(dir)
+		return nil
+	})
+	return into, err
 }
 
 // Apart says that a directory for backups is neither in the datadir nor in the
 // staging area.
 func (p Place) Apart(into Ref) error {
 	for _, mine := range []string{p.Live.Path, p.Root} {
-		if into.Path == mine || strings.HasPrefix(into.Path, mine+"/") {
+		if Within(into.Path, mine) {
 			return fmt.Errorf("%s is in %s", into.Path, mine)
 		}
 	}
@@ -75,99 +80,80 @@ func Unkept(into Ref, id string) string { return filepath.Join(into.Path, unkept
 // is of it.
 func (p Place) Keep(ctx context.Context, k Keeping) (_ string, err error) {
 	defer explain(&err, "keep the backup")
-	if !idPattern.MatchString(k.ID) {
-		return "", fmt.Errorf("%q is not a rebuild id", k.ID)
-	}
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(k.Copy) || k.Copy.Path != p.Path(NameNew) {
 		return "", errors.Join(fmt.Errorf("%s is not a staged copy", k.Copy.Path), err)
 	}
-	if err := p.Apart(k.Into); err != nil {
+	if err := errors.Join(CheckID(k.ID), p.Apart(k.Into)); err != nil {
 		return "", err
 	}
-	into, err := k.Into.open()
+	if err = k.Copy.With(idle); err == nil {
+		err = k.Copy.With(func(dir *asuser.Dir) error { return leave(dir, k.Leave) })
+	}
 	if err != nil {
 		return "", err
 	}
-	defer into.Close()
-	dir, err := makeDirAt(into, unkept(k.ID))
-	if err != nil {
-		return "", err
-	}
-	defer dir.Close()
-	files, err := p.fill(ctx, k, dir)
-	if err != nil {
-		return "", err
-	}
-	manifest, err := k.Manifest(files)
-	if err != nil {
-		return "", err
-	}
-	if err := replaceFile(dir, "manifest.json", manifest, 0o600, nil); err != nil {
-		return "", err
-	}
-	k.At("keep.written")
-	if err := rename(into, unkept(k.ID), into, k.ID); err != nil {
-		return "", err
-	}
-	return filepath.Join(into.Name(), k.ID), into.Sync()
+	return filepath.Join(k.Into.Path, k.ID), k.Into.With(func(into *asuser.Dir) error {
+		dir, err := into.Mkdir(unkept(k.ID), 0o700, asuser.Owner{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())})
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		if err := asuser.With(p.Root, func(area *asuser.Dir) error { return k.fill(ctx, area, dir) }); err != nil {
+			return err
+		}
+		k.At("keep.written")
+		return errors.Join(into.Rename(unkept(k.ID), into, k.ID), into.Sync())
+	})
 }
 
 // fill brings the copy into dir as data: by its name where it is on the same
-// file system, else byte by byte.
-func (p Place) fill(ctx context.Context, k Keeping, dir *os.File) ([]File, error) {
-	from, err := k.Copy.open()
-	if err != nil {
-		return nil, err
-	}
-	defer from.Close()
-	if err := idle(from); err != nil {
-		return nil, err
-	}
-	if err := leave(from, k.Leave); err != nil {
-		return nil, err
-	}
-	area, err := openDir(filepath.Dir(k.Copy.Path))
-	if err != nil {
-		return nil, err
-	}
-	defer area.Close()
-	c := copier{ctx: ctx, dev: k.Copy.Dev, sums: true}
-	err = rename(area, filepath.Base(k.Copy.Path), dir, "data")
-	switch {
-	case err == nil:
-		if err := errors.Join(area.Sync(), dir.Sync()); err != nil {
-			return nil, err
+// file system, else byte by byte. Then it writes the manifest.
+func (k Keeping) fill(ctx context.Context, area, dir *asuser.Dir) error {
+	var sums []*summed
+	how := asuser.Copying{As: "data", Sync: true, Tee: func(path string) io.Writer {
+		sums = append(sums, &summed{Hash: sha256.New(), path: path})
+		return sums[len(sums)-1]
+	}}
+	err := area.Rename(NameNew, dir, how.As)
+	if err == nil {
+		err = errors.Join(area.Sync(), dir.Copy(ctx, how.As, how))
+	} else if how.To = dir; errors.Is(err, unix.EXDEV) {
+		if err = Enough(area, []string{NameNew}, dir.Path, k.MinFree); err == nil {
+			err = area.Copy(ctx, NameNew, how)
 		}
-		err = c.tree(from, nil, "")
-		return c.files, err
-	case !errors.Is(err, unix.EXDEV):
-		return nil, err
 	}
-	need, err := sizeAt(area, filepath.Base(k.Copy.Path))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := enough(k.Into.Path, need, k.MinFree); err != nil {
-		return nil, err
+	var files []File
+	for _, s := range sums {
+		files = append(files, File{Path: s.path, Bytes: s.bytes, SHA256: hex.EncodeToString(s.Sum(nil))})
 	}
-	to, err := makeLike(from, dir, "data")
+	manifest, err := k.Manifest(files)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer to.Close()
-	err = c.tree(from, to, "")
-	return c.files, errors.Join(err, dir.Sync())
+	return dir.Write("manifest.json", manifest, 0o600)
+}
+
+// summed is a file that is being read.
+type summed struct {
+	hash.Hash
+	path  string
+	bytes int64
+}
+
+func (s *summed) Write(b []byte) (int, error) {
+	s.bytes += int64(len(b))
+	return s.Hash.Write(b)
 }
 
 // DropUnkept removes what Keep has left that did not come to its end. Where
 // another directory is at the path it fails with ErrOther, and touches nothing.
 func DropUnkept(into Ref, id string) (err error) {
 	defer explain(&err, "drop a backup")
-	if !idPattern.MatchString(id) {
-		return fmt.Errorf("%q is not a rebuild id", id)
-	}
 	now, err := RefOf(into.Path)
-	if err != nil {
+	if err := errors.Join(CheckID(id), err); err != nil {
 		return err
 	}
 	if now.Ino != into.Ino {
@@ -180,5 +166,5 @@ func DropUnkept(into Ref, id string) (err error) {
 	if err != nil {
 		return err
 	}
-	return removeTree(left)
+	return left.remove()
 }

@@ -9,13 +9,15 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/healing/asuser"
+
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(crashVariable) != "" {
-		crashChild()
+	if datadir := os.Getenv(lockVariable); datadir != "" {
+		holdLock(datadir)
 	}
 	goleak.VerifyTestMain(m)
 }
@@ -71,22 +73,6 @@ func newDatadir(t tb, path, tag string) {
 	must(t, os.Chmod(path, 0o750))
 }
 
-// inMemory makes a directory, where it can be one whose many trees cost no disk.
-func inMemory(t *testing.T) string {
-	t.Helper()
-	parent := "/dev/shm"
-	if info, err := os.Stat(parent); err != nil || !info.IsDir() {
-		parent = ""
-	}
-	base, err := os.MkdirTemp(parent, "resilver-test-")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(base)) })
-	base, err = filepath.EvalSymlinks(base)
-	must(t, err)
-	must(t, os.Chmod(base, 0o755))
-	return base
-}
-
 // atOnce has a child that was built with the race detector end without its
 // second of waiting.
 const atOnce = "GORACE=atexit_sleep_ms=0"
@@ -106,8 +92,7 @@ func setUpIn(t *testing.T, base string) Place {
 	newDatadir(t, d, "old")
 	p, err := PlaceFor(d, "")
 	must(t, err)
-	_, err = p.Prepare()
-	must(t, err)
+	must(t, p.Prepare())
 	return p
 }
 
@@ -159,4 +144,19 @@ func wantError(t tb, err error, text string) {
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Fatalf("error is %v, wanted one with %q", err, text)
 	}
+}
+
+// exchange has the copy in new and the live datadir change places, and returns the old one.
+func exchange(t tb, p Place) Ref {
+	t.Helper()
+	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, p.Path(NameNew), unix.RENAME_EXCHANGE))
+	return mustRef(t, p.Path(NameNew))
+}
+
+func open(t *testing.T, path string) *asuser.Dir {
+	t.Helper()
+	dir, err := asuser.Open(path)
+	must(t, err)
+	t.Cleanup(dir.Close)
+	return dir
 }

@@ -1,23 +1,21 @@
 package datadir
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
-)
 
-const labelAttribute = "security.selinux"
+	"resilver/healing/asuser"
+)
 
 // Dir is a datadir as it was found.
 type Dir struct {
-	Ref            // Path has no symbolic link in it
-	UID, GID       uint32
+	Ref                     // Path has no symbolic link in it
+	asuser.Owner            // what every file of a copy gets, to be like the datadir's
 	Mode           uint32   // permission bits
-	Label          string   // SELinux label, empty where there is none
 	MountPoint     bool     // a file system is mounted at it
 	Mounts         []string // file systems mounted inside it
 	LinkedDirs     []string // entries that are symbolic links to directories
@@ -29,98 +27,69 @@ type Dir struct {
 // mysql schema (mysql.ibd or mysql/). The system tablespace may lie elsewhere.
 func Inspect(datadir string) (d Dir, err error) {
 	defer explain(&err, "inspect datadir")
-	dir, st, err := withStat(openReal(datadir))
-	if err != nil {
-		return Dir{}, err
-	}
-	defer dir.Close()
-	path := dir.Name()
-	d = Dir{
-		Ref: Ref{Path: path, Dev: uint64(st.Dev), Ino: st.Ino},
-		UID: st.Uid, GID: st.Gid, Mode: st.Mode & 0o7777,
-	}
-	if err := looksLikeDatadir(dir); err != nil {
-		return Dir{}, err
-	}
-	if d.Label, err = labelOf(dir); err != nil {
-		return Dir{}, err
-	}
-	if d.LinkedDirs, err = linkedDirs(dir); err != nil {
-		return Dir{}, err
-	}
-	points, err := mounts()
-	if err != nil {
-		return Dir{}, err
-	}
-	d.MountPoint, d.Mounts = mountedAt(points, path)
-	d.ParentWritable = unix.Faccessat(unix.AT_FDCWD, filepath.Dir(path), unix.W_OK, unix.AT_EACCESS) == nil
-	return d, nil
+	err = withReal(datadir, func(dir *asuser.Dir) (err error) {
+		file, _ := dir.Stat("mysql.ibd")
+		if schema, _ := dir.Stat("mysql"); !file.IsFile() && !schema.IsDir() {
+			return fmt.Errorf("%s does not look like a datadir: neither mysql.ibd nor mysql/ in it", dir.Path)
+		}
+		d = Dir{Ref: Of(dir), Mode: dir.Mode & 0o7777, ParentWritable: Writable(filepath.Dir(dir.Path))}
+		if d.Owner, err = dir.OwnerOf("."); err != nil {
+			return err
+		}
+		if d.LinkedDirs, err = linkedDirs(dir); err != nil {
+			return err
+		}
+		d.MountPoint, d.Mounts, err = mountedAt(dir.Path)
+		return err
+	})
+	return d, err
 }
 
-// owning is what every file of a copy gets, to be like the datadir's.
-func (d Dir) owning() owning { return owning{uid: d.UID, gid: d.GID, label: d.Label} }
-
-// trimSlash removes the slash that the server's own @@datadir ends with.
-func trimSlash(path string) string {
-	for len(path) > 1 && path[len(path)-1] == '/' {
-		path = path[:len(path)-1]
-	}
-	return path
-}
-
-func looksLikeDatadir(dir *os.File) error {
-	if st, err := statAt(dir, "mysql.ibd"); err == nil && isRegular(&st) {
-		return nil
-	}
-	if st, err := statAt(dir, "mysql"); err == nil && isDir(&st) {
-		return nil
-	}
-	return fmt.Errorf("%s does not look like a datadir: neither mysql.ibd nor mysql/ in it", dir.Name())
+// Writable says that this process may make names in a directory.
+func Writable(dir string) bool {
+	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS) == nil
 }
 
 // linkedDirs lists the symbolic links at the top of dir that lead to
 // directories. Links to anything else, as some images keep for the socket,
 // carry no data.
-func linkedDirs(dir *os.File) ([]string, error) {
-	names, err := names(dir)
-	if err != nil {
-		return nil, err
-	}
-	var out []string
+func linkedDirs(dir *asuser.Dir) (out []string, err error) {
+	names, err := dir.Names()
 	for _, name := range names {
-		st, err := statAt(dir, name)
-		if err != nil || !isLink(&st) {
-			continue // a live datadir: entries come and go
+		if entry, _ := dir.Stat(name); !entry.IsLink() { // a live datadir: entries come and go
+			continue
 		}
-		var target unix.Stat_t
-		if unix.Fstatat(int(dir.Fd()), name, &target, 0) == nil && isDir(&target) {
+		if target, err := os.Stat(dir.Join(name)); err == nil && target.IsDir() {
 			out = append(out, name)
 		}
 	}
-	return out, nil
+	return out, err
 }
 
-// names lists the entries of dir, always from its beginning.
-func names(dir *os.File) ([]string, error) {
-	if _, err := dir.Seek(0, 0); err != nil {
-		return nil, err
+// mountedAt says whether path itself is a mount point of this process, and which are below it.
+func mountedAt(path string) (self bool, below []string, err error) {
+	info, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return false, nil, fmt.Errorf("read the mount points: %w", err)
 	}
-	return dir.Readdirnames(-1)
+	return mountsIn(string(info), path)
 }
 
-// labelOf returns the SELinux label of f, empty where there is none.
-func labelOf(f *os.File) (string, error) {
-	buf := make([]byte, 4096)
-	n, err := unix.Getxattr(procPath(f), labelAttribute, buf)
-	switch {
-	case err == nil:
-		return string(bytes.TrimRight(buf[:n], "\x00")), nil
-	case errors.Is(err, unix.ENODATA), errors.Is(err, unix.ENOTSUP):
-		return "", nil
+// mountsIn reads the fifth field of each line of a mountinfo file
+// (proc(5)), in which blanks are written as octal escapes.
+func mountsIn(info, path string) (self bool, below []string, err error) {
+	blanks := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+	for line := range strings.Lines(info) {
+		fields := strings.Fields(line)
+		if len(fields) < 5 {
+			return false, nil, fmt.Errorf("read the mount points: line %q is too short", line)
+		}
+		switch point := blanks.Replace(fields[4]); {
+		case point == path:
+			self = true
+		case Within(point, path):
+			below = append(below, point)
+		}
 	}
-	return "", &os.PathError{Op: "read label", Path: f.Name(), Err: err}
+	return self, below, nil
 }
-
-// procPath names an open file for the system calls that take no descriptor,
-// or not one opened with O_PATH.
-func procPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/healing/regular"
+	"resilver/healing/asuser"
 )
 
 // InUseError says that a process has a datadir open.
@@ -37,25 +37,23 @@ func (e *InUseError) Error() string {
 // that looking at the file elsewhere in this process does not lose it.
 func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 	defer explain(&err, "lock system tablespace")
-	dir, err := openDir(trimSlash(datadir))
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	f, err := regular.AnyAt(dir, SystemTablespace, unix.O_RDWR)
-	if err != nil {
-		return nil, err
-	}
-	err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
-	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-		pid, _, _ := holder(dir)
-		err = &InUseError{Datadir: dir.Name(), PID: pid}
-	}
-	if err != nil {
-		_ = f.Close()
-		return nil, err
-	}
-	return f.Close, nil
+	err = asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error {
+		f, _, err := dir.OpenAny(SystemTablespace, os.O_RDWR)
+		if err != nil {
+			return err
+		}
+		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
+		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
+			pid, _, _ := holder(dir)
+			err = &InUseError{Datadir: dir.Path, PID: pid}
+		}
+		if err != nil {
+			return errors.Join(err, f.Close())
+		}
+		unlock = f.Close
+		return nil
+	})
+	return unlock, err
 }
 
 // holder tells which process holds the lock on the system tablespace of dir, by
@@ -63,8 +61,8 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 // named, such as this process itself, has pid 0. The error is fs.ErrNotExist
 // where there is no ibdata1. It asks again where the lock and /proc do not
 // agree: the process may have ended in between.
-func holder(dir *os.File) (pid int, held bool, err error) {
-	f, st, err := withStat(regular.AnyAt(dir, SystemTablespace, unix.O_RDONLY))
+func holder(dir *asuser.Dir) (pid int, held bool, err error) {
+	f, st, err := dir.OpenAny(SystemTablespace, os.O_RDONLY)
 	if err != nil {
 		return 0, false, err
 	}
@@ -81,7 +79,7 @@ func holder(dir *os.File) (pid int, held bool, err error) {
 			return 0, true, nil
 		}
 		pid = int(lock.Pid)
-		if err = hasOpen(pid, Ref{Dev: uint64(st.Dev), Ino: st.Ino}); err == nil {
+		if err = hasOpen(pid, Ref{Dev: st.Dev, Ino: st.Ino}); err == nil {
 			return pid, true, nil
 		}
 	}
@@ -105,7 +103,7 @@ func hasOpen(pid int, file Ref) error {
 		if errors.Is(err, fs.ErrPermission) {
 			return nil
 		}
-		if err == nil && uint64(st.Dev) == file.Dev && st.Ino == file.Ino {
+		if err == nil && st.Dev == file.Dev && st.Ino == file.Ino {
 			return nil
 		}
 	}
@@ -115,3 +113,12 @@ func hasOpen(pid int, file Ref) error {
 // SystemTablespace is the file that every server locks before it opens any
 // other: the first of innodb_data_file_path.
 const SystemTablespace = "ibdata1"
+
+// HasSystem wants the system tablespace where the server says that it is; else
+// the error is a *PlaceError.
+func HasSystem(home string) error {
+	if info, err := os.Lstat(filepath.Join(home, SystemTablespace)); err != nil || !info.Mode().IsRegular() {
+		return &PlaceError{Reason: fmt.Sprintf("no file %s in %s", SystemTablespace, home)}
+	}
+	return nil
+}

@@ -9,8 +9,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"resilver/healing/asuser"
+
 	"golang.org/x/sys/unix"
 )
+
+// lockVariable makes the test binary a child that locks that datadir.
+const lockVariable = "RESILVER_TEST_LOCK"
 
 // holdLock is a child that takes the lock as InnoDB does, says so, and waits
 // for the end of its input.
@@ -35,7 +40,7 @@ func TestInUseNamesTheHolder(t *testing.T) {
 		t.Fatalf("in use: %v %v", held, err)
 	}
 	cmd := exec.Command("/proc/self/exe")
-	cmd.Env = []string{atOnce, crashVariable + "=lock", "DATADIR=" + d}
+	cmd.Env = []string{atOnce, lockVariable + "=" + d}
 	in, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
@@ -78,16 +83,14 @@ func TestLockKeepsAServerOut(t *testing.T) {
 	must(t, err)
 	try := func(dir string) int {
 		cmd := exec.Command("/proc/self/exe")
-		cmd.Env = []string{atOnce, crashVariable + "=lock", "DATADIR=" + dir}
+		cmd.Env = []string{atOnce, lockVariable + "=" + dir}
 		_ = cmd.Run()
 		return cmd.ProcessState.ExitCode()
 	}
 	if code := try(p.Live.Path); code != 3 {
 		t.Errorf("a server got the lock: exit %d", code)
 	}
-	if _, err := Exchange(p.Live.Ref, mustRef(t, p.Path(NameNew))); err != nil {
-		t.Fatal(err)
-	}
+	exchange(t, p)
 	if code := try(p.Path(NameNew)); code != 3 {
 		t.Errorf("a server got the lock after the exchange: exit %d", code)
 	}
@@ -102,11 +105,9 @@ func TestLockKeepsAServerOut(t *testing.T) {
 
 // lockedBy asks holder of a datadir by path.
 func lockedBy(datadir string) (held bool, pid int, err error) {
-	dir, err := openReal(datadir)
-	if err != nil {
-		return false, 0, err
-	}
-	defer dir.Close()
-	pid, held, err = holder(dir)
+	err = withReal(datadir, func(dir *asuser.Dir) error {
+		pid, held, err = holder(dir)
+		return err
+	})
 	return held, pid, err
 }

@@ -4,139 +4,140 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path"
+	"slices"
+	"strings"
 
-	"golang.org/x/sys/unix"
-
+	"resilver/healing/asuser"
 	"resilver/healing/regular"
 )
 
-// owning is what every file of a datadir must have alike.
-type owning struct {
-	uid, gid uint32
-	label    string
-}
-
-// give changes owner, group and label of an open file, which may be opened
-// with O_PATH, where they differ.
-func (o owning) give(f *os.File) error {
-	st, err := statFile(f)
-	if err != nil {
-		return err
-	}
-	if st.Uid != o.uid || st.Gid != o.gid {
-		if err := unix.Fchownat(int(f.Fd()), "", int(o.uid), int(o.gid), unix.AT_EMPTY_PATH); err != nil {
-			return &os.PathError{Op: "change owner", Path: f.Name(), Err: err}
-		}
-	}
-	if o.label == "" {
-		return nil
-	}
-	if has, err := labelOf(f); err != nil || has == o.label {
-		return err
-	}
-	if err := unix.Setxattr(procPath(f), labelAttribute, []byte(o.label), 0); err != nil {
-		return &os.PathError{Op: "set label", Path: f.Name(), Err: err}
-	}
-	return nil
-}
-
 // Own makes a staged tree look as the live datadir does: owner, group and
 // SELinux label everywhere, the top directory included, and the top
-// directory's mode. Then it copies what preserve means from the live datadir, such
-// as auto.cnf, *.pem or tls/server.crt; each keeps its own owner and mode.
+// directory's mode. Then it copies what preserve means from the live datadir; each keeps its
+// own owner and mode. These are small files at its top, by names or patterns (path.Match), such
+// as auto.cnf or *.pem. With a slash it is a path: dir/name and dir/* are files of that
+// directory, and dir/ is the directory alone, which a server wants to write to. What is not
+// there is fine.
 //
 // It refuses a staged tree with symbolic links, hard links, special files or
 // another file system in it, and a preserved name that is not a small regular
-// file. It ends with ctx, looked at before each entry, and fails with its cause;
-// what was given until then stays so, and a second call does the rest.
+// file. It ends with ctx; a second call does the rest.
 func Own(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
 	defer explain(&err, "own the staged copy")
 	if staged.Same(live.Ref) {
 		return errors.New("it is the live datadir")
 	}
-	from, err := live.open()
-	if err != nil {
-		return err
+	if live.MountPoint {
+		live.Mode &= 0o777 // of the copy only the entries are taken, and more may not be allowed
 	}
-	defer from.Close()
-	dir, err := staged.open()
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	o := live.owning()
-	if err := o.tree(ctx, dir, staged.Dev); err != nil {
-		return err
-	}
-	if err := preserveFiles(from, dir, preserve, live.Label); err != nil {
-		return err
-	}
-	return errors.Join(o.dress(dir, live.Mode), dir.Sync())
-}
-
-// dress gives a directory to its owner, with that mode.
-func (o owning) dress(dir *os.File, mode uint32) error {
-	if err := o.give(dir); err != nil {
-		return err
-	}
-	st, err := statFile(dir)
-	if err != nil || st.Mode&0o7777 == mode {
-		return err
-	}
-	return unix.Fchmod(int(dir.Fd()), mode)
-}
-
-// tree gives everything in dir, but not dir itself. Each file is opened
-// before it is looked at, so that it cannot be exchanged in between.
-func (o owning) tree(ctx context.Context, dir *os.File, dev uint64) error {
-	entries, err := names(dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range entries {
-		if err := context.Cause(ctx); err != nil {
+	return staged.With(func(dir *asuser.Dir) error {
+		names, err := dir.Names()
+		if err == nil {
+			err = dir.Give(ctx, live.Owner, names...)
+		}
+		if err == nil {
+			err = dir.Dress(live.Owner, live.Mode)
+		}
+		if err != nil {
 			return err
 		}
-		if err := o.entry(ctx, dir, name, dev); err != nil {
+		return errors.Join(live.With(func(from *asuser.Dir) error { return bring(from, dir, preserve, live.Label) }), dir.Sync())
+	})
+}
+
+// bring copies what preserve means from one directory to another.
+func bring(from, to *asuser.Dir, preserve []string, label string) error {
+	like := func(i asuser.Info) asuser.Owner { return asuser.Owner{UID: i.Uid, GID: i.Gid, Label: label} }
+	return preserved(from, preserve, func(name string) error {
+		data, info, err := readAny(from, name)
+		if err == nil {
+			err = to.WriteFor(like(info), name, data, info.Mode)
+		}
+		explain(&err, "preserve %s", name)
+		return err
+	}, func(sub *asuser.Dir, rest []string) error {
+		name := path.Base(sub.Path)
+		into, err := asuser.Open(to.Join(name))
+		if errors.Is(err, fs.ErrNotExist) {
+			into, err = to.Mkdir(name, sub.Mode&0o777, like(sub.Info))
+		}
+		if err != nil {
 			return err
 		}
-	}
-	return nil
+		defer into.Close()
+		return bring(sub, into, rest, label)
+	})
 }
 
-func (o owning) entry(ctx context.Context, dir *os.File, name string, dev uint64) error {
-	f, st, err := withStat(openAt(dir, name, unix.O_PATH, 0))
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if err := alien(f, &st, dev); err != nil {
-		return err
-	}
-	if err := o.give(f); err != nil || !isDir(&st) {
-		return err
-	}
-	sub, err := openDirAt(f, ".")
-	if err != nil {
-		return err
-	}
-	defer sub.Close()
-	return o.tree(ctx, sub, dev)
+// CanPreserve looks for what Own would refuse of the files that preserve names,
+// and changes nothing: a copy of hours must not end there. A failure is a
+// *PlaceError that says how to mend it.
+func CanPreserve(live Dir, preserve []string) error {
+	return live.With(func(dir *asuser.Dir) error { return canPreserve(dir, preserve) })
 }
 
-// alien says why an entry does not belong in a copy on that device. One of
-// several names may be a file that its owner here cannot read.
-func alien(f *os.File, st *unix.Stat_t, dev uint64) error {
-	switch path := f.Name(); {
-	case uint64(st.Dev) != dev:
-		return fmt.Errorf("%s is on another file system", path)
-	case isLink(st):
-		return fmt.Errorf("%s is a symbolic link", path)
-	case isRegular(st) && regular.Linked(f, st):
-		return fmt.Errorf("%s has %d names: hard links do not belong in a copy", path, max(st.Nlink, 2))
-	case !isRegular(st) && !isDir(st):
-		return fmt.Errorf("%s is neither a file nor a directory", path)
+func canPreserve(dir *asuser.Dir, preserve []string) error {
+	return preserved(dir, preserve, func(name string) error {
+		if _, _, err := readAny(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
+			return &PlaceError{Reason: fmt.Sprintf("%v, and cannot be brought into a copy: put a plain file there that the sidecar can read, or take its name out of rebuild.preserve and the server's options", err)}
+		}
+		return nil
+	}, canPreserve)
+}
+
+// leave removes the files that preserve means; directories stay.
+func leave(dir *asuser.Dir, preserve []string) error {
+	err := preserved(dir, preserve, func(name string) error {
+		if info, _ := dir.Stat(name); info.IsDir() { // a schema of that name is data
+			return nil
+		}
+		return dir.Remove(name)
+	}, leave)
+	return errors.Join(err, dir.Sync())
+}
+
+// preserved calls file for each name in dir that preserve means, and below for each of its paths
+// whose first directory is there, with the rest of the path, if any.
+func preserved(dir *asuser.Dir, preserve []string, file func(name string) error, below func(sub *asuser.Dir, rest []string) error) error {
+	for _, pattern := range preserve {
+		if _, err := path.Match(pattern, ""); err != nil || path.Clean("/"+pattern) != "/"+strings.TrimSuffix(pattern, "/") {
+			return fmt.Errorf("preserve %q: it is not a pattern of file names", pattern)
+		}
 	}
-	return nil
+	names, err := dir.Names()
+	for _, name := range names {
+		meant := slices.ContainsFunc(preserve, func(pattern string) bool { is, _ := path.Match(pattern, name); return is })
+		if err == nil && meant && name != MarkerName {
+			err = file(name)
+		}
+	}
+	for _, pattern := range preserve {
+		first, rest, deeper := strings.Cut(pattern, "/")
+		if err != nil || !deeper {
+			continue
+		}
+		sub, unopened := asuser.Open(dir.Join(first))
+		if errors.Is(unopened, fs.ErrNotExist) {
+			continue
+		}
+		if unopened != nil {
+			return Unfit(unopened)
+		}
+		err = below(sub, slices.DeleteFunc([]string{rest}, func(s string) bool { return s == "" }))
+		sub.Close()
+	}
+	return err
+}
+
+// readAny reads a small file, whoever's it is.
+func readAny(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
+	f, info, err := dir.OpenAny(name, os.O_RDONLY)
+	if err != nil {
+		return nil, info, err
+	}
+	data, err := regular.ReadAll(f, MaxSmall)
+	return data, info, err
 }

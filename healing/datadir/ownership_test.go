@@ -171,8 +171,8 @@ func TestOwnRefuses(t *testing.T) {
 			must(t, unix.Mkfifo(filepath.Join(p.Live.Path, "ca.pem"), 0o600))
 		}, []string{"*.pem"}, "not a regular file"},
 		"preserved data": {func(t *testing.T, p Place, _ string) {
-			must(t, os.Truncate(filepath.Join(p.Live.Path, "ibdata1"), maxSmall+1))
-		}, []string{"ibdata*"}, "small file"},
+			must(t, os.Truncate(filepath.Join(p.Live.Path, "ibdata1"), MaxSmall+1))
+		}, []string{"ibdata*"}, "such a file may have"},
 		"path as pattern": {func(*testing.T, Place, string) {}, []string{"../*"}, "not a pattern"},
 		"broken pattern":  {func(*testing.T, Place, string) {}, []string{"["}, "not a pattern"},
 	} {
@@ -212,7 +212,7 @@ func TestOwnCopiesTheLabel(t *testing.T) {
 	p, _ := setUp(t)
 	const label = "system_u:object_r:mysqld_db_t:s0"
 	want := ""
-	if unix.Setxattr(p.Live.Path, labelAttribute, []byte(label), 0) == nil {
+	if unix.Setxattr(p.Live.Path, "security.selinux", []byte(label), 0) == nil {
 		want = label
 	}
 	live, err := Inspect(p.Live.Path)
@@ -223,12 +223,10 @@ func TestOwnCopiesTheLabel(t *testing.T) {
 	newDatadir(t, p.Path(NameNew), "new")
 	must(t, Own(t.Context(), mustRef(t, p.Path(NameNew)), live, nil))
 	for _, name := range []string{"", "ibdata1", "db", "db/t.ibd"} {
-		f, err := os.Open(filepath.Join(p.Path(NameNew), name))
-		must(t, err)
-		got, err := labelOf(f)
-		must(t, f.Close())
-		if err != nil || got != want {
-			t.Errorf("%q has label %q, %v", name, got, err)
+		path := filepath.Join(p.Path(NameNew), name)
+		got, err := open(t, filepath.Dir(path)).OwnerOf(filepath.Base(path))
+		if err != nil || got.Label != want {
+			t.Errorf("%q has label %q, %v", name, got.Label, err)
 		}
 	}
 }

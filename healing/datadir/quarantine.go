@@ -1,135 +1,223 @@
 package datadir
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"resilver/healing/asuser"
 )
+
+// Kept is one old datadir in quarantine.
+type Kept struct {
+	ID    string    `json:"id"` // of the rebuild that set it aside
+	Ref   Ref       `json:"ref"`
+	Since time.Time `json:"since"`
+	// Outside are the shelves with the entries of this datadir that lay
+	// elsewhere.
+	Outside []Ref `json:"outside,omitempty"`
+	// Served is what its server was when it was ended; nil where that is not
+	// known, and then there is no way back to it.
+	Served *Served `json:"served,omitempty"`
+	// Going says that its removal has begun.
+	Going bool `json:"going,omitempty"`
+	// Archive holds what existed only in this datadir, in a form that can be
+	// replayed; Note says so in the label.
+	Archive *Ref   `json:"archive,omitempty"`
+	Note    string `json:"note,omitempty"`
+}
+
+const archiveNote = "what existed only here is in the archive, see its manifest.json; the rows of tables that existed only here are in this datadir alone"
+
+// Served is what a server on a datadir was, once it was closed for good.
+type Served struct {
+	Executed string `json:"executed"`
+	UUID     string `json:"server_uuid"`
+	Source   string `json:"source"` // host:port that it replicated from
+	Version  string `json:"version"`
+	// Judged says that Only was looked for: what, as far as can be known, exists
+	// on this datadir alone; empty: nothing.
+	Judged bool   `json:"judged,omitempty"`
+	Only   string `json:"only,omitempty"`
+}
 
 // Leaving is a datadir that goes into quarantine.
 type Leaving struct {
 	ID      string // of the rebuild
-	Old     Ref
-	Shelves []Ref // of its entries elsewhere, which belong to it from now on
+	Old     Ref    // where it lies in the staging area
+	Shelves []Ref  // of its entries elsewhere, which belong to it from now on
 	Served  *Served
-	// For is the id of the quarantined datadir that is live now, in whose place
-	// the exchange has left this one; empty: it is at new.
-	For string
+	For     string // the id of the quarantined datadir that is live now, if any
 }
 
-// Quarantine moves the old datadir to old/<id>, from where the exchange left
-// it. It is idempotent, told by inode, and returns the new reference. The label
-// of a datadir that is live again goes; the archive beside it stays with the
-// quarantine.
+// Quarantine labels the old datadir, and moves it to old/<id>. It is idempotent, told by inode,
+// and returns the new reference. The label of a datadir that is live again goes; the archive
+// beside it stays with the quarantine.
 func (p Place) Quarantine(l Leaving) (_ Ref, err error) {
 	defer explain(&err, "quarantine the old datadir")
-	if err := p.left(l); err != nil {
+	if err := errors.Join(CheckID(l.ID), CheckID(cmp.Or(l.For, l.ID))); err != nil {
 		return Ref{}, err
-	}
-	area, err := openDir(p.Root)
-	if err != nil {
-		return Ref{}, err
-	}
-	defer area.Close()
-	shelf, err := openDirAt(area, NameOld)
-	if err != nil {
-		return Ref{}, err
-	}
-	defer shelf.Close()
-	want := Ref{Path: filepath.Join(shelf.Name(), l.ID), Dev: l.Old.Dev, Ino: l.Old.Ino}
-	if err := inherit(shelf, l.For, l.ID); err != nil {
-		return Ref{}, err
-	}
-	reached("inherited")
-	k := Kept{ID: l.ID, Ref: want, Since: time.Now().UTC().Truncate(time.Millisecond), Outside: l.Shelves, Served: l.Served}
-	if k.Archive, err = archiveOf(shelf, l.ID); err != nil {
-		return Ref{}, err
-	}
-	if k.Archive != nil {
-		k.Note = archiveNote
-	}
-	if was, err := readLabel(shelf, l.ID); err != nil || !was.Ref.Same(want) { // else an earlier try wrote it
-		if err := writeLabel(shelf, k); err != nil {
-			return Ref{}, err
-		}
-	}
-	reached("labelled")
-	if err := l.shelve(area, shelf); err != nil {
-		return Ref{}, err
-	}
-	if l.For != "" {
-		if err := unlabel(shelf, l.For); err != nil {
-			return Ref{}, err
-		}
-		reached("unlabelled")
-	}
-	return want, errors.Join(shelf.Sync(), area.Sync())
-}
-
-// left checks the names, and that the live datadir is another one now.
-func (p Place) left(l Leaving) error {
-	for _, name := range []string{l.ID, l.For} {
-		if !idPattern.MatchString(name) && (name == l.ID || name != "") {
-			return fmt.Errorf("%q is not a rebuild id", name)
-		}
 	}
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(l.Old) {
-		return errors.Join(errors.New("the exchange has not taken place"), err)
+		return Ref{}, errors.Join(errors.New("the exchange has not taken place"), err)
 	}
-	return nil
+	k := Kept{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), Outside: l.Shelves, Served: l.Served}
+	return k.Ref, asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error {
+		if l.For != "" {
+			if err := shelf.Rename(l.For+archiveSuffix, shelf, l.ID+archiveSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
+		if err := label(shelf, k); err != nil {
+			return err
+		}
+		if err := shelve(l.Old, shelf, l.ID); err != nil || l.For == "" {
+			return err
+		}
+		return errors.Join(shelf.Remove(l.For+".json"), shelf.Sync())
+	})
+}
+
+// label writes the label, unless an earlier try has.
+func label(shelf *asuser.Dir, k Kept) error {
+	if was, err := readLabel(shelf, k.ID); err == nil && was.Ref.Same(k.Ref) {
+		return nil
+	}
+	if archive, err := RefOf(k.Ref.Path + archiveSuffix); err == nil {
+		k.Archive, k.Note = &archive, archiveNote
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return writeLabel(shelf, k)
 }
 
 // shelve renames the old datadir into the shelf, unless it is there already.
-func (l Leaving) shelve(area, shelf *os.File) error {
-	switch there, err := refAt(shelf, l.ID); {
-	case err == nil && there.Same(l.Old):
-		return nil
-	case err == nil:
-		return fmt.Errorf("%w: %s", ErrOther, there)
-	case !errors.Is(err, fs.ErrNotExist):
+func shelve(old Ref, shelf *asuser.Dir, id string) error {
+	if there, _ := RefOf(shelf.Join(id)); there.Same(old) {
+		return shelf.Sync()
+	}
+	if err := old.There(); err != nil {
 		return err
 	}
-	parent, name := area, NameNew
-	if l.For != "" {
-		parent, name = shelf, l.For
-	}
-	from, err := refAt(parent, name)
+	return asuser.With(filepath.Dir(old.Path), func(parent *asuser.Dir) error {
+		return errors.Join(parent.Rename(filepath.Base(old.Path), shelf, id), shelf.Sync(), parent.Sync())
+	})
+}
+
+// Quarantined lists the labelled old datadirs, newest first. A label whose
+// directory is missing or another one is left out.
+func (p Place) Quarantined() ([]Kept, error) {
+	kept, _, err := p.labelled()
+	return kept, err
+}
+
+// labelled lists the labels whose datadir is there, newest first, and the
+// orphans: what is left of one that was being removed when the process died.
+// What the operator took away has left more than that, and keeps it.
+func (p Place) labelled() (out, orphans []Kept, err error) {
+	defer explain(&err, "list the quarantine")
+	err = p.within(NameOld, func(shelf *asuser.Dir) error {
+		names, err := shelf.Names()
+		for _, name := range names {
+			id, isLabel := strings.CutSuffix(name, ".json")
+			if !isLabel || CheckID(id) != nil {
+				continue
+			}
+			k, err := readLabel(shelf, id)
+			if err != nil {
+				continue
+			}
+			switch now, err := RefOf(k.Ref.Path); {
+			case now.Same(k.Ref):
+				out = append(out, k)
+			case errors.Is(err, fs.ErrNotExist) && k.Going:
+				orphans = append(orphans, k)
+			}
+		}
+		return err
+	})
+	slices.SortFunc(out, func(a, b Kept) int { return cmp.Or(b.Since.Compare(a.Since), strings.Compare(b.ID, a.ID)) })
+	return out, orphans, err
+}
+
+// writeLabel notes beside a quarantined datadir which one it is and since
+// when; only labelled ones are ever pruned.
+func writeLabel(shelf *asuser.Dir, k Kept) error {
+	data, err := json.Marshal(k)
 	if err != nil {
 		return err
 	}
-	if !from.Same(l.Old) {
-		return fmt.Errorf("%w: wanted %s, found %s", ErrOther, l.Old, from)
-	}
-	if err := rename(parent, name, shelf, l.ID); err != nil {
-		return err
-	}
-	reached("moved")
-	return nil
+	return shelf.Write(k.ID+".json", append(data, '\n'), 0o640)
 }
 
-// inherit gives the archive beside one old datadir to another.
-func inherit(shelf *os.File, from, id string) error {
-	if from == "" {
+func readLabel(shelf *asuser.Dir, id string) (k Kept, err error) {
+	defer explain(&err, "read label of %s", id)
+	data, _, err := readAny(shelf, id+".json") // those of earlier releases are root's
+	if err == nil {
+		err = json.Unmarshal(data, &k)
+	}
+	if err == nil && (k.ID != id || k.Ref.Ino == 0 || k.Since.IsZero()) {
+		err = errors.New("it is not complete")
+	}
+	// A device may have another number after a reboot; the inode is the same.
+	k.Ref.Path, k.Ref.Dev = shelf.Join(id), shelf.Dev
+	if k.Archive != nil {
+		k.Archive.Path, k.Archive.Dev = k.Ref.Path+archiveSuffix, shelf.Dev
+	}
+	return k, err
+}
+
+// archiveSuffix names, after the rebuild's id, the directory beside an old
+// datadir with what existed only there, in a form that can be replayed. It
+// lives exactly as long as that datadir.
+const archiveSuffix = ".archive"
+
+// Archive is such a directory. Its files are for the datadir's owner alone.
+type Archive struct{ Ref Ref }
+
+// Archive makes the archive of a rebuild, or opens the one that it made.
+func (p Place) Archive(id string) (_ Archive, err error) {
+	defer explain(&err, "make the archive")
+	ref, err := p.ensure(p.Path(archiveName(id)), 0o750)
+	return Archive{ref}, err
+}
+
+func archiveName(id string) string { return filepath.Join(NameOld, id+archiveSuffix) }
+
+// Create writes a new file of the archive, and syncs it.
+func (a Archive) Create(name string, write func(*os.File) error) (err error) {
+	defer explain(&err, "write %s into the archive", name)
+	return a.Ref.With(func(dir *asuser.Dir) error {
+		f, err := dir.Create(name, 0o600)
+		if err != nil {
+			return err
+		}
+		return errors.Join(write(f), f.Sync(), f.Close(), dir.Sync())
+	})
+}
+
+// Replace writes a small file of the archive anew, atomically.
+func (a Archive) Replace(name string, data []byte) (err error) {
+	defer explain(&err, "write %s into the archive", name)
+	return a.Ref.With(func(dir *asuser.Dir) error { return dir.Write(name, data, 0o600) })
+}
+
+// DiscardArchive removes the archive of a rebuild that left the datadir in its
+// place; none there is fine.
+func (p Place) DiscardArchive(id string) error {
+	ref, err := p.Find(archiveName(id))
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := rename(shelf, from+archiveSuffix, shelf, id+archiveSuffix); !errors.Is(err, unix.ENOENT) {
-		return err
+	if err != nil {
+		return fmt.Errorf("discard the archive: %w", err)
 	}
-	return nil
-}
-
-// unlabel removes the label of a datadir that is not in quarantine any more.
-func unlabel(shelf *os.File, id string) error {
-	if there, err := refAt(shelf, id); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(fmt.Errorf("%w: %s is still there", ErrOther, there), err)
-	}
-	if err := unix.Unlinkat(int(shelf.Fd()), id+".json", 0); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("remove the label of %s: %w", id, err)
-	}
-	return nil
+	return p.Discard(ref)
 }

@@ -13,9 +13,7 @@ import (
 // since has a datadir be in quarantine from another time on.
 func since(t *testing.T, p Place, id string, begin time.Time) {
 	t.Helper()
-	shelf, err := openDir(p.Path(NameOld))
-	must(t, err)
-	defer shelf.Close()
+	shelf := open(t, p.Path(NameOld))
 	k, err := readLabel(shelf, id)
 	must(t, err)
 	k.Since = begin.UTC().Truncate(time.Millisecond)
@@ -27,13 +25,10 @@ func TestQuarantineAndPrune(t *testing.T) {
 	begin := time.Now()
 	for i, id := range []string{"r1", "r2", "r3"} {
 		newDatadir(t, p.Path(NameNew), id)
-		live, staged := mustRef(t, p.Live.Path), mustRef(t, p.Path(NameNew))
-		if _, err := p.Quarantine(Leaving{ID: id, Old: live}); err == nil {
+		if _, err := p.Quarantine(Leaving{ID: id, Old: mustRef(t, p.Live.Path)}); err == nil {
 			t.Fatal("the live datadir went into quarantine")
 		}
-		if _, err := Exchange(live, staged); err != nil {
-			t.Fatal(err)
-		}
+		live := exchange(t, p)
 		moved, err := p.Quarantine(Leaving{ID: id, Old: live})
 		must(t, err)
 		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
@@ -81,10 +76,7 @@ func TestQuarantineAndPrune(t *testing.T) {
 func TestPruneRefusesAnExchangedDirectory(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
-	live := p.Live.Ref
-	if _, err := Exchange(live, mustRef(t, p.Path(NameNew))); err != nil {
-		t.Fatal(err)
-	}
+	live := exchange(t, p)
 	moved, err := p.Quarantine(Leaving{ID: "r1", Old: live})
 	must(t, err)
 	must(t, os.Rename(p.Path("old/r1"), p.Path("old/saved")))
@@ -132,10 +124,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for i, id := range []string{"r1", "r2"} {
 		newDatadir(t, p.Path(NameNew), id)
-		live := mustRef(t, p.Live.Path)
-		_, err := Exchange(live, mustRef(t, p.Path(NameNew)))
-		must(t, err)
-		_, err = p.Quarantine(Leaving{ID: id, Old: live})
+		_, err := p.Quarantine(Leaving{ID: id, Old: exchange(t, p)})
 		must(t, err)
 		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 	}
@@ -159,9 +148,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	}
 	// The operator took the datadir away; what is left stays.
 	left := keep("r2")
-	shelf, err := openDir(p.Path(NameOld))
-	must(t, err)
-	defer shelf.Close()
+	shelf := open(t, p.Path(NameOld))
 	gone := Kept{ID: "r2", Ref: kept[0].Ref, Since: begin, Archive: &left.Ref}
 	must(t, writeLabel(shelf, gone))
 	must(t, p.Discard(kept[0].Ref))
@@ -171,7 +158,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 		t.Errorf("what the operator left was removed: %+v", removed)
 	}
 	// The process died when the datadir was gone, and its archive was not.
-	must(t, markGoing(shelf, gone))
+	must(t, p.markGoing(gone))
 	removed, err = p.Prune(Limits{Now: begin, Keep: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || exists(left.Ref.Path) || exists(p.Path("old/r2.json")) {
@@ -182,5 +169,30 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	must(t, p.DiscardArchive("r3"))
 	if exists(b.Ref.Path) {
 		t.Error("the archive of a datadir that stays is still there")
+	}
+}
+
+// TestArchiveStaysInQuarantine: what was archived of a datadir goes to the one
+// that lies in its place.
+func TestArchiveStaysInQuarantine(t *testing.T) {
+	p, _ := setUp(t)
+	newDatadir(t, p.Path(NameNew), "new")
+	a, err := p.Archive("r1")
+	must(t, err)
+	must(t, a.Replace("manifest.json", []byte("{}")))
+	back, err := p.Quarantine(Leaving{ID: "r1", Old: exchange(t, p)})
+	must(t, err)
+	leaving := Leaving{ID: "r2", Old: mustRef(t, p.Live.Path).At(back.Path), For: "r1"}
+	_, err = p.Quarantine(leaving)
+	wantError(t, err, "exchange has not taken place")
+	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, back.Path, unix.RENAME_EXCHANGE))
+	for range 2 {
+		_, err = p.Quarantine(leaving)
+		must(t, err)
+	}
+	kept, err := p.Quarantined()
+	must(t, err)
+	if len(kept) != 1 || kept[0].ID != "r2" || kept[0].Archive == nil || !exists(filepath.Join(kept[0].Archive.Path, "manifest.json")) || exists(back.Path+".json") {
+		t.Errorf("kept %+v", kept)
 	}
 }

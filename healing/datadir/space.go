@@ -3,12 +3,14 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"resilver/config/size"
+	"resilver/healing/asuser"
 )
 
 // Free returns the bytes that an ordinary user can still write to the file
@@ -22,110 +24,82 @@ func Free(path string) (free, total uint64, err error) {
 	return st.Bavail * unit, st.Blocks * unit, nil
 }
 
-// Bytes is what a directory takes on its file system, without what is mounted
-// in it or has another name elsewhere: so much is free once it is removed.
-func Bytes(ref Ref) (_ int64, err error) {
-	defer explain(&err, "measure the datadir")
-	dir, err := ref.open()
-	if err != nil {
-		return 0, err
-	}
-	defer dir.Close()
-	return measure(dir, ".", func(st *unix.Stat_t) (int64, error) { return freed(st), nil })
-}
-
-// freed is what the file system gains once a file is removed.
-func freed(st *unix.Stat_t) int64 {
-	if !isRegular(st) || st.Nlink != 1 {
-		return 0
-	}
-	return st.Blocks * 512
+// Bytes is what a directory takes on its file system: see Freed.
+func Bytes(ref Ref) (int64, error) {
+	sum, _, err := Takes(ref, time.Now().Add(time.Hour))
+	return sum, err
 }
 
 // Takes is Bytes of a directory that may hold millions of files: it looks at
 // them until then, and says whether it has seen them all.
 func Takes(ref Ref, until time.Time) (sum int64, all bool, err error) {
-	defer explain(&err, "measure the old datadir")
-	dir, err := ref.open()
-	if err != nil {
-		return 0, false, err
-	}
-	defer dir.Close()
-	_, err = measure(dir, ".", func(st *unix.Stat_t) (int64, error) {
-		if time.Now().After(until) {
-			return 0, errLate
-		}
-		sum += freed(st)
-		return 0, nil
+	defer explain(&err, "measure %s", ref.Path)
+	err = ref.With(func(dir *asuser.Dir) error {
+		return eachFile(dir, []string{"."}, func(file asuser.Info) error {
+			if time.Now().After(until) {
+				return os.ErrDeadlineExceeded
+			}
+			sum += Freed(file)
+			return nil
+		})
 	})
-	if errors.Is(err, errLate) {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return sum, false, nil
 	}
 	return sum, err == nil, err
 }
 
-var errLate = errors.New("it takes too long")
-
-// sizeAt is the size in bytes of an entry with everything in it.
-func sizeAt(dir *os.File, name string) (int64, error) {
-	return measure(dir, name, func(st *unix.Stat_t) (int64, error) { return st.Size, nil })
-}
-
-// sizeOf is that of several in one directory.
-func sizeOf(dir *os.File, entries []Entry) (int64, error) {
-	var sum int64
-	for _, e := range entries {
-		size, err := sizeAt(dir, e.Name)
-		if err != nil && !errors.Is(err, unix.ENOENT) { // a live server's files come and go
-			return 0, err
-		}
-		sum += size
+// Freed is what the file system gains once a file is removed: nothing where it has another name.
+func Freed(file asuser.Info) int64 {
+	if file.Nlink != 1 {
+		return 0
 	}
-	return sum, nil
+	return file.Blocks * 512
 }
 
-// enough fails where a file system has no room for that many bytes and for what
-// keep wants free on one of its size.
-func enough(path string, need int64, keep func(total int64) int64) error {
-	free, total, err := Free(path)
-	if err != nil {
+// Length is what a copy of a file takes.
+func Length(file asuser.Info) int64 { return file.Size }
+
+// Measure sums up Freed or Length of entries, with all that is in them.
+func Measure(dir *asuser.Dir, names []string, by func(asuser.Info) int64) (sum int64, err error) {
+	err = eachFile(dir, names, func(file asuser.Info) error {
+		sum += by(file)
+		return nil
+	})
+	return sum, err
+}
+
+// Enough fails where entries do not fit on the file system of to, beside what keep wants free
+// on one of its size.
+func Enough(from *asuser.Dir, names []string, to string, keep func(total int64) int64) error {
+	need, unmeasured := Measure(from, names, Length)
+	free, total, err := Free(to)
+	if err := errors.Join(unmeasured, err); err != nil {
 		return err
 	}
 	if keep := keep(int64(total)); int64(free) < need+keep {
-		return fmt.Errorf("the file system of %s has %s free, the copy has %s and %s must stay free (rebuild.min_free)", path, size.Text(int64(free)), size.Text(need), size.Text(keep))
+		return fmt.Errorf("the file system of %s has %s free, the copy has %s and %s must stay free (rebuild.min_free)", to, size.Text(int64(free)), size.Text(need), size.Text(keep))
 	}
 	return nil
 }
 
-// measure sums up what is in an entry, on its own file system. The files of a
-// live server come and go.
-func measure(dir *os.File, name string, file func(*unix.Stat_t) (int64, error)) (int64, error) {
-	st, err := statAt(dir, name)
-	if err != nil {
-		return 0, err
-	}
-	if !isDir(&st) {
-		return file(&st)
-	}
-	if in, err := statFile(dir); err != nil || in.Dev != st.Dev {
-		return 0, err
-	}
-	sub, err := openDirAt(dir, name)
-	if err != nil {
-		return 0, err
-	}
-	defer sub.Close()
-	entries, err := names(sub)
-	if err != nil {
-		return 0, err
-	}
-	var sum int64
-	for _, e := range entries {
-		size, err := measure(sub, e, file)
-		if err != nil && !errors.Is(err, unix.ENOENT) {
-			return 0, err
+// eachFile goes through the files in entries, on their own file system. Those of a live server
+// come and go.
+func eachFile(dir *asuser.Dir, names []string, do func(asuser.Info) error) error {
+	for _, name := range names {
+		info, err := dir.Stat(name)
+		switch {
+		case info.IsFile():
+			err = do(info)
+		case info.IsDir() && info.Dev == dir.Dev:
+			err = asuser.With(dir.Join(name), func(sub *asuser.Dir) error {
+				names, err := sub.Names()
+				return errors.Join(err, eachFile(sub, names, do))
+			})
 		}
-		sum += size
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	return sum, nil
+	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -38,7 +37,7 @@ func TestX2DatadirIsNamedByInode(t *testing.T) {
 	}
 	newDatadir(t, filepath.Join(base, "other"), "other")
 	wrong := Ref{Path: filepath.Join(base, "other"), Dev: d.Dev, Ino: d.Ino}
-	if _, err := wrong.open(); !errors.Is(err, ErrOther) {
+	if err := wrong.There(); !errors.Is(err, ErrOther) {
 		t.Fatalf("another directory at the path gave %v", err)
 	}
 }
@@ -107,21 +106,17 @@ func TestP32PlaceRefusals(t *testing.T) {
 }
 
 func TestMountPoints(t *testing.T) {
-	points, err := mounts()
-	must(t, err)
-	if self, _ := mountedAt(points, "/proc"); !self {
-		t.Error("/proc is not found to be a mount point")
+	if self, _, err := mountedAt("/proc"); !self {
+		t.Errorf("/proc is not found to be a mount point: %v", err)
 	}
-	points, err = parseMounts(strings.NewReader(
-		"22 1 0:21 / / rw - ext4 /dev/a rw\n23 22 0:21 /x /var/lib/my\\040sql rw - ext4 /dev/b rw\n24 22 0:21 / /var/lib/mysql/#innodb_redo rw - ext4 /dev/b rw\n"))
-	must(t, err)
-	if self, below := mountedAt(points, "/var/lib/my sql"); !self || below != nil {
-		t.Errorf("path with a blank: %v %v", self, below)
+	const info = "22 1 0:21 / / rw - ext4 /dev/a rw\n23 22 0:21 /x /var/lib/my\\040sql rw - ext4 /dev/b rw\n24 22 0:21 / /var/lib/mysql/#innodb_redo rw - ext4 /dev/b rw\n"
+	if self, below, err := mountsIn(info, "/var/lib/my sql"); !self || below != nil {
+		t.Errorf("path with a blank: %v %v, %v", self, below, err)
 	}
-	if self, below := mountedAt(points, "/var/lib/mysql"); self || !slices.Equal(below, []string{"/var/lib/mysql/#innodb_redo"}) {
-		t.Errorf("redo on a mount of its own: %v %v", self, below)
+	if self, below, err := mountsIn(info, "/var/lib/mysql"); self || !slices.Equal(below, []string{"/var/lib/mysql/#innodb_redo"}) {
+		t.Errorf("redo on a mount of its own: %v %v, %v", self, below, err)
 	}
-	if _, err := parseMounts(strings.NewReader("what\n")); err == nil {
+	if _, _, err := mountsIn("what\n", "/"); err == nil {
 		t.Error("a line that is not understood gave no error")
 	}
 }
@@ -139,11 +134,7 @@ func TestPrepareMakesTheAreaAsTheDatadirsOwner(t *testing.T) {
 	// A making that was interrupted is mended.
 	must(t, os.Chown(p.Path(NameOld), os.Geteuid(), os.Getegid()))
 	must(t, os.Chmod(p.Path(NameOld), 0o700))
-	area, err := p.Prepare()
-	must(t, err)
-	if !area.Same(mustRef(t, p.Root)) {
-		t.Fatal("the area's reference is not the area's")
-	}
+	must(t, p.Prepare())
 	var st unix.Stat_t
 	must(t, unix.Lstat(p.Path(NameOld), &st))
 	if st.Uid != uint32(uid) || st.Mode&0o7777 != 0o750 {
@@ -161,7 +152,7 @@ func TestPrepareFollowsNoLink(t *testing.T) {
 	before := snapshot(t, victim)
 	must(t, os.Remove(p.Path(NameOld)))
 	must(t, os.Symlink(victim, p.Path(NameOld)))
-	if _, err := p.Prepare(); err == nil {
+	if err := p.Prepare(); err == nil {
 		t.Fatal("a link in place of old was accepted")
 	}
 	if after := snapshot(t, victim); after != before {
@@ -187,9 +178,7 @@ func TestAdopt(t *testing.T) {
 	}
 	// After the exchange the old data is at new: it is not to be adopted.
 	newDatadir(t, p.Path(NameNew), "new")
-	if _, err := Exchange(p.Live.Ref, mustRef(t, p.Path(NameNew))); err != nil {
-		t.Fatal(err)
-	}
+	exchange(t, p)
 	if _, err := p.Adopt(NameNew, p.Live.Ref); !errors.Is(err, ErrOther) {
 		t.Fatalf("the old data was adopted as a staged copy: %v", err)
 	}
@@ -282,13 +271,10 @@ func TestSharedAreaIsNotGivenAway(t *testing.T) {
 	p, err := PlaceFor(p.Live.Path, srv) // empty, as one whose making was interrupted
 	must(t, err)
 	write(t, filepath.Join(srv, NameOld, "keys"), "root's")
-	before := snapshot(t, srv)
+	before := snapshot(t, filepath.Join(srv, NameOld))
 	p.Live.UID = uint32(os.Geteuid()) + 1
-	_, err = p.checked()
-	wantError(t, err, "set rebuild.staging_dir to a directory of its own")
-	_, err = p.Prepare()
-	wantError(t, err, "would be given to mysqld's user")
-	if after := snapshot(t, srv); after != before {
+	wantError(t, p.Prepare(), "is not empty: move it away")
+	if after := snapshot(t, filepath.Join(srv, NameOld)); after != before {
 		t.Errorf("it was\n%s\nand is\n%s", before, after)
 	}
 }

@@ -1,12 +1,12 @@
 // Package journal keeps on disk how far a rebuild has come, so that whoever runs
 // after a crash can finish or undo it. healing/rebuild and healing/boot act by
-// what it says; the swap, which either of them may have to do, is called from here.
+// what it says.
 //
 // Where to look:
 //
-//	journal.go  what is noted; DoSwap, for who begins the swap and who finishes it
-//	next.go     what is left to do after a crash, and whether mysqld may start
-//	file.go     journal.json and its versions; a sidecar reads all that were released
-//	reserve.go  room to write it on a full disk
-//	devices.go  devices that have other numbers after a reboot
+//	journal.go   what is noted, and the swap as that tells it
+//	next.go      what is left to do after a crash, and whether mysqld may start
+//	file.go      journal.json
+//	released.go  the journals of earlier releases, translated as they are read
+//	reserve.go   room to write it on a full disk
 package journal

@@ -38,14 +38,11 @@ func TestJournalSurvives(t *testing.T) {
 	}
 }
 
-// TestOlderSidecarsRefuseARepair: they would not know that the live data are in doubt.
-func TestOlderSidecarsRefuseARepair(t *testing.T) {
-	for step, version := range map[state.Step]int{state.StepPreflight: versionFlat, state.StepRepair: versionRepair, state.StepStage: versionFlat} {
-		for _, j := range []Journal{{Step: step}, {Step: state.StepSettle, EndedIn: step}} {
-			if err := j.Save(t.TempDir(), time.Now()); err != nil || j.Version != version {
-				t.Errorf("%s, %s: version %d, %v, want %d", j.Step, step, j.Version, err, version)
-			}
-		}
+// TestOlderSidecarsRefuseIt: they read up to version 7, and would take half a swap for none.
+func TestOlderSidecarsRefuseIt(t *testing.T) {
+	j := Journal{Version: 1, Step: state.StepSwap}
+	if err := j.Save(t.TempDir(), time.Now()); err != nil || j.Version <= 7 {
+		t.Errorf("version %d, %v", j.Version, err)
 	}
 }
 
@@ -103,7 +100,7 @@ func TestJournalOnAFullDisk(t *testing.T) {
 	must((&Journal{Token: 1}).Save(dir, time.Now()))
 	before := room()
 	for token := uint64(2); token < 20; token++ {
-		j := Journal{Token: token, Version: versionFlat, Executed: strings.Repeat("x", int(token)*700)}
+		j := Journal{Token: token, Version: version, Executed: strings.Repeat("x", int(token)*700)}
 		b, err := json.Marshal(&j)
 		must(err)
 		must(saveInReserve(dir, padded(b, journalRoom)))

@@ -1,11 +1,11 @@
 package journal
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
 	"resilver/healing/datadir"
+	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
@@ -55,13 +55,10 @@ type Journal struct {
 	// Staged is that one then, and Then what its server was.
 	Old  string          `json:"old,omitempty"`
 	Then *datadir.Served `json:"then,omitempty"`
-	// WipeFirst says that the live data are removed before the copy is made,
-	// and Bare that there are none: live is a placeholder then. Placeholder is that one, made
-	// but not yet live until Bare; Going are the data that are being removed.
-	WipeFirst   bool        `json:"wipe_first,omitempty"`
-	Bare        bool        `json:"bare,omitempty"`
-	Placeholder datadir.Ref `json:"husk,omitzero"`
-	Going       datadir.Ref `json:"going,omitzero"`
+	// WipeFirst says that the live data are removed before the copy is made: Staged is their
+	// placeholder until then. Bare says that there are none, and Live is that placeholder.
+	WipeFirst bool `json:"wipe_first,omitempty"`
+	Bare      bool `json:"bare,omitempty"`
 	// Provision says that the live server is empty and no replica.
 	Provision bool `json:"provision,omitempty"`
 	// Rejoin says that the live server is to follow the primary and did not, Alone that it
@@ -74,8 +71,11 @@ type Journal struct {
 	// Leaves is what the live server was, once it was closed for good.
 	Leaves *datadir.Served `json:"leaves,omitempty"`
 
-	// Outside are the directories elsewhere that belong to the data.
-	Outside []datadir.Outside `json:"outside,omitempty"`
+	// Outside are the directories whose entries are moved one by one.
+	Outside []place.Part `json:"outside,omitempty"`
+	// Renames put Staged in the place of Live; there are none before the old server has ended,
+	// nor once all is back.
+	Renames place.List `json:"swap,omitzero"`
 	// Scattered are the copy's tablespaces at paths of their own; before
 	// `rehearse`, the donor's.
 	Scattered []string `json:"scattered,omitempty"`
@@ -129,27 +129,49 @@ func (j *Journal) At(steps ...state.Step) bool {
 	return false
 }
 
-// Swap is the exchange of the datadirs that this rebuild is about.
-func (j *Journal) Swap() datadir.Swap {
-	return datadir.Swap{ID: j.Record.ID, Live: j.Live, Copy: j.Staged, Outside: j.Outside}
+// Swap is what this rebuild is about, to be looked at.
+func (j *Journal) Swap() *place.Swap {
+	s := &place.Swap{ID: j.Record.ID, Live: j.Live, Copy: j.Staged, From: j.Old, Parts: j.Outside, List: j.Renames}
+	if !j.Wiping() {
+		s.Tablespaces = j.Scattered
+	}
+	return s
 }
 
-// DoSwap does the swap, or what is left of it, with the old entries in the journal
-// before the first of them is moved.
-func (j *Journal) DoSwap(note func(func(*Journal)) error, at func(point string)) error {
-	return j.Swap().Forward(func(listed []datadir.Outside) error {
-		return note(func(j *Journal) { j.Outside = listed })
-	}, at)
+// Swapping is Swap to be done, forward or back. note changes the journal and syncs it.
+func (j *Journal) Swapping(note func(func(*Journal)) error, at func(point string)) *place.Swap {
+	s := j.Swap()
+	s.At, s.Note = at, func(l place.List) error { return note(func(j *Journal) { j.Renames = l }) }
+	return s
+}
+
+// Wiping says that there are data that this rebuild has still to remove.
+func (j *Journal) Wiping() bool { return j.WipeFirst && !j.Bare }
+
+// Renumber follows the devices that the directories are on to new numbers: a
+// file system keeps its inodes over a reboot, but not always the number of its
+// device. It says whether the journal has changed.
+func (j *Journal) Renumber() (changed bool) {
+	if now, err := datadir.RefOf(j.Live.Path); err == nil && now.Dev != j.Live.Dev && (now.Ino == j.Live.Ino || now.Ino == j.Staged.Ino) {
+		j.Live.Dev, j.Was.Dev, j.Staged.Dev, changed = now.Dev, now.Dev, now.Dev, true
+	}
+	for i := range j.Outside {
+		dir := &j.Outside[i].Dir
+		if now, err := datadir.RefOf(dir.Path); err == nil && now.Ino == dir.Ino && now.Dev != dir.Dev {
+			dir.Dev, changed = now.Dev, true
+		}
+	}
+	return changed
 }
 
 // Place is where preflight laid the directories out. In the middle of a swap
 // a datadir that is moved entry by entry cannot be looked into.
 func (j *Journal) Place() (datadir.Place, error) {
-	if datadir.ByEntry(j.Outside) == nil {
+	if place.ByEntry(j.Outside) == nil {
 		return datadir.PlaceFor(j.Live.Path, j.Staging)
 	}
-	if now, err := datadir.RefOf(j.Live.Path); err != nil || !now.Same(j.Live) {
-		return datadir.Place{}, errors.Join(fmt.Errorf("%w: is %s mounted?", datadir.ErrOther, j.Live.Path), err)
+	if err := j.Live.There(); err != nil {
+		return datadir.Place{}, fmt.Errorf("%w: is %s mounted?", err, j.Live.Path)
 	}
 	return datadir.PlaceInside(j.Was), nil
 }
@@ -166,24 +188,4 @@ func (j *Journal) Incoming() string {
 func (j *Journal) SourceAddress() string {
 	src := state.SourceStatus{Host: j.Source.Host, Port: j.Source.Port}
 	return src.Address()
-}
-
-// Wiped tells by inode whether the placeholder is in the place of the datadir.
-func (j *Journal) Wiped() (datadir.State, error) {
-	switch {
-	case j.Bare:
-		return datadir.Done, nil
-	case j.Placeholder.Ino == 0:
-		return datadir.NotYet, nil
-	}
-	live, err := datadir.RefOf(j.Live.Path)
-	switch {
-	case err != nil:
-		return datadir.StateUnknown, err
-	case live.Same(j.Live):
-		return datadir.NotYet, nil
-	case live.Same(j.Placeholder):
-		return datadir.Done, nil
-	}
-	return datadir.StateUnknown, fmt.Errorf("%w: %s", datadir.ErrOther, live)
 }

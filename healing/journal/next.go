@@ -3,7 +3,6 @@ package journal
 import (
 	"slices"
 
-	"resilver/healing/datadir"
 	"resilver/watchdog/state"
 )
 
@@ -29,15 +28,14 @@ func (j *Journal) beforeStop() bool {
 	return slices.Index(steps, j.Step) < slices.Index(steps, state.StepStop)
 }
 
-// next tells it from the journal and from what lies in the datadir's place:
-// wiped says whether that is the placeholder of a wipe.
-func (j *Journal) next(wiped datadir.State) Next {
+// Next tells it from the journal alone.
+func (j *Journal) Next() Next {
 	switch {
 	case j == nil:
 		return Nothing
 	case j.Record.Outcome != "":
 		return Settle
-	case j.At(state.StepWipe) && !j.Done && wiped == datadir.Done:
+	case j.At(state.StepWipe) && !j.Done && (j.Renames.Placed || j.Bare):
 		return AwaitCopy
 	case j.Rewind != nil && j.Rewind.Begun:
 		return GoForward
@@ -53,27 +51,10 @@ func (j *Journal) next(wiped datadir.State) Next {
 	return GoForward
 }
 
-// Next looks at the datadir only where the journal alone does not tell: that may
-// fail, as long as its device has another number after a reboot.
-func (j *Journal) Next() (Next, error) {
-	wiped := datadir.NotYet
-	if j != nil && j.At(state.StepWipe) && !j.Done && !j.Back && j.Record.Outcome == "" {
-		var err error
-		if wiped, err = j.Wiped(); err != nil {
-			return "", err
-		}
-	}
-	return j.next(wiped), nil
-}
-
-// MayStart says whether mysqld may start on what lies in the datadir's place now.
-func (j *Journal) MayStart() (bool, error) {
-	next, err := j.Next()
-	return err == nil && j.mayStart(next), err
-}
-
-func (j *Journal) mayStart(next Next) bool {
-	switch next {
+// MayStart says whether mysqld may start on what lies in the datadir's place now, unless that
+// has the marker.
+func (j *Journal) MayStart() bool {
+	switch j.Next() {
 	case Nothing, Settle, GoForward:
 		return true
 	case DropCopy:

@@ -15,8 +15,8 @@ import (
 // A journal takes more room than it needs, so that on a full disk the next one
 // can take its place, and whatever else wants room cannot take that.
 const (
-	journalRoom  = 32 << 10  // a journal has a multiple of it
-	reserveBytes = 256 << 10 // for the first journal on a full disk
+	journalRoom  = 32 << 10 // a journal has a multiple of it
+	reserveBytes = 1 << 20  // for the first journal on a full disk: some 4,000 renames
 )
 
 // padded ends a journal with blanks, which JSON does not mind.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"resilver/healing/datadir"
+	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/watchdog/state"
 )
@@ -17,7 +18,7 @@ import (
 type role struct {
 	variable string
 	dir      string   // empty, or relative to the datadir, or anywhere
-	own      []string // names of entries that are the server's, as datadir.Outside has them
+	own      []string // names of entries that are the server's, as place.Part has them
 	copied   bool     // a copy brings them along, more than a few bytes
 }
 
@@ -123,20 +124,16 @@ var plainChannel = regexp.MustCompile(`^[a-z0-9_]*$`)
 // Outside finds the directories outside the datadir that hold some of the
 // server's data or logs; the datadir comes first where it is moved like them.
 // What cannot be told apart or moved is a *datadir.PlaceError.
-func Outside(p datadir.Place, paths map[string]string, channel string) ([]datadir.Outside, error) {
+func Outside(p datadir.Place, paths map[string]string, channel string) ([]place.Part, error) {
 	if err := Fixed(p.Live.Path, paths); err != nil {
 		return nil, err
 	}
-	var out []datadir.Outside
+	var out []place.Part
 	if p.Inside() {
-		whole, err := datadir.EntryWise(p)
-		if err == nil {
-			err = ignored(paths)
-		}
-		if err != nil {
+		if err := ignored(paths); err != nil {
 			return nil, err
 		}
-		out = append(out, whole)
+		out = append(out, place.Whole(p))
 	}
 	for _, r := range roles(paths, channel) {
 		dir := inside(p.Live.Path, r.dir)
@@ -146,7 +143,7 @@ func Outside(p datadir.Place, paths map[string]string, channel string) ([]datadi
 		if !plainChannel.MatchString(channel) {
 			return nil, &datadir.PlaceError{Reason: fmt.Sprintf("%s lies outside the datadir, at %s, and the files of replication channel %q cannot be told there", r.variable, dir, channel)}
 		}
-		o, err := datadir.FindOutside(p, dir, r.own)
+		o, err := place.Find(p, dir, r.own)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.variable, err)
 		}
@@ -170,7 +167,7 @@ func ignored(paths map[string]string) error {
 }
 
 // join adds a directory, or what is the server's in one that is known.
-func join(all []datadir.Outside, o datadir.Outside) ([]datadir.Outside, error) {
+func join(all []place.Part, o place.Part) ([]place.Part, error) {
 	for i := range all {
 		switch known := all[i].Dir; {
 		case known == o.Dir:

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"resilver/healing/datadir"
+	"resilver/healing/place"
 )
 
 // Room is what must fit on a file system other than the datadir's.
@@ -19,7 +20,7 @@ func Rooms(p datadir.Place, paths map[string]string, channel string) ([]Room, er
 		if !r.copied || sameDir(inside(p.Live.Path, r.dir), p.Live.Path) {
 			continue
 		}
-		o, err := datadir.FindOutside(p, inside(p.Live.Path, r.dir), r.own)
+		o, err := place.Find(p, inside(p.Live.Path, r.dir), r.own)
 		if err != nil {
 			return nil, err
 		}
@@ -31,10 +32,10 @@ func Rooms(p datadir.Place, paths map[string]string, channel string) ([]Room, er
 }
 
 // AddRoom adds a directory, where it is on a file system of its own.
-func AddRoom(rooms []Room, p datadir.Place, o datadir.Outside) ([]Room, error) {
+func AddRoom(rooms []Room, p datadir.Place, o place.Part) ([]Room, error) {
 	if o.Dir.Dev == p.Live.Dev {
 		return rooms, nil
 	}
-	size, err := o.OwnBytes()
+	size, err := o.Bytes(datadir.Length)
 	return append(rooms, Room{o.Dir, size}), err
 }

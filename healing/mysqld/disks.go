@@ -22,15 +22,15 @@ const (
 	silentAfter = 3 * time.Second
 )
 
-// place is a directory that the server writes to.
-type place struct{ path, holds string }
+// written is a directory that the server writes to.
+type written struct{ path, holds string }
 
 // placesOf are the directories in which the server that was last seen writes.
-func placesOf(last *Last) []place {
+func placesOf(last *Last) []written {
 	if last.Datadir == "" {
 		return nil
 	}
-	out := []place{{last.Datadir, "the data"}}
+	out := []written{{last.Datadir, "the data"}}
 	add := func(path, holds string) {
 		if path == "" {
 			return
@@ -38,7 +38,7 @@ func placesOf(last *Last) []place {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(last.Datadir, path)
 		}
-		out = append(out, place{filepath.Clean(path), holds})
+		out = append(out, written{filepath.Clean(path), holds})
 	}
 	for _, v := range []struct{ name, holds string }{{"relay_log_basename", "relay logs"}, {"log_bin_basename", "binary logs"}} {
 		if base := last.Paths[v.name]; base != "" {
@@ -69,7 +69,7 @@ type found struct {
 
 // unfit are the file systems that the server cannot write to, or that do not answer. One
 // that is not there tells nothing.
-func (d *disks) unfit(places []place) []state.Disk {
+func (d *disks) unfit(places []written) []state.Disk {
 	got := make([]found, len(places))
 	var all sync.WaitGroup
 	for i, p := range places {

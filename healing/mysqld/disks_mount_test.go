@@ -46,7 +46,7 @@ func TestUnfitFileSystems(t *testing.T) {
 	var d disks
 	look := func() []state.Disk {
 		d = disks{} // an answer counts for a moment
-		return d.unfit([]place{{dir, "the data"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
+		return d.unfit([]written{{dir, "the data"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
 	}
 	if got := look(); len(got) != 0 {
 		t.Errorf("with room: %+v", got)

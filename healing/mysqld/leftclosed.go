@@ -19,6 +19,9 @@ type ClosedNote struct {
 	Datadir     datadir.Ref       `json:"datadir"`      // the copy's
 	OfflineMode bool              `json:"offline_mode"` // as it was before
 	Persisted   replica.Persisted `json:"persisted"`    // of the closing variables, before
+	// MovedBy is the last rebuild that has changed Datadir: a wipe, to its placeholder, or a
+	// rollback that has moved the copy's entries to another directory.
+	MovedBy string `json:"moved_by,omitempty"`
 }
 
 // ClosedNotePath is where that is written down.

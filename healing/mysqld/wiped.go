@@ -1,12 +1,16 @@
 package mysqld
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
 	"resilver/config/secret"
 	"resilver/healing/datadir"
+	"resilver/healing/place"
+	"resilver/healing/service"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 )
@@ -35,7 +39,10 @@ func ReadWiped(stateDir string) (*WipedNote, error) {
 	if live.Ino != note.Placeholder.Ino { // the device may have another number after a reboot
 		return nil, nil
 	}
-	is, err := datadir.IsPlaceholder(live)
+	is, err := place.IsPlaceholder(service.HomeOf(live.Path, note.Last.Paths))
+	if errors.Is(err, fs.ErrNotExist) { // in the middle of a swap
+		return nil, nil
+	}
 	if err != nil || !is {
 		return nil, err
 	}

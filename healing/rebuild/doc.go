@@ -13,7 +13,7 @@
 //	 5 own         own.go                owner, mode and this server's own files
 //	 6 rehearse    rehearse.go           a private boot, held against the primary (compare*.go)
 //	 7 stop        stop*.go              the live server is closed, checked and ended
-//	 8 swap        swap.go               copy and datadir are exchanged, by healing/datadir/swap.go
+//	 8 swap        swap.go               copy and live data change places, by package healing/place
 //	 9 start       start.go              mysqld starts on the copy
 //	10 attach      attach.go             it is given its source
 //	11 verify      verify.go             it replicates, and is opened to clients
@@ -37,7 +37,7 @@
 //
 //	recheck.go, primary.go, lease.go  guards, primary and lease must still hold
 //	archive*.go, serveruuid.go        errant transactions, and their numbers
-//	outside.go, tablespaces.go        files outside the datadir
+//	tablespaces.go                    tablespaces at paths of their own
 //	extensions.go, setglobal.go       plugins and settings that the new server gets
 //	networkcut.go, donor*.go          failures that are not this node's
 //	deadline.go, retry.go, space.go   how long a step goes on

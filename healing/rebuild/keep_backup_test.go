@@ -14,6 +14,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
 	"resilver/healing/survey"
 	"resilver/watchdog/state"
 )
@@ -69,10 +70,10 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 // at paths of their own are not in the copy, and in nobody's way.
 func TestBackupIsRefusedInTime(t *testing.T) {
 	f := journaltest.New(t, "", false)
-	place, err := datadir.PlaceFor(f.J.Live.Path, "")
+	at, err := datadir.PlaceFor(f.J.Live.Path, "")
 	f.Do(t, err)
 	apart := datadir.Ref{Path: "/backups"}
-	own := []datadir.Outside{{Scattered: true}}
+	own := []place.Part{{Scattered: true}}
 	for name, c := range map[string]struct {
 		j    journal.Journal
 		want string
@@ -80,10 +81,10 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		"nothing odd":             {journal.Journal{Into: apart}, ""},
 		"this node's tablespaces": {journal.Journal{Into: apart, Outside: own}, ""},
 		"the donor's tablespaces": {journal.Journal{Into: apart, Scattered: []string{"/else/db/t.ibd"}}, "/else/db/t.ibd"},
-		"in the datadir":          {journal.Journal{Into: datadir.Ref{Path: place.Live.Path + "/x"}}, " is in "},
-		"in the staging area":     {journal.Journal{Into: datadir.Ref{Path: place.Root}}, " is in "},
+		"in the datadir":          {journal.Journal{Into: datadir.Ref{Path: at.Live.Path + "/x"}}, " is in "},
+		"in the staging area":     {journal.Journal{Into: datadir.Ref{Path: at.Root}}, " is in "},
 	} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: place, log: slog.New(slog.DiscardHandler), j: c.j}
+		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: at, log: slog.New(slog.DiscardHandler), j: c.j}
 		r.j.Record.Trigger = state.TriggerBackup
 		err := r.keepable()
 		if c.want == "" {
@@ -95,11 +96,11 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		if !errors.Is(err, errCancelled) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v", name, err)
 		}
-		f.Do(t, os.RemoveAll(place.Root))
+		f.Do(t, os.RemoveAll(at.Root))
 		if err := r.makeRoomForBackup(t.Context()); !errors.Is(err, errCancelled) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if _, err := os.Stat(place.Root); err == nil {
+		if _, err := os.Stat(at.Root); err == nil {
 			t.Errorf("%s: the staging area was made", name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
@@ -22,13 +23,29 @@ func (r *Rebuild) keepClosed(context.Context) error {
 	if err != nil {
 		return err
 	}
-	now := r.j.Staged
-	if datadir.ByEntry(r.j.Outside) != nil || r.j.Rewind != nil {
-		now = r.j.Live
-	}
 	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), mysqld.ClosedNote{
-		Rebuild: r.j.Record.ID, Datadir: datadir.Ref{Path: r.j.Live.Path, Dev: now.Dev, Ino: now.Ino}, OfflineMode: offline, Persisted: persisted,
+		Rebuild: r.j.Record.ID, Datadir: r.swapped(), OfflineMode: offline, Persisted: persisted,
 	})
+}
+
+// swapped is the directory that is the datadir after the swap.
+func (r *Rebuild) swapped() datadir.Ref {
+	if place.ByEntry(r.j.Outside) != nil || r.j.Rewind != nil {
+		return r.j.Live
+	}
+	return r.j.Staged.At(r.j.Live.Path)
+}
+
+// moveClosed has the note of an earlier rebuild that failed follow the data that it is about,
+// once: from one directory to another, by their inodes.
+func (r *Rebuild) moveClosed(to map[uint64]uint64) error {
+	var note mysqld.ClosedNote
+	_, err := statedir.Load(mysqld.ClosedNotePath(r.o.StateDir), &note)
+	if err != nil || note.MovedBy == r.ID() || to[note.Datadir.Ino] == 0 {
+		return err
+	}
+	note.Datadir.Ino, note.MovedBy = to[note.Datadir.Ino], r.ID()
+	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), note)
 }
 
 // startAsConfigured gives the next start back to the option files, unless a rebuild has left

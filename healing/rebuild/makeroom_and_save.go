@@ -39,7 +39,7 @@ func (r *Rebuild) keepRows(ctx context.Context) error {
 		return nil
 	}
 	need := r.facts.Need // which the copy takes besides
-	if r.wiping() {
+	if r.j.Wiping() {
 		need = 0
 	}
 	kept, err := r.o.KeepRows(ctx, r.ID(), r.j.Primary, r.facts.Down == nil, func(bytes int64) error { return r.room(r.place.Root, need+bytes) })
@@ -52,7 +52,7 @@ func (r *Rebuild) keepRows(ctx context.Context) error {
 	if kept == nil {
 		return nil
 	}
-	if kept.Unread != "" && r.wiping() {
+	if kept.Unread != "" && r.j.Wiping() {
 		return endf(errCancelled, "guard wipe-first: rows that the primary does not have cannot be kept, and would be lost (`resilver scan --status` names their tables; `resilver scan --remove-surplus` removes them): %s", kept.Unread)
 	}
 	r.log.Warn("rows that the primary does not have", "kept", kept.Rows, "file", kept.File, "unread", kept.Unread)
@@ -69,14 +69,16 @@ func (r *Rebuild) makeRoomForBackup(ctx context.Context) error {
 
 // makeRoom makes the staging area, here and elsewhere.
 func (r *Rebuild) makeRoom(ctx context.Context) error {
-	if _, err := r.place.Prepare(); err != nil {
+	if err := r.place.Prepare(); err != nil {
 		return err
 	}
 	if err := r.scatter(ctx); err != nil {
 		return err
 	}
-	if err := r.prepareOutside(); err != nil {
-		return err
+	for _, part := range r.j.Outside {
+		if err := part.Prepare(r.j.Record.ID); err != nil {
+			return err
+		}
 	}
 	return r.clearStaging()
 }

@@ -49,7 +49,7 @@ func (r *Rebuild) mode() mode {
 		return drill()
 	case r.j.Record.Rollback():
 		return rollback()
-	case r.wiping():
+	case r.j.Wiping():
 		return wipeFirst()
 	case r.j.Provision:
 		return provision()
@@ -106,8 +106,8 @@ func rewind(alone bool) mode {
 
 // wipeFirst removes the live data before there is a copy: the one way to a node
 // without data. The step stands before stage, under a lease that is copying,
-// because the copy after it may take hours. Until the exchange of the datadir for
-// its placeholder everything leads back to the old data, whole; from there on
+// because the copy after it may take hours. Until the placeholder is noted to be
+// in their place everything leads back to the old data, whole; from there on
 // forward, whatever dies: the node is a dead server that holds nothing, and any
 // rebuild of it goes on.
 func wipeFirst() mode {
@@ -136,7 +136,7 @@ func backup() mode {
 }
 
 // rollback needs no copy: it goes back to the datadir that the last rebuild set
-// aside. That is exchanged where it lies, in quarantine, so that before the
+// aside. That is swapped from where it lies, in quarantine, so that before the
 // exchange and after the way back nothing of it has been touched. The datadir
 // that was in service takes its place there, and a second rollback goes forward
 // again. Its preflight is a moment ago when it stops: all guards must still hold,
@@ -160,6 +160,3 @@ func indexOf(steps []step, name state.Step) int {
 
 // from are the steps from the named one on.
 func from(steps []step, name state.Step) []step { return steps[indexOf(steps, name):] }
-
-// wiping says that there are data that this rebuild has still to remove.
-func (r *Rebuild) wiping() bool { return r.j.WipeFirst && !r.j.Bare }

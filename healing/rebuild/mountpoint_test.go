@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -12,11 +13,13 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
+	"resilver/healing/statedir"
 	"resilver/healing/survey"
 )
 
 // TestNewUUIDOnAMountPoint: a server_uuid that is chosen in stop replaces a file
-// of the copy, whose entries are in the journal by then; the swap takes it.
+// of the copy; the swap takes it.
 func TestNewUUIDOnAMountPoint(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
 	r := Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, j: *h.J, log: slog.New(slog.DiscardHandler)}
@@ -55,7 +58,7 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 	h.Do(t, err)
 	r := Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: place}
 	for range 2 {
-		h.Do(t, r.keepOld(), r.clearOutside())
+		h.Do(t, r.keepOld())
 	}
 	if got := h.At(t, logs); got != "new data, new logs" {
 		t.Error(got)
@@ -70,5 +73,27 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 	}
 	if _, err := place.Find(datadir.NameNew); err == nil {
 		t.Error("the copy's directory is left")
+	}
+}
+
+// TestClosedNoteFollowsItsData: a mount point keeps its inode whichever data are in it. A copy that
+// a failed rebuild has left closed is known for that in quarantine, and the data that have taken
+// its place are not taken for it.
+func TestClosedNoteFollowsItsData(t *testing.T) {
+	h, _ := journaltest.MountPoint(t, false)
+	h.SwapUntil(t, "")
+	at, err := h.J.Place()
+	h.Do(t, err, h.J.Swap().Quarantine(at, nil), statedir.Store(mysqld.ClosedNotePath(h.State), mysqld.ClosedNote{Rebuild: "r1", Datadir: h.J.Live}))
+	for i, closed := range []string{"", "r1"} { // back, and forward again
+		kept, err := at.Quarantined()
+		h.Do(t, err)
+		h.J.Record.ID, h.J.Old, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, place.List{}
+		h.SwapUntil(t, "")
+		r := Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: at}
+		for range 2 {
+			if h.Do(t, r.keepOld()); r.o.LeftClosed(h.J.Live.Path) != closed {
+				t.Errorf("the %s data were left closed by %q", h.Live(t), r.o.LeftClosed(h.J.Live.Path))
+			}
+		}
 	}
 }

@@ -11,15 +11,11 @@ import (
 // own gives the copy the live datadir's owner, mode and label, and the files
 // that make it this server: its uuid, certificates and persisted settings.
 func (r *Rebuild) own(ctx context.Context) error {
-	live := r.place.Live
-	if r.place.Inside() {
-		live.Mode &= 0o777 // of the copy only the entries are taken, and more may not be allowed
-	}
 	var err error
 	if r.brought, err = r.belongings(ctx); err != nil {
 		return err
 	}
-	if err := datadir.Own(ctx, r.j.Staged, live, r.brought); err != nil {
+	if err := datadir.Own(ctx, r.j.Staged, r.place.Live, r.brought); err != nil {
 		return err
 	}
 	if r.o.NewUUID {

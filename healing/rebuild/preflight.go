@@ -8,6 +8,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/layout"
 	"resilver/healing/method"
+	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
@@ -65,7 +66,7 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if source, err = r.nextSource(ctx, source); err != nil {
 		return err
 	}
-	bare, err := datadir.IsPlaceholder(r.place.Live.Ref)
+	bare, err := place.IsPlaceholder(service.HomeOf(r.place.Live.Path, r.paths))
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func (r *Rebuild) otherMethod(ctx context.Context) bool {
 		if fits, _ := m.Fit(ctx, r.fitness); !fits {
 			continue
 		}
-		if err := errors.Join(r.place.Discard(r.j.Staged), r.clearOutside()); err != nil {
+		if err := errors.Join(r.place.Discard(r.j.Staged), r.j.Swap().Abandon()); err != nil {
 			r.log.Error("copy not thrown away", "error", err)
 			return false
 		}

@@ -16,6 +16,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/method"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/healing/survey"
 	"resilver/watchdog"
@@ -48,7 +49,7 @@ type Rebuild struct {
 	password   secret.Secret
 	extensions replica.Extensions   // what schema mysql says of this node alone
 	set        replica.SourceConfig // how preflight found it to replicate; attach may use another account
-	locks      datadir.Locks        // on the old and the new data
+	locks      place.Locks          // on the old and the new data
 	fitness    method.Facts         // of this server, for the methods
 	staged     method.Copy          // with what was reported of it
 	brought    []string             // what the copy was given of the live datadir

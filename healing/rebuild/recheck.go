@@ -24,7 +24,7 @@ func (r *Rebuild) guards(ctx context.Context, matters func(watchdog.Guard) bool)
 	defer r.waitFor("", "")
 	for {
 		view := r.o.Cluster.View()
-		facts := r.survey.Gather(ctx, view, watchdog.Wish{From: r.from, Rollback: r.j.Record.Rollback(), WipeFirst: r.wiping(), Provision: r.j.Provision, Rows: r.repairs || r.j.Rewind != nil,
+		facts := r.survey.Gather(ctx, view, watchdog.Wish{From: r.from, Rollback: r.j.Record.Rollback(), WipeFirst: r.j.Wiping(), Provision: r.j.Provision, Rows: r.repairs || r.j.Rewind != nil,
 			Rejoin: r.j.Rejoin, Archive: r.j.Archives, Manual: r.manual && r.j.Rejoin})
 		if ctx.Err() != nil { // its cause is why, not what could not be asked any more
 			return facts, context.Cause(ctx)
@@ -87,7 +87,7 @@ func (r *Rebuild) input(view state.View, facts *watchdog.Facts) watchdog.Input {
 
 // wish is what this rebuild was asked for, of the donor that is reserved.
 func (r *Rebuild) wish() watchdog.Wish {
-	return watchdog.Wish{Manual: r.manual, Drill: r.j.Record.Drill(), Rollback: r.j.Record.Rollback(), WipeFirst: r.wiping(), Provision: r.j.Provision,
+	return watchdog.Wish{Manual: r.manual, Drill: r.j.Record.Drill(), Rollback: r.j.Record.Rollback(), WipeFirst: r.j.Wiping(), Provision: r.j.Provision,
 		Rejoin: r.j.Rejoin, Archive: r.j.Archives,
 		From: r.j.Record.Donor, Method: r.only, Override: r.j.Override}
 }

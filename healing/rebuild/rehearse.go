@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
+	"resilver/healing/place"
 	"resilver/healing/private"
 	"resilver/healing/retry"
 	"resilver/healing/survey"
@@ -29,7 +30,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	if r.staged.Replicated {
 		r.donated = donor
 	}
-	links, err := datadir.HideLinks(r.j.Staged)
+	links, err := place.HideLinks(r.j.Staged)
 	if err != nil {
 		return err
 	}

@@ -27,10 +27,7 @@ func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 			return nil, err
 		}
 	}
-	next, err := j.Next()
-	if err != nil {
-		next = journal.GoBack // a wipe, which looks again until it can be told
-	}
+	next := j.Next()
 	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes, manual: j.Record.Trigger == state.TriggerManual || j.Record.Rollback()}
 	// Set before it is found: an operator would be told that it is given up.
 	r.past = next != journal.DropCopy && next != journal.AwaitCopy

@@ -84,16 +84,17 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 	if err := r.locks.Release(); err != nil {
 		return err
 	}
-	state, err := r.j.Swap().State()
+	moved, err := r.j.Swap().Begun()
+	if moved {
+		err = r.endNew(ctx)
+	}
+	if err == nil {
+		err = r.swapping().Back()
+	}
+	if err == nil {
+		err = r.locks.ReleaseIn(r.j.Swap().Home())
+	}
 	if err != nil {
-		return err
-	}
-	if state == datadir.Done {
-		if err := r.exchangeBack(ctx); err != nil {
-			return err
-		}
-	}
-	if err := r.j.Swap().MoveOldOutsideBack(); err != nil {
 		return err
 	}
 	if r.j.Bare {
@@ -109,7 +110,7 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 	if r.j.Dead {
 		return r.releaseDead(ctx)
 	}
-	if state == datadir.NotYet && r.j.Closed == nil {
+	if !moved && r.j.Closed == nil {
 		r.startRefused(ctx, marked || r.left != "")
 		return nil // what was not closed need not be opened, nor waited for
 	}
@@ -166,9 +167,8 @@ func (r *Rebuild) startRefused(ctx context.Context, ran bool) {
 	}
 }
 
-// exchangeBack ends the new server, which has never been used, and puts the
-// old datadir in its place.
-func (r *Rebuild) exchangeBack(ctx context.Context) error {
+// endNew ends the new server, which has never been used, and locks all data.
+func (r *Rebuild) endNew(ctx context.Context) error {
 	if obs := r.o.Server.Observe(ctx); obs.Reachable {
 		if err := r.ours(obs); err != nil {
 			return err
@@ -187,14 +187,7 @@ func (r *Rebuild) exchangeBack(ctx context.Context) error {
 			return err
 		}
 	}
-	// No server boots on either of them now, whatever its manager does.
-	if err := r.lock(); err != nil {
-		return err
-	}
-	if err := r.j.Swap().Back(); err != nil {
-		return err
-	}
-	return r.locks.ReleaseIn(r.j.Swap().Home())
+	return r.lock() // no server boots on either of them now, whatever its manager does
 }
 
 // newProcess finds the new server, nil where none runs. One that hangs in its

@@ -38,7 +38,7 @@ func (r *Rebuild) beforeRewind(ctx context.Context) error {
 // archiveBeforeRewind archives what only this node has, before anything of it is taken back, and notes what
 // the server had executed before that.
 func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
-	if _, err := r.place.Prepare(); err != nil {
+	if err := r.place.Prepare(); err != nil {
 		return err
 	}
 	t, own := r.trailOf(r.facts.Self, *r.facts.Primary, r.o.Server), r.facts.Strays.GTIDs

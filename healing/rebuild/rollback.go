@@ -40,7 +40,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	kept, elsewhere, err := survey.WayTo(r.place, r.paths, facts.Self, own)
+	kept, swap, err := survey.WayTo(r.place, r.paths, facts.Self, own)
 	if err == nil && kept.ID != facts.Aside.ID {
 		err = fmt.Errorf("the newest old datadir is %s, it was %s", kept.ID, facts.Aside.ID)
 	}
@@ -48,7 +48,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 		return endf(errCancelled, "guard old-datadir: %w", err)
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Live, j.Was, j.Outside = r.place.Live.Ref, r.place.Live, elsewhere
+		j.Live, j.Was, j.Outside, j.Scattered = r.place.Live.Ref, r.place.Live, swap.Parts, swap.Tablespaces
 		j.Old, j.Staged, j.Then, j.Executed = kept.ID, kept.Ref, kept.Served, kept.Served.Executed
 		j.Staging, j.Program, j.PIDFile = r.o.StagingDir, program, r.paths["pid_file"]
 		j.UUID, j.Source = facts.Self.ServerUUID, source
@@ -90,7 +90,7 @@ func (r *Rebuild) startOld(ctx context.Context) error {
 // failed rebuild had left closed to clients: that one stays so.
 func (r *Rebuild) openOldAs() (replica.Openness, error) {
 	open := *r.j.Closed
-	note, err := mysqld.ReadClosedNote(r.o.StateDir, datadir.Ref{Path: r.j.Live.Path, Dev: r.j.Staged.Dev, Ino: r.j.Staged.Ino})
+	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Staged.At(r.j.Live.Path))
 	if note != nil {
 		open.OfflineMode = true
 	}

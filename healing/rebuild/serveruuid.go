@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 
 	"resilver/healing/archive"
 	"resilver/healing/datadir"
@@ -67,13 +66,6 @@ func (r *Rebuild) writeUUID() error {
 	})
 	if err == nil && !written {
 		err = errors.New("the copy has no auto.cnf to write a new server_uuid to")
-	}
-	if whole := datadir.ByEntry(r.j.Outside); err == nil && whole != nil && len(whole.New) > 0 {
-		// The copy's entries are known by their inodes already.
-		all := slices.Clone(r.j.Outside)
-		if err = all[0].Reread(autoCnf); err == nil {
-			err = r.note(func(j *journal.Journal) { j.Outside = all })
-		}
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (r *Rebuild) stageBy(ctx context.Context, m method.Method, report func(done
 
 // dropStaged removes what a method that failed has left.
 func (r *Rebuild) dropStaged() error {
-	if err := r.clearOutside(); err != nil {
+	if err := r.j.Swap().Abandon(); err != nil {
 		return err
 	}
 	left, err := r.place.Adopt(datadir.NameNew, r.j.Live)

@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
+	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -62,7 +63,7 @@ func (r *Rebuild) closeAndLook(ctx context.Context) error {
 			return err
 		}
 	}
-	if slices.ContainsFunc(r.j.Outside, func(o datadir.Outside) bool { return o.Scattered }) {
+	if slices.ContainsFunc(r.j.Outside, func(o place.Part) bool { return o.Scattered }) {
 		if err := r.claim(ctx); err != nil {
 			return err
 		}
@@ -101,7 +102,7 @@ func (r *Rebuild) close(ctx context.Context) error {
 // to its end is made short: it cannot be taken back.
 func (r *Rebuild) end(ctx context.Context) error {
 	how := service.Kill
-	if r.o.Shutdown && !r.wiping() {
+	if r.o.Shutdown && !r.j.Wiping() {
 		how = service.Shutdown
 	}
 	err := r.o.Service.End(ctx, r.process, how)

@@ -2,11 +2,9 @@ package rebuild
 
 import (
 	"context"
-	"fmt"
-	"slices"
 
-	"resilver/healing/datadir"
 	"resilver/healing/journal"
+	"resilver/healing/place"
 	"resilver/healing/private"
 	"resilver/watchdog"
 )
@@ -28,20 +26,12 @@ func (r *Rebuild) scatter(ctx context.Context) error {
 	if err != nil || len(own)+len(r.j.Scattered) == 0 {
 		return err
 	}
-	if err := datadir.MakeScattered(r.place, r.j.Scattered); err != nil {
+	if err := place.MakeDirs(r.place, r.j.Scattered); err != nil {
 		return err
 	}
-	dirs, err := datadir.FindScattered(r.place, own, r.j.Scattered)
+	all, err := place.Scatter(r.place, r.j.Outside, own, r.j.Scattered)
 	if err != nil {
 		return err
-	}
-	all := slices.Clone(r.j.Outside)
-	for _, o := range dirs {
-		if i := slices.IndexFunc(all, func(known datadir.Outside) bool { return known.Dir.Same(o.Dir) }); i < 0 {
-			all = append(all, o)
-		} else {
-			all[i].Scattered, all[i].Files = true, o.Files
-		}
 	}
 	r.fitness.Scattered = len(r.j.Scattered) > 0
 	return r.note(func(j *journal.Journal) { j.Outside = all })
@@ -70,8 +60,8 @@ func (r *Rebuild) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	all := slices.Clone(r.j.Outside)
-	if err := datadir.Claim(all, own, r.j.Scattered); err != nil {
+	all, err := place.Claim(r.j.Outside, own, r.j.Scattered)
+	if err != nil {
 		return endf(errCancelled, "%w", err)
 	}
 	return r.note(func(j *journal.Journal) { j.Outside = all })
@@ -83,9 +73,9 @@ func (r *Rebuild) covers() (out []private.Cover) {
 	if r.fitness.Flavor != "mysql" || !r.fitness.Scattered {
 		return nil
 	}
-	for i := range r.j.Outside {
-		if o := &r.j.Outside[i]; o.Scattered {
-			out = append(out, private.Cover{Over: o.Dir.Path, From: o.Cover()})
+	for _, p := range r.j.Outside {
+		if p.Scattered {
+			out = append(out, private.Cover{Over: p.Dir.Path, From: p.Waiting("")})
 		}
 	}
 	return out
@@ -94,39 +84,19 @@ func (r *Rebuild) covers() (out []private.Cover) {
 // placeScattered takes what the copy has at paths of its own for those of the
 // journal: found are what the rehearsed server named, and links those of a flat
 // copy.
-func (r *Rebuild) placeScattered(found []string, links []datadir.Link) error {
-	all, bare := slices.Clone(r.j.Outside), len(links)
-	for i := range all {
-		o := &all[i]
-		if !o.Scattered {
-			continue
-		}
-		files, err := o.FilesIn(found)
-		if err == nil && r.fitness.Flavor == "mysql" {
-			err = o.Adopt(files)
-		}
-		if err != nil {
-			return err
-		}
-		for _, l := range links {
-			in, err := o.FilesIn([]string{l.Target})
-			if err == nil && len(in) > 0 {
-				bare--
-				err = o.PlaceFiles(l.Schema, in, r.o.MinFree)
-			}
-			if err != nil {
+func (r *Rebuild) placeScattered(found []string, links []place.Link) error {
+	for _, p := range r.j.Outside {
+		if p.Scattered && r.fitness.Flavor == "mysql" {
+			if err := p.Adopt(found); err != nil {
 				return err
 			}
 		}
 	}
-	if bare > 0 {
-		return fmt.Errorf("the copy has %d tablespaces at paths of their own that were not there when the rebuild began", bare)
-	}
 	for _, l := range links {
-		if err := l.Show(); err != nil {
+		if err := l.Follow(r.j.Outside, r.o.MinFree); err != nil {
 			return err
 		}
 		found = append(found, l.Target)
 	}
-	return r.note(func(j *journal.Journal) { j.Outside, j.Scattered = all, found })
+	return r.note(func(j *journal.Journal) { j.Scattered = found })
 }

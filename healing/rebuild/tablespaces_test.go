@@ -15,6 +15,7 @@ import (
 	"resilver/healing/layout"
 	"resilver/healing/method"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
 	"resilver/healing/survey"
 	"resilver/watchdog/state"
 )
@@ -53,7 +54,7 @@ func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 	p, err := datadir.PlaceFor(h.J.Live.Path, "")
 	h.Do(t, err)
 	h.J.Scattered = []string{filepath.Join(ext, "far.ibd")}
-	h.J.Outside, err = datadir.FindScattered(p, h.J.Scattered, h.J.Scattered)
+	h.J.Outside, err = place.Scatter(p, nil, h.J.Scattered, h.J.Scattered)
 	h.Do(t, err, h.J.Outside[0].Prepare("r1"))
 	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
 	return h, &Rebuild{o: o, j: *h.J, log: slog.New(slog.DiscardHandler), place: p, fitness: method.Facts{Flavor: "mariadb"}}, ext
@@ -63,14 +64,8 @@ func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 // one whose directory nobody has looked at is refused.
 func TestPlaceScattered(t *testing.T) {
 	h, r, ext := newFar(t)
-	links, err := datadir.HideLinks(h.J.Staged)
+	links, err := place.HideLinks(h.J.Staged)
 	h.Do(t, err, r.placeScattered(nil, links))
-	if v := h.Load(t).Version; v != 3 {
-		t.Errorf("version %d", v)
-	}
-	if o := h.Load(t).Outside[0]; len(o.New) != 1 || o.New[0].Name != "far.ibd" {
-		t.Errorf("the journal has %+v", o)
-	}
 	h.Do(t, datadir.Mark(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	for name, want := range map[string]string{"far.ibd": "new", "other.ibd": "foreign", ".resilver/old/r1/far.ibd": "old"} {
 		if text, err := os.ReadFile(filepath.Join(ext, name)); err != nil || string(text) != want {
@@ -83,7 +78,7 @@ func TestPlaceScattered(t *testing.T) {
 
 	h, r, _ = newFar(t)
 	h.Do(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
-	links, err = datadir.HideLinks(h.J.Staged)
+	links, err = place.HideLinks(h.J.Staged)
 	h.Do(t, err)
 	if err := r.placeScattered(nil, links); err == nil || !strings.Contains(err.Error(), "not there when the rebuild began") {
 		t.Errorf("got %v", err)

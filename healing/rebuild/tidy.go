@@ -3,9 +3,11 @@ package rebuild
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"slices"
 
 	"resilver/healing/datadir"
+	"resilver/healing/place"
 	"resilver/healing/private"
 	"resilver/watchdog/state"
 )
@@ -38,54 +40,52 @@ func (r *Rebuild) tidy(context.Context) error {
 		errs = append(errs, private.Sweep(r.place.Root))
 	}
 	r.dropUnkept()
-	errs = append(errs, r.tidyWipe())
 	if scratch, err := r.place.Find(datadir.NameScratch); err == nil {
 		errs = append(errs, r.place.Discard(scratch))
 	}
-	swap, err := r.j.Swap().State()
-	switch {
+	switch done, err := r.j.Swap().Done(); {
 	case err != nil:
 		errs = append(errs, err)
-	case swap == datadir.Done && r.j.Bare:
-		errs = append(errs, r.dropPlaceholder())
-	case swap == datadir.Done:
-		errs = append(errs, r.keepOld())
-	case r.j.Old != "":
-		// The old datadir is in quarantine, where it was.
-	case r.j.Staged.Ino != 0:
-		errs = append(errs, r.place.Discard(r.j.Staged), r.dropArchive())
-	case r.j.EndedIn == state.StepStage:
-		// Made by a method, and not in the journal yet.
-		if staged, err := r.place.Adopt(datadir.NameNew, r.j.Live); err == nil {
-			errs = append(errs, r.place.Discard(staged))
-		}
-		errs = append(errs, r.dropArchive())
-	case r.j.Rewind != nil && r.j.Rewind.Begun:
-		// The archive has what the live datadir lacks from now on.
+	case !done:
+		errs = append(errs, r.dropCopy())
+	case r.j.Wiping() && r.j.Renames.Placed:
+		errs = append(errs, r.removeData())
+	case r.j.Bare:
+		errs = append(errs, r.j.Swap().DropPlaceholder(r.place))
 	default:
-		errs = append(errs, r.dropArchive())
-	}
-	// Before stage nothing of this rebuild can be there; what is may be old data.
-	if err == nil && r.j.Rewind == nil && !slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, r.j.EndedIn) {
-		errs = append(errs, r.clearOutside())
+		errs = append(errs, r.keepOld())
 	}
 	return errors.Join(errs...)
 }
 
-// keepOld puts the old datadir into quarantine. One that was moved entry by
-// entry lies there already, and what is left of the copy's directory goes.
+// dropCopy removes what there is of data that have not gone live.
+func (r *Rebuild) dropCopy() (err error) {
+	switch {
+	case r.j.Rewind != nil && r.j.Rewind.Begun:
+		return nil // the archive has what the live datadir lacks from now on
+	case r.j.Rewind != nil, slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, r.j.EndedIn):
+		return r.dropArchive() // nothing else of this rebuild can be there; what is may be old data
+	case r.j.Old != "": // the old datadir is in quarantine, where it was
+	case r.j.Staged.Ino != 0:
+		err = r.place.Discard(r.j.Staged)
+	case r.j.EndedIn == state.StepStage, r.j.EndedIn == state.StepWipe: // made, and not in the journal yet
+		if staged, missing := r.place.Adopt(datadir.NameNew, r.j.Live); missing == nil {
+			err = r.place.Discard(staged)
+		}
+	}
+	return errors.Join(err, r.dropArchive(), r.j.Swap().Abandon())
+}
+
+// keepOld puts the old data into quarantine.
 func (r *Rebuild) keepOld() error {
-	old, left := r.j.Live, []datadir.Ref(nil)
-	shelves, err := r.shelves()
-	if err != nil {
-		return err
+	if whole := place.ByEntry(r.j.Outside); whole != nil && r.j.Old != "" {
+		shelf, err := datadir.RefOf(whole.Shelf(r.ID()))
+		if err == nil {
+			err = r.moveClosed(map[uint64]uint64{r.j.Live.Ino: shelf.Ino, r.j.Staged.Ino: r.j.Live.Ino})
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	if datadir.ByEntry(r.j.Outside) != nil {
-		old, shelves, left = shelves[0], shelves[1:], []datadir.Ref{r.j.Staged}
-	}
-	leaving := datadir.Leaving{ID: r.j.Record.ID, Old: old, Shelves: shelves, Served: r.j.Leaves, For: r.j.Old}
-	if _, err := r.place.Quarantine(leaving); err != nil {
-		return err
-	}
-	return r.place.Discard(left...)
+	return r.j.Swap().Quarantine(r.place, r.j.Leaves)
 }

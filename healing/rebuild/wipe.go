@@ -3,18 +3,17 @@ package rebuild
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"io/fs"
+	"slices"
 	"time"
 
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
-	"resilver/healing/retry"
+	"resilver/healing/place"
 	"resilver/healing/statedir"
+	"resilver/watchdog"
 	"resilver/watchdog/replica"
-	"resilver/watchdog/state"
 )
 
 // wipe closes the live server, looks once more, ends it, and removes its data.
@@ -34,7 +33,7 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if _, err := datadir.Wipe(r.j.Live, r.j.Placeholder); err != nil {
+	if err := r.swapping().Forward(); err != nil {
 		return err
 	}
 	r.o.Failpoint("wipe.exchanged")
@@ -104,16 +103,15 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	if err != nil {
 		return endf(errCancelled, "guard wipe-first: what must be known of the server afterwards: %w", err)
 	}
-	by := r.wipedBy()
 	belongings, err := r.belongings(ctx)
 	if err != nil {
 		return endf(errCancelled, "guard wipe-first: %w", err)
 	}
-	placeholder, err := r.place.Placeholder(by.Condition().Words(), belongings)
+	placeholder, err := place.Placeholder(r.place, r.j.Outside, r.wipedBy().Condition().Words(), belongings)
 	if err != nil {
 		return err
 	}
-	if err := r.note(func(j *journal.Journal) { j.Placeholder, j.Leaves = placeholder, &r.leaves }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Staged, j.Leaves = placeholder, &r.leaves }); err != nil {
 		return err
 	}
 	return r.noteWiped(last)
@@ -139,86 +137,47 @@ func (r *Rebuild) admitted(ctx context.Context) error {
 	return nil
 }
 
-// removeData takes note of the wipe, and removes the old data. It is done once, and
-// finished by any process that finds it half done.
+// removeData removes the old data, once the placeholder is in their place. It is finished by any
+// process that finds it half done.
 func (r *Rebuild) removeData() error {
-	if !r.j.Bare {
-		err := r.inheritLeftClosed()
-		if err == nil {
-			err = r.note(func(j *journal.Journal) {
-				j.Going = datadir.Ref{Path: r.place.Path(datadir.NameGoing), Dev: j.Live.Dev, Ino: j.Live.Ino}
-				j.Live.Dev, j.Live.Ino, j.Bare = j.Placeholder.Dev, j.Placeholder.Ino, true
-			})
-		}
-		if err != nil {
-			return err
-		}
-		r.log.Warn("the data of this node are removed", "by", r.j.Record.By, "going", r.j.Going.Path)
-	}
-	place, err := r.j.Place()
-	if err != nil {
-		return err
-	}
-	r.place = place
-	if err := r.locks.Release(); err != nil {
-		return err
-	}
-	r.o.Failpoint("wipe.removing")
-	return r.discardGoing()
-}
-
-// discardGoing removes the old data. Once they are gone the journal forgets
-// them: the copy may get their inode.
-func (r *Rebuild) discardGoing() error {
-	if r.j.Going.Ino == 0 {
+	if r.j.Bare {
 		return nil
 	}
-	_, err := r.place.Find(datadir.NameGoing)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	} else if err == nil {
-		err = r.place.Discard(r.j.Going)
+	// Unless the journal on disk says "placed", the next process goes back to what is left of them.
+	err := r.note(func(*journal.Journal) {})
+	if err == nil {
+		err = errors.Join(r.moveClosed(map[uint64]uint64{r.j.Live.Ino: r.swapped().Ino}), r.locks.Release())
 	}
 	if err != nil {
 		return err
 	}
-	return r.note(func(j *journal.Journal) { j.Going = datadir.Ref{} })
-}
-
-// inheritLeftClosed has the note of an earlier rebuild that failed, if there is
-// one of the data that go, stand for the placeholder.
-func (r *Rebuild) inheritLeftClosed() error {
-	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Live)
-	if err != nil || note == nil {
+	r.log.Warn("the data of this node are removed", "by", r.j.Record.By)
+	r.o.Failpoint("wipe.removing")
+	if err := r.j.Swap().Discard(r.place); err != nil {
 		return err
 	}
-	note.Datadir.Dev, note.Datadir.Ino = r.j.Placeholder.Dev, r.j.Placeholder.Ino
-	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), note)
+	live := r.swapped()
+	reason := func([]byte) []byte { return []byte(r.wipedBy().Condition().Words() + "\n") }
+	if err := datadir.EditFile(live, datadir.MarkerName, reason); err != nil { // that of a mount point has stayed
+		r.log.Warn("the marker does not say that there are no data", "error", err)
+	}
+	r.place.Live.Ref = live
+	return r.note(func(j *journal.Journal) {
+		j.Live, j.Bare, j.Staged, j.Renames = live, true, datadir.Ref{}, place.List{}
+	})
 }
 
 // unwipe is the answer to a wipe that did not come to its end: back to the old
-// data where they are still live, else forward. Which it is, is told by inode.
+// data as long as nothing of them was removed, else forward.
 func (r *Rebuild) unwipe(why error) error {
 	r.mu.Lock()
 	r.past = true // a process that ends now leaves it to its journal
 	r.mu.Unlock()
-	for {
-		state, err := r.j.Wiped()
-		if err == nil && state == datadir.NotYet {
-			r.boundBack()
-			return r.back(why)
-		}
-		if err == nil {
-			if err := r.removeData(); err != nil { // settle tries again
-				return errors.Join(why, err)
-			}
-			return why
-		}
-		r.log.Error("whether the data are gone is not known yet", "error", err)
-		if retry.Wait(r.life, backPause) != nil {
-			return fmt.Errorf("%w: %w", ErrStopping, why)
-		}
+	if r.j.Next() == journal.AwaitCopy {
+		return errors.Join(why, r.removeData()) // settle tries again
 	}
+	r.boundBack()
+	return r.back(why)
 }
 
 // boundBack makes the lease critical before the way back of a server that is
@@ -236,30 +195,33 @@ func (r *Rebuild) boundBack() {
 	}
 }
 
-// tidyWipe removes what is left of a wipe: the data that were to go, or the
-// placeholder that was not used.
-func (r *Rebuild) tidyWipe() error {
-	switch {
-	case !r.j.WipeFirst:
-		return nil
-	case r.j.Bare:
-		return r.discardGoing()
-	case r.j.EndedIn == state.StepWipe:
-		return r.place.DropPlaceholder()
+// noteWiped writes down, before the wipe, what of the server must outlive it.
+func (r *Rebuild) noteWiped(last mysqld.Last) error {
+	_, offline, err := r.openAs()
+	if err != nil {
+		return err
 	}
-	return nil
+	// What it had executed goes with it, and it was closed by resilver.
+	last.Observation.Executed, last.Observation.OfflineMode = "", offline
+	last.Observation.Sources = slices.Clone(last.Observation.Sources) // others read them
+	for i := range last.Observation.Sources {
+		src := &last.Observation.Sources[i]
+		src.Retrieved, src.Applier.GTID = "", ""
+	}
+	last.Datadir, last.Inode, last.Scattered = r.j.Live.Path, r.swapped().Ino, []string{}
+	note := mysqld.WipedNote{Wiped: *r.wipedBy(), Placeholder: r.swapped(), Last: last}
+	return statedir.Store(mysqld.WipedPath(r.o.StateDir), note)
 }
 
-// dropPlaceholder removes the placeholder that the copy has replaced. What is none is kept
-// like any old datadir.
-func (r *Rebuild) dropPlaceholder() error {
-	ref := datadir.Ref{Path: r.place.Path(datadir.NameNew), Dev: r.j.Live.Dev, Ino: r.j.Live.Ino}
-	there, err := r.place.Find(datadir.NameNew)
-	if err != nil || !there.Same(ref) { // gone already, or another's
-		return nil //nolint:nilerr // see above
+func (r *Rebuild) wipedBy() *watchdog.Wiped {
+	return &watchdog.Wiped{Rebuild: r.j.Record.ID, By: r.j.Record.By, Since: r.j.Away}
+}
+
+// forgetWiped removes what was kept for a node without data, once it has some.
+func (r *Rebuild) forgetWiped() (stillBare bool, err error) {
+	note, err := mysqld.ReadWiped(r.o.StateDir)
+	if err != nil || note != nil {
+		return true, nil //nolint:nilerr // a note that cannot be read is kept for who looks
 	}
-	if is, err := datadir.IsPlaceholder(ref); err != nil || !is {
-		return errors.Join(err, r.keepOld())
-	}
-	return r.place.Discard(ref)
+	return false, statedir.Remove(mysqld.WipedPath(r.o.StateDir))
 }

@@ -15,6 +15,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -40,8 +41,7 @@ func newWipeCase(t *testing.T) *wipeCase {
 	}
 	place, err := datadir.PlaceFor(live, "")
 	must(t, err)
-	_, err = place.Prepare()
-	must(t, err)
+	must(t, place.Prepare())
 	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
 	r.j = journal.Journal{Step: state.StepWipe, WipeFirst: true, Live: place.Live.Ref, Was: place.Live, Away: state.StampOf(time.Now()),
@@ -52,10 +52,9 @@ func newWipeCase(t *testing.T) *wipeCase {
 // placeholder brings it to where the old data may go.
 func (c *wipeCase) placeholder(t *testing.T) {
 	t.Helper()
-	by := c.r.wipedBy()
-	placeholder, err := c.r.place.Placeholder(by.Condition().Words(), c.r.o.Preserve)
+	placeholder, err := place.Placeholder(c.r.place, nil, c.r.wipedBy().Condition().Words(), c.r.o.Preserve)
 	must(t, err)
-	must(t, c.r.note(func(j *journal.Journal) { j.Placeholder = placeholder }))
+	must(t, c.r.note(func(j *journal.Journal) { j.Staged = placeholder }))
 	last := mysqld.Last{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}
 	must(t, c.r.noteWiped(last))
 }
@@ -77,46 +76,33 @@ func (c *wipeCase) again(t *testing.T) {
 func TestWipeGoesBackOrForward(t *testing.T) {
 	c := newWipeCase(t)
 	must(t, c.r.note(func(*journal.Journal) {}))
-	wiped := func(want datadir.State) {
+	wiped := func(want bool) {
 		t.Helper()
 		c.again(t)
-		if got, err := c.r.j.Wiped(); err != nil || got != want {
-			t.Fatalf("wiped: %s, %v; want %s", got, err, want)
-		}
-		if w := c.r.o.Wiped(); (w != nil) != (want == datadir.Done) {
-			t.Fatalf("the node was wiped by %+v, with the journal at %s", w, want)
+		if next := c.r.j.Next(); (next == journal.AwaitCopy) != want || (c.r.o.Wiped() != nil) != want {
+			t.Fatalf("%q is next, and it was wiped by %+v; want it wiped: %t", next, c.r.o.Wiped(), want)
 		}
 		if boot.StartGuard(c.state, "") == nil {
 			t.Fatal("mysqld may start in the middle of a wipe")
 		}
 	}
-	wiped(datadir.NotYet)
+	wiped(false)
 	c.placeholder(t)
-	wiped(datadir.NotYet)
-	_, err := datadir.Wipe(c.r.j.Live, c.r.j.Placeholder)
-	must(t, err)
-	wiped(datadir.Done)
-	if _, err := os.Stat(filepath.Join(c.r.place.Path(datadir.NameGoing), c.data)); err != nil {
+	wiped(false)
+	placeholder := c.r.j.Staged
+	must(t, c.r.swapping().Forward())
+	wiped(true)
+	if _, err := os.Stat(filepath.Join(placeholder.Path, c.data)); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 { // once more changes nothing
 		must(t, c.r.removeData())
-		wiped(datadir.Done)
-		must(t, c.r.tidyWipe())
-		if exists(c.r.place.Path(datadir.NameGoing)) {
+		if wiped(true); exists(placeholder.Path) {
 			t.Fatal("the old data are left")
 		}
 	}
-	// The copy gets the inode of the old data, and the process died before the
-	// journal forgot them.
-	must(t, c.r.note(func(j *journal.Journal) {
-		j.Going = datadir.Ref{Path: c.r.place.Path(datadir.NameGoing), Dev: j.Live.Dev, Ino: j.Live.Ino}
-	}))
-	if must(t, c.r.tidyWipe()); c.r.j.Going.Ino != 0 {
-		t.Error("the journal remembers data that are gone")
-	}
-	if !c.r.j.Bare || !c.r.place.Live.Ref.Same(c.r.j.Placeholder) || c.r.j.Version != 5 {
-		t.Errorf("bare %t, live %s, version %d", c.r.j.Bare, c.r.place.Live.Ref, c.r.j.Version)
+	if !c.r.j.Bare || !c.r.place.Live.Same(placeholder) {
+		t.Errorf("bare %t, live %s", c.r.j.Bare, c.r.place.Live.Ref)
 	}
 	must(t, journal.Remove(c.state))
 	must(t, os.WriteFile(filepath.Join(c.state, "last.json"), []byte(`{"datadir": "`+c.r.j.Live.Path+`"}`), 0o600))
@@ -129,25 +115,46 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 }
 
 // TestBootInAWipe: after a reboot the old data, still whole, serve again before
-// there is a sidecar; what is wiped waits for it.
+// there is a sidecar, also where the placeholder was in their place; what is noted to be wiped
+// waits for it.
 func TestBootInAWipe(t *testing.T) {
-	for _, exchanged := range []bool{false, true} {
+	for _, placed := range []bool{false, true} {
 		c := newWipeCase(t)
-		must(t, datadir.Mark(c.r.j.Live.Path, "rebuild r1"))
 		c.placeholder(t)
-		if exchanged {
-			_, err := datadir.Wipe(c.r.j.Live, c.r.j.Placeholder)
-			must(t, err)
-		}
+		must(t, c.r.swapping().Forward())
+		must(t, c.r.note(func(j *journal.Journal) { j.Renames.Placed = placed }))
 		must(t, boot.Finish(c.state, c.r.log))
-		if err := boot.StartGuard(c.state, ""); (err != nil) != exchanged {
-			t.Errorf("exchanged %t: the start guard says %v", exchanged, err)
+		if err := boot.StartGuard(c.state, ""); (err != nil) != placed || exists(filepath.Join(c.r.j.Live.Path, c.data)) == placed {
+			t.Errorf("placed %t: the start guard says %v", placed, err)
 		}
-		c.again(t)
-		want := map[bool]datadir.State{false: datadir.NotYet, true: datadir.Done}[exchanged]
-		if got, err := c.r.j.Wiped(); got != want || err != nil || c.r.j.Back == exchanged {
-			t.Errorf("exchanged %t: wiped %s, %v, back %t", exchanged, got, err, c.r.j.Back)
-		}
+	}
+}
+
+// TestNothingIsRemovedOnAWordInMemory: where the journal cannot be told that the placeholder is in
+// place, the next process goes back, and must find the data.
+func TestNothingIsRemovedOnAWordInMemory(t *testing.T) {
+	c := newWipeCase(t)
+	c.placeholder(t)
+	must(t, c.r.swapping().Forward())
+	c.r.o.StateDir = filepath.Join(c.state, "gone")
+	if err := c.r.removeData(); err == nil || !exists(filepath.Join(c.r.j.Staged.Path, c.data)) {
+		t.Errorf("removed: %v", err)
+	}
+}
+
+// TestRowsOutliveAWipe: the rows that only this replica had are all that is left of it, whatever
+// becomes of the copy.
+func TestRowsOutliveAWipe(t *testing.T) {
+	c := newWipeCase(t)
+	rows, err := c.r.place.OnlyHere("r1")
+	must(t, err)
+	must(t, rows.Close())
+	c.placeholder(t)
+	must(t, c.r.swapping().Forward())
+	must(t, c.r.removeData())
+	c.r.j.EndedIn = state.StepStage
+	if must(t, c.r.tidy(t.Context())); !exists(rows.Name()) {
+		t.Error("they are gone with a copy that has failed")
 	}
 }
 
@@ -161,15 +168,14 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 	if c.r.o.Wiped() != nil {
 		t.Fatal("it is wiped before the exchange")
 	}
-	_, err := datadir.Wipe(c.r.j.Live, c.r.j.Placeholder)
-	must(t, err)
+	must(t, c.r.swapping().Forward())
 	w := c.r.o.Wiped()
 	if w == nil || w.By != "ann (uid 7)" || w.Rebuild != "r1" || w.Since.IsZero() {
 		t.Fatalf("wiped: %+v", w)
 	}
 	last, err := c.r.o.Last()
 	must(t, err)
-	if o := last.Observation; !last.Bare || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.j.Placeholder.Ino {
+	if o := last.Observation; !last.Bare || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.j.Staged.Ino {
 		t.Errorf("last: %+v", last)
 	}
 	must(t, c.r.removeData())
@@ -198,11 +204,11 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 // placeholder by its contents, whatever the journal says of it.
 func TestOnlyAPlaceholderIsDropped(t *testing.T) {
 	c := newWipeCase(t)
-	must(t, c.r.note(func(j *journal.Journal) { j.Bare = true }))
+	must(t, c.r.note(func(j *journal.Journal) { j.Bare, j.Staged.Path = true, c.r.place.Path(datadir.NameNew) }))
 	old := c.r.place.Path(datadir.NameNew)
 	must(t, os.Rename(c.r.j.Live.Path, old))
 	must(t, os.Mkdir(c.r.j.Live.Path, 0o750))
-	must(t, c.r.dropPlaceholder())
+	must(t, c.r.j.Swap().DropPlaceholder(c.r.place))
 	if _, err := os.Stat(filepath.Join(c.r.place.Path("old/r1"), c.data)); err != nil {
 		t.Errorf("data were thrown away as a placeholder: %v", err)
 	}
@@ -233,7 +239,7 @@ func TestWipeIsAStepOfItsOwn(t *testing.T) {
 	}
 	b, err := json.Marshal(journal.Journal{})
 	must(t, err)
-	for _, field := range []string{"wipe_first", "bare", "husk", "going"} {
+	for _, field := range []string{"wipe_first", "bare"} {
 		if strings.Contains(string(b), field) {
 			t.Errorf("%s is in a journal that knows nothing of it", field)
 		}

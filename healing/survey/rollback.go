@@ -3,11 +3,11 @@ package survey
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"resilver/healing/datadir"
 	"resilver/healing/gtids"
 	"resilver/healing/layout"
+	"resilver/healing/place"
 	"resilver/healing/private"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -35,12 +35,12 @@ func (g *gathering) aside() {
 		err = g.comesUpClosed(kept)
 	}
 	var no *asideError
-	var place *datadir.PlaceError
+	var unfit *datadir.PlaceError
 	switch {
 	case errors.As(err, &no):
 		a.Fit = watchdog.AnswerOf(no.reason, nil)
-	case errors.As(err, &place):
-		a.Fit = watchdog.AnswerOf(place.Reason, nil)
+	case errors.As(err, &unfit):
+		a.Fit = watchdog.AnswerOf(unfit.Reason, nil)
 	default:
 		a.Fit = watchdog.AnswerOf("", err)
 	}
@@ -69,26 +69,22 @@ func orReason(reasons ...string) string {
 	return "the primary was not asked"
 }
 
-// WayTo is the newest quarantined datadir, which alone is never pruned, and its
-// entries elsewhere. What keeps it from going live is an *asideError or a
+// WayTo is the newest quarantined datadir, which alone is never pruned, and the
+// swap that brings it back. What keeps it from going live is an *asideError or a
 // *datadir.PlaceError. Nothing is touched.
-func WayTo(p datadir.Place, paths map[string]string, self state.Observation, scattered []string) (datadir.Kept, []datadir.Outside, error) {
-	no := func(format string, args ...any) (datadir.Kept, []datadir.Outside, error) {
-		return datadir.Kept{}, nil, &asideError{fmt.Sprintf(format, args...)}
+func WayTo(p datadir.Place, paths map[string]string, self state.Observation, scattered []string) (datadir.Kept, place.Swap, error) {
+	no := func(format string, args ...any) (datadir.Kept, place.Swap, error) {
+		return datadir.Kept{}, place.Swap{}, &asideError{fmt.Sprintf(format, args...)}
 	}
 	all, err := p.Quarantined()
 	if err != nil {
-		return datadir.Kept{}, nil, err
+		return datadir.Kept{}, place.Swap{}, err
 	}
 	if len(all) == 0 {
 		return no("no old datadir is in %s", p.Path(datadir.NameOld))
 	}
 	k, src := all[0], self.Source()
 	switch {
-	case p.Inside():
-		return no("the datadir %s is a mount point, where resilver cannot go back", p.Live.Path)
-	case len(scattered) > 0:
-		return no("tablespaces lie at paths of their own (%s), where resilver cannot go back", watchdog.Few(scattered))
 	case k.Served == nil:
 		return no("what its server was is not known of %s: it was dead, or set aside by an older resilver", k.ID)
 	case k.Served.Version != self.Version:
@@ -100,26 +96,12 @@ func WayTo(p datadir.Place, paths map[string]string, self state.Observation, sca
 	case k.Served.Source != src.Address():
 		return no("the server of %s replicated from %s, and would again; the source is %s now", k.ID, k.Served.Source, src.Address())
 	}
-	elsewhere, err := layout.Outside(p, paths, layout.ChannelOf(self))
+	parts, err := layout.Outside(p, paths, layout.ChannelOf(self))
 	if err != nil {
-		return k, nil, err
+		return k, place.Swap{}, err
 	}
-	if len(elsewhere) != len(k.Outside) {
-		return no("%s has files in %d directories outside its datadir, the server in service in %d", k.ID, len(k.Outside), len(elsewhere))
-	}
-	for i := range elsewhere {
-		j := slices.IndexFunc(k.Outside, elsewhere[i].HasShelf)
-		if j < 0 {
-			return no("no files of %s are in %s", k.ID, elsewhere[i].Dir.Path)
-		}
-		if err := elsewhere[i].Returning(k.Outside[j]); err != nil {
-			return no("%v", err)
-		}
-	}
-	if err := (datadir.Swap{ID: p.Live.Path, Live: p.Live.Ref, Copy: k.Ref, Outside: elsewhere}).BothThere(); err != nil {
-		return no("of the server in service and of %s: %v", k.ID, err)
-	}
-	return k, elsewhere, nil
+	swap, err := place.Returning(p, k, parts, scattered)
+	return k, swap, err
 }
 
 // comesUpClosed wants the old server to start closed to writers. Nothing can be

@@ -44,7 +44,7 @@ func (g *gathering) space() {
 // spaceElsewhere looks at the other file systems too; the facts are those of
 // the one that has the least to spare, which is returned unless it is the
 // datadir's.
-func (g *gathering) spaceElsewhere(rooms []layout.Room) (least *layout.Room) {
+func (g *gathering) spaceElsewhere(rooms []layout.Room) (tightest *layout.Room) {
 	for _, room := range rooms {
 		free, total, err := datadir.Free(room.Dir.Path)
 		if err != nil {
@@ -53,16 +53,20 @@ func (g *gathering) spaceElsewhere(rooms []layout.Room) (least *layout.Room) {
 		}
 		need := g.s.MinFree(int64(total))
 		for _, other := range rooms {
-			if other.Dir.Dev == room.Dir.Dev {
+			if other.Dir.Dev == room.Dir.Dev && !g.wiping { // which frees as much
 				need += other.Bytes
 			}
 		}
-		if g.f.SpaceErr == "" && int64(free)-need < g.f.Free-g.f.Need {
+		least := g.f.Free - g.f.Need
+		if g.wiping && tightest == nil { // the datadir's has more to spare than is free now
+			least = 0
+		}
+		if g.f.SpaceErr == "" && int64(free)-need < least {
 			g.f.Free, g.f.Need, g.f.SpaceAt = int64(free), need, " in "+room.Dir.Path
-			least = &room
+			tightest = &room
 		}
 	}
-	return least
+	return tightest
 }
 
 // scratchBytes is what the private servers need beside the copy: template and

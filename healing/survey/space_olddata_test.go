@@ -22,11 +22,10 @@ func TestOldDataAreMeasuredOnce(t *testing.T) {
 	place := half.Place(t)
 	big := filepath.Join(half.J.Live.Path, "big.ibd")
 	half.Do(t, os.WriteFile(big, make([]byte, 3<<20), 0o600))
-	_, err := place.Prepare()
+	err := place.Prepare()
 	half.Do(t, err)
-	_, err = datadir.Exchange(half.J.Live, half.J.Staged)
-	half.Do(t, err)
-	old, err := place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live, Served: &datadir.Served{Judged: true}})
+	half.SwapUntil(t, "")
+	old, err := place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), Served: &datadir.Served{Judged: true}})
 	half.Do(t, err)
 	s := &Survey{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
 	look := func() []watchdog.OldData {

@@ -6,6 +6,7 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
+	"resilver/healing/place"
 	"resilver/healing/private"
 	"resilver/watchdog"
 )
@@ -57,7 +58,7 @@ func (g *gathering) tryWrite(p datadir.Place, paths map[string]string) error {
 	if last.err != nil && !g.manual && time.Since(last.at) < deniedFor {
 		return last.err
 	}
-	if _, err := p.Prepare(); err != nil {
+	if err := p.Prepare(); err != nil {
 		return err
 	}
 	program, err := g.program(p.Live.UID, p.Live.GID)
@@ -120,12 +121,12 @@ func (g *gathering) canBring(p datadir.Place, paths map[string]string) error {
 
 // obstacle tells a place that does not fit from one that could not be judged.
 func obstacle(err error) watchdog.Answer {
-	var place *datadir.PlaceError
+	var unfit *datadir.PlaceError
 	var path *private.PathError
 	var denied *private.DeniedError
 	switch {
-	case errors.As(err, &place):
-		return watchdog.AnswerOf(place.Reason, nil)
+	case errors.As(err, &unfit):
+		return watchdog.AnswerOf(unfit.Reason, nil)
 	case errors.As(err, &path):
 		return watchdog.AnswerOf(path.Error(), nil)
 	case errors.As(err, &denied):
@@ -145,7 +146,7 @@ func (g *gathering) layout(p datadir.Place, paths map[string]string) ([]layout.R
 	if err != nil {
 		return nil, err
 	}
-	files, err := datadir.FindScattered(p, own, nil)
+	files, err := place.Scatter(p, nil, own, nil)
 	if err != nil {
 		return nil, err
 	}

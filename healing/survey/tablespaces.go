@@ -8,6 +8,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
 	"resilver/healing/method"
+	"resilver/healing/place"
 	"resilver/watchdog"
 )
 
@@ -29,9 +30,9 @@ func (g *gathering) scatteredThere() {
 			continue
 		}
 		err := g.placeable(d.State.Contents.Scattered)
-		var place *datadir.PlaceError
-		if errors.As(err, &place) {
-			err = &datadir.PlaceError{Reason: fmt.Sprintf("of %s's tablespaces at paths of their own (%s): %s", d.Node, watchdog.Few(d.State.Contents.Scattered), place.Reason)}
+		var unfit *datadir.PlaceError
+		if errors.As(err, &unfit) {
+			err = &datadir.PlaceError{Reason: fmt.Sprintf("of %s's tablespaces at paths of their own (%s): %s", d.Node, watchdog.Few(d.State.Contents.Scattered), unfit.Reason)}
 		}
 		if err != nil {
 			g.f.Staging = obstacle(err)
@@ -43,7 +44,7 @@ func (g *gathering) scatteredThere() {
 func (g *gathering) placeable(wanted []string) error {
 	err := layout.KnownToServer(g.f.Self.Flavor, g.variables, wanted)
 	if err == nil {
-		_, err = datadir.FindScattered(g.at, g.scattered, wanted)
+		_, err = place.Scatter(g.at, nil, g.scattered, wanted)
 	}
 	if err != nil {
 		return err

@@ -2,12 +2,11 @@ package survey
 
 import (
 	"errors"
-	"io/fs"
 	"path/filepath"
-	"strings"
 
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
+	"resilver/healing/place"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 )
@@ -19,43 +18,37 @@ func (g *gathering) wipe() {
 	}
 	g.f.Wipe.Login = g.login()
 	if g.root == "" {
-		g.f.Wipe.Flat = watchdog.AnswerOf("", errors.New("see guard staging-place"))
+		g.f.Wipe.Layout = watchdog.AnswerOf("", errors.New("see guard staging-place"))
 		return
 	}
-	why, err := g.notFlat()
-	if err == nil {
-		g.f.Wipe.Bytes, err = datadir.Bytes(g.at.Live.Ref)
+	state, err := filepath.EvalSymlinks(g.s.StateDir)
+	why := ""
+	if datadir.Within(state, g.at.Live.Path) {
+		why = "state_dir is inside the datadir"
 	}
-	g.f.Wipe.Flat = watchdog.AnswerOf(why, err)
+	if err == nil {
+		g.f.Wipe.Bytes, err = g.freed()
+	}
+	g.f.Wipe.Layout = watchdog.AnswerOf(why, err)
 }
 
-// notFlat is why more than one directory would have to be wiped, and filled
-// again.
-func (g *gathering) notFlat() (string, error) {
-	elsewhere, err := layout.Outside(g.at, g.variables, layout.ChannelOf(g.f.Self))
-	switch {
-	case err != nil:
-		return "", err
-	case g.at.Inside():
-		return "the datadir " + g.at.Live.Path + " is a mount point, which cannot be wiped at once", nil
-	case len(elsewhere) > 0:
-		return "data or logs lie outside the datadir, in " + elsewhere[0].Dir.Path + ", and are not wiped with it", nil
-	case len(g.scattered) > 0:
-		return "tablespaces lie at paths of their own: " + watchdog.Few(g.scattered), nil
+// freed is what the datadir's file system gains by a wipe.
+func (g *gathering) freed() (sum int64, err error) {
+	parts, err := layout.Outside(g.at, g.variables, layout.ChannelOf(g.f.Self))
+	if err == nil {
+		parts, err = place.Scatter(g.at, parts, g.scattered, nil)
 	}
-	if state, err := filepath.EvalSymlinks(g.s.StateDir); err != nil || strings.HasPrefix(state+"/", g.at.Live.Path+"/") {
-		return "state_dir is inside the datadir", err
+	if err == nil && !g.at.Inside() {
+		sum, err = datadir.Bytes(g.at.Live.Ref)
 	}
-	for _, d := range g.f.Donors {
-		if d.State != nil && len(d.State.Contents.Scattered) > 0 {
-			return d.Node + " has tablespaces at paths of their own", nil
+	for _, p := range parts {
+		if err == nil && p.Dir.Dev == g.at.Live.Dev {
+			var bytes int64
+			bytes, err = p.Bytes(datadir.Freed)
+			sum += bytes
 		}
 	}
-	going, err := g.at.Find(datadir.NameGoing)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
-	return going.Path + " is there already: look at it, and remove it", err
+	return sum, err
 }
 
 // login wants the login at the source to have succeeded. What guard

@@ -87,7 +87,7 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 	must(t, err)
 	e.place, err = datadir.PlaceFor(e.db2.Datadir, "")
 	must(t, err)
-	_, err = e.place.Prepare()
+	err = e.place.Prepare()
 	must(t, err)
 	gtids, err := e.db1.Executed(t.Context())
 	must(t, err)

@@ -26,7 +26,8 @@ func TestMariaDBLayout(t *testing.T) { layout(t, lab.MariaDB) }
 // layout: a node of that layout is healed under load; it is healed when its
 // sidecar is killed right after the old entries were moved out, and right
 // after the new ones were moved in; and where the new server does not boot the
-// old one is back with every entry that it had. Files of others stay.
+// old one is back with every entry that it had. It is rolled back, and wiped.
+// Files of others stay.
 func layout(t *testing.T, engine string) {
 	t.Parallel()
 	c := upSplit(t, engine, map[string]string{"policy.cooldown": "1s", "rebuild.deadlines": "{start: 1m}"})
@@ -61,6 +62,9 @@ func layout(t *testing.T, engine string) {
 	}
 	rolledBackWhole(t, c, n, foreign)
 	backAndForth(t, c, n, foreign)
+	wipedWhole(t, c, n, 7)
+	foreign.untouched(t)
+	noneLeft(t, n)
 	stopLoad()
 }
 

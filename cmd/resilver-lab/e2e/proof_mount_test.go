@@ -25,7 +25,7 @@ func TestMariaDBMount(t *testing.T) { mounted(t, lab.MariaDB) }
 // layout, and is then itself the donor of another one, with a quarantine in its
 // datadir. It is healed when its sidecar is killed in the middle of the swap;
 // and where somebody starts a server by hand then, past every guard, none comes
-// up, and the old one is back with every entry that it had.
+// up, and the old one is back with every entry that it had. It is rolled back, and wiped.
 func mounted(t *testing.T, engine string) {
 	t.Parallel()
 	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutMount, Set: map[string]string{"policy.cooldown": "1s", "policy.systemic_window": "3s", "rebuild.deadlines": "{start: 1m}"}})
@@ -55,9 +55,12 @@ func mounted(t *testing.T, engine string) {
 	stopLoad()
 	equal(t, c)
 
-	together(t, c)
-	refusesRollback(t, n, "mount point")
+	thereAndBack(t, c, n, 3, func() {})
 	startedByHand(t, c, n)
+	wipedWhole(t, c, n, 6)
+	if !exists(filepath.Join(n.Datadir, "lost+found")) {
+		t.Error("lost+found was wiped")
+	}
 }
 
 // healedInPlace checks that new entries have taken the place of the old ones,
@@ -112,6 +115,7 @@ func startedByHand(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	gate := filepath.Join(t.TempDir(), "go-on")
 	restartWith(t, n, "swap.moved-out=wait:"+gate)
 	together(t, c)
+	cli(t, n, 0, "ack")
 	breakIt(t, c, n, "row-missing")
 	reached(t, gate)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -124,7 +128,7 @@ func startedByHand(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	left := dataAtTop(t, n)
 	t.Logf("%s: a server started by hand has left %v", n.Name, left)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	r := ended(t, n, 3, 4*time.Minute)
+	r := ended(t, n, 5, 4*time.Minute)
 	if r.Outcome != watchdog.RolledBack {
 		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
 	}

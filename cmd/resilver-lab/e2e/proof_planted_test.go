@@ -33,7 +33,9 @@ func plantedLinks(t *testing.T, engine string) {
 	link := func(path string) {
 		t.Helper()
 		must(t, os.MkdirAll(filepath.Dir(path), 0o750))
-		must(t, os.Chown(filepath.Dir(path), int(before.uid), int(before.gid)))
+		for dir := filepath.Dir(path); dir != filepath.Dir(real); dir = filepath.Dir(dir) { // as that user would make them
+			must(t, os.Chown(dir, int(before.uid), int(before.gid)))
+		}
 		if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
 			t.Fatal(err)
 		}

@@ -69,6 +69,25 @@ func personRollsBack(t *testing.T, c *lab.Cluster, n *lab.Node, old identity, fi
 	inQuarantine(t, n, old, forward.ID)
 }
 
+// thereAndBack: a person goes back to the data that the last rebuild has set aside, as the nth
+// record of the node, and forward again. The sidecar is killed between two renames each time.
+func thereAndBack(t *testing.T, c *lab.Cluster, n *lab.Node, nth int, there func()) {
+	t.Helper()
+	fresh := identityOf(t, n)
+	killedRollback(t, c, n, "swap.moving-out", true)
+	back := wentBack(t, n, nth)
+	fresh.unchanged(t, n)
+	quarantined(t, n, fresh, back.ID)
+	there()
+	old := identityOf(t, n)
+
+	killedRollback(t, c, n, "swap.exchanged", true)
+	forward := wentBack(t, n, nth+1)
+	fresh.untouched(t, n)
+	quarantined(t, n, old, forward.ID)
+	equal(t, c)
+}
+
 // refusesRollback checks that a rollback is refused by a guard, and nothing
 // was begun.
 func refusesRollback(t *testing.T, n *lab.Node, guard string) {

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,7 +16,7 @@ import (
 // that are the same on every node, is healed with them, also where its sidecar
 // is killed in the middle of the swap. What was there goes with the old
 // datadir, files of others stay, and afterwards such tables come and go by
-// replication.
+// replication. It is rolled back, and wiped.
 func TestScattered(t *testing.T) { onEngines(t, scatteredTables) }
 
 func scatteredTables(t *testing.T, engine string) {
@@ -82,13 +83,30 @@ func scatteredTables(t *testing.T, engine string) {
 			}
 		}
 	}
-	must(t, c.Node(1).SQL(t.Context(), "DROP TABLE lab.far", "CREATE TABLE lab.far2 (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'",
-		"CREATE TABLE lab.mine (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'", "INSERT INTO lab.mine VALUES (1)"))
+	must(t, c.Node(1).SQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'", "INSERT INTO lab.mine VALUES (1)"))
 	equal(t, c)
-	if now := tablesOf(t, n, ""); now["lab/far.ibd"] != 0 || now["lab/far2.ibd"] == 0 || now["lab/mine.ibd"] == 0 {
+	now := tablesOf(t, n, "")
+	thereAndBack(t, c, n, 3, func() { // it was broken then, and stays without the later table
+		if then := tablesOf(t, n, ""); then["lab/far.ibd"] == 0 || then["lab/mine.ibd"] != 0 {
+			t.Errorf("%s: rolled back to %v", n.Name, then)
+		}
+		if _, err := n.Value(t.Context(), "SELECT COUNT(*) FROM lab.far"); err != nil {
+			t.Error(err)
+		}
+	})
+	if again := tablesOf(t, n, ""); !maps.Equal(again, now) || now["lab/mine.ibd"] == 0 {
+		t.Errorf("%s: forward again to %v, from %v", n.Name, again, now)
+	}
+	must(t, c.Node(1).SQL(t.Context(), "DROP TABLE lab.far", "CREATE TABLE lab.far2 (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'"))
+	equal(t, c)
+	if now := tablesOf(t, n, ""); now["lab/far.ibd"] != 0 || now["lab/far2.ibd"] == 0 {
 		t.Errorf("%s: after replication %v", n.Name, now)
 	}
-	refusesRollback(t, n, "paths of their own")
+	for _, donor := range []*lab.Node{c.Node(1), c.Node(3)} {
+		restart(t, c, donor)
+	}
+	wipedWhole(t, c, n, 5)
+	foreign.untouched(t)
 	stopLoad()
 }
 

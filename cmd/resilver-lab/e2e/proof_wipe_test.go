@@ -18,6 +18,8 @@ import (
 	"resilver/healing/boot"
 	"resilver/healing/datadir"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
+	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -133,6 +135,37 @@ func wipedAtOnce(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	equal(t, c)
 }
 
+// wipedWhole is for a layout of several renames, as the nth record of the node and the two after
+// it. The sidecar is killed between two of them, and the old data are back; and again once all
+// are done. Then no server comes up on what there is, until the node has got a copy by itself.
+func wipedWhole(t *testing.T, c *lab.Cluster, n *lab.Node, nth int) {
+	t.Helper()
+	before := identityOf(t, n)
+	killedWipe(t, c, n, "wipe.moving")
+	if r := ended(t, n, nth, 2*time.Minute); r.Outcome != watchdog.Cancelled {
+		t.Fatalf("killed between two renames: outcome %s: %s", r.Outcome, r.Error)
+	}
+	settled(t, n)
+	before.untouched(t, n)
+	cli(t, n, 0, "ack")
+
+	killedWipeWith(t, c, n, "wipe.removing")
+	bootsNothing(t, n)
+	n.Env()
+	must(t, n.StartSidecar())
+	wiped := ended(t, n, nth+1, 2*time.Minute)
+	filled := healed(t, n, nth+2)
+	settled(t, n)
+	nothingWiped(t, n)
+	equal(t, c)
+	must(t, filepath.WalkDir(filepath.Dir(n.Datadir), func(path string, _ os.DirEntry, _ error) error {
+		if name := filepath.Base(path); name == wiped.ID || name == filled.ID {
+			t.Errorf("%s is left", path)
+		}
+		return nil
+	}))
+}
+
 // killedCopying: the sidecar is killed while the copy comes in.
 func killedCopying(t *testing.T, n *lab.Node) {
 	t.Helper()
@@ -237,9 +270,9 @@ func killedWipeWith(t *testing.T, c *lab.Cluster, n *lab.Node, point string) {
 // isWiped checks that there are no data, and that nobody starts a server.
 func isWiped(t *testing.T, n *lab.Node) {
 	t.Helper()
-	ref, err := datadir.RefOf(n.Datadir)
+	last, err := mysqld.LoadLast(n.StateDir())
 	must(t, err)
-	if is, err := datadir.IsPlaceholder(ref); err != nil || !is {
+	if is, err := place.IsPlaceholder(service.HomeOf(n.Datadir, last.Paths)); err != nil || !is {
 		t.Fatalf("%s: its datadir is a placeholder: %t, %v", n.Name, is, err)
 	}
 	if err := boot.StartGuard(n.StateDir(), n.Datadir); err == nil {

@@ -3,11 +3,11 @@ package journaltest
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"resilver/healing/datadir"
 	"resilver/healing/layout"
+	"resilver/healing/place"
 	"resilver/watchdog/state"
 )
 
@@ -35,18 +35,14 @@ func MountPoint(t *testing.T, home bool) (h Half, logs string) {
 	h.J.Was, err = datadir.Inspect(live)
 	h.Do(t, err)
 	p := datadir.PlaceInside(h.J.Was)
-	_, err = p.Prepare()
-	h.Do(t, err)
+	h.Do(t, p.Prepare())
 	h.J.Outside, err = layout.Outside(p, paths, "")
 	h.Do(t, err)
-	if len(h.J.Outside) != 2 || datadir.ByEntry(h.J.Outside) == nil {
+	if len(h.J.Outside) != 2 || place.ByEntry(h.J.Outside) == nil {
 		t.Fatalf("outside: %+v", h.J.Outside)
 	}
-	for i := range h.J.Outside {
-		h.Do(t, h.J.Outside[i].Prepare("r1"))
-	}
-	for i := range slices.Backward(h.J.Outside) {
-		h.Do(t, h.J.Outside[i].Place(h.J.Staged, func(int64) int64 { return 0 }))
+	for _, part := range h.J.Outside {
+		h.Do(t, part.Prepare("r1"), part.Take(h.J.Staged, func(int64) int64 { return 0 }))
 	}
 	h.Do(t, datadir.Mark(live, "r1"))
 	h.Save(t)

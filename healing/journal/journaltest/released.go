@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"os"
 	"reflect"
+	"slices"
 	"testing"
 )
 
 // KeepsAll reads a file of the first release, in which every field is set, into
-// what reads it now, and wants each of its values back from there.
-func KeepsAll(t *testing.T, released string, into any) {
+// what reads it now, and wants each of its values back from there, but for those
+// at the paths that are translated.
+func KeepsAll(t *testing.T, released string, into any, translated ...string) {
 	t.Helper()
 	text, err := os.ReadFile(released)
 	if err == nil {
@@ -29,16 +31,19 @@ func KeepsAll(t *testing.T, released string, into any) {
 	if err := json.Unmarshal(again, &is); err != nil {
 		t.Fatal(err)
 	}
-	holds(t, released, was, is)
+	holds(t, "", was, is, translated)
 }
 
-func holds(t *testing.T, at string, was, is any) {
+func holds(t *testing.T, at string, was, is any, translated []string) {
 	t.Helper()
+	if slices.Contains(translated, at) {
+		return
+	}
 	switch was := was.(type) {
 	case map[string]any:
 		now, _ := is.(map[string]any)
 		for key, value := range was {
-			holds(t, at+"."+key, value, now[key])
+			holds(t, at+"."+key, value, now[key], translated)
 		}
 	case []any:
 		now, _ := is.([]any)
@@ -47,7 +52,7 @@ func holds(t *testing.T, at string, was, is any) {
 			return
 		}
 		for i, value := range was {
-			holds(t, at, value, now[i])
+			holds(t, at, value, now[i], translated)
 		}
 	default:
 		if !reflect.DeepEqual(was, is) {

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/healing/layout"
+	"resilver/healing/place"
 	"resilver/watchdog/state"
 )
 
@@ -31,7 +32,7 @@ func WithLogs(t *testing.T) (h Half, logs string) {
 		t.Fatalf("outside: %+v", h.J.Outside)
 	}
 	o := &h.J.Outside[0]
-	h.Do(t, o.Prepare("r1"), o.Place(h.J.Staged, func(int64) int64 { return 0 }), datadir.Mark(h.J.Live.Path, "r1"))
+	h.Do(t, o.Prepare("r1"), o.Take(h.J.Staged, func(int64) int64 { return 0 }), datadir.Mark(h.J.Live.Path, "r1"))
 	h.Save(t)
 	return h, logs
 }
@@ -61,14 +62,20 @@ type died struct{}
 // SwapUntil has the process die at a point of the swap; empty: it ends.
 func (h Half) SwapUntil(t *testing.T, point string) {
 	t.Helper()
+	h.Until(t, (*place.Swap).Forward, func(at string) bool { return at == point })
+}
+
+// Until has the process die on its way, forward or back, at the first point where dies says so.
+func (h Half) Until(t *testing.T, way func(*place.Swap) error, dies func(point string) bool) {
+	t.Helper()
 	defer func() {
 		if r := recover(); r != nil && r != (died{}) {
 			panic(r)
 		}
 	}()
-	h.Do(t, h.J.DoSwap(h.Note, func(at string) {
-		if at == point {
+	h.Do(t, way(h.J.Swapping(h.Note, func(at string) {
+		if dies(at) {
 			panic(died{})
 		}
-	}))
+	})))
 }

@@ -27,7 +27,7 @@ func TestContainersMariaDB(t *testing.T) { live(t, "mariadb") }
 
 func TestContainersMySQL(t *testing.T) { live(t, "mysql") }
 
-// live is a life of a cluster: a row is lost, the primary's machine with its volumes, a container
+// live is a life of a cluster: a row is lost, a replica is rolled back, the primary's machine with its volumes, a container
 // dies, and an old primary comes back. Each time all nodes end healthy, with the same rows.
 func live(t *testing.T, engine string) {
 	c := up(t, engine, madeSecret)
@@ -46,6 +46,21 @@ func live(t *testing.T, engine string) {
 	c.sql("db3", append(c.engine.open, "SET sql_log_bin=0", "DELETE FROM "+table+" WHERE id=3")...)
 	c.sql("db1", "UPDATE "+table+" SET n=n+10")
 	c.equal("db1")
+
+	t.Log("db3 is rebuilt, rolled back, and wiped")
+	for _, command := range []string{"rebuild", "rollback", "rebuild --wipe-first --override breaker"} {
+		if command != "rollback" {
+			command += " --override cooldown --override budget-node --override budget-cluster"
+		}
+		c.eventually(command, func() error {
+			_, err := c.resilver("db3", strings.Fields(command+" --follow")...)
+			return err
+		})
+		c.equal("db1")
+	}
+	c.says("db3", "history", "rolled-back")
+	c.docker("exec", c.container("db3"), "resilver", "ack")
+	c.healthy("db1")
 
 	t.Log("db1 is lost, and db2 takes over")
 	c.says("db2", "status", "failover: after 10 s")

@@ -1,0 +1,111 @@
+package datadir
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// quarantined puts the live datadir into quarantine, as a rebuild does.
+func quarantined(t *testing.T, p Place, id string, served *Served, begin time.Time) Kept {
+	t.Helper()
+	newDatadir(t, p.Path(NameNew), id)
+	_, err := p.Quarantine(Leaving{ID: id, Old: exchange(t, p), Served: served})
+	must(t, err)
+	since(t, p, id, begin)
+	kept, err := p.Quarantined()
+	must(t, err)
+	return kept[0]
+}
+
+// TestLastDatadirIsNotGivenUp: whatever speaks against it, the newest old datadir
+// stays as it is, and so do all others.
+func TestLastDatadirIsNotGivenUp(t *testing.T) {
+	now := time.Now()
+	day := 24 * time.Hour
+	judged := func(only string) *Served { return &Served{Executed: "a:1-9", Judged: true, Only: only} }
+	for name, c := range map[string]struct {
+		served *Served
+		age    time.Duration
+		spoil  func(p Place, k *Kept)
+		why    string
+	}{
+		"too young":            {judged(""), day - time.Minute, nil, "for less than"},
+		"from the future":      {judged(""), -time.Hour, nil, "for less than"},
+		"local objects":        {judged("objects made there alone: a.b"), 9 * day, nil, "only place of some data: objects made there alone: a.b"},
+		"of a dead server":     {nil, 9 * day, nil, "only place"},
+		"by an older resilver": {&Served{Executed: "a:1-9"}, 9 * day, nil, "only place"},
+		"not the newest":       {judged(""), 9 * day, func(_ Place, k *Kept) { k.ID = "r1" }, "not the newest"},
+		"another directory now": {judged(""), 9 * day, func(p Place, k *Kept) {
+			must(t, os.Rename(k.Ref.Path, p.Path("old/saved")))
+			newDatadir(t, k.Ref.Path, "the operator's")
+		}, "not the newest"},
+		"with an archive": {judged(""), 9 * day, func(p Place, k *Kept) {
+			a, err := p.Archive(k.ID)
+			must(t, err)
+			shelf := open(t, p.Path(NameOld))
+			k.Archive = &a.Ref
+			must(t, writeLabel(shelf, *k))
+		}, "only place"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, _ := setUp(t)
+			quarantined(t, p, "r1", judged(""), now.Add(-20*day))
+			k := quarantined(t, p, "r2", c.served, now.Add(-c.age))
+			if c.spoil != nil {
+				c.spoil(p, &k)
+			}
+			if err := p.GiveUp(k, now, day); err == nil || !strings.Contains(err.Error(), c.why) {
+				t.Errorf("given up: %v, want %q", err, c.why)
+			}
+			_, err := p.Prune(Limits{Now: now, Keep: 100 * day})
+			must(t, err)
+			for _, file := range []string{"old/r1/ibdata1", "old/r2/ibdata1"} {
+				if !exists(p.Path(file)) {
+					t.Errorf("%s is gone", file)
+				}
+			}
+		})
+	}
+}
+
+// TestGivenUpDatadirGoes: and only that one, also where the process dies between
+// the two, or in the middle; the one before it is the newest then.
+func TestGivenUpDatadirGoes(t *testing.T) {
+	p, _ := setUp(t)
+	now, day := time.Now(), 24*time.Hour
+	quarantined(t, p, "r1", &Served{Judged: true}, now.Add(-20*day))
+	k := quarantined(t, p, "r2", &Served{Judged: true}, now.Add(-2*day))
+	must(t, p.GiveUp(k, now, day))
+	must(t, os.Remove(filepath.Join(k.Ref.Path, "ibdata1"))) // it died after that
+	removed, err := p.Prune(Limits{Now: now, Keep: time.Hour})
+	must(t, err)
+	if len(removed) != 1 || removed[0].ID != "r2" || exists(k.Ref.Path) || exists(k.Ref.Path+".json") || !exists(p.Path("old/r1/ibdata1")) {
+		t.Errorf("removed %+v", removed)
+	}
+}
+
+// TestLabelOfAnOlderRelease opens, and is no reason to remove anything.
+func TestLabelOfAnOlderRelease(t *testing.T) {
+	p, _ := setUp(t)
+	k := quarantined(t, p, "r1", nil, time.Now())
+	write(t, k.Ref.Path+".json", `{"id":"r1","ref":{"path":"/x","dev":1,"ino":`+fmt.Sprint(k.Ref.Ino)+`},"since":"2026-01-01T00:00:00Z","served":{"executed":"a:1","server_uuid":"a","source":"h:1","version":"9.7.4"}}`)
+	kept, err := p.Quarantined()
+	must(t, err)
+	if len(kept) != 1 || kept[0].Served == nil || kept[0].Sole() == "" {
+		t.Errorf("kept %+v", kept)
+	}
+}
+
+// TestLabelOfRoot: earlier releases wrote it, and mysqld's user may not read it.
+func TestLabelOfRoot(t *testing.T) {
+	p, _ := setUp(t)
+	k := quarantined(t, p, "r1", nil, time.Now())
+	must(t, os.Chown(k.Ref.Path+".json", os.Geteuid(), os.Getegid()))
+	if kept, err := p.Quarantined(); err != nil || len(kept) != 1 {
+		t.Errorf("kept %+v, %v", kept, err)
+	}
+}

@@ -1,0 +1,182 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// TestReplacedRows: they are added to, for the datadir's owner alone, and go by their age.
+func TestReplacedRows(t *testing.T) {
+	p, _ := setUp(t)
+	for _, id := range []string{"r1", "r2"} {
+		for range 2 {
+			f, err := p.Replaced(id)
+			if err == nil {
+				_, err = f.WriteString("x")
+				err = errors.Join(err, f.Close())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	path := func(id string) string { return filepath.Join(p.Path(NameRepairs), id+".sql") }
+	info, err := os.Stat(path("r1"))
+	if err != nil || info.Size() != 2 || info.Mode().Perm() != 0o600 {
+		t.Fatalf("%v, %v", info, err)
+	}
+	if _, err := p.Replaced("../r3"); err == nil {
+		t.Error("a file outside of the area")
+	}
+	old := time.Now().Add(-time.Hour)
+	if err := errors.Join(os.Chtimes(path("r1"), old, old), p.PruneReplaced(time.Now().Add(-time.Minute))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(path("r1")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("an old one stays: %v", err)
+	}
+	if _, err := os.Stat(path("r2")); err != nil {
+		t.Errorf("a new one goes: %v", err)
+	}
+}
+
+func addRows(f *os.File, err error) error {
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString("x")
+	return errors.Join(err, f.Close())
+}
+
+// TestBackupByHardLinks: where cp -al has given every file a second name, rows are
+// still added to, a copy gets what is preserved, and the old datadir is locked, kept and
+// found again. The backup stays as it was.
+func TestBackupByHardLinks(t *testing.T) {
+	p, base := setUp(t)
+	write(t, filepath.Join(p.Live.Path, "ca-key.pem"), "root's")
+	must(t, addRows(p.Replaced("r1")))
+	must(t, NoteRepair(p.Live.Path, []byte("note")))
+	backUp := func() (dir, was string) {
+		dir = t.TempDir()
+		if out, err := exec.CommandContext(t.Context(), "cp", "-al", base, dir).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return dir, snapshot(t, dir)
+	}
+	backup, was := backUp()
+	must(t, addRows(p.Replaced("r1")))
+	if text, err := os.ReadFile(filepath.Join(p.Path(NameRepairs), "r1.sql")); string(text) != "xx" {
+		t.Errorf("the rows are %q, %v", text, err)
+	}
+	if text, err := RepairNote(p.Live.Path); string(text) != "note" {
+		t.Errorf("the note is %q, %v", text, err)
+	}
+	newDatadir(t, p.Path(NameNew), "new")
+	staged := mustRef(t, p.Path(NameNew))
+	must(t, Own(t.Context(), staged, p.Live, []string{"*.pem"}))
+	unlock, err := LockSystemTablespace(p.Live.Path)
+	must(t, err)
+	must(t, unlock())
+	_, err = p.Quarantine(Leaving{ID: "r1", Old: exchange(t, p)})
+	must(t, err)
+	backUp()
+	_, err = readLabel(open(t, p.Path(NameOld)), "r1")
+	must(t, err)
+	if now := snapshot(t, backup); now != was {
+		t.Errorf("the backup was\n%s\nand is\n%s", was, now)
+	}
+}
+
+// TestRepairNoteGoesWithTheData: it is written anew, read, and removed; a link in its
+// place is not followed.
+func TestRepairNoteGoesWithTheData(t *testing.T) {
+	place, _ := setUp(t)
+	dir := place.Live.Path
+	if text, err := RepairNote(dir); text != nil || err != nil {
+		t.Fatal(text, err)
+	}
+	for _, text := range []string{"one", "two"} {
+		if err := NoteRepair(dir, []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := RepairNote(dir); string(got) != text || err != nil {
+			t.Fatalf("%s, %v", got, err)
+		}
+	}
+	if err := errors.Join(ForgetRepair(dir), ForgetRepair(dir)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink("/etc/passwd", filepath.Join(dir, RepairName)); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := RepairNote(dir); err == nil {
+		t.Errorf("a link was followed: %s", text)
+	}
+}
+
+// TestARepairIsSettledByALaterDecision: one from before the note was written is about other
+// data.
+func TestARepairIsSettledByALaterDecision(t *testing.T) {
+	dir := t.TempDir()
+	if settled, err := ForgetRepairBefore(dir, time.Now()); settled || err != nil {
+		t.Errorf("without a note: %t, %v", settled, err)
+	}
+	if err := NoteRepair(dir, []byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		decided time.Time
+		settled bool
+	}{{time.Now().Add(-time.Hour), false}, {time.Now().Add(time.Hour), true}} {
+		settled, err := ForgetRepairBefore(dir, c.decided)
+		left, _ := RepairNote(dir)
+		if err != nil || settled != c.settled || (left == nil) != c.settled {
+			t.Errorf("decided at %s: %t, %v, left %q", c.decided, settled, err, left)
+		}
+	}
+}
+
+func TestPersistedOpen(t *testing.T) {
+	p, _ := setUp(t)
+	path := filepath.Join(p.Live.Path, "mysqld-auto.cnf")
+	for text, want := range map[string]string{
+		"": "",
+		`{"Version":2,"mysql_dynamic_parse_early_variables":{"super_read_only":{"Value":"ON"}}}`:  "",
+		`{"Version":2,"mysql_dynamic_parse_early_variables":{"super_read_only":{"Value":"OFF"}}}`: "super_read_only",
+		`{"Version":1,"mysql_server":{"read_only":{"Value":"OFF"}}}`:                              "read_only",
+		`{"Version":1,"mysql_server":{"mysql_server_static_options":{"read_only":"OFF"}}}`:        "read_only",
+		`{"Version":2,"mysql_dynamic_variables":{"max_connections":{"Value":"99"}}}`:              "",
+	} {
+		_ = os.Remove(path)
+		if text != "" {
+			write(t, path, text)
+		}
+		if got, err := PersistedOpen(p.Live.Ref); err != nil || got != want {
+			t.Errorf("%s: %q %v, want %q", text, got, err, want)
+		}
+	}
+	write(t, path, "not JSON")
+	if _, err := PersistedOpen(p.Live.Ref); err == nil {
+		t.Error("a damaged file says nothing")
+	}
+}
+
+// TestUnmarkTakesWhatIsThere: a directory in the marker's place is no marker
+// that stays for ever.
+func TestUnmarkTakesWhatIsThere(t *testing.T) {
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, MarkerName, "x", "y"), "")
+	must(t, Mark(dir, "r1"))
+	if marked, _, err := Marked(dir); err != nil || !marked {
+		t.Fatalf("marked: %t, %v", marked, err)
+	}
+	must(t, Unmark(dir))
+	if marked, _, err := Marked(dir); err != nil || marked {
+		t.Errorf("marked: %t, %v", marked, err)
+	}
+}
