@@ -27,11 +27,10 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("write the journal: %w", err)
 	}
-	b = padded(b, journalRoom)
-	err = statedir.Save(Path(stateDir), b)
+	err = statedir.Save(Path(stateDir), padded(b, sizeOf(Path(stateDir)))) // it keeps the room that it has
 	if statedir.Full(err) {
 		// The copy may have filled the disk that the journal is on.
-		err = saveInReserve(stateDir, b)
+		err = saveInReserve(stateDir, padded(b, 0))
 	}
 	return err
 }

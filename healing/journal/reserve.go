@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -15,29 +16,57 @@ import (
 // A journal takes more room than it needs, so that on a full disk the next one
 // can take its place, and whatever else wants room cannot take that.
 const (
-	journalRoom  = 32 << 10 // a journal has a multiple of it
-	reserveBytes = 1 << 20  // for the first journal on a full disk: some 4,000 renames
+	journalRoom  = 32 << 10  // a journal has a multiple of it
+	reserveBytes = 256 << 10 // for the first journal on a full disk
 )
 
-// padded ends a journal with blanks, which JSON does not mind.
-func padded(b []byte, unit int) []byte {
-	blanks := bytes.Repeat([]byte{' '}, unit-1-len(b)%unit)
-	return append(append(b, blanks...), '\n')
+// padded ends a journal with blanks, which JSON does not mind, so that it has at least that length.
+func padded(b []byte, least int) []byte {
+	length := (max(len(b)+1, least) + journalRoom - 1) / journalRoom * journalRoom
+	return append(append(b, bytes.Repeat([]byte{' '}, length-1-len(b))...), '\n')
 }
 
 func reservePath(stateDir string) string { return filepath.Join(stateDir, "journal.reserve") }
 
-// KeepReserve allocates room that save can write to when there is none left.
-func KeepReserve(stateDir string) error {
-	f, err := os.OpenFile(reservePath(stateDir), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return fmt.Errorf("reserve room for the journal: %w", err)
+// KeepReserve allocates room that Save can write to when there is none left.
+func KeepReserve(stateDir string) error { return allocate(reservePath(stateDir), reserveBytes) }
+
+func allocate(path string, bytes int64) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err == nil {
+		err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, bytes), f.Sync(), f.Close())
 	}
-	err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, reserveBytes), f.Sync(), f.Close())
 	if err != nil {
 		return fmt.Errorf("reserve room for the journal: %w", err)
 	}
 	return nil
+}
+
+// MakeRoom has journal and reserve grow by what the list of renames will take. They take turns on
+// a full disk, and a swap that cannot be noted can be neither finished nor undone.
+func (j *Journal) MakeRoom(stateDir string) error {
+	list, err := j.Swap().ListBytes()
+	if err != nil || list == 0 {
+		return err
+	}
+	text, err := json.MarshalIndent(j, "", "  ")
+	if err != nil {
+		return err
+	}
+	room := len(text) + list + journalRoom/2 // for what else is noted from here on
+	if room <= sizeOf(Path(stateDir)) {
+		return nil
+	}
+	text = padded(text, room)
+	return errors.Join(allocate(reservePath(stateDir), int64(len(text))), statedir.Save(Path(stateDir), text))
+}
+
+func sizeOf(path string) int {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return int(info.Size())
 }
 
 // saveInReserve writes the journal where room was kept for it, and lets the two

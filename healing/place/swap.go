@@ -108,6 +108,22 @@ func (s *Swap) plan() ([]Rename, error) {
 	return slices.Concat(systemLast(out), systemFirst(data), systemFirst(in)), nil
 }
 
+// ListBytes is at least what the list will take in a journal, where no more entries are to come.
+func (s *Swap) ListBytes() (sum int, err error) {
+	const beside = 160 // the two paths of a rename
+	for _, p := range s.Parts {
+		old, unlisted := p.moves(Out, p.Dir.Path, p.Shelf(s.ID))
+		fresh, _ := p.coming(p.Waiting(s.From)) // a placeholder is not there yet
+		for _, r := range slices.Concat(old, fresh) {
+			sum += len(r.From) + len(r.To) + beside
+		}
+		if !errors.Is(unlisted, fs.ErrNotExist) { // a live server's entries come and go
+			err = errors.Join(err, unlisted)
+		}
+	}
+	return sum, err
+}
+
 // systemLast has the system tablespace leave last: a server locks it before it touches anything
 // else, and so must meet it, with its lock, as long as anything of the same data is there.
 func systemLast(renames []Rename) []Rename {

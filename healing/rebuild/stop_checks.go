@@ -27,6 +27,9 @@ func (r *Rebuild) still(ctx context.Context) (dead bool, err error) {
 	if err == nil && facts.Down == nil && r.mode().archives { // so that no log is read with the server closed
 		err = r.spareFound(ctx, facts, r.o.Server)
 	}
+	if err == nil {
+		err = r.roomForRenames()
+	}
 	if err != nil {
 		return false, err
 	}

@@ -28,6 +28,13 @@ func (r *Rebuild) swapping() *place.Swap {
 	})
 }
 
+// roomForRenames is made while the live server still serves.
+func (r *Rebuild) roomForRenames() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.j.MakeRoom(r.o.StateDir)
+}
+
 // placeOutside takes out of the rehearsed copy, which is flat, what belongs elsewhere.
 func (r *Rebuild) placeOutside() (err error) {
 	if dir, index := layout.LogsElsewhere(r.place, r.paths); dir != "" {
