@@ -23,6 +23,8 @@ type Kept struct {
 	// Outside are the shelves with the entries of this datadir that lay
 	// elsewhere.
 	Outside []Ref `json:"outside,omitempty"`
+	// Tablespaces are those of them that had paths of their own; earlier releases did not say.
+	Tablespaces []string `json:"tablespaces,omitempty"`
 	// Served is what its server was when it was ended; nil where that is not
 	// known, and then there is no way back to it.
 	Served *Served `json:"served,omitempty"`
@@ -50,11 +52,12 @@ type Served struct {
 
 // Leaving is a datadir that goes into quarantine.
 type Leaving struct {
-	ID      string // of the rebuild
-	Old     Ref    // where it lies in the staging area
-	Shelves []Ref  // of its entries elsewhere, which belong to it from now on
-	Served  *Served
-	For     string // the id of the quarantined datadir that is live now, if any
+	ID          string   // of the rebuild
+	Old         Ref      // where it lies in the staging area
+	Shelves     []Ref    // of its entries elsewhere, which belong to it from now on
+	Tablespaces []string // among them
+	Served      *Served
+	For         string // the id of the quarantined datadir that is live now, if any
 }
 
 // Quarantine labels the old datadir, and moves it to old/<id>. It is idempotent, told by inode,
@@ -68,7 +71,7 @@ func (p Place) Quarantine(l Leaving) (_ Ref, err error) {
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(l.Old) {
 		return Ref{}, errors.Join(errors.New("the exchange has not taken place"), err)
 	}
-	k := Kept{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), Outside: l.Shelves, Served: l.Served}
+	k := Kept{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), Outside: l.Shelves, Tablespaces: l.Tablespaces, Served: l.Served}
 	return k.Ref, asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error {
 		if l.For != "" {
 			if err := shelf.Rename(l.For+archiveSuffix, shelf, l.ID+archiveSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {

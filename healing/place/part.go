@@ -366,6 +366,11 @@ func Returning(p datadir.Place, k datadir.Kept, parts []Part, tablespaces []stri
 		}
 		s.Tablespaces = append(s.Tablespaces, more...)
 	}
+	for _, path := range k.Tablespaces {
+		if !slices.Contains(s.Tablespaces, path) {
+			return s, datadir.Unfit(fmt.Errorf("tablespace %s of %s is gone", path, k.ID))
+		}
+	}
 	if s.Parts, err = Scatter(p, parts, tablespaces, s.Tablespaces); err != nil {
 		return s, err
 	}

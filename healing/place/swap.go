@@ -99,9 +99,12 @@ func (s *Swap) plan() ([]Rename, error) {
 	if ByEntry(s.Parts) == nil {
 		data = []Rename{{Stage: Data, From: s.Copy.Path, To: s.Live.Path, Ino: s.Copy.Ino, For: s.Live.Ino}}
 	}
+	comes := map[string]bool{}
+	for _, r := range in {
+		comes[r.To] = true
+	}
 	for _, path := range s.Tablespaces {
-		at, err := locate(path)
-		if err != nil || !slices.ContainsFunc(in, func(r Rename) bool { return r.To == filepath.Join(at.dir, at.name) }) {
+		if at, err := locate(path); err != nil || !comes[filepath.Join(at.dir, at.name)] {
 			return nil, errors.Join(fmt.Errorf("tablespace %s is not among the new files", path), err)
 		}
 	}
@@ -376,7 +379,13 @@ func (s *Swap) Quarantine(p datadir.Place, served *datadir.Served) error {
 	if ByEntry(s.Parts) != nil {
 		old, shelves = shelves[0], shelves[1:]
 	}
-	if _, err := p.Quarantine(datadir.Leaving{ID: s.ID, Old: old, Shelves: shelves, Served: served, For: s.From}); err != nil {
+	leaving := datadir.Leaving{ID: s.ID, Old: old, Shelves: shelves, Served: served, For: s.From}
+	for _, part := range s.Parts {
+		for _, name := range part.Files {
+			leaving.Tablespaces = append(leaving.Tablespaces, filepath.Join(part.Dir.Path, name))
+		}
+	}
+	if _, err := p.Quarantine(leaving); err != nil {
 		return err
 	}
 	return s.clear(p, s.From)

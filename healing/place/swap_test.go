@@ -426,6 +426,7 @@ func TestBackAndForth(t *testing.T) {
 func TestReturningIsRefused(t *testing.T) {
 	for text, spoil := range map[string]func(n *node){
 		"no such file":           func(n *node) { must(t, os.RemoveAll(n.at("far/b/.resilver/old/r1"))) },
+		"gone.ibd of r1 is gone": func(n *node) { must(t, os.Remove(n.at("far/b/.resilver/old/r1/gone.ibd"))) },
 		"no file ibdata1":        func(n *node) { must(t, os.Remove(n.at("logs/.resilver/old/r1/ibdata1"))) },
 		"would not look for":     func(n *node) { n.parts = n.parts[:0] },
 		"gone.ibd is in the way": func(n *node) { n.put("far/b/gone.ibd", foreign) },

@@ -101,6 +101,9 @@ func WayTo(p datadir.Place, paths map[string]string, self state.Observation, sca
 		return k, place.Swap{}, err
 	}
 	swap, err := place.Returning(p, k, parts, scattered)
+	if err == nil {
+		err = layout.KnownToServer(self.Flavor, paths, swap.Tablespaces)
+	}
 	return k, swap, err
 }
 
