@@ -58,12 +58,7 @@ func (r Ref) There() error { return r.With(func(*asuser.Dir) error { return nil 
 
 // remove removes a directory that nothing uses, with everything in it; none is fine.
 func (r Ref) remove() error {
-	err := r.With(func(dir *asuser.Dir) error {
-		if err := idle(dir); err != nil {
-			return err
-		}
-		return Empty(dir)
-	})
+	err := r.With(Empty)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -75,8 +70,11 @@ func (r Ref) remove() error {
 	})
 }
 
-// Empty removes all that is in a directory.
+// Empty removes all that is in a directory, unless a server runs on it or something is mounted in it.
 func Empty(dir *asuser.Dir) error {
+	if err := idle(dir); err != nil {
+		return err
+	}
 	names, err := dir.Names()
 	for i := 0; err == nil && i < len(names); i++ {
 		err = dir.Remove(names[i])

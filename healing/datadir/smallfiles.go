@@ -117,7 +117,6 @@ func ForgetRepairBefore(datadir string, decided time.Time) (forgotten bool, err 
 	return forgotten, err
 }
 
-
 // EditFile replaces a small file at the top of a datadir with what edit makes of
 // it. A file that is not there stays so.
 func EditFile(datadir Ref, name string, edit func([]byte) []byte) (err error) {
@@ -130,10 +129,12 @@ func EditFile(datadir Ref, name string, edit func([]byte) []byte) (err error) {
 		if err != nil {
 			return err
 		}
-		if edited := edit(data); !bytes.Equal(edited, data) {
-			return dir.WriteFor(info.Owner(), name, edited, info.Mode)
+		edited := edit(data)
+		owner, err := dir.OwnerOf(name)
+		if err != nil || bytes.Equal(edited, data) {
+			return err
 		}
-		return nil
+		return dir.WriteFor(asuser.Owner{UID: info.Uid, GID: info.Gid, Label: owner.Label}, name, edited, info.Mode)
 	})
 }
 

@@ -242,8 +242,8 @@ func (p Place) ProveExchange() error {
 		return Unfit(ProveMove(p.Live.Path, area))
 	}
 	err := probe(filepath.Dir(p.Live.Path), area, func(here, there *asuser.Dir, a, b string) error {
-		one, noA := here.Mkdir(a, 0o700, here.Owner())
-		other, noB := there.Mkdir(b, 0o700, there.Owner())
+		one, noA := here.Mkdir(a, 0o700, p.Live.Owner)
+		other, noB := there.Mkdir(b, 0o700, p.Live.Owner)
 		one.Close()
 		other.Close()
 		return errors.Join(noA, noB, here.Exchange(a, there, b))
