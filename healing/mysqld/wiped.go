@@ -50,6 +50,24 @@ func ReadWiped(stateDir string) (*WipedNote, error) {
 	return note, nil
 }
 
+// ForgetWiped removes the note once the node has data. Where there is no system tablespace at all
+// its volume may not be mounted yet; and a note that cannot be read is kept for who looks.
+func ForgetWiped(stateDir string) (kept bool, err error) {
+	var note WipedNote
+	there, err := statedir.Load(WipedPath(stateDir), &note)
+	if !there {
+		return false, nil
+	}
+	bare := true
+	if err == nil {
+		bare, err = place.IsPlaceholder(service.HomeOf(note.Placeholder.Path, note.Last.Paths))
+	}
+	if bare || err != nil {
+		return true, nil //nolint:nilerr // see above
+	}
+	return false, statedir.Remove(WipedPath(stateDir))
+}
+
 // Wiped is who removed this node's data, nil where there are data, or where
 // that cannot be told.
 func (m *Instance) Wiped() *watchdog.Wiped {

@@ -104,7 +104,7 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 
 // forget removes the journal, and what it kept apart.
 func (r *Rebuild) forget(context.Context) error {
-	bare, err := r.forgetWiped()
+	bare, err := mysqld.ForgetWiped(r.o.StateDir)
 	if err == nil && !bare {
 		err = statedir.Remove(mysqld.PasswordPath(r.o.StateDir))
 	}

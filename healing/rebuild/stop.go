@@ -63,7 +63,8 @@ func (r *Rebuild) closeAndLook(ctx context.Context) error {
 			return err
 		}
 	}
-	if slices.ContainsFunc(r.j.Outside, func(o place.Part) bool { return o.Scattered }) {
+	// A tablespace that a wipe has missed would be in the way of the copy.
+	if r.j.Wiping() || slices.ContainsFunc(r.j.Outside, func(o place.Part) bool { return o.Scattered }) {
 		if err := r.claim(ctx); err != nil {
 			return err
 		}

@@ -162,8 +162,12 @@ func (r *Rebuild) removeData() error {
 		r.log.Warn("the marker does not say that there are no data", "error", err)
 	}
 	r.place.Live.Ref = live
+	parts, err := place.Claim(r.j.Outside, nil, nil) // it has no tablespaces any more
+	if err != nil {
+		return err
+	}
 	return r.note(func(j *journal.Journal) {
-		j.Live, j.Bare, j.Staged, j.Renames = live, true, datadir.Ref{}, place.List{}
+		j.Live, j.Bare, j.Outside, j.Staged, j.Renames = live, true, parts, datadir.Ref{}, place.List{}
 	})
 }
 
@@ -215,13 +219,4 @@ func (r *Rebuild) noteWiped(last mysqld.Last) error {
 
 func (r *Rebuild) wipedBy() *watchdog.Wiped {
 	return &watchdog.Wiped{Rebuild: r.j.Record.ID, By: r.j.Record.By, Since: r.j.Away}
-}
-
-// forgetWiped removes what was kept for a node without data, once it has some.
-func (r *Rebuild) forgetWiped() (stillBare bool, err error) {
-	note, err := mysqld.ReadWiped(r.o.StateDir)
-	if err != nil || note != nil {
-		return true, nil //nolint:nilerr // a note that cannot be read is kept for who looks
-	}
-	return false, statedir.Remove(mysqld.WipedPath(r.o.StateDir))
 }

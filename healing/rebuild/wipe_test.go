@@ -194,6 +194,10 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 	if c.r.o.Wiped() != nil {
 		t.Error("another directory is taken for the placeholder")
 	}
+	if must(t, c.r.forget(t.Context())); !exists(mysqld.WipedPath(c.state)) {
+		t.Error("an empty directory, as where a volume is not mounted, is taken for data")
+	}
+	must(t, os.WriteFile(filepath.Join(c.r.j.Live.Path, "ibdata1"), nil, 0o640))
 	must(t, c.r.forget(t.Context()))
 	if exists(mysqld.PasswordPath(c.state)) || exists(mysqld.WipedPath(c.state)) {
 		t.Error("what was kept for the next rebuild is left")
