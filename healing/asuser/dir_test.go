@@ -110,8 +110,11 @@ func TestWithoutTheRightToBeAnother(t *testing.T) {
 		sets[0].Effective &^= 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID
 		err = errors.Join(err, unix.Capset(&head, &sets[0]))
 		sub, unmade := dir.Ensure("sub", 0o700, dir.Owner())
-		defer sub.Close()
-		done <- errors.Join(err, unmade, dir.Write("file", nil, 0o600), dir.Rename("file", sub, "file"))
+		if err = errors.Join(err, unmade); err == nil {
+			defer sub.Close()
+			err = errors.Join(dir.Write("file", nil, 0o600), dir.Rename("file", sub, "file"))
+		}
+		done <- err
 	}()
 	must(t, <-done)
 	for _, name := range []string{"sub", "sub/file"} {

@@ -281,11 +281,13 @@ func (p Place) ProveMode() error {
 	}
 	err := probe(parent, parent, func(here, _ *asuser.Dir, a, _ string) error {
 		dir, err := here.Mkdir(a, mode, p.Live.Owner)
-		defer dir.Close()
-		if err == nil && dir.Mode&0o7777 != mode {
-			err = fmt.Errorf("it becomes %04o", dir.Mode&0o7777)
+		if err != nil {
+			return err
 		}
-		return err
+		if dir.Close(); dir.Mode&0o7777 != mode {
+			return fmt.Errorf("it becomes %04o", dir.Mode&0o7777)
+		}
+		return nil
 	})
 	if err != nil {
 		return &PlaceError{Reason: fmt.Sprintf("the datadir's mode, %04o, cannot be given to a copy (%v): chmod it to %04o, or let the sidecar set such modes (RestrictSUIDSGID=, CAP_FSETID)",

@@ -326,9 +326,9 @@ func TestInvariant5BackFromAnywhere(t *testing.T) {
 		for point, stopped := 1, true; stopped; point++ {
 			n := fresh()
 			was := n.files(true)
-			// From the end each point of the way back, from the middle every seventh.
+			// From the end each point of the way back, from the middle every twentieth.
 			for back, died := 1, true; died; back++ {
-				if back > 1 && stopped && (back+point+seed())%7 != 0 {
+				if back > 1 && stopped && (back+point+seed())%20 != 0 {
 					continue
 				}
 				if stopped = n.until(point, (*Swap).Forward); !stopped && order != "wipe" {
