@@ -159,7 +159,7 @@ test crash proof: export RESILVER_SEED ?= $(shell printf %d 0x$$(git rev-parse -
 
 # Without the race detector, which would only slow down its hundreds of processes.
 .PHONY: crash
-crash: ## disturb a modelled rebuild at every point, in a minute; RESILVER_SEED=7 in other ways
+crash: ## disturb a modelled rebuild at every point, in two minutes; RESILVER_SEED=7 in other ways
 	@mkdir -p .lab
 	RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 go test -trimpath -count=1 ./healing/crash
 
