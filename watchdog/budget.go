@@ -49,8 +49,16 @@ func (a *Attempts) Charge(c Charge, attempt bool) {
 // GiveBack takes the charge of a rebuild off the budgets, where that was no attempt. Only
 // its sidecar can say so: one that dies in each copy says nothing, and meets its budget.
 func (a *Attempts) GiveBack(rec Record) {
-	if rec.Untouched {
+	if rec.Untouched && !rec.CopyWaits {
 		a.Charges = a.Without(rec.Token).Charges
+	}
+}
+
+// Move has the charge of one token stand for another one.
+func (a *Attempts) Move(from, to uint64) {
+	if i := slices.IndexFunc(a.Charges, func(c Charge) bool { return c.Token == from }); i >= 0 {
+		a.Charges = slices.Clone(a.Charges)
+		a.Charges[i].Token = to
 	}
 }
 

@@ -132,4 +132,8 @@ type Record struct {
 	// fault, for the network, or because its sidecar was told to end. Its charge on the
 	// budgets is given back. Of a sidecar that died it is never said.
 	Untouched bool `json:"untouched"`
+	// CopyWaits says that its copy is finished, and lies on its node until it can be put in place.
+	// The same rebuild goes on then, on the charge that it has. It is Cancelled and Untouched
+	// meanwhile, by which a leader of an earlier release lets it go on, too.
+	CopyWaits bool `json:"copy_waits,omitempty" tell:"-"`
 }

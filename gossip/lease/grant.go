@@ -77,8 +77,8 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 			return no("breaker", "open: %s", s.Breaker.Reason)
 		}
 	}
-	if drill || req.Joins {
-		return nil // it is not charged, and delays no rebuild
+	if drill || req.Joins || slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && r.CopyWaits }) {
+		return nil // it is not charged, or was when its copy was made
 	}
 	now := time.UnixMilli(s.Clock)
 	for _, b := range s.Bounds(req.Budget, node, now) {
@@ -90,7 +90,7 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 }
 
 // again says that a rebuild of this id may begin once more: its grant was given
-// back before anything was done under it.
+// back before anything was done under it, or with a copy that waits.
 func again(r watchdog.Record, node string) bool {
 	return r.Node == node && r.Outcome == watchdog.Cancelled && r.Untouched
 }
@@ -124,10 +124,15 @@ func (s *ledger) open(reason string) {
 func (s *ledger) begin(node string, req *watchdog.Request) {
 	rec := watchdog.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: req.Joins,
 		Donor: req.Donor, Method: req.Method, Token: s.Lease.Token, Started: s.Lease.Since}
-	s.Charge(watchdog.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
+	var before watchdog.Record
 	if i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID }); i >= 0 {
-		rec.Started = s.History[i].Started
+		before, rec.Started = s.History[i], s.History[i].Started
 		s.History = slices.Delete(s.History, i, i+1)
+	}
+	if before.CopyWaits {
+		s.Move(before.Token, rec.Token)
+	} else {
+		s.Charge(watchdog.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
 	}
 	s.History = slices.Insert(s.History, 0, rec)
 	s.forget()
@@ -177,7 +182,7 @@ func (s *ledger) amend(token uint64, rec watchdog.Record) watchdog.Record {
 	}
 	rec.Error = cut(rec.Error)
 	rec.Ended = s.stamp()
-	if !old.Ended.IsZero() {
+	if !old.Ended.IsZero() && !old.CopyWaits {
 		rec.Ended = old.Ended
 	}
 	s.History[i] = rec

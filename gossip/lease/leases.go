@@ -139,6 +139,9 @@ func (n *Node) spoil(token uint64) bool {
 
 func (n *Node) release(ctx context.Context, token uint64, rec watchdog.Record) (answer, bool, error) {
 	c := command{Op: opRelease, Req: fmt.Sprintf("release/%d", token), Token: token, Record: fitRecord(rec)}
+	if rec.CopyWaits { // its end may be told by the same token
+		c.Req += "/waits"
+	}
 	return n.submit(ctx, c)
 }
 

@@ -350,3 +350,29 @@ func TestClockNeverGoesBack(t *testing.T) {
 		t.Errorf("clock went from %d to %d", at, w.s.Clock)
 	}
 }
+
+// TestACopyThatWaitsIsChargedOnce: it is placed though the budget is used up by itself, also where its
+// lease had expired; history has one rebuild. One that is given up stays charged, and says why.
+func TestACopyThatWaitsIsChargedOnce(t *testing.T) {
+	waits := watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, CopyWaits: true, Steps: []watchdog.StepTime{{Name: state.StepStage}}}
+	for _, ends := range []watchdog.Result{watchdog.Healed, watchdog.Cancelled} {
+		w, req := newWorld(t), request("a")
+		req.Budget.NodePerDay = 1
+		token := w.acquire("db2", req).Lease.Token
+		began := w.s.History[0].Started
+		w.want(codeOK, w.do(command{Op: opExpire, Token: token, Renewed: w.s.Lease.Renewed}))
+		w.want(codeStale, w.release("db2", token, waits))
+		a := w.acquire("db2", req)
+		w.want(codeOK, a)
+		if token = a.Lease.Token; ends == watchdog.Cancelled {
+			w.want(codeOK, w.release("db2", token, waits))
+		}
+		w.release("db2", token, watchdog.Record{Outcome: ends, Error: "why"})
+		if r := w.s.History[0]; len(w.s.History) != 1 || r.Outcome != ends || r.Error != "why" || r.CopyWaits || r.Started != began || len(w.s.Charges) != 1 {
+			t.Errorf("history %+v, charges %+v", w.s.History, w.s.Charges)
+		}
+		w.wantGuard("lease", w.acquire("db2", req))
+		req.ID = "b"
+		w.wantGuard("budget-node", w.acquire("db2", req))
+	}
+}

@@ -73,11 +73,11 @@ func (s *ledger) release(_ uint64, c command) answer {
 }
 
 // complete has the holder of a lease that ended without it tell how its rebuild
-// went.
+// went, and that of a copy which waited why it was given up.
 func (s *ledger) complete(c command) {
 	unheard := func(r watchdog.Record) bool {
-		return r.Token == c.Token && r.Node == c.Node && len(r.Steps) == 0 &&
-			(r.Outcome == watchdog.Failed || r.Expired)
+		return r.Token == c.Token && r.Node == c.Node &&
+			(r.CopyWaits || len(r.Steps) == 0 && (r.Outcome == watchdog.Failed || r.Expired))
 	}
 	if c.Token == 0 || !slices.ContainsFunc(s.History, unheard) {
 		return
