@@ -10,7 +10,7 @@
 //  1. The watchdog's loop has the facts for its guards gathered
 //     (healing/survey/survey.go), decides, and calls Healer.Begin in healer.go.
 //  2. Begin takes the lease (healing/rebuild/rebuild.go) and starts the run.
-//  3. healing/rebuild/run.go goes through the steps that healing/rebuild/modes.go
+//  3. healing/rebuild/run.go goes through the steps that healing/rebuild/run.go
 //     lists; that package's comment names the file of each of the twelve.
 //  4. healing/rebuild/outcome.go completes the record, and
 //     healing/rebuild/settle.go releases the lease with it. That completes the entry

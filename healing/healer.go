@@ -18,9 +18,14 @@ type Healer struct {
 	o      rebuild.Options
 	survey *survey.Survey
 
+	// tending is held by who has a copy that waits in hand: nobody gives back the lease that another has just taken for it.
+	tending sync.Mutex
+
 	mu      sync.Mutex
 	running *rebuild.Rebuild
 	last    watchdog.Record
+	waits   string        // the id of the rebuild whose copy does, by its label
+	well    time.Time     // since when replication runs beside that copy; zero: it does not
 	calm    calm          // for PruneNewest
 	ended   chan struct{} // a rebuild has ended: Housekeep may look
 	wait    sync.WaitGroup
@@ -68,18 +73,26 @@ func (h *Healer) options() *rebuild.Options {
 	return &o
 }
 
-// Begin takes the lease for the decided donor and starts the rebuild; it
-// returns once the lease is granted.
+// Begin takes the lease and starts the rebuild, or has the copy placed that the order is about;
+// it returns once the lease is granted.
 func (h *Healer) Begin(ctx context.Context, order watchdog.Order) (watchdog.Record, error) {
+	if order.Decision.Copy != "" {
+		return h.takeUp(order.Decision.Copy, func(r *rebuild.Rebuild) error { return r.Place(ctx, order.Wish) })
+	}
 	r, err := rebuild.New(h.options(), h.survey, order)
 	if err != nil {
 		return watchdog.Record{}, err
 	}
+	return h.start(r, func(r *rebuild.Rebuild) error { return r.Acquire(ctx) })
+}
+
+// start runs r, once it is ready.
+func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (watchdog.Record, error) {
 	// First: the journal of one that runs is nothing to look into.
 	if err := h.claim(r); err != nil {
 		return watchdog.Record{}, err
 	}
-	if err := r.Acquire(ctx); err != nil {
+	if err := ready(r); err != nil {
 		h.unclaim(r)
 		return watchdog.Record{}, err
 	}
@@ -92,13 +105,20 @@ func (h *Healer) Begin(ctx context.Context, order watchdog.Order) (watchdog.Reco
 // way is no error. It returns at once; the work goes on beside.
 func (h *Healer) Resume() error {
 	r, err := rebuild.Left(h.options(), h.survey)
-	if err != nil || r == nil {
+	if err != nil {
 		return err
 	}
-	if err := h.claim(r); err != nil {
+	if r != nil {
+		_, err = h.start(r, func(*rebuild.Rebuild) error { return nil })
 		return err
 	}
-	h.begin(r)
+	if r, err = rebuild.Waiting(h.options(), h.survey); err != nil { // the live data are what they were without it
+		h.o.Logger.Warn("a copy is never placed, and the next rebuild sets it aside", "error", err)
+	} else if r != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.waits = r.ID()
+	}
 	return nil
 }
 
@@ -112,6 +132,9 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 	if h.running != nil {
 		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of this node is under way", h.running.ID())}
 	}
+	if h.waits != "" && h.waits != r.ID() {
+		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("the copy of rebuild %s waits here: %s", h.waits, watchdog.WaitingWays)}
+	}
 	r.Bind(h.life)
 	h.running = r
 	return nil
@@ -123,10 +146,15 @@ func (h *Healer) begin(r *rebuild.Rebuild) {
 		if !r.Run() {
 			return // its journal leads the next process on
 		}
+		rec := r.Record()
 		h.mu.Lock()
-		h.last = r.Record()
+		if h.last, h.waits, h.well = rec, "", (time.Time{}); rec.CopyWaits {
+			h.waits = rec.ID
+		}
 		h.mu.Unlock()
-		h.o.Ended(r.Record())
+		if !rec.CopyWaits {
+			h.o.Ended(rec)
+		}
 	})
 }
 
@@ -162,16 +190,20 @@ func (h *Healer) Wiped() *watchdog.Wiped { return h.o.Wiped() }
 // datadir closed to clients; empty for none.
 func (h *Healer) LeftClosed(dir string) string { return h.o.LeftClosed(dir) }
 
-// Cancel ends the rebuild under way at an operator's word, where it has not
-// come to stop yet; nothing under way is no error.
-func (h *Healer) Cancel(by string) error {
+// Cancel ends the rebuild under way at an operator's word, where it has not come to stop yet, or gives
+// up the copy that waits. It returns the rebuild's id; none is no error.
+func (h *Healer) Cancel(by string) (string, error) {
 	h.mu.Lock()
-	r := h.running
+	r, waits := h.running, h.waits
 	h.mu.Unlock()
-	if r == nil {
-		return nil
+	if r != nil {
+		return r.ID(), r.Cancel(by)
 	}
-	return r.Cancel(by)
+	if waits == "" {
+		return "", nil
+	}
+	_, err := h.takeUp(waits, func(r *rebuild.Rebuild) error { return r.GiveUp(nil, by) })
+	return waits, err
 }
 
 // Progress is the rebuild under way, nil for none.
@@ -216,7 +248,7 @@ func (h *Healer) Retire() bool {
 	return true
 }
 
-// Close ends what is under way: a copy is given up and its lease released; a
+// Close ends what is under way: a copy that is not finished is given up, and the lease released; a
 // rebuild past stop is left to its journal, for the next start. told says that the
 // process was told to end, and has no fault of its own.
 func (h *Healer) Close(told bool) {

@@ -21,7 +21,7 @@ import (
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
 	h := &Healer{o: rebuild.Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
-	j := journal.Journal{Record: watchdog.Record{ID: "r1"}, Step: state.StepStage}
+	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1"}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestEndedRebuildIsOver(t *testing.T) {
 		Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
 		Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Ended: func(rec watchdog.Record) { told = rec },
 	}}
-	j := journal.Journal{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Step: state.StepStage}
+	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}

@@ -154,7 +154,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 		}},
 		"drill ended": {"", func(a *aftermath) { a.after(23*hour, true); ended(a, state.TriggerDrill); a.after(2*hour, false) }},
 		"rebuild left to be finished": {"", func(a *aftermath) {
-			j := journal.Journal{Record: watchdog.Record{ID: "r2"}, Step: state.StepSwap}
+			j := journal.Journal{Step: state.StepSwap, Label: journal.Label{Record: watchdog.Record{ID: "r2"}}}
 			if err := j.Save(a.h.o.StateDir, time.Now()); err != nil {
 				a.t.Fatal(err)
 			}

@@ -2,8 +2,9 @@ package watchdog
 
 import (
 	"fmt"
-	"resilver/watchdog/state"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // seen builds the observation of a healthy replica, changed by each change.

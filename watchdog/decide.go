@@ -17,6 +17,8 @@ type Input struct {
 	Policy Policy
 	Facts  *Facts // nil: not gathered yet; the guards that need them are left out
 	Wiped  *Wiped // nil: there are data here
+	// Recheck is how things stand by what a rebuild has found; nil before its preflight has ended.
+	Recheck *Recheck
 	Wish
 	// Holding is the id of this node's own rebuild: its lease is no obstacle
 	// to it, nor is the charge that the grant made.

@@ -56,6 +56,8 @@ type Decision struct {
 	Copies   string          // why a fault of single rows costs a copy all the same; empty for others
 	Bytes    int64           // estimate of the copy, 0: unknown
 	Unlogged state.Condition // that the primary has what it can give to no replica; without an id where it has not
+	Copy     string          // the id of the rebuild whose finished copy waits: nothing is copied, but that is placed
+	Useless  *Guard          // for which that copy is given up; nil: it is not
 	Weighed  bool            // all facts were asked for; else it is a first, cheap look
 }
 

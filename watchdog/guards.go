@@ -87,6 +87,10 @@ func (g *guards) mild() {
 // known: this node is a replica.
 func (g *guards) known() {
 	s := g.ownRole
+	if now := g.in.Recheck; now != nil && now.Self.Writable() { // which gossip may not have yet
+		g.add("not-primary", false, "writable", "it is writable: was it promoted?").Cure = "where it was not, set `read_only`"
+		return
+	}
 	if s.Role == state.RoleUnknown {
 		way, self := CureOf("role-known"), g.in.View.Nodes[g.in.View.Self]
 		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.PrimaryServes(fresh) && !g.in.View.Primary.Names(self) {
@@ -132,6 +136,9 @@ func (g *guards) attached() []string {
 	out := state.Followers(g.in.View, g.in.View.Self)
 	if g.in.Facts != nil {
 		out = append(out, state.StillAttached(g.in.View, g.in.Facts.Self, g.in.Policy.Fresh)...)
+	}
+	if now := g.in.Recheck; now != nil && len(out) == 0 { // by their own answers
+		out = append(out, now.Self.Attached...)
 	}
 	slices.Sort(out)
 	return slices.Compact(out)

@@ -29,6 +29,14 @@ func TestGuardTableIsComplete(t *testing.T) {
 			}
 		}
 	}
+	for id := range weighed {
+		if rowOf(id).asked&first != first {
+			t.Errorf("guard %s is in a plan, and its row does not say so", id)
+		}
+	}
+	for _, g := range Ask(BeforeClosing|Closed, rechecked(broken()), now) {
+		weighed[g.ID] = true
+	}
 	for _, r := range guardTable {
 		if !weighed[r.id] {
 			t.Errorf("guard %s is in the table, and no decision asks it", r.id)

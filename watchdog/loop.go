@@ -5,11 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
+	"time"
+
 	"resilver/config"
 	"resilver/config/quote"
 	"resilver/watchdog/state"
-	"sync"
-	"time"
 )
 
 // Prober looks at this node's mysqld.
@@ -39,6 +40,11 @@ type Healer interface {
 	// Begin takes the lease and starts the rebuild; it returns once the lease
 	// is granted, or with the reason why not: a *Refusal for a definite no.
 	Begin(ctx context.Context, o Order) (Record, error)
+	// Waiting is the id of the rebuild whose finished copy waits, empty for none. WeighCopy decides
+	// on that; Begin has it placed, and Tend looks after it where it cannot be.
+	Waiting() string
+	WeighCopy(ctx context.Context, id string, w Wish) Decision
+	Tend(ctx context.Context, d Decision) error
 	// Progress is the rebuild under way, nil for none.
 	Progress() *state.Progress
 	// Last is the last rebuild of this process; the zero Record before the first.
@@ -129,6 +135,7 @@ type Loop struct {
 	attempting    bool
 	notBefore     time.Time
 	givenUp       int    // rebuilds in a row that ended cancelled
+	laidAside     int    // times in a row that a copy was not placed
 	gaveUp        string // why the last of them did
 	cures         Cures
 	purged        state.Stamp // when the primary's logs that this node needs are purged
@@ -322,8 +329,14 @@ func (l *Loop) remember() {
 func (l *Loop) decideCheaply(now time.Time) Decision {
 	in := l.input()
 	d := Decide(in, now)
+	if id := l.o.Healer.Waiting(); id != "" && !(d.Rung.Mild() && d.WouldAct) { // it has guards of its own
+		return Decision{Rung: state.RungRebuild, Copy: id}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.decision.Copy != "" {
+		l.decision = d
+	}
 	if !d.Rung.Weighed() {
 		l.waiting = time.Time{}
 	}

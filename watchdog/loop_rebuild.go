@@ -48,6 +48,10 @@ func (l *Loop) attempt(ctx context.Context) {
 		} else {
 			l.o.Logger.Info("rebuild begun", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
 		}
+	} else if d.Copy != "" {
+		if err := l.o.Healer.Tend(ctx, d); err != nil {
+			l.o.Logger.Warn("the copy that waits is not looked after", "error", err)
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,6 +75,10 @@ func (l *Loop) attempt(ctx context.Context) {
 // Weigh asks all that a rebuild's guards must know and decides. The order is
 // ready to be carried out where the decision would act.
 func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
+	if id := l.o.Healer.Waiting(); id != "" {
+		d := l.o.Healer.WeighCopy(ctx, id, w)
+		return d, Order{Decision: d, Wish: w}
+	}
 	in := l.input()
 	if in.State.Turn.Follows != "" && !w.Rollback && !w.WipeFirst && !w.Provision {
 		w.Rejoin = true
@@ -103,7 +111,11 @@ func (l *Loop) after(last Record, now time.Time) {
 	if last.Drill() {
 		return
 	}
-	if last.Outcome == Healed {
+	if last.CopyWaits { // it is looked at soon, as it may have to go
+		l.notBefore, l.laidAside = now.Add(min(firstPause<<l.laidAside, time.Minute)), min(l.laidAside+1, 10)
+		return
+	}
+	if l.laidAside = 0; last.Outcome == Healed {
 		l.memory.Rebuilt()
 	}
 	if last.Outcome != Cancelled && l.o.Healer.Wiped() == nil {

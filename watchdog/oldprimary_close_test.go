@@ -109,3 +109,9 @@ func TestPromotedRightAfterItWasClosed(t *testing.T) {
 		t.Errorf("closed %d times, and it reports %+v", f.closed, r)
 	}
 }
+
+func (*formerLoop) Waiting() string { return "" }
+
+func (*formerLoop) WeighCopy(context.Context, string, Wish) Decision { return Decision{} }
+
+func (*formerLoop) Tend(context.Context, Decision) error { return nil }

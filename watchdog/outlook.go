@@ -16,6 +16,8 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 	s := l.state
 	c := prospect(s, l.decision, l.o.Policy().BrokenFor, l.o.Node)
 	switch {
+	case l.decision.Copy != "" && !s.Is(state.Closes):
+		c = unless(Failing(l.decision.Guards), state.Condition{ID: state.CopyWaits}, state.Condition{ID: state.RebuiltSoon})
 	case c.ID == state.RebuiltSoon && l.gaveUp != "" && now.Before(l.notBefore):
 		c = state.Condition{ID: state.TriedAgain, At: state.StampOf(l.notBefore), Quoted: state.Short(l.gaveUp)}
 	case c.ID != "":

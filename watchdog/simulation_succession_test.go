@@ -332,3 +332,9 @@ func (n *heirServer) Begin(_ context.Context, o Order) (Record, error) {
 	n.history = append([]Record{n.ended}, n.history...)
 	return n.ended, nil
 }
+
+func (*heirServer) Waiting() string { return "" }
+
+func (*heirServer) WeighCopy(context.Context, string, Wish) Decision { return Decision{} }
+
+func (*heirServer) Tend(context.Context, Decision) error { return nil }

@@ -45,8 +45,8 @@ func TestStartGuard(t *testing.T) {
 		{"swapped", &journal.Journal{Step: state.StepSwap, Done: true}, false, false},
 		{"starting", &journal.Journal{Step: state.StepStart}, false, true},
 		{"starting, still marked", &journal.Journal{Step: state.StepStart}, true, false},
-		{"stop undone", &journal.Journal{Step: state.StepStop, Back: true}, false, true},
-		{"ended", &journal.Journal{Step: state.StepStop, Record: watchdog.Record{Outcome: watchdog.Cancelled}}, false, true},
+		{"stop undone", &journal.Journal{Step: state.StepStop, Placing: journal.Placing{Back: true}}, false, true},
+		{"ended", &journal.Journal{Step: state.StepStop, Label: journal.Label{Record: watchdog.Record{Outcome: watchdog.Cancelled}}}, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			state, live := t.TempDir(), t.TempDir()

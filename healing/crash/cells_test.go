@@ -34,7 +34,7 @@ func (c cell) String() string {
 }
 
 var (
-	orderNames = []string{"rebuild", "repair", "rollback", "wipe", "drill", "follow", "rewind"}
+	orderNames = []string{"rebuild", "wait", "give-up", "repair", "rollback", "wipe", "drill", "follow", "rewind"}
 	layouts    = []layout{flat, logsAway, mounted, apart, scattered}
 )
 
@@ -53,7 +53,10 @@ func undisturbed(t *testing.T) (out []course) {
 				continue // they move no files
 			}
 			w := runCell(t, cell{order: order, layout: l})
-			if order == "follow" && len(w.history) == 0 {
+			if order == "wait" || order == "give-up" { // how the copy is made is that of any rebuild
+				w.places = w.places[slices.IndexFunc(w.places, func(p place) bool { return p.name == "rehearse.end" }):]
+			}
+			if order == "give-up" && len(w.history) == 1 && w.givenUp == w.history[0].ID || order == "follow" && len(w.history) == 0 {
 				out = append(out, course{order, l, w.places})
 				continue
 			}
@@ -78,6 +81,9 @@ func atPoints(courses []course) []cell {
 // way back: of the sidecar or of the machine, by turns.
 func atRenames(t *testing.T, courses []course, turn int) (out []cell) {
 	for _, c := range courses {
+		if c.order == "wait" { // its swap is that of any rebuild
+			continue
+		}
 		ways := map[bool][]place{false: c.places}
 		if c.order == "rebuild" || c.order == "rollback" {
 			ways[true] = runCell(t, cell{order: c.order, layout: c.layout, turns: true}).places

@@ -2,6 +2,7 @@ package crash
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"resilver/watchdog"
@@ -85,6 +86,9 @@ func (w *world) State(name string) (watchdog.PeerState, error) {
 	}
 	is := watchdogtest.Server(name, w.source(name), allSet)
 	is.Contents.Scattered = w.tablespaces()
+	if w.purged != "" {
+		is.Observation.Purged, is.Observation.Executed = w.purged, watchdogtest.Union(allSet, w.purged)
+	}
 	is.Report, is.Observation.At = w.View().Nodes[name].Report, w.now
 	is.Observation.ReadOnly, is.Observation.SuperReadOnly = !is.Report.Writable, !is.Report.Writable
 	return is, nil
@@ -94,6 +98,9 @@ func (w *world) State(name string) (watchdog.PeerState, error) {
 
 func (w *world) Leases() watchdog.LeaseState {
 	l := watchdog.LeaseState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
+	if g := w.untold; g.ID != "" {
+		l.History = append([]watchdog.Record{g}, w.history...)
+	}
 	if w.former {
 		l.Former = append(l.Former, uuid)
 	}
@@ -110,7 +117,15 @@ func (w *world) Acquire(req watchdog.Request) (uint64, error) {
 	if w.lease != nil {
 		return 0, &watchdog.Refusal{Guard: "lease", Reason: "held"}
 	}
+	i := slices.IndexFunc(w.history, func(r watchdog.Record) bool { return r.ID == req.ID })
+	if w.untold.ID == req.ID || i >= 0 && !w.history[i].Untouched {
+		return 0, &watchdog.Refusal{Guard: "lease", Reason: "it has already ended"}
+	}
+	if i >= 0 {
+		w.history = slices.Delete(w.history, i, i+1)
+	}
 	w.token++
+	w.untold = watchdog.Record{ID: req.ID, Token: w.token}
 	w.lease = &watchdog.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Since: state.StampOf(w.now)}
 	return w.token, nil
 }
@@ -132,12 +147,27 @@ func (w *world) ReleaseLease(token uint64, rec watchdog.Record) error {
 	if w.alone() {
 		return watchdog.ErrNoQuorum
 	}
-	if !w.holds(token) {
+	switch rec.Token = token; {
+	case w.holds(token):
+	case w.untold.Token == token && rec.CopyWaits: // its lease has expired
+		w.untold, w.history = watchdog.Record{}, append([]watchdog.Record{rec}, w.history...)
+		return nil
+	case len(w.history) > 0 && w.history[0].Token == token && w.history[0].CopyWaits:
+		w.history[0] = rec
+		return nil
+	default:
 		return watchdog.ErrLeaseLost
 	}
 	if rec.Outcome == "" {
 		w.wrong("the lease is released without an outcome")
 	}
-	w.lease, w.history = nil, append([]watchdog.Record{rec}, w.history...)
+	w.lease, w.untold, w.history = nil, watchdog.Record{}, append([]watchdog.Record{rec}, w.history...)
+	return nil
+}
+
+func (w *world) Confirm() error {
+	if w.alone() {
+		return watchdog.ErrNoQuorum
+	}
 	return nil
 }

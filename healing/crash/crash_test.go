@@ -83,6 +83,7 @@ func runCell(t *testing.T, c cell) *world {
 		w.demote(c.order)
 	}
 	w.began, w.strike, w.next, w.turns, w.sound = w.server.data, c.strike, c.second, c.turns, c.order == "drill"
+	w.waits, w.gives = c.order == "wait" || c.order == "give-up", c.order == "give-up"
 	w.through(c.order, c)
 	for range 3 { // a node without data is rebuilt until it has some
 		if _, err := os.Stat(filepath.Join(w.state, "wiped.json")); err != nil {

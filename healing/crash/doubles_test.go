@@ -196,6 +196,7 @@ func (l leases) held(token uint64) watchdog.Lease {
 	l.lease = cancel
 	return lease{l.pipe, ctx, token}
 }
+func (l leases) Confirm(context.Context) error       { return does(l.pipe, "Confirm") }
 func (leases) YieldLeadership(context.Context) error { return nil }
 
 type lease struct {

@@ -47,6 +47,9 @@ func (w *world) judge(c cell) {
 	if _, err := os.Stat(filepath.Join(w.state, "journal.json")); err == nil {
 		w.wrong("the journal is left")
 	}
+	if _, err := os.Stat(filepath.Join(w.state, "copy.json")); err == nil {
+		w.wrong("the label of a copy is left")
+	}
 	if w.promoted { // a copy that somebody has taken into use is left to him
 		if len(w.history) > 0 && strings.Contains(w.history[0].Error, "closed to clients") {
 			w.wrong("history calls a promoted server closed: %s", w.history[0].Error)
@@ -74,8 +77,22 @@ func (w *world) judge(c cell) {
 	}
 	w.judgeRepair(data)
 	w.leftovers(c.order, data)
-	if copies := strings.Count(strings.Join(w.path, " "), "stage.begin"); c.strike.by == cutOff && c.order == "rebuild" && w.copied && (data != anew || copies != 1) {
-		w.wrong("a finished copy was thrown away because the network was cut: the %s data are live after %d copies", data, copies)
+	w.judgeCopy(c, data)
+}
+
+// judgeCopy: whatever passes, the one copy that was finished heals the replica, as one rebuild.
+func (w *world) judgeCopy(c cell, data string) {
+	if len(w.history) > 0 && w.history[0].CopyWaits {
+		w.wrong("history says that a copy waits, and none does")
+	}
+	finished := slices.Contains(w.path, "rehearse.end") || c.strike.by == cutOff && w.copied
+	passes := slices.Contains([]blow{"", killed, told, rebooted, crashed, leaseLost, cutOff}, c.strike.by)
+	cancelled := c.onResume == "cancel"
+	if !finished || !passes || cancelled || c.turns || c.order != "rebuild" && c.order != "wait" {
+		return
+	}
+	if copies := w.passed("stage.begin"); data != anew || copies != 1 || len(w.history) != 1 {
+		w.wrong("a finished copy was thrown away: the %s data are live after %d copies, and history has %d rebuilds", data, copies, len(w.history))
 	}
 }
 
@@ -161,4 +178,9 @@ func (w *world) tree() (out []string) {
 		return err
 	}))
 	return out
+}
+
+// passed is how often a point was.
+func (w *world) passed(point string) int {
+	return len(slices.DeleteFunc(slices.Clone(w.path), func(p string) bool { return p != point }))
 }

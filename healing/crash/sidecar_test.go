@@ -115,6 +115,8 @@ var policy = watchdog.Policy{
 // orders are what a sidecar is started for.
 var orders = map[string]watchdog.Order{
 	"rebuild":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
+	"wait":     {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
+	"give-up":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
 	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: watchdog.Decision{Donor: "db3", Method: "clone", Repairs: true}},
 	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, Wish: watchdog.Wish{Manual: true, WipeFirst: true}},
 	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, Wish: watchdog.Wish{Drill: true}},
@@ -177,6 +179,36 @@ func (p *pipe) idle() {
 	if p.ends.Load() {
 		select {}
 	}
+	if p.healer.Waiting() != "" {
+		p.comesBack()
+		p.idle()
+	}
+}
+
+// comesBack is what the loop does about a copy that waits, until a job has begun with it. An operator
+// gives one up that waits for him.
+func (p *pipe) comesBack() {
+	ctx := context.Background()
+	for end := time.Now().Add(2 * cutFor); p.healer.Running() == nil && !p.ends.Load(); p.look() {
+		p.at("waited.look")
+		id := p.healer.Waiting()
+		if id == "" {
+			break
+		}
+		var err error
+		if time.Now().After(end) {
+			p.do("cancel")
+		} else if d := p.healer.WeighCopy(ctx, id, watchdog.Wish{}); d.WouldAct {
+			_, err = p.healer.Begin(ctx, watchdog.Order{Decision: d})
+		} else {
+			fmt.Fprintln(os.Stderr, "the copy waits:", watchdog.Failing(d.Guards))
+			err = p.healer.Tend(ctx, d)
+		}
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "the copy waits:", err)
+		}
+		time.Sleep(10 * time.Second)
+	}
 }
 
 // look is what the watchdog does now and then.
@@ -201,8 +233,8 @@ func (p *pipe) do(what string) {
 			p.lease(watchdog.ErrLeaseLost)
 		}
 	case "cancel":
-		if r := p.healer.Running(); r != nil && p.healer.Cancel("ann") == nil {
-			_ = does(p, "GivenUp", r.ID)
+		if id, err := p.healer.Cancel("ann"); id != "" && err == nil {
+			_ = does(p, "GivenUp", id)
 		}
 	case "end":
 		p.ends.Store(true)

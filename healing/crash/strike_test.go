@@ -58,7 +58,7 @@ func (p place) struckBy(by blow) bool {
 	case promoted:
 		return p.open
 	case told:
-		return p.leased
+		return p.leased || strings.HasPrefix(p.name, "waited.")
 	case leaseLost:
 		return p.copying // a critical one does not expire
 	case doomed:

@@ -56,6 +56,10 @@ type world struct {
 	token   uint64
 	orphan  uint64 // the last lease of a sidecar that was killed
 	history []watchdog.Record
+	untold  watchdog.Record // the last grant, until its holder has told how it went
+	purged  string          // by the primary
+	waits   bool            // the lease is lost when the copy is finished
+	gives   bool            // an operator gives it up then
 
 	sidecar  *exec.Cmd
 	strike   strike
@@ -194,6 +198,12 @@ func (w *world) At(point string) error {
 	}
 	if point == "swap.begin" && w.turns {
 		w.doomed, w.turns = w.now.Add(fullFor), false
+	}
+	if point == "rehearse.end" && w.waits {
+		w.lease, w.do = nil, "lose"
+	}
+	if point == "waited.look" && w.gives {
+		w.do = "cancel"
 	}
 	w.at, w.path = point, append(w.path, point)
 	w.inspect()

@@ -2,6 +2,8 @@ package datadir
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -86,6 +88,21 @@ func canPreserve(dir *asuser.Dir, preserve []string) error {
 		}
 		return nil
 	}, canPreserve)
+}
+
+// SumPreserved is a checksum of the files that preserve means.
+func SumPreserved(live Ref, preserve []string) (string, error) {
+	sum := sha256.New()
+	var add func(dir *asuser.Dir, preserve []string) error
+	add = func(dir *asuser.Dir, preserve []string) error {
+		return preserved(dir, preserve, func(name string) error {
+			data, _, err := readAny(dir, name)
+			fmt.Fprintf(sum, "%s %x\n", dir.Join(name), sha256.Sum256(data))
+			return err
+		}, add)
+	}
+	err := live.With(func(dir *asuser.Dir) error { return add(dir, preserve) })
+	return hex.EncodeToString(sum.Sum(nil)), err
 }
 
 // leave removes the files that preserve means; directories stay.

@@ -36,8 +36,10 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 }
 
 // Load returns nil where no rebuild is under way.
-func Load(stateDir string) (*Journal, error) {
-	b, err := os.ReadFile(Path(stateDir))
+func Load(stateDir string) (*Journal, error) { return load(Path(stateDir)) }
+
+func load(path string) (*Journal, error) {
+	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -49,10 +51,10 @@ func Load(stateDir string) (*Journal, error) {
 		err = j.translate(b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the journal %s is damaged (%w): nothing is done until it is removed: look at the datadirs first", Path(stateDir), err)
+		return nil, fmt.Errorf("the journal %s is damaged (%w): nothing is done until it is removed: look at the datadirs first", path, err)
 	}
 	if j.Version < 1 || j.Version > version {
-		return nil, fmt.Errorf("the journal %s has version %d, this resilver writes %d: run the resilver that wrote it", Path(stateDir), j.Version, version)
+		return nil, fmt.Errorf("the journal %s has version %d, this resilver writes %d: run the resilver that wrote it", path, j.Version, version)
 	}
 	return j, nil
 }

@@ -18,8 +18,7 @@ import (
 
 func TestJournalSurvives(t *testing.T) {
 	dir := t.TempDir()
-	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Record: watchdog.Record{ID: "r1"},
-		Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}, Closed: &replica.Openness{ReadOnly: true}}
+	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Label: Label{Record: watchdog.Record{ID: "r1"}, Replaced: Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: Placing{Closed: &replica.Openness{ReadOnly: true}}}
 	if err := j.Save(dir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +47,7 @@ func TestOlderSidecarsRefuseIt(t *testing.T) {
 
 func TestInvariant13JournalHoldsNoSecret(t *testing.T) {
 	dir := t.TempDir()
-	j := Journal{Source: replica.SourceConfig{User: "repl", Password: secret.New("hunter2")}}
+	j := Journal{Label: Label{Source: replica.SourceConfig{User: "repl", Password: secret.New("hunter2")}}}
 	if err := j.Save(dir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +99,7 @@ func TestJournalOnAFullDisk(t *testing.T) {
 	must((&Journal{Token: 1}).Save(dir, time.Now()))
 	before := room()
 	for token := uint64(2); token < 20; token++ {
-		j := Journal{Token: token, Version: version, Executed: strings.Repeat("x", int(token)*700)}
+		j := Journal{Token: token, Version: version, Label: Label{Executed: strings.Repeat("x", int(token)*700)}}
 		b, err := json.Marshal(&j)
 		must(err)
 		must(saveInReserve(dir, padded(b, journalRoom)))

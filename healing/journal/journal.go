@@ -6,17 +6,9 @@ import (
 
 	"resilver/healing/datadir"
 	"resilver/healing/place"
-	"resilver/healing/service"
-	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
-
-// WithDonor says that the journal stands in a step in which the donor can be at
-// fault.
-func (j *Journal) WithDonor() bool {
-	return j.At(state.StepPreflight, state.StepStage, state.StepPrepare, state.StepRehearse)
-}
 
 // RebuiltUUID is the server_uuid of the rebuilt server.
 func (j *Journal) RebuiltUUID() string {
@@ -26,7 +18,7 @@ func (j *Journal) RebuiltUUID() string {
 	return j.UUID
 }
 
-// Journal is where a rebuild stands: one small file, replaced atomically and
+// Journal is where a job stands: one small file, replaced atomically and
 // synced before and after each step, so that a sidecar that died anywhere
 // finds the way on. It holds no secret.
 type Journal struct {
@@ -35,69 +27,30 @@ type Journal struct {
 	Token     uint64      `json:"token"`
 	Step      state.Step  `json:"step"`
 	Done      bool        `json:"done"`  // the step has ended; the next has not begun
-	EndedIn   state.Step  `json:"stood"` // in settle: the step that the rebuild ended in
+	EndedIn   state.Step  `json:"stood"` // in settle: the step that the job ended in
 	Time      state.Stamp `json:"time"`
-	// Record is the rebuild as history will keep it. Its outcome is set once
-	// it is known; from then on only the release is left to do.
-	Record watchdog.Record `json:"record"`
+	Label
+	Placing
+}
 
-	Override []string        `json:"override"`
-	Into     datadir.Ref     `json:"into"`    // of a backup: the directory for it
-	Primary  string          `json:"primary"` // as preflight found it
-	Live     datadir.Ref     `json:"live"`    // the datadir in service, by inode
-	Was      datadir.Dir     `json:"was"`     // owner and mode of the datadir as it was
-	Staged   datadir.Ref     `json:"staged"`  // the copy, known from the end of stage
-	Staging  string          `json:"staging"` // rebuild.staging_dir as it was
-	Program  service.Program `json:"program"` // how mysqld is run
-	PIDFile  string          `json:"pid_file"`
-
-	// Old is the id of the quarantined datadir that a rollback goes back to:
-	// Staged is that one then, and Then what its server was.
-	Old  string          `json:"old,omitempty"`
-	Then *datadir.Served `json:"then,omitempty"`
-	// WipeFirst says that the live data are removed before the copy is made: Staged is their
-	// placeholder until then. Bare says that there are none, and Live is that placeholder.
-	WipeFirst bool `json:"wipe_first,omitempty"`
-	Bare      bool `json:"bare,omitempty"`
-	// Provision says that the live server is empty and no replica.
-	Provision bool `json:"provision,omitempty"`
-	// Rejoin says that the live server is to follow the primary and did not, Alone that it
-	// follows nobody, and Archives that an operator has what only it has archived.
-	Rejoin   bool `json:"rejoin,omitempty"`
-	Alone    bool `json:"alone,omitempty"`
-	Archives bool `json:"archives,omitempty"`
-	// Rewind is set where nothing is copied: the live server takes its own transactions back.
-	Rewind *Rewind `json:"rewind,omitempty"`
-	// Leaves is what the live server was, once it was closed for good.
-	Leaves *datadir.Served `json:"leaves,omitempty"`
-
-	// Outside are the directories whose entries are moved one by one.
-	Outside []place.Part `json:"outside,omitempty"`
-	// Renames put Staged in the place of Live; there are none before the old server has ended,
-	// nor once all is back.
-	Renames place.List `json:"swap,omitzero"`
-	// Scattered are the copy's tablespaces at paths of their own; before
-	// `rehearse`, the donor's.
-	Scattered []string `json:"scattered,omitempty"`
-
-	Executed string               `json:"executed"` // of the rehearsed copy
-	UUID     string               `json:"server_uuid"`
-	NewUUID  string               `json:"new_server_uuid,omitempty"` // of the rebuilt server; empty: the same
-	Source   replica.SourceConfig `json:"source"`                    // to attach as before; the password lies elsewhere
-	Closed   *replica.Openness    `json:"closed"`                    // how open the live server was before it was closed
-	// RunTime is what statements had set on the live server, and no file keeps.
-	RunTime []replica.Setting `json:"run_time,omitempty"`
-	// Persisted is what the copy's mysqld-auto.cnf said before it was made to
-	// start closed; nil where the option files say so already.
-	Persisted replica.Persisted `json:"persisted"`
+// Placing is how far data have been put in the place of the live ones. Each try begins without any
+// of it.
+type Placing struct {
+	// Untouched says that stop has begun, and the live server is still left alone.
+	Untouched bool              `json:"waits,omitempty"`
+	Closed    *replica.Openness `json:"closed"` // how open the live server was before it was closed
+	Away      state.Stamp       `json:"away"`   // when clients were no longer served
 	// Dead says that mysqld was dead when stop began, or does not come up any
 	// more: there is nothing to close or to end, and on the way back nothing
 	// to wait for.
-	Dead bool        `json:"dead"`
-	Away state.Stamp `json:"away"` // when clients were no longer served
-	// Waits says that stop has begun, and the live server is still left alone: the
-	// copy waits until it may be closed.
-	Waits bool `json:"waits,omitempty"`
+	Dead bool `json:"dead"`
+	// RunTime is what statements had set on the live server, and no file keeps.
+	RunTime []replica.Setting `json:"run_time,omitempty"`
+	// Leaves is what the live server was, once it was closed for good.
+	Leaves *datadir.Served `json:"leaves,omitempty"`
+	// Renames put Staged in the place of Live; there are none before the old server has ended,
+	// nor once all is back.
+	Renames place.List `json:"swap,omitzero"`
 	// Back is set once the way back has begun: the old server is to run again.
 	Back bool `json:"back"`
 }
@@ -182,10 +135,4 @@ func (j *Journal) Incoming() string {
 		return "the old server"
 	}
 	return "the new server"
-}
-
-// SourceAddress is that of the source that the replica had.
-func (j *Journal) SourceAddress() string {
-	src := state.SourceStatus{Host: j.Source.Host, Port: j.Source.Port}
-	return src.Address()
 }

@@ -14,7 +14,7 @@ type Next string
 const (
 	Nothing    Next = "nothing"  // no rebuild is under way
 	Settle     Next = "settle"   // its outcome is known: tidy up, and release the lease
-	DropCopy   Next = "drop"     // the copy goes; the live data were never touched
+	DropCopy   Next = "drop"     // the live data were never touched; the copy goes, unless it is finished
 	GoBack     Next = "go back"  // the old server is to serve again
 	FinishSwap Next = "exchange" // every check has passed: what is left of the swap, maybe nothing, is done
 	GoForward  Next = "go on"    // the new data are live, and the steps after the swap follow
@@ -39,7 +39,7 @@ func (j *Journal) Next() Next {
 		return AwaitCopy
 	case j.Rewind != nil && j.Rewind.Begun:
 		return GoForward
-	case j.Waits && !j.Done && !j.Back:
+	case j.Untouched && !j.Done && !j.Back:
 		return DropCopy
 	case j.Back, j.At(state.StepWipe, state.StepStop) && !j.Done:
 		return GoBack

@@ -12,13 +12,6 @@ import (
 	"resilver/watchdog/state"
 )
 
-// onlyHereError are transactions that the swap would lose.
-type onlyHereError struct{ set string }
-
-func (e *onlyHereError) Error() string {
-	return "this node holds transactions that neither the copy nor the primary has: " + e.set
-}
-
 // givesUp says that an operator has accepted another node's data: what only this
 // one has is kept with its old datadir, and nowhere else.
 func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.State().Has(state.OtherHistory) }
@@ -27,7 +20,7 @@ func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.State().Has(state.Oth
 func (r *Rebuild) archives() bool { return r.o.Policy().Archives() || r.j.Archives }
 
 func (r *Rebuild) trailOf(self state.Observation, primary watchdog.PeerState, sets gtids.Sets) archive.Trail {
-	return archive.Trail{Datadir: r.j.Live.Path, Paths: r.paths,
+	return archive.Trail{Datadir: r.j.Live.Path, Paths: r.j.Paths,
 		Self: self, Primary: primary.Observation, Then: r.o.WhenFound(primary.Observation), Sets: sets,
 		Objects: r.o.Server.Objects, AtPrimary: primary.Contents,
 		ObjectsThere: func(ctx context.Context) ([]string, error) { return r.o.Peers.Objects(ctx, primary.Report.Node) }}
@@ -36,7 +29,7 @@ func (r *Rebuild) trailOf(self state.Observation, primary watchdog.PeerState, se
 // archiveErrant archives what preflight found that only this node has. Where that
 // does not succeed the rebuild is given up, with nothing touched.
 func (r *Rebuild) archiveErrant(ctx context.Context) error {
-	if r.mode().empty {
+	if r.j.Provision {
 		return nil
 	}
 	if r.facts.Errant.Text == "" {
@@ -45,7 +38,7 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	t := r.trailOf(r.facts.Self, *r.facts.Primary, r.sets())
 	if r.givesUp() {
 		r.log.Warn("transactions that only this node has are given up by an operator's word, and stay in the old datadir", "gtids", r.facts.Errant.Text)
-		if r.fitness.Flavor == "mariadb" {
+		if r.j.Flavor == "mariadb" {
 			return nil
 		}
 		return r.identityAfter(r.facts.Errant.Text, t)
@@ -59,28 +52,42 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	return nil
 }
 
-// nothingLost applies the rules of stop. What came in since it was set aside
+// replaces says that a copy takes the place of data which are kept: what only they have may be
+// archived as late as in stop.
+func (r *Rebuild) replaces() bool {
+	return !r.j.Record.Rollback() && !r.j.Wiping() && !r.j.Provision && r.j.Rewind == nil
+}
+
+// nothingLost asks the guards of a closed server. What came in since it was set aside
 // for the first time, and does not come to the primary either, is archived
 // now that no more can come.
-func (r *Rebuild) nothingLost(ctx context.Context, rules func(context.Context) error) error {
-	r.stillSpared()
-	err := r.subsets(ctx, rules)
-	var only *onlyHereError
-	if !r.mode().archives || !errors.As(err, &only) {
+func (r *Rebuild) nothingLost(ctx context.Context) error {
+	facts := fewFacts
+	if r.j.Wiping() || r.j.Provision { // whose own guards want all
+		facts = allFacts
+	}
+	err := r.stillSpared()
+	if err == nil {
+		err = r.ask(ctx, watchdog.Closed, facts)
+	}
+	no, _ := errors.AsType[*refusedError](err)
+	if no == nil || !r.replaces() || len(no.guards) > 1 || no.guards[0].ID != "nothing-lost" || no.guards[0].Verdict != watchdog.Fail {
 		return err
 	}
-	if harmless, err := r.spare(ctx, r.trail, only.set); err != nil {
+	only := no.guards[0].Value
+	harmless, err := r.spare(ctx, r.trail, only)
+	switch {
+	case err != nil:
 		return err
-	} else if harmless {
-		return r.subsets(ctx, rules)
+	case harmless:
+	case !r.archives():
+		return no
+	default:
+		if err := r.archive(ctx, r.trail, only); err != nil {
+			return fmt.Errorf("%w; %w", no, err)
+		}
 	}
-	if !r.archives() {
-		return err
-	}
-	if err := r.archive(ctx, r.trail, only.set); err != nil {
-		return fmt.Errorf("%w; %w", only, err)
-	}
-	return r.subsets(ctx, rules)
+	return r.ask(ctx, watchdog.Closed, facts)
 }
 
 // archive keeps the transactions of set, which only this node has, beside the
@@ -101,15 +108,14 @@ func (r *Rebuild) archive(ctx context.Context, t archive.Trail, set string) erro
 	if err != nil {
 		return err
 	}
-	m := r.archived
+	m := r.j.Archived
 	m.Rebuild, m.Node = r.j.Record.ID, r.o.Node
 	m, err = found.Keep(ctx, dir, m)
 	if err != nil {
 		return err
 	}
-	r.archived = m
 	r.log.Warn("transactions that exist only here are archived", "gtids", set, "transactions", found.Transactions(), "path", dir.Ref.Path)
-	return r.noteArchive(dir.Ref.Path)
+	return r.noteArchive(m, dir.Ref.Path)
 }
 
 // dropArchive removes what was archived of a datadir that stays in its place.

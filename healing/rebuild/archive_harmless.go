@@ -6,21 +6,14 @@ import (
 	"resilver/healing/archive"
 	"resilver/healing/binlog"
 	"resilver/healing/gtids"
+	"resilver/healing/journal"
 	"resilver/watchdog"
 )
-
-// spared are transactions that only this node has and that change neither rows
-// nor definitions: the copy does without them. They are these for as long as the
-// binary logs are not reset.
-type spared struct {
-	gtids string
-	log   string // the newest binary log when they were looked into
-}
 
 // spareFound leaves behind what the guards found to be without data. The numbers
 // of these transactions are not given again.
 func (r *Rebuild) spareFound(ctx context.Context, f watchdog.Facts, sets gtids.Sets) error {
-	if !f.Strays.Spared() || f.Strays.GTIDs == r.spared.gtids {
+	if !f.Strays.Spared() || f.Strays.GTIDs == r.j.Spared.GTIDs {
 		return nil
 	}
 	return r.leaveBehind(ctx, r.trailOf(f.Self, *f.Primary, sets), f.Strays.GTIDs, f.Strays.What)
@@ -28,10 +21,11 @@ func (r *Rebuild) spareFound(ctx context.Context, f watchdog.Facts, sets gtids.S
 
 // stillSpared forgets them where the logs were reset since: then their numbers
 // may be those of others.
-func (r *Rebuild) stillSpared() {
-	if r.spared.log != "" && !r.binaryLogs().GoesOn(r.spared.log) {
-		r.spared = spared{}
+func (r *Rebuild) stillSpared() error {
+	if r.j.Spared.Log == "" || r.binaryLogs().GoesOn(r.j.Spared.Log) {
+		return nil
 	}
+	return r.note(func(j *journal.Journal) { j.Spared = journal.Spared{} })
 }
 
 // spare looks into what came in since preflight, and says whether that is
@@ -54,7 +48,7 @@ func (r *Rebuild) leaveBehind(ctx context.Context, t archive.Trail, set string, 
 	if err := r.identityAfter(set, t); err != nil {
 		return err
 	}
-	all, err := t.Sets.GTIDUnion(ctx, r.spared.gtids, set)
+	all, err := t.Sets.GTIDUnion(ctx, r.j.Spared.GTIDs, set)
 	if err != nil {
 		return err
 	}
@@ -64,18 +58,17 @@ func (r *Rebuild) leaveBehind(ctx context.Context, t archive.Trail, set string, 
 			return err
 		}
 	}
-	r.spared = spared{all, newest}
 	r.log.Info("transactions that exist only here hold no data, and stay in the old datadir", "gtids", set, "what", watchdog.Few(what))
-	return nil
+	return r.note(func(j *journal.Journal) { j.Spared = journal.Spared{GTIDs: all, Log: newest} })
 }
 
 func (r *Rebuild) binaryLogs() binlog.Logs {
-	return binlog.LogsOf(r.place.Live.Path, r.paths, "log_bin", false)
+	return binlog.LogsOf(r.place.Live.Path, r.j.Paths, "log_bin", false)
 }
 
 // find finds the transactions of set, beside those that are dealt with.
 func (r *Rebuild) find(ctx context.Context, t archive.Trail, set string) (*archive.Found, error) {
-	kept, err := t.Sets.GTIDUnion(ctx, r.archived.GTIDs, r.spared.gtids)
+	kept, err := t.Sets.GTIDUnion(ctx, r.j.Archived.GTIDs, r.j.Spared.GTIDs)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"resilver/config/quote"
+	"resilver/healing/archive"
 	"resilver/healing/gtids"
 	"resilver/healing/journal"
 	"resilver/watchdog"
@@ -44,13 +45,13 @@ func (r *Rebuild) define(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m := r.archived
+	m := r.j.Archived
 	m.Rebuild, m.Node, m.Objects = r.j.Record.ID, r.o.Node, r.facts.Local.Objects
-	if r.archived, err = m.Save(dir, r.facts.Self); err != nil {
+	if m, err = m.Save(dir, r.facts.Self); err != nil {
 		return err
 	}
 	r.log.Warn("objects that exist only here are not in the copy, and their definitions are kept", "objects", watchdog.Few(m.Objects), "path", dir.Ref.Path)
-	return r.noteArchive(dir.Ref.Path)
+	return r.noteArchive(m, dir.Ref.Path)
 }
 
 // definition is text for a file, never for a log: an account's has the hash of
@@ -63,10 +64,10 @@ func (r *Rebuild) definition(ctx context.Context, o replica.Object) string {
 	return quote.Comment(o.String()) + text + "\n"
 }
 
-// noteArchive names the archive in what history will have.
-func (r *Rebuild) noteArchive(path string) error {
-	m := r.archived
+// noteArchive names the archive in the label, and in what history will have.
+func (r *Rebuild) noteArchive(m archive.Manifest, path string) error {
 	return r.note(func(j *journal.Journal) {
+		j.Archived = m
 		j.Record.Archive = &watchdog.Archive{Path: path, GTIDs: gtids.Short(m.GTIDs), Transactions: m.Transactions, Bytes: m.Bytes, Objects: len(m.Objects)}
 	})
 }

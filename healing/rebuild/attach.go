@@ -60,12 +60,10 @@ func (r *Rebuild) attach(ctx context.Context) error {
 // than when the copy began. Where it has not, the address stays as this node
 // had it.
 func (r *Rebuild) presentSource(ctx context.Context) (replica.SourceConfig, error) {
-	source := r.j.Source
-	password, err := r.keptPassword()
+	source, err := r.source()
 	if err != nil {
 		return source, err
 	}
-	source.Password = password
 	primary, err := r.presentPrimary(ctx)
 	if err != nil || primary.Report.Node == r.j.Primary {
 		return source, err
@@ -79,8 +77,14 @@ func (r *Rebuild) presentSource(ctx context.Context) (replica.SourceConfig, erro
 	return source, err
 }
 
-// keepPassword sets the source's password aside for the process that may have
-// to attach after a crash.
+// source is what the label says of it, with the password.
+func (r *Rebuild) source() (source replica.SourceConfig, err error) {
+	source = r.j.Source
+	source.Password, err = r.keptPassword()
+	return source, err
+}
+
+// keepPassword sets the source's password aside for the job that attaches.
 func (r *Rebuild) keepPassword() error {
 	return statedir.Save(mysqld.PasswordPath(r.o.StateDir), []byte(r.password.Reveal()))
 }

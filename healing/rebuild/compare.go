@@ -36,12 +36,12 @@ func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) e
 	switch {
 	case len(source.Filters) > 0 || r.facts.Self.Source() != nil && r.facts.Self.Source().Filters != "":
 		err = errors.New("a replica with replication filters does not hold what the primary does: set verify.checksum to off")
-	case r.fitness.Flavor == "mariadb" && len(r.j.Scattered) > 0:
+	case r.j.Flavor == "mariadb" && len(r.j.Scattered) > 0:
 		err = errors.New("a copy with tablespaces at paths of their own must not replicate before it is in its place: set verify.checksum to off")
 	case r.password.IsZero():
 		err = errors.New("the source's password is not known: name the account in mysql.replication")
 	default:
-		_, err = r.comparison(r.ownRole().Primary, compare.Options{Patience: guardPatience}).Tables(ctx)
+		_, err = r.comparison(r.ownRole().Primary, compare.Options{Patience: watchdog.Patience}).Tables(ctx)
 	}
 	if err != nil {
 		return endf(errCancelled, "verify.checksum: %w", err)
@@ -65,7 +65,7 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 		return 0, nil, err
 	}
 	var was []byte
-	if r.fitness.Flavor == "mariadb" { // which has none
+	if r.j.Flavor == "mariadb" { // which has none
 		return id, func() error { return nil }, nil
 	}
 	err = datadir.EditFile(r.j.Staged, autoCnf, func(b []byte) []byte {
@@ -85,27 +85,14 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 func (r *Rebuild) comparison(primary string, o compare.Options) *compare.Comparison {
 	o.Primary = primary
 	o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
-		return r.checksums(ctx, primary, order)
+		order.ClusterID, order.Token = r.j.ClusterID, r.j.Token
+		return r.o.Checksums(ctx, primary, order)
 	}
 	o.Exclude, o.MaxLag, o.Logger = r.o.Exclude, r.o.MaxLag, r.log
 	if o.Lags == nil {
 		o.Lags = r.lags
 	}
 	return compare.New(o)
-}
-
-// checksums asks once. A copy may outlive its lease, and has another one then.
-func (r *Rebuild) checksums(ctx context.Context, primary string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
-	order.ClusterID, order.Token = r.j.ClusterID, r.j.Token
-	out, err := r.o.Checksums(ctx, primary, order)
-	if !errors.Is(err, watchdog.ErrTokenStale) || r.lease == nil || r.lease.Context().Err() == nil {
-		return out, err
-	}
-	if err := r.regain(ctx); err != nil {
-		return out, err
-	}
-	order.Token = r.j.Token
-	return r.o.Checksums(ctx, primary, order)
 }
 
 // untold cancels the rebuild where the data could not be compared: nothing is said

@@ -80,7 +80,7 @@ func (r *Rebuild) named(t watchdog.TableName) bool {
 // replicate.
 func (r *Rebuild) lags() map[string]float64 {
 	own := ""
-	if r.mode().live() {
+	if !r.j.Record.Drill() {
 		own = r.o.Node
 	}
 	return r.o.Cluster.View().Lags(own, r.o.Policy().Fresh)

@@ -49,10 +49,11 @@ func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
 	if err != nil {
 		return err
 	}
-	var later watchdog.Structure
-	err = r.outlast(ctx, func(ctx context.Context) (err error) { later, err = r.structure(ctx, primary); return err })
-	if err != nil {
-		return endf(errCancelled, "the primary's tables: %w", err)
+	later := *r.first
+	if len(later.Missing(copied)) > 0 { // else it needs no primary, which may be away
+		if later, err = r.structure(ctx, primary); err != nil {
+			return endf(errCancelled, "the primary's tables: %w", err)
+		}
 	}
 	settled := r.first.Settled(later)
 	missing := settled.Missing(copied)
@@ -72,7 +73,7 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 		return nil
 	}
 	l := census.Look{
-		Sets: r.sets(), Patience: guardPatience + r.o.Policy().Donor.MaxLag,
+		Sets: r.sets(), Patience: watchdog.Patience + r.o.Policy().Donor.MaxLag,
 		Primary: func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, primary) },
 		There:   func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, donor) },
 		Observe: func(ctx context.Context) (state.Observation, error) {
@@ -102,7 +103,7 @@ func (r *Rebuild) sets() gtids.Sets {
 
 // structure asks a node for its structure, again where it was only slow.
 func (r *Rebuild) structure(ctx context.Context, node string) (out watchdog.Structure, err error) {
-	err = retry.Until(ctx, guardPatience, time.Second, func() (bool, error) {
+	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
 		out, err = r.o.Peers.Structure(ctx, node)
 		out = out.Without(r.o.PrimaryOnly)
 		return err == nil || errors.Is(err, watchdog.ErrOlder), err

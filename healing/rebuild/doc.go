@@ -2,7 +2,7 @@
 // backup, a rollback. It does not decide that one is due. A heal by a copy does
 // not touch the live datadir until swap; from stop to start the start guard keeps mysqld down.
 //
-// rebuild.go takes the lease. modes.go lists the steps with their deadlines, and run.go
+// rebuild.go takes the lease. run.go lists the jobs, with their steps and deadlines, and
 // runs them, with the journal written before and after each; the last one ends every
 // mode, and is in no list:
 //
@@ -35,10 +35,10 @@
 //
 // What several steps share:
 //
-//	recheck.go, primary.go, lease.go  guards, primary and lease must still hold
+//	guards.go, primary.go             guards, primary and lease must still hold
 //	archive*.go, serveruuid.go        errant transactions, and their numbers
 //	tablespaces.go                    tablespaces at paths of their own
 //	extensions.go, setglobal.go       plugins and settings that the new server gets
-//	networkcut.go, donor*.go          failures that are not this node's
+//	waiting.go, donor.go              failures that are not this node's
 //	deadline.go, retry.go, space.go   how long a step goes on
 package rebuild

@@ -24,11 +24,11 @@ func TestDrillNeverGoesLive(t *testing.T) {
 		if err := r.commit(); !errors.Is(err, errNeverLive) || r.past {
 			t.Errorf("%s: committed: %v, past %t", trigger, err, r.past)
 		}
-		m := r.mode()
-		if m.critical != nil {
+		first, then := r.jobs()
+		if then != nil {
 			t.Errorf("%s: its copy may go live", trigger)
 		}
-		if kept := indexOf(m.copying, state.StepKeep) >= 0; kept != (trigger == state.TriggerBackup) {
+		if kept := first.index(state.StepKeep) >= 0; kept != (trigger == state.TriggerBackup) {
 			t.Errorf("%s: the copy is kept: %t", trigger, kept)
 		}
 		r.conclude(nil)

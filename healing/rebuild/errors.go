@@ -34,6 +34,8 @@ var (
 	errBare = errors.New("there are still no data here")
 	// errNeverLive keeps a drill from going on where a rebuild would.
 	errNeverLive = errors.New("the copy of a drill never goes live")
+	// errUseless is a finished copy that can never be put in place.
+	errUseless = errors.New("the copy is of no use any more")
 	// errChanged is a cluster that is not what preflight saw.
 	errChanged = errors.New("the cluster has changed")
 )

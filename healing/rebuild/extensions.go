@@ -14,7 +14,7 @@ import (
 // and log and history say so. An empty server has nothing of its own: the accounts
 // that it gets may log in by plugins which the donor has.
 func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
-	if r.mode().empty {
+	if r.j.Provision {
 		return nil
 	}
 	var err error

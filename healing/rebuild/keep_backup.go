@@ -18,7 +18,7 @@ import (
 var personal = []string{"auto.cnf", "mysqld-auto.cnf*", "*.pem"}
 
 func (r *Rebuild) leave() []string {
-	out := slices.Concat(personal, r.o.Preserve, r.brought)
+	out := slices.Concat(personal, r.o.Preserve, r.j.Brought)
 	out = slices.DeleteFunc(out, func(name string) bool { return strings.HasSuffix(name, "/") })
 	slices.Sort(out)
 	return slices.Compact(out)

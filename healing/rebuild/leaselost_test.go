@@ -86,7 +86,7 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	r.j.Live, r.j.Was = place.Live.Ref, place.Live
 	r.Bind(t.Context())
 	r.hold(grant{ctx: ctx, with: &recorded})
-	err := r.steps(r.ctx, from(heal().copying, state.StepStage))
+	err := r.steps(r.ctx, makeCopy.from(state.StepStage))
 	if !errors.Is(err, watchdog.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
 		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.j.Step, r.j.Done, err, watchdog.ErrLeaseLost)
 	}

@@ -18,8 +18,7 @@ func TestOpenAs(t *testing.T) {
 	on := "ON"
 	closed := replica.Persisted{"offline_mode": &on}
 	free := replica.Persisted{"offline_mode": nil}
-	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free,
-		Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Closed: &replica.Openness{}}
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &replica.Openness{}}}
 	for name, test := range map[string]struct {
 		ino       uint64
 		persisted replica.Persisted
@@ -38,8 +37,7 @@ func TestOpenAs(t *testing.T) {
 			if err := first.keepClosed(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			next := &Rebuild{o: first.o, j: journal.Journal{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}, Persisted: test.persisted,
-				Closed: &replica.Openness{OfflineMode: test.offline}}}
+			next := &Rebuild{o: first.o, j: journal.Journal{Label: journal.Label{Persisted: test.persisted, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, Placing: journal.Placing{Closed: &replica.Openness{OfflineMode: test.offline}}}}
 			persisted, offline, err := next.openAs()
 			if err != nil || offline != test.want || allOn(persisted) != test.want {
 				t.Errorf("persisted %v, offline %t, %v", persisted, offline, err)

@@ -35,7 +35,7 @@ func (r *Rebuild) makeRoomAndSave(ctx context.Context) error {
 // old datadir does not stay for ever. Rows that cannot be read stay there, and hold up no heal
 // but one that wipes first.
 func (r *Rebuild) keepRows(ctx context.Context) error {
-	if r.o.KeepRows == nil || r.mode().empty {
+	if r.o.KeepRows == nil || r.j.Provision {
 		return nil
 	}
 	need := r.facts.Need // which the copy takes besides

@@ -16,7 +16,7 @@ var looseGuards = []string{"local-objects", "not-systemic", "engines", "same-fil
 func (r *Rebuild) existsOnlyThere() string {
 	f, cause := r.facts, r.j.Record.Cause
 	switch {
-	case !r.mode().archives || !f.Local.Asked:
+	case !r.replaces() || !f.Local.Asked:
 		return "it was not looked for"
 	case r.givesUp():
 		return "transactions that an operator has given up"

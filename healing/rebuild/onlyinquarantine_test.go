@@ -33,7 +33,7 @@ func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
 		"a rollback":            {func(r *Rebuild) { r.j.Record.Trigger = state.TriggerRollback }, "not looked for"},
 		"nothing known at all":  {func(r *Rebuild) { r.facts = watchdog.Facts{} }, "not looked for"},
 	} {
-		r := &Rebuild{facts: watchdog.Facts{Errant: asked, Local: watchdog.Local{Asked: true}}}
+		r := &Rebuild{inHand: inHand{facts: watchdog.Facts{Errant: asked, Local: watchdog.Local{Asked: true}}}}
 		r.j.Record.Trigger, r.j.Record.Cause.Reason = state.TriggerAuto, state.RowMissing
 		c.do(r)
 		if got := r.existsOnlyThere(); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {

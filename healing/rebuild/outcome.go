@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/journal"
+	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -30,8 +31,8 @@ func (r *Rebuild) conclude(err error) {
 		rec.Ended = state.StampOf(time.Now())
 		rec.Outcome = outcomeOf(err)
 		cut := r.lostTouch(err)
-		if j.WithDonor() && !cut {
-			rec.DonorFault, rec.DonorPasses = donorsFault(err)
+		if fault, is := errors.AsType[*donorError](err); is && !cut {
+			rec.DonorFault, rec.DonorPasses = fault.err.Error(), fault.passes
 		}
 		if rec.DonorFault != "" && (!rec.Drill() || rec.DonorPasses) {
 			rec.Outcome = watchdog.Cancelled // nothing was touched, and the next donor gets its turn at once
@@ -77,6 +78,9 @@ func (r *Rebuild) conclude(err error) {
 		// meet its budget.
 		rec.Untouched = rec.Outcome == watchdog.Cancelled && !errors.Is(err, errDied) &&
 			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
+		if rec.CopyWaits = r.keeps(err); rec.CopyWaits {
+			rec.Untouched, rec.Error = true, "its finished copy waits, until it can be placed or `resilver cancel` gives it up: "+err.Error()
+		}
 	})
 	if note != nil {
 		r.log.Error("journal not written", "error", note)
@@ -85,6 +89,17 @@ func (r *Rebuild) conclude(err error) {
 		r.log.Warn("drill failed: a rebuild would not work here now", "error", rec.Error, "step", r.j.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", r.j.Record.Trigger, "outcome", r.j.Record.Outcome, "error", r.j.Record.Error, "step", r.j.Step)
+}
+
+// mostClosings is how often a server is closed for one copy.
+const mostClosings = 3
+
+// keeps says that the copy outlasts a job that has ended so: it is finished, the old server serves,
+// and nothing says that it could never take that one's place. The mutex is held.
+func (r *Rebuild) keeps(err error) bool {
+	unmoved := r.j.At(state.StepRehearse) || r.j.At(state.StepStop) && !r.j.Done
+	return r.j.Finished() && unmoved && r.j.Record.Outcome == watchdog.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings &&
+		!errors.Is(err, errUseless) && !errors.Is(err, errChanged) && !statedir.Full(err)
 }
 
 // lostTouch says that a copy came to nothing because its lease was lost, or because

@@ -30,6 +30,8 @@ func (lone) View() state.View { return state.View{Self: "db1"} }
 // unasked is a lease machine that knows nothing.
 type unasked struct{ watchdog.Leases }
 
+func (unasked) Confirm(context.Context) error { return nil }
+
 func (unasked) State() watchdog.LeaseState { return watchdog.LeaseState{} }
 
 // TestCancelledWhileTheGuardsAreAsked: the record names who cancelled, not a
@@ -44,7 +46,7 @@ func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
-	_, err = (&Rebuild{o: o, survey: &survey.Survey{Options: o.Options}}).guards(ctx, func(watchdog.Guard) bool { return true })
+	err = (&Rebuild{o: o, survey: &survey.Survey{Options: o.Options}}).ask(ctx, watchdog.UnderLease, allFacts)
 	if err != by { //nolint:errorlint // this very error, and nothing around it
 		t.Errorf("ended with %v, want %v", err, by)
 	}

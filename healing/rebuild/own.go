@@ -5,17 +5,22 @@ import (
 	"fmt"
 
 	"resilver/healing/datadir"
+	"resilver/healing/journal"
 	"resilver/healing/survey"
 )
 
 // own gives the copy the live datadir's owner, mode and label, and the files
 // that make it this server: its uuid, certificates and persisted settings.
 func (r *Rebuild) own(ctx context.Context) error {
-	var err error
-	if r.brought, err = r.belongings(ctx); err != nil {
+	brought, err := r.belongings(ctx)
+	if err != nil {
 		return err
 	}
-	if err := datadir.Own(ctx, r.j.Staged, r.place.Live, r.brought); err != nil {
+	sum, _ := datadir.SumPreserved(r.j.Live, brought) // first: what changes in between counts as changed; Own says what cannot be read
+	if err := datadir.Own(ctx, r.j.Staged, r.place.Live, brought); err != nil {
+		return err
+	}
+	if err := r.note(func(j *journal.Journal) { j.Brought, j.BroughtSum = brought, sum }); err != nil {
 		return err
 	}
 	if r.o.NewUUID {
@@ -26,7 +31,7 @@ func (r *Rebuild) own(ctx context.Context) error {
 
 // belongings are what the copy gets of the live datadir.
 func (r *Rebuild) belongings(ctx context.Context) ([]string, error) {
-	return survey.PreservedFiles(ctx, r.o.Machine, r.program(), r.place.Live.Path, r.paths, r.o.Preserve)
+	return survey.PreservedFiles(ctx, r.o.Machine, r.program(), r.place.Live.Path, r.j.Paths, r.o.Preserve)
 }
 
 // owned says that the new datadir belongs to whom the old one belonged to.

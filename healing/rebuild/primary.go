@@ -26,16 +26,6 @@ func (r *Rebuild) leaders(view state.View) []string {
 	return slices.DeleteFunc(view.Leaders(r.o.Policy().Fresh), func(name string) bool { return name == r.o.Node && r.j.Provision })
 }
 
-// knownPrimary is the node that is the primary, or was the last one to be it.
-func (r *Rebuild) knownPrimary(view state.View) string {
-	if view.Primary != nil {
-		return view.Primary.Node
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.j.Primary
-}
-
 // newPrimary is the node that is the primary in the place of the one that the rebuild
 // began under; empty: none is, or that one is still, be it away.
 func (r *Rebuild) newPrimary() string {
@@ -53,13 +43,9 @@ func (r *Rebuild) newPrimary() string {
 // primaryChanged says so, nil where it is still the one that the rebuild began under.
 func (r *Rebuild) primaryChanged() error {
 	if now := r.newPrimary(); now != "" {
-		return r.changedTo(now)
+		return fmt.Errorf("%w: the primary is %s, it was %s", errChanged, now, r.j.Primary)
 	}
 	return nil
-}
-
-func (r *Rebuild) changedTo(primary string) error {
-	return fmt.Errorf("%w: the primary is %s, it was %s", errChanged, primary, r.j.Primary)
 }
 
 // underPrimary ends once there is another primary: what is copied or compared under one is
@@ -118,37 +104,49 @@ func (r *Rebuild) presentPrimary(ctx context.Context) (watchdog.PeerState, error
 	}
 }
 
-// samePrimary asks until there is an answer: no answer is no yes. The view must still show
-// this node below the primary that preflight saw, and that primary's own sidecar must find
-// it writable.
-func (r *Rebuild) samePrimary(ctx context.Context) error {
-	return retry.Until(ctx, guardPatience, 500*time.Millisecond, func() (bool, error) {
-		err := r.belowPrimary()
-		if err == nil {
-			var state watchdog.PeerState
-			if state, err = r.askThere(ctx); err == nil && !state.Observation.Writable() {
-				err = fmt.Errorf("the primary %s is not writable", r.j.Primary)
-			}
+// samePrimary asks the primary that preflight found, from here: gossip hears of it by way of others,
+// also where the way between the two is cut. The answer names another one, where the group has that.
+func (r *Rebuild) samePrimary(ctx context.Context) (watchdog.PeerState, watchdog.Answer) {
+	if r.newPrimary() != "" {
+		ctx, cancel := context.WithTimeout(ctx, survey.AskDeadline)
+		defer cancel()
+		if err := r.o.Leases.Confirm(ctx); err != nil { // this node may have just been started, and know an earlier one
+			return watchdog.PeerState{}, watchdog.AnswerOf("", err)
 		}
-		return err == nil || errors.Is(err, errChanged), err
-	})
+	}
+	if err := r.primaryChanged(); err != nil {
+		return watchdog.PeerState{}, watchdog.AnswerOf(err.Error(), nil)
+	}
+	primary, err := survey.AskState(ctx, r.o.Peers, r.j.Primary)
+	if err != nil {
+		err = fmt.Errorf("the primary %s does not answer this node: %w", r.j.Primary, err)
+	} else if !primary.Observation.Writable() {
+		err = fmt.Errorf("the primary %s is not writable", r.j.Primary)
+	}
+	return primary, watchdog.AnswerOf("", err)
 }
 
-// belowPrimary: the view must still show this node as a replica that no node follows, or as
-// the empty server that it was, and the same primary.
-func (r *Rebuild) belowPrimary() error {
-	s, empty := r.ownRole(), r.mode().empty
-	switch {
-	case !empty && s.Role == state.RolePrimary:
-		return fmt.Errorf("%w: this node is the primary: %s", errChanged, s.Why)
-	case !empty && s.Role != state.RoleReplica:
-		return fmt.Errorf("its role is unknown: %s", s.Why)
-	case !empty && len(state.Followers(r.o.Cluster.View(), r.o.Node)) > 0 && !r.overridden("no-replicas-attached"):
-		return fmt.Errorf("%w: other nodes are configured to follow this one", errChanged)
-	case s.Primary == "":
-		return fmt.Errorf("what it is to follow is not known: %s", s.Why)
-	case s.Primary != r.j.Primary:
-		return r.changedTo(s.Primary)
-	}
-	return nil
+// lookPace is how often a rebuild looks whether the others are there.
+const lookPace = time.Second
+
+// lookOut remembers when no majority of the sidecars answered, or no primary, until end is called.
+// What fails then says nothing of the copy, nor of its donor.
+func (r *Rebuild) lookOut() (end func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(r.life))
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		for retry.Wait(ctx, lookPace) == nil {
+			if !r.o.Leases.State().Quorum || len(r.leaders(r.o.Cluster.View())) == 0 {
+				r.cut.Store(new(time.Now()))
+			}
+		}
+	})
+	return func() { cancel(); watch.Wait() }
+}
+
+// cutLately says that the cluster was out of reach a moment ago: reports are old
+// for a while afterwards, and connections break only then.
+func (r *Rebuild) cutLately() bool {
+	cut := r.cut.Load()
+	return cut != nil && time.Since(*cut) < watchdog.Patience
 }

@@ -97,3 +97,10 @@ func (m *meter) perSecond(now time.Time) float64 {
 	}
 	return float64(last.done-first.done) / seconds
 }
+
+// waitFor says what the rebuild waits for, and what ends that; empty: it gets on.
+func (r *Rebuild) waitFor(what, cure string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waits, r.cure = what, cure
+}

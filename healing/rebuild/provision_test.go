@@ -1,8 +1,6 @@
 package rebuild
 
 import (
-	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,7 +50,7 @@ func TestEmptyNodeInStop(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(state.View)
 		want   string
-		final  bool // not asked again
+		final  bool // the copy goes
 	}{
 		"nothing":          {func(state.View) {}, "", false},
 		"closed meanwhile": {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", false},
@@ -66,27 +64,18 @@ func TestEmptyNodeInStop(t *testing.T) {
 		v := besideEmpty()
 		c.change(v)
 		o := &Options{Options: survey.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
-		r := &Rebuild{o: o, manual: true, j: journal.Journal{Provision: true, Primary: "db1", Override: []string{"no-replicas-attached"}}}
-		err := r.belowPrimary()
-		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), c.want) || errors.Is(err, errChanged) != c.final) {
-			t.Errorf("%s: %v, want %q", name, err, c.want)
+		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
+		r := &Rebuild{o: o}
+		r.j.Order, r.j.Primary = journal.Order{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
+		in, none := r.input(nil), watchdog.AnswerOf("", nil)
+		in.Recheck = &watchdog.Recheck{Primary: "db1", Copy: none, Changed: none, Unfit: none, Lost: none}
+		_, in.Recheck.Replaced = r.samePrimary(t.Context())
+		failing := watchdog.Failing(watchdog.Ask(watchdog.Closed, in, time.Now()))
+		if (len(failing) == 0) != (c.want == "") || len(failing) > 0 && (!strings.Contains(failing[0].Reason, c.want) || (watchdog.Voiding(failing) != nil) != c.final) {
+			t.Errorf("%s: %v, want %q", name, failing, c.want)
 		}
 		if r.overridden("no-replicas-attached") {
 			t.Errorf("%s: a person lets it be followed", name)
-		}
-	}
-}
-
-// TestEmptyServerInStop: it may be open to writers, and nothing else.
-func TestEmptyServerInStop(t *testing.T) {
-	r := &Rebuild{j: journal.Journal{Provision: true, UUID: "u"}}
-	for name, obs := range map[string]state.Observation{
-		"another server answers": {Reachable: true, ServerUUID: "other"},
-		"it replicates from":     {Reachable: true, ServerUUID: "u", Sources: []state.SourceStatus{{Host: "db1", Port: 3306}}},
-		"1 replicas are":         {Reachable: true, ServerUUID: "u", Attached: []string{"x"}},
-	} {
-		if err := r.stillAlone(t.Context(), obs); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%v, want %q", err, name)
 		}
 	}
 }
@@ -106,19 +95,9 @@ func TestProvisionIsAPersonsAlone(t *testing.T) {
 	}
 }
 
-// TestProvisionIsAskedAgain: the guard is asked again right before stop.
-func TestProvisionIsAskedAgain(t *testing.T) {
-	r := &Rebuild{j: journal.Journal{Provision: true, Record: watchdog.Record{Trigger: state.TriggerManual}}, manual: true}
-	facts := watchdog.Facts{Self: state.Observation{Reachable: true}}
-	d := watchdog.Decide(watchdog.Input{Facts: &facts, Wish: r.wish()}, time.Now())
-	if !slices.ContainsFunc(watchdog.Failing(d.Guards), func(g watchdog.Guard) bool { return g.ID == "provision" && r.mode().again(g.ID) }) {
-		t.Errorf("failing: %+v", watchdog.Failing(d.Guards))
-	}
-}
-
 // TestEmptyServerHasNothingOfItsOwn: it is not asked for plugins, and gets the donor's.
 func TestEmptyServerHasNothingOfItsOwn(t *testing.T) {
-	r := &Rebuild{o: &Options{}, j: journal.Journal{Provision: true, Record: watchdog.Record{Trigger: state.TriggerManual}}}
+	r := &Rebuild{o: &Options{}, j: journal.Journal{Label: journal.Label{Record: watchdog.Record{Trigger: state.TriggerManual}, Order: journal.Order{Provision: true}}}}
 	if err := r.readExtensions(t.Context(), false); err != nil || r.extensions != nil {
 		t.Errorf("%v, %v", r.extensions, err)
 	}

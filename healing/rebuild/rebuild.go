@@ -24,49 +24,23 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Rebuild is one run through the twelve steps.
+// Rebuild is one entry in history, for as long as its jobs follow each other.
 type Rebuild struct {
 	o      *Options
 	survey *survey.Survey
 	life   context.Context // ends with the process's will to go on
 	left   journal.Next    // what an earlier process has left to do; empty: this one began it
 
-	lease  watchdog.Lease  // nil until it is granted or adopted
-	ctx    context.Context // of the copying steps: ends with an operator's cancel, or the process
+	lease  watchdog.Lease  // nil until it is granted
+	ctx    context.Context // of what can be given up: ends with an operator's cancel, or the process
 	cancel context.CancelCauseFunc
-	manual bool
-	from   string
-	only   string // the method that was asked for, and no other
-	// repairs says that single rows are repaired first, and repaired that this was enough.
-	repairs, repaired bool
-	already           bool // see watchdog.Decision
-	log               *slog.Logger
+	log    *slog.Logger
+	clock  clock                     // of the step's deadline
+	cut    atomic.Pointer[time.Time] // when the cluster was last out of reach; nil: never
 
-	// What the steps hand on in memory. What a later process needs is in the journal.
-	place      datadir.Place
-	process    *service.Process
-	closed     mysqld.Closed // the live server, closed by stop
-	password   secret.Secret
-	extensions replica.Extensions   // what schema mysql says of this node alone
-	set        replica.SourceConfig // how preflight found it to replicate; attach may use another account
-	locks      place.Locks          // on the old and the new data
-	fitness    method.Facts         // of this server, for the methods
-	staged     method.Copy          // with what was reported of it
-	brought    []string             // what the copy was given of the live datadir
-	paths      map[string]string    // the live server's variables that name places on disk
-	donor      state.Observation
-	after      string              // what the donor had executed after the copy; empty: it has not said yet
-	donated    string              // what the donor had executed after the copy, where the copy's position leaves out what it wrote itself
-	facts      watchdog.Facts      // that preflight went by
-	trail      archive.Trail       // of the live server, as it was last looked at
-	clock      clock               // of the step's deadline
-	archived   archive.Manifest    // the transactions that only this node has, and the archive too
-	spared     spared              // the transactions that only this node has, and that are without data
-	leaves     datadir.Served      // the live server, as the rules of stop saw it last
-	replica    string              // after a rollback: what its replication does
-	first      *watchdog.Structure // what the primary held before the copy; nil: it was not told
-
-	cut atomic.Pointer[time.Time] // when the cluster was last out of reach; nil: never
+	place datadir.Place
+	// What a job has in hand. What the next one needs is in the journal.
+	inHand
 
 	mu    sync.Mutex
 	waits string // what for; empty: it gets on
@@ -78,12 +52,39 @@ type Rebuild struct {
 	rate  meter
 }
 
+// inHand is what the steps of one job hand on in memory.
+type inHand struct {
+	facts    watchdog.Facts // that the guards went by last
+	password secret.Secret  // for the source
+	process  *service.Process
+
+	// While a copy is made.
+	from, only string // the donor and the method that were asked for
+	// repairs says that single rows are repaired first, and repaired that this was enough.
+	repairs, repaired bool
+	already           bool                // see watchdog.Decision
+	extensions        replica.Extensions  // what schema mysql says of this node alone
+	fitness           method.Facts        // of this server, for the methods
+	staged            method.Copy         // with what was reported of it
+	donor             state.Observation   // before the copy,
+	after             string              // and what it had executed after it
+	first             *watchdog.Structure // what the primary held before the copy; nil: it was not told
+
+	// While data are put in place.
+	tookUp  bool           // the copy has waited
+	closed  mysqld.Closed  // the live server
+	locks   place.Locks    // on the old and the new data
+	trail   archive.Trail  // of the live server, as it was last looked at
+	leaves  datadir.Served // what it was then
+	replica string         // after a rollback: what its replication does
+}
+
 // New is what an order asks for.
 func New(o *Options, s *survey.Survey, order watchdog.Order) (*Rebuild, error) {
 	if (order.WipeFirst || order.Provision) && order.Trigger != state.TriggerManual || order.WipeFirst && order.Provision {
 		return nil, errors.New("only an operator's rebuild may wipe first, or else provision")
 	}
-	r := &Rebuild{o: o, survey: s, manual: order.Manual, from: order.From, only: order.Method, repairs: order.Decision.Repairs}
+	r := &Rebuild{o: o, survey: s, inHand: inHand{from: order.From, only: order.Method, repairs: order.Decision.Repairs}}
 	r.j.Record = watchdog.Record{
 		ID: watchdog.NewID(time.Now()), Node: o.Node, Trigger: order.Trigger, By: order.By, Cause: order.Cause,
 		Donor: order.Decision.Donor, Method: order.Decision.Method, Guards: order.Decision.Guards,
@@ -91,11 +92,11 @@ func New(o *Options, s *survey.Survey, order watchdog.Order) (*Rebuild, error) {
 	if why := order.Decision.Copies; why != "" {
 		r.j.Record.Repaired = &watchdog.Repaired{Tables: []string{}, GaveUp: why}
 	}
-	r.j.Rejoin, r.j.Archives = order.Rejoin, order.Archive
+	r.j.Order = journal.Order{Manual: order.Manual, Override: order.Override, WipeFirst: order.WipeFirst, Provision: order.Provision, Rejoin: order.Rejoin, Archives: order.Archive}
 	if order.Decision.Rewinds {
 		r.j.Rewind = &journal.Rewind{}
 	}
-	r.j.Override, r.j.Primary, r.j.WipeFirst, r.j.Provision = order.Override, order.Primary, order.WipeFirst, order.Provision
+	r.j.Primary = order.Primary
 	if order.Into != "" {
 		into, err := datadir.RefOf(order.Into)
 		if err != nil {
@@ -124,7 +125,15 @@ func (r *Rebuild) Acquire(ctx context.Context) error {
 	if left, err := journal.Load(r.o.StateDir); err != nil || left != nil {
 		return errors.Join(err, &watchdog.Refusal{Guard: "lease", Reason: "an earlier rebuild of this node has not ended: see its journal in state_dir"})
 	}
-	lease, err := r.o.Leases.Acquire(ctx, r.request())
+	return r.acquire(ctx)
+}
+
+func (r *Rebuild) acquire(ctx context.Context) error {
+	rec := r.j.Record
+	lease, err := r.o.Leases.Acquire(ctx, watchdog.Request{
+		ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Trigger: rec.Trigger, By: rec.By, Cause: rec.Cause,
+		Budget: r.o.Policy().Limits(), Joins: r.j.Provision, Override: r.j.Override,
+	})
 	if err != nil {
 		return fmt.Errorf("acquire the lease: %w", err)
 	}
@@ -156,16 +165,37 @@ func (r *Rebuild) hold(lease watchdog.Lease) {
 func (r *Rebuild) Cancel(by string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.past {
+	switch {
+	case r.j.Record.CopyWaits:
+		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is between two jobs: ask again in a moment", r.j.Record.ID)}
+	case r.past:
 		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is in %s: past the point where it can be cancelled, it goes on or back by itself", r.j.Record.ID, r.j.Step)}
 	}
 	r.cancel(fmt.Errorf("%w by %s", errCancelled, by))
-	return nil
+	if r.j.GivenUp = by; !r.j.Finished() || r.j.Record.Outcome != "" {
+		return nil
+	}
+	return r.j.Save(r.o.StateDir, time.Now()) // else the next process would go on with it
+}
+
+// commit passes the point after which the rebuild cannot be cancelled any more;
+// an operator who was told that it is cancelled is believed.
+func (r *Rebuild) commit() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.j.Record.Drill() {
+		return errNeverLive
+	}
+	if err := context.Cause(r.ctx); err != nil {
+		return err
+	}
+	r.past, r.j.Untouched = true, false
+	return r.j.Save(r.o.StateDir, time.Now())
 }
 
 // overridden says that an operator lets this guard fail.
 func (r *Rebuild) overridden(guard string) bool {
-	if r.mode().empty && guard == "no-replicas-attached" {
+	if r.j.Provision && guard == "no-replicas-attached" {
 		return false // guard provision, which cannot be overridden, stands for it
 	}
 	return slices.Contains(r.j.Override, guard)

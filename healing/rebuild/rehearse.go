@@ -1,8 +1,8 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"resilver/healing/datadir"
@@ -11,7 +11,9 @@ import (
 	"resilver/healing/private"
 	"resilver/healing/retry"
 	"resilver/healing/survey"
+	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
 )
 
 // bootTimeout is what a private server gets until it answers.
@@ -19,24 +21,13 @@ const bootTimeout = 5 * time.Minute
 
 // rehearse boots the copy once, sealed, and makes it fit to be the live one.
 func (r *Rebuild) rehearse(ctx context.Context) error {
-	donor := r.after
-	if donor == "" {
-		err := r.outlast(ctx, func(ctx context.Context) (err error) { donor, err = r.donorExecuted(ctx); return err })
-		if err != nil {
-			return &donorError{fmt.Errorf("what %s has executed is not known: %w", r.j.Record.Donor, err), true}
-		}
-	}
-	r.donated = ""
-	if r.staged.Replicated {
-		r.donated = donor
-	}
 	links, err := place.HideLinks(r.j.Staged)
 	if err != nil {
 		return err
 	}
 	out, err := r.rehearsed(ctx, private.RehearseOptions{
-		Options: private.Options{Program: r.program(), Paths: r.paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
-		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: donor,
+		Options: private.Options{Program: r.program(), Paths: r.j.Paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
+		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: r.after,
 		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
 		AnyEngine: r.overridden("engines"), Whole: r.hasAll, ClosedByManager: r.managerCloses(ctx),
 	})
@@ -46,7 +37,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	if err := r.placeScattered(out.Scattered, links); err != nil {
 		return err
 	}
-	if !r.mode().flat {
+	if r.j.Record.Trigger != state.TriggerBackup { // which stays in one directory
 		if err := r.placeOutside(); err != nil {
 			return err
 		}
@@ -62,10 +53,13 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	if err := r.reissues(r.archived.GTIDs); err != nil {
+	if err := cmp.Or(r.reissues(r.j.Archived.GTIDs), r.reissues(r.j.Spared.GTIDs)); err != nil || r.j.Record.Drill() {
 		return err
 	}
-	return r.reissues(r.spared.gtids)
+	if err := r.keepPassword(); err != nil {
+		return err
+	}
+	return r.note(func(j *journal.Journal) { j.Rehearsed = state.StampOf(time.Now()) })
 }
 
 // rehearsed rehearses, and compares the copy in between, where it is to be. The
@@ -97,7 +91,7 @@ func (r *Rebuild) rehearsed(ctx context.Context, o private.RehearseOptions) (pri
 // donorExecuted asks the donor what it has executed, for a while: one hiccup
 // must not cost the copy.
 func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
-	err = retry.Until(ctx, guardPatience, time.Second, func() (bool, error) {
+	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
 		set, err = survey.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
 		return err == nil, err
 	})

@@ -73,7 +73,7 @@ func (r *Rebuild) brokenOff(cause, err error) error {
 	case r.writable(r.life):
 		return endf(errCancelled, "%w: this node was made writable", errChanged)
 	case r.newPrimary() != "":
-		return endf(errCancelled, "%w", r.orSucceeded(err))
+		return endf(errCancelled, "%w: %w", r.primaryChanged(), err)
 	}
 	return err
 }
@@ -93,13 +93,12 @@ func (r *Rebuild) letGoOn(ctx context.Context) {
 // mayCopy asks all guards once more, those for what a copy takes among them.
 func (r *Rebuild) mayCopy(ctx context.Context, why string) error {
 	r.repairs = false
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*guardPatience) // the step's time may be over
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*watchdog.Patience) // the step's time may be over
 	defer cancel()
 	ctx, end := r.underPrimary(ctx)
 	defer end()
-	facts, err := r.guards(ctx, func(watchdog.Guard) bool { return true })
+	err := r.ask(ctx, watchdog.UnderLease, allFacts)
 	if err == nil {
-		r.facts = facts
 		err = r.beforeCopy(ctx)
 	}
 	if err != nil {

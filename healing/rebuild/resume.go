@@ -10,10 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Left is what an earlier process of this sidecar left, nil for nothing:
-// before stop the staging is thrown away, in stop the closing is undone unless
-// the server had been ended with every check passed, and from there on the
-// rebuild goes forward.
+// Left is what an earlier process of this sidecar left, nil for nothing: a copy that is not finished
+// is thrown away, in stop the closing is undone unless the server had been ended with every check
+// passed, and from there on the rebuild goes forward.
 func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 	j, err := journal.Load(o.StateDir)
 	if err != nil || j == nil {
@@ -27,8 +26,9 @@ func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 			return nil, err
 		}
 	}
+	j.Manual = j.Manual || j.Record.Trigger == state.TriggerManual || j.Record.Rollback() // earlier releases did not note it
 	next := j.Next()
-	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes, manual: j.Record.Trigger == state.TriggerManual || j.Record.Rollback()}
+	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes}
 	// Set before it is found: an operator would be told that it is given up.
 	r.past = next != journal.DropCopy && next != journal.AwaitCopy
 	return r, nil
@@ -37,6 +37,9 @@ func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 func (r *Rebuild) resume() (ended bool) {
 	r.log.Info("rebuild resumed", "step", r.j.Step, "done", r.j.Done, "next", r.left)
 	switch {
+	case r.left == journal.Settle && r.j.Record.CopyWaits: // it stays as it is, wherever that may be by now
+		r.place, _ = r.j.Place()
+		return r.settle()
 	case !r.findPlace():
 		return false
 	case r.left == journal.Settle:
@@ -86,11 +89,10 @@ func (r *Rebuild) takeUp() error {
 
 // ahead are the steps still to be done: from the journalled one on, or after
 // it where it was done.
-func (r *Rebuild) ahead() []step {
-	todo := r.mode().critical
-	i := indexOf(todo, r.j.Step)
-	if r.j.Done {
-		i++
+func (r *Rebuild) ahead() job {
+	_, todo := r.jobs()
+	if todo = todo.from(r.j.Step); r.j.Done {
+		return todo[1:]
 	}
-	return todo[i:]
+	return todo
 }

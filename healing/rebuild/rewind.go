@@ -11,6 +11,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/retry"
 	"resilver/healing/service"
+	"resilver/watchdog"
 	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
@@ -25,7 +26,7 @@ func (r *Rebuild) rewind(ctx context.Context) error {
 		}
 	}
 	if !r.j.Rewind.Undone {
-		if err := r.takeBack(ctx); err != nil {
+		if err := r.undoRows(ctx); err != nil {
 			return err
 		}
 	}
@@ -35,8 +36,8 @@ func (r *Rebuild) rewind(ctx context.Context) error {
 
 // mayRewind looks once more, and has the server follow nobody.
 func (r *Rebuild) mayRewind(ctx context.Context) error {
-	dead, err := r.ready(ctx)
-	if err == nil && dead {
+	err := r.ready(ctx)
+	if err == nil && r.facts.Down != nil {
 		err = errors.New("mysqld does not answer any more")
 	}
 	if err == nil {
@@ -45,11 +46,8 @@ func (r *Rebuild) mayRewind(ctx context.Context) error {
 	if err == nil {
 		err = r.keepRunTime(ctx)
 	}
-	if err == nil {
-		err = r.unchanged(ctx)
-	}
 	if err == nil { // what came in since must not go with its logs
-		err = r.subsets(ctx, r.subsetsNow)
+		err = r.ask(ctx, watchdog.Closed, fewFacts)
 	}
 	if err != nil {
 		return err
@@ -65,10 +63,10 @@ func (r *Rebuild) mayRewind(ctx context.Context) error {
 	return r.note(func(j *journal.Journal) { j.Rewind.Begun, j.Closed, j.Away = true, &open, state.StampOf(time.Now()) })
 }
 
-// takeBack changes the rows, all of them or none. Where an earlier process, or a connection that
+// undoRows changes the rows, all of them or none. Where an earlier process, or a connection that
 // broke, may have done that already, there is no way back: the archive may be all that is left.
 // Where the server refuses, the next rebuild copies.
-func (r *Rebuild) takeBack(ctx context.Context) error {
+func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.o.Failpoint("rewind.ready")
 	sent := r.left != ""
 	again := func(err error) bool {
@@ -115,9 +113,10 @@ func (r *Rebuild) trailNow(ctx context.Context) (archive.Trail, error) {
 	if err != nil {
 		return archive.Trail{}, err
 	}
-	r.paths = paths
 	primary, err := r.presentPrimary(ctx)
-	return r.trailOf(obs, primary, r.o.Server), err
+	t := r.trailOf(obs, primary, r.o.Server)
+	t.Paths = paths
+	return t, err
 }
 
 // beginThere sets the GTIDs back to what was executed before, and gives the server another

@@ -19,20 +19,9 @@ func (r *Rebuild) copies(why error) error {
 	if err := r.dropArchive(); err != nil {
 		return err
 	}
-	r.archived, r.spared = archive.Manifest{}, spared{}
-	return r.note(func(j *journal.Journal) { j.Rewind, j.NewUUID = nil, "" })
-}
-
-// beforeRewind finds out how this server runs, and what it replicates with from now on.
-func (r *Rebuild) beforeRewind(ctx context.Context) error {
-	program, source, err := r.howItRuns(ctx, r.facts)
-	if err == nil {
-		source, err = r.nextSource(ctx, source)
-	}
-	if err != nil {
-		return err
-	}
-	return r.note(func(j *journal.Journal) { j.Program, j.PIDFile, j.Source = program, r.paths["pid_file"], source })
+	return r.note(func(j *journal.Journal) {
+		j.Rewind, j.NewUUID, j.Archived, j.Spared = nil, "", archive.Manifest{}, journal.Spared{}
+	})
 }
 
 // archiveBeforeRewind archives what only this node has, before anything of it is taken back, and notes what

@@ -15,21 +15,25 @@ import (
 	"resilver/watchdog/state"
 )
 
+// A rollback needs no copy: it puts the datadir in place that the last rebuild set aside. That is
+// swapped from where it lies, in quarantine, so that before the exchange and after the way back
+// nothing of it has been touched. The datadir that was in service takes its place there, and a
+// second rollback goes forward again.
+
 // preflightBack asks the guards under the lease, and writes down which datadir
 // is exchanged for which.
 func (r *Rebuild) preflightBack(ctx context.Context) error {
 	if err := journal.KeepReserve(r.o.StateDir); err != nil {
 		return err
 	}
-	facts, err := r.guards(ctx, func(watchdog.Guard) bool { return true })
+	err := r.ask(ctx, watchdog.UnderLease, allFacts)
+	if err == nil {
+		err = r.howItRuns(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	program, source, err := r.howItRuns(ctx, facts)
-	if err != nil {
-		return err
-	}
-	r.password = source.Password
+	facts := r.facts
 	if r.place, err = datadir.PlaceFor(facts.Self.Datadir, r.o.StagingDir); err != nil {
 		return err
 	}
@@ -40,7 +44,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	kept, swap, err := survey.WayTo(r.place, r.paths, facts.Self, own)
+	kept, swap, err := survey.WayTo(r.place, r.j.Paths, facts.Self, own)
 	if err == nil && kept.ID != facts.Aside.ID {
 		err = fmt.Errorf("the newest old datadir is %s, it was %s", kept.ID, facts.Aside.ID)
 	}
@@ -50,8 +54,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	return r.note(func(j *journal.Journal) {
 		j.Live, j.Was, j.Outside, j.Scattered = r.place.Live.Ref, r.place.Live, swap.Parts, swap.Tablespaces
 		j.Old, j.Staged, j.Then, j.Executed = kept.ID, kept.Ref, kept.Served, kept.Served.Executed
-		j.Staging, j.Program, j.PIDFile = r.o.StagingDir, program, r.paths["pid_file"]
-		j.UUID, j.Source = facts.Self.ServerUUID, source
+		j.Staging, j.UUID, j.Flavor = r.o.StagingDir, facts.Self.ServerUUID, facts.Self.Flavor
 		j.Primary = state.RoleOf(r.o.Cluster.View(), r.o.Node, r.o.Policy().Fresh).Primary
 	})
 }

@@ -13,21 +13,96 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Run goes through the steps and records how it ended; false where that is left
+// step is one step of a job, with its deadline; 0: it has a rule of progress
+// of its own. `rebuild.deadlines` changes those of the twelve.
+type step struct {
+	name     state.Step
+	deadline time.Duration
+	run      func(*Rebuild, context.Context) error
+}
+
+// job is steps that follow each other.
+type job []step
+
+// The three jobs. Each is followed by settle.
+var (
+	// makeCopy can be given up at any moment; the live server serves meanwhile.
+	makeCopy = job{
+		{state.StepPreflight, 3 * time.Minute, (*Rebuild).preflight},
+		{state.StepQuarantine, 10 * time.Minute, (*Rebuild).makeRoomAndSave},
+		{state.StepStage, 0, (*Rebuild).stage},
+		{state.StepPrepare, time.Hour, (*Rebuild).prepare},
+		{state.StepOwn, 30 * time.Minute, (*Rebuild).own},
+		{state.StepRehearse, 30 * time.Minute, (*Rebuild).rehearse},
+	}
+	// putInPlace goes forward, or back as a whole. It does not end with the process, but for
+	// verify: in each of the other steps the replica is away, and they are short.
+	putInPlace = job{
+		{state.StepStop, 30 * time.Minute, (*Rebuild).stop},
+		{state.StepSwap, 0, (*Rebuild).swap},
+		{state.StepStart, 10 * time.Minute, (*Rebuild).start},
+		{state.StepAttach, 10 * time.Minute, (*Rebuild).attach},
+		{state.StepVerify, 0, (*Rebuild).verify},
+	}
+	// takeBack has the live server undo what only it has done, and follow the primary.
+	takeBack = append(job{{state.StepRewind, time.Hour, (*Rebuild).rewind}}, putInPlace.from(state.StepAttach)...)
+)
+
+// jobs are those of what was asked for: the first can be given up, the second is done to the live
+// server.
+func (r *Rebuild) jobs() (first, then job) {
+	switch rec := &r.j.Record; {
+	case rec.Trigger == state.TriggerBackup:
+		return append(makeCopy.with(state.StepQuarantine, (*Rebuild).makeRoomForBackup), step{state.StepKeep, 24 * time.Hour, (*Rebuild).keep}), nil
+	case rec.Drill():
+		return makeCopy.with(state.StepQuarantine, (*Rebuild).makeRoom), nil // what the live server has stays where it is
+	case rec.Rollback(): // the old data have their own source
+		return makeCopy.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightBack),
+			putInPlace.before(state.StepAttach).with(state.StepStart, (*Rebuild).startOld)
+	case r.j.Rewind != nil:
+		return makeCopy.before(state.StepStage).with(state.StepQuarantine, (*Rebuild).archiveBeforeRewind), takeBack
+	case r.j.Wiping():
+		return makeCopy.insert(state.StepStage, step{state.StepWipe, 10 * time.Minute, (*Rebuild).wipe}), putInPlace
+	case r.repairs:
+		return makeCopy.insert(state.StepQuarantine, step{state.StepRepair, 0, (*Rebuild).repair}), putInPlace
+	}
+	return makeCopy, putInPlace
+}
+
+func (j job) index(name state.Step) int {
+	return slices.IndexFunc(j, func(s step) bool { return s.name == name })
+}
+
+func (j job) from(name state.Step) job { return j[j.index(name):] }
+
+func (j job) before(name state.Step) job { return j[:j.index(name)] }
+
+// with has a step do something else.
+func (j job) with(name state.Step, run func(*Rebuild, context.Context) error) job {
+	j = slices.Clone(j)
+	j[j.index(name)].run = run
+	return j
+}
+
+func (j job) insert(before state.Step, s step) job {
+	return slices.Insert(slices.Clone(j), j.index(before), s)
+}
+
+// Run goes through the jobs and records how they ended; false where that is left
 // to the next process.
 func (r *Rebuild) Run() (ended bool) {
 	defer r.lookOut()()
 	if r.left != "" {
 		return r.resume()
 	}
-	err := r.copying()
-	if err == nil && r.mode().live() && !r.repaired {
-		err = r.forward(r.mode().critical)
-	}
-	for r.cutWhileClosed(err) {
-		if err = r.waitAgain(err); err == nil {
-			err = r.forward(r.mode().critical)
+	var err error
+	if !r.tookUp {
+		if err = r.copying(); err == nil && r.j.Finished() { // the next job goes by the label alone, as after a wait
+			err, r.inHand = r.quiet(), inHand{}
 		}
+	}
+	if _, then := r.jobs(); err == nil && then != nil && !r.repaired {
+		err = r.forward(then)
 	}
 	return r.finish(err)
 }
@@ -35,17 +110,18 @@ func (r *Rebuild) Run() (ended bool) {
 // copying goes through the steps that can be given up. A copy that its method
 // could not prepare is followed by another method's.
 func (r *Rebuild) copying() error {
-	m, ctx := r.mode(), r.ctx
-	if !m.live() {
+	ctx := r.ctx
+	if r.j.Record.Drill() {
 		var end func()
 		ctx, end = r.givingWay(ctx)
 		defer end()
 	}
-	err := r.steps(ctx, m.copying)
+	todo, _ := r.jobs()
+	err := r.steps(ctx, todo)
 	if errors.Is(err, errCopies) && ctx.Err() == nil {
 		if err = r.copies(err); err == nil {
-			m = r.mode()
-			err = r.steps(ctx, m.copying)
+			todo, _ = r.jobs()
+			err = r.steps(ctx, todo)
 		}
 	}
 	if err != nil && r.j.At(state.StepWipe) && !r.j.Done {
@@ -53,7 +129,7 @@ func (r *Rebuild) copying() error {
 	}
 	for errors.Is(err, errUnprepared) && ctx.Err() == nil && r.otherMethod(ctx) {
 		r.log.Warn("method failed", "error", err)
-		err = r.steps(ctx, from(m.copying, state.StepStage))
+		err = r.steps(ctx, todo.from(state.StepStage))
 	}
 	return err
 }
@@ -62,7 +138,7 @@ func (r *Rebuild) copying() error {
 // back to the old server; what fails later leaves the new one, which has the
 // better data, closed to clients. Where the machine goes down it is left as it
 // is, to the journal.
-func (r *Rebuild) forward(todo []step) error {
+func (r *Rebuild) forward(todo job) error {
 	ctx, end := r.outliving()
 	err := r.steps(ctx, todo)
 	end()
@@ -90,7 +166,7 @@ func (r *Rebuild) forward(todo []step) error {
 
 // steps runs each in turn, for as long as anything is left to do; the journal is written
 // before and after.
-func (r *Rebuild) steps(ctx context.Context, todo []step) error {
+func (r *Rebuild) steps(ctx context.Context, todo job) error {
 	for _, s := range todo {
 		if r.repaired {
 			return nil
@@ -121,6 +197,14 @@ func (r *Rebuild) held(ctx context.Context, s step) error {
 	return r.step(ctx, s)
 }
 
+// underLease ends with the lease, too.
+func (r *Rebuild) underLease(ctx context.Context) (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	lease := r.lease.Context()
+	stop := context.AfterFunc(lease, func() { cancel(context.Cause(lease)) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
 func (r *Rebuild) step(ctx context.Context, s step) error {
 	deadline := s.deadline
 	if d := r.o.Deadlines[s.name]; d > 0 {
@@ -132,7 +216,7 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 		defer end()
 	}
 	began := time.Now()
-	if err := r.note(func(j *journal.Journal) { j.Step, j.Done, j.Waits = s.name, false, s.name == state.StepStop }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Step, j.Done, j.Untouched = s.name, false, s.name == state.StepStop }); err != nil {
 		return err
 	}
 	r.log.Info("step begins", "step", s.name)

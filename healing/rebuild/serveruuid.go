@@ -39,7 +39,7 @@ func (r *Rebuild) identityAfter(set string, t archive.Trail) error {
 // renew chooses another server_uuid, once for all, and writes it into the copy
 // where that is there already.
 func (r *Rebuild) renew() error {
-	if r.fitness.Flavor == "mariadb" || r.j.NewUUID != "" {
+	if r.j.Flavor == "mariadb" || r.j.NewUUID != "" {
 		return r.writeUUID()
 	}
 	uuid, err := newUUID()

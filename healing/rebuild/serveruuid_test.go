@@ -10,7 +10,6 @@ import (
 	"resilver/healing/archive"
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
-	"resilver/healing/method"
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog/state"
@@ -33,8 +32,8 @@ func staged(t *testing.T, flavor string) (*Rebuild, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), fitness: method.Facts{Flavor: flavor}}
-	r.j.UUID, r.j.Staged = ownUUID, ref
+	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler)}
+	r.j.UUID, r.j.Staged, r.j.Flavor = ownUUID, ref, flavor
 	return r, file
 }
 

@@ -9,7 +9,7 @@ import (
 // keepRunTime notes what statements have set on the live server. Nothing depends
 // on it: where it cannot be read, log and history say so.
 func (r *Rebuild) keepRunTime(ctx context.Context) error {
-	if !r.mode().attaches {
+	if r.j.Record.Rollback() {
 		return nil // the data of another server, with settings of their own
 	}
 	set, err := r.o.Server.SetAtRunTime(ctx)

@@ -34,7 +34,7 @@ func (r *Rebuild) settle() (done bool) {
 	// lease: it is tried once before the release, and for as long as it takes
 	// after it.
 	before := r.tidyOnce
-	if !r.mode().live() {
+	if r.j.Record.Drill() {
 		before = r.quietOnce // a rebuild elsewhere must not wait for a whole copy to be removed
 	}
 	released := func(context.Context) error { r.o.Failpoint("settle.released"); return nil }
@@ -88,12 +88,18 @@ const settleAttempt = 20 * time.Second
 // release ends the lease with the record. One that has ended already,
 // because it expired or an operator said ack, is not needed any more.
 func (r *Rebuild) release(ctx context.Context) (err error) {
+	waits := r.j.Record.CopyWaits
+	if waits { // not for the group: who comes back to the copy tells it
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, tellPatience)
+		defer cancel()
+	}
 	if r.lease != nil {
 		err = r.lease.Release(ctx, r.j.Record)
 	} else {
 		err = r.o.Leases.Conclude(ctx, r.j.Token, r.j.Record)
 	}
-	if errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrTokenStale) {
+	if errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrTokenStale) || waits {
 		return nil
 	}
 	if err != nil {
@@ -102,8 +108,14 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 	return nil
 }
 
-// forget removes the journal, and what it kept apart.
+// forget removes the journal, and what it kept apart; that of a copy which waits is its label.
 func (r *Rebuild) forget(context.Context) error {
+	if r.j.Record.CopyWaits {
+		if err := r.note(func(*journal.Journal) {}); err != nil { // it may not have been written when the job ended
+			return err
+		}
+		return journal.Rest(r.o.StateDir)
+	}
 	bare, err := mysqld.ForgetWiped(r.o.StateDir)
 	if err == nil && !bare {
 		err = statedir.Remove(mysqld.PasswordPath(r.o.StateDir))

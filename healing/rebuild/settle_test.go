@@ -26,7 +26,7 @@ func TestSettleIsAStep(t *testing.T) {
 	var timed []state.Step
 	var seen []*journal.Journal
 	o := &Options{}
-	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}
+	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}}
 	*o = Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(watchdog.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return

@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -23,6 +24,9 @@ const (
 	// lookEach is how many bytes a receiver passes on between two looks.
 	lookEach = 8 << 20
 )
+
+// errNoRoom is a file system with less than must stay free.
+var errNoRoom = errors.New("no room")
 
 // spaceLeft gives a copy up before it fills the file systems that the live
 // server, and maybe raft and the journal, need. What a receiver here writes it
@@ -101,7 +105,7 @@ func (s *spaceLeft) spare() (int64, error) {
 		}
 		spare := int64(free) - keep - underway
 		if spare < 0 {
-			return 0, fmt.Errorf("the file system of %s has %s free, and %s must stay free (rebuild.min_free); up to %s were still on their way",
+			return 0, endf(errNoRoom, "the file system of %s has %s free, and %s must stay free (rebuild.min_free); up to %s were still on their way",
 				dir, size.Text(int64(free)), size.Text(keep), size.Text(underway))
 		}
 		least = min(least, spare)

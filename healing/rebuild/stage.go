@@ -13,7 +13,6 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/method"
 	"resilver/healing/private"
-	"resilver/healing/retry"
 )
 
 // stage copies from the donor beside the live datadir. mysqld stays up, and
@@ -43,9 +42,11 @@ func (r *Rebuild) stage(ctx context.Context) error {
 		if cause != nil && !errors.Is(err, cause) { // not every method tells it
 			err = fmt.Errorf("%w: %w", cause, err)
 		}
-		away := cause == nil && r.donorAway(ctx, &err)
+		if cause == nil {
+			err = r.blame(ctx, err)
+		}
 		failed = append(failed, fmt.Errorf("by %s: %w", m.Name(), err))
-		if cause != nil || away {
+		if fault, is := errors.AsType[*donorError](err); cause != nil || is && fault.passes {
 			break
 		}
 		r.log.Warn("method failed", "method", m.Name(), "error", err)
@@ -57,24 +58,6 @@ func (r *Rebuild) stage(ctx context.Context) error {
 		return errors.New("no method fits any more")
 	}
 	return errors.Join(failed...)
-}
-
-// deadFor is for how many looks a donor is dead by gossip before it is given up.
-const deadFor = 3
-
-// watchDonor gives a donor up that has died, where others still answer: its copy
-// would only stall. Where nobody does, this node is cut off, and the connection may
-// live on.
-func (r *Rebuild) watchDonor(ctx context.Context, giveUp context.CancelCauseFunc) {
-	name := r.j.Record.Donor
-	for dead := 0; retry.Wait(ctx, lookPace) == nil; {
-		if r.o.Cluster.View().Nodes[name].Alive || !r.o.Leases.State().Quorum {
-			dead = 0
-		} else if dead++; dead >= deadFor {
-			giveUp(&donorError{fmt.Errorf("%s does not answer any more", name), true})
-			return
-		}
-	}
 }
 
 // stageBy takes the copy by one method, which tells report how far it is.
@@ -91,11 +74,15 @@ func (r *Rebuild) stageBy(ctx context.Context, m method.Method, report func(done
 		return err
 	}
 	r.staged = copied
-	if r.after, err = r.donorExecuted(ctx); err != nil { // rehearse asks again
-		r.log.Warn("what the donor has executed is not known yet", "error", err)
-	}
 	r.copied(copied.Bytes, copied.Bytes)
-	return r.note(func(j *journal.Journal) { j.Staged, j.Record.Bytes = staged, copied.Bytes })
+	if r.after, err = r.donorExecuted(ctx); err != nil { // the last that is asked of the donor
+		return &donorError{fmt.Errorf("what %s has executed is not known: %w", r.j.Record.Donor, err), true}
+	}
+	donated := &journal.Donated{ServerID: r.donor.ServerID}
+	if copied.Replicated {
+		donated.Executed = r.after
+	}
+	return r.note(func(j *journal.Journal) { j.Staged, j.Donated, j.Record.Bytes = staged, donated, copied.Bytes })
 }
 
 // dropStaged removes what a method that failed has left.
@@ -136,7 +123,7 @@ func (r *Rebuild) program() private.Program {
 // job is the copy that the method is asked for.
 func (r *Rebuild) job() method.Job {
 	return method.Job{
-		ID: r.j.Record.ID, Area: r.place.Root, Staging: r.place.Path(datadir.NameNew), Program: r.program(), Paths: r.paths, Covers: r.covers(),
+		ID: r.j.Record.ID, Area: r.place.Root, Staging: r.place.Path(datadir.NameNew), Program: r.program(), Paths: r.j.Paths, Covers: r.covers(),
 		Tunnel: func(ctx context.Context) (net.Conn, error) {
 			return opened(r.o.Tunnel(ctx, r.j.Record.Donor, r.j.ClusterID, r.j.Token))
 		},

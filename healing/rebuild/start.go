@@ -46,7 +46,7 @@ func (r *Rebuild) inItsWords(err error, began time.Time) error {
 	ctx, cancel := context.WithTimeout(r.life, 5*time.Second)
 	defer cancel()
 	late := errors.Is(err, errOverdue)
-	if said := r.o.LastWords(ctx, r.j.Live.Path, r.paths["log_error"], began, !late); said != "" {
+	if said := r.o.LastWords(ctx, r.j.Live.Path, r.j.Paths["log_error"], began, !late); said != "" {
 		return fmt.Errorf("%w; it logged: %s", err, said)
 	}
 	if late {

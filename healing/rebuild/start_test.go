@@ -32,7 +32,8 @@ func TestWhyAServerDidNotComeUp(t *testing.T) {
 		if err := os.WriteFile(log, []byte(begin+c.log+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{}}}, log: slog.New(slog.DiscardHandler), life: t.Context(), paths: map[string]string{"log_error": log}}
+		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{}}}, log: slog.New(slog.DiscardHandler), life: t.Context()}
+		r.j.Paths = map[string]string{"log_error": log}
 		if got := r.inItsWords(c.err, time.Now()).Error(); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%s: %s", name, got)
 		}

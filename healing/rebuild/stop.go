@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"resilver/healing/place"
 	"resilver/healing/service"
 	"resilver/watchdog"
+	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
 
@@ -19,14 +21,10 @@ import (
 // difference to what preflight saw, and any statement that hangs, leads back:
 // the closing is undone, and the server was never ended.
 func (r *Rebuild) stop(ctx context.Context) error {
-	dead, err := r.ready(ctx)
-	if err != nil {
+	if err := r.ready(ctx); err != nil {
 		return err
 	}
-	if err := r.keepPassword(); err != nil {
-		return err
-	}
-	if dead {
+	if r.facts.Down != nil {
 		return r.stopDead(ctx)
 	}
 	if err := r.keepRunTime(ctx); err != nil {
@@ -44,10 +42,63 @@ func (r *Rebuild) stop(ctx context.Context) error {
 	return r.end(ctx)
 }
 
+// ready has all that can be seen before the live server is closed, and the lease in
+// phase critical: no node can be rebuilt while one is. Until then an operator can cancel.
+func (r *Rebuild) ready(ctx context.Context) error {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	defer context.AfterFunc(r.ctx, func() { giveUp(context.Cause(r.ctx)) })()
+	ctx, lost := r.underLease(ctx)
+	defer lost()
+	ctx, end := r.underPrimary(ctx)
+	defer end()
+	err := r.beforeClosing(ctx, watchdog.BeforeClosing)
+	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, settleAttempt)
+		defer cancel()
+		err = r.lease.EnterCritical(ctx)
+	}
+	if err == nil {
+		err = r.commit()
+	}
+	if err != nil {
+		return cmp.Or(context.Cause(r.ctx), context.Cause(ctx), err) // what broke off by it is no news
+	}
+	return nil
+}
+
+// beforeClosing asks the guards once more, and finds the process anew: mysqld may have been restarted
+// during the copy, or have died.
+func (r *Rebuild) beforeClosing(ctx context.Context, at watchdog.Moment) error {
+	err := r.ask(ctx, at, allFacts)
+	dead := r.facts.Down != nil
+	if err == nil && r.tookUp && (r.j.Rejoin || r.j.Provision) { // its spare accounts are stored nowhere
+		err = r.nextSource(ctx, replica.SourceConfig{})
+		err = cmp.Or(err, r.keepPassword())
+	}
+	if err == nil && !dead && r.replaces() { // so that no log is read with the server closed
+		err = r.spareFound(ctx, r.facts, r.o.Server)
+	}
+	if err == nil {
+		err = r.claim(ctx)
+	}
+	if err == nil {
+		err = r.roomForRenames()
+	}
+	if err == nil && r.process != nil {
+		err, r.process = r.process.Close(), nil
+	}
+	if err == nil && !dead {
+		r.process, err = r.o.Identify(ctx, r.facts.Self, r.j.PIDFile, r.j.Paths)
+	}
+	return err
+}
+
 // closeAndLook closes the live server, and looks once more at all that could
 // change until then.
 func (r *Rebuild) closeAndLook(ctx context.Context) error {
-	if err := r.unchanged(ctx); err != nil {
+	// The last look at who is attached: offline_mode drops the replicas.
+	if err := r.ask(ctx, watchdog.BeforeClosing, fewFacts); err != nil {
 		return err
 	}
 	r.o.Failpoint(string(r.j.Step) + ".closing")
@@ -55,21 +106,13 @@ func (r *Rebuild) closeAndLook(ctx context.Context) error {
 		return err
 	}
 	r.o.Failpoint(string(r.j.Step) + ".closed")
-	if err := r.nothingLost(ctx, r.subsetsNow); err != nil {
-		return err
-	}
-	if ids := r.mode().closed; len(ids) > 0 {
-		if _, err := r.guards(ctx, func(g watchdog.Guard) bool { return slices.Contains(ids, g.ID) }); err != nil {
-			return err
-		}
-	}
 	// A tablespace that a wipe has missed would be in the way of the copy.
 	if r.j.Wiping() || slices.ContainsFunc(r.j.Outside, func(o place.Part) bool { return o.Scattered }) {
 		if err := r.claim(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.unchanged(ctx); err != nil {
+	if err := r.nothingLost(ctx); err != nil {
 		return err
 	}
 	return r.closed.Check(ctx)
@@ -85,10 +128,12 @@ func (r *Rebuild) close(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !before.ReadOnly && !r.mode().empty { // an empty server may be open: it goes by what it holds once it is closed
+	if !before.ReadOnly && !r.j.Provision { // an empty server may be open: it goes by what it holds once it is closed
 		return fmt.Errorf("%w: it has just become writable: was it promoted?", errChanged)
 	}
-	if err := r.note(func(j *journal.Journal) { j.Closed, j.Away = &before, state.StampOf(time.Now()) }); err != nil {
+	if err := r.note(func(j *journal.Journal) {
+		j.Closed, j.Away, j.Closings = &before, state.StampOf(time.Now()), j.Closings+1
+	}); err != nil {
 		return err
 	}
 	if err := r.o.StartClosed(); err != nil { // the copy, and the old server on the way back

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"resilver/healing/datadir"
-	"resilver/healing/gtids"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
 	"resilver/watchdog/replica"
@@ -15,7 +14,7 @@ import (
 // to end; it is held down, locked, and what it holds is read from
 // its files. One that answers again, and any difference, leads back.
 func (r *Rebuild) stopDead(ctx context.Context) error {
-	if err := r.note(func(j *journal.Journal) { j.Dead = true }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Dead, j.Closings = true, j.Closings+1 }); err != nil {
 		return err
 	}
 	if err := r.o.Service.Hold(ctx); err != nil {
@@ -43,13 +42,7 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 		return err
 	}
 	r.o.Failpoint("stop.closed")
-	if err := r.same(r.withoutLeft(ctx, last.Observation)); err != nil {
-		return err
-	}
-	if err := r.subsetsAtRest(ctx, &last); err != nil {
-		return err
-	}
-	if err := r.samePrimary(ctx); err != nil {
+	if err := r.nothingLost(ctx); err != nil {
 		return err
 	}
 	// When it went away is not known; how open it was is.
@@ -59,27 +52,6 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	}
 	r.o.Failpoint("stop.ending")
 	return nil
-}
-
-// subsetsAtRest applies the rules of stop to what the files hold, by the
-// primary's own arithmetic. They do not change any more, so they are read
-// once; the primary is read last.
-func (r *Rebuild) subsetsAtRest(ctx context.Context, last *mysqld.Last) error {
-	sets := gtids.By(r.o.Peers, r.j.Primary)
-	executed, held, err := r.o.AtRest(ctx, last, sets)
-	if err != nil {
-		return err
-	}
-	self := last.Observation
-	self.Executed = executed
-	return r.nothingLost(ctx, func(ctx context.Context) error {
-		primary, err := r.askThere(ctx)
-		if err != nil {
-			return err
-		}
-		r.trail = r.trailOf(self, primary, sets)
-		return r.rules(ctx, sets, held, last.Observation.ServerID, primary.Observation)
-	})
 }
 
 // releaseDead gives a server that was dead back to its manager, which may

@@ -37,7 +37,7 @@ func (r *Rebuild) roomForRenames() error {
 
 // placeOutside takes out of the rehearsed copy, which is flat, what belongs elsewhere.
 func (r *Rebuild) placeOutside() (err error) {
-	if dir, index := layout.LogsElsewhere(r.place, r.paths); dir != "" {
+	if dir, index := layout.LogsElsewhere(r.place, r.j.Paths); dir != "" {
 		err = moveIndexed(r.j.Staged, index, dir)
 	}
 	for i := 0; err == nil && i < len(r.j.Outside); i++ {

@@ -46,7 +46,7 @@ func (r *Rebuild) ownScattered(ctx context.Context) (own []string, err error) {
 		}
 		return last.KnownScattered()
 	}
-	err = r.insist(ctx, guardPatience, func() error {
+	err = r.insist(ctx, watchdog.Patience, func() error {
 		own, err = r.o.Server.Scattered(ctx)
 		return err
 	})
@@ -70,7 +70,7 @@ func (r *Rebuild) claim(ctx context.Context) error {
 // covers are what private servers find in the place of the directories of
 // tablespaces; a method that does not put them there itself wants none.
 func (r *Rebuild) covers() (out []private.Cover) {
-	if r.fitness.Flavor != "mysql" || !r.fitness.Scattered {
+	if r.j.Flavor != "mysql" || len(r.j.Scattered) == 0 {
 		return nil
 	}
 	for _, p := range r.j.Outside {
@@ -86,7 +86,7 @@ func (r *Rebuild) covers() (out []private.Cover) {
 // copy.
 func (r *Rebuild) placeScattered(found []string, links []place.Link) error {
 	for _, p := range r.j.Outside {
-		if p.Scattered && r.fitness.Flavor == "mysql" {
+		if p.Scattered && r.j.Flavor == "mysql" {
 			if err := p.Adopt(found); err != nil {
 				return err
 			}

@@ -13,7 +13,6 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/journal/journaltest"
 	"resilver/healing/layout"
-	"resilver/healing/method"
 	"resilver/healing/mysqld"
 	"resilver/healing/place"
 	"resilver/healing/survey"
@@ -57,7 +56,8 @@ func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 	h.J.Outside, err = place.Scatter(p, nil, h.J.Scattered, h.J.Scattered)
 	h.Do(t, err, h.J.Outside[0].Prepare("r1"))
 	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
-	return h, &Rebuild{o: o, j: *h.J, log: slog.New(slog.DiscardHandler), place: p, fitness: method.Facts{Flavor: "mariadb"}}, ext
+	h.J.Flavor = "mariadb"
+	return h, &Rebuild{o: o, j: *h.J, log: slog.New(slog.DiscardHandler), place: p}, ext
 }
 
 // TestPlaceScattered: a backup's tablespace goes to where its link says, and

@@ -46,6 +46,7 @@ func (r *Rebuild) tidy(context.Context) error {
 	switch done, err := r.j.Swap().Done(); {
 	case err != nil:
 		errs = append(errs, err)
+	case r.j.Record.CopyWaits:
 	case !done:
 		errs = append(errs, r.dropCopy())
 	case r.j.Wiping() && r.j.Renames.Placed:

@@ -16,6 +16,12 @@ import (
 	"resilver/watchdog/replica"
 )
 
+// A rebuild that wipes first places nothing, and then does both jobs: the one way to a node without
+// data. That is done under a lease that is copying, because the copy after it may take hours. Until
+// the placeholder is noted to be in their place everything leads back to the old data, whole; from
+// there on forward, whatever dies: the node is a dead server that holds nothing, and any rebuild of it
+// goes on.
+
 // wipe closes the live server, looks once more, ends it, and removes its data.
 func (r *Rebuild) wipe(ctx context.Context) error {
 	if err := r.beforeWipe(ctx); err != nil {
@@ -42,8 +48,16 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 
 // beforeWipe is everything that can say no, with the server closed at last.
 func (r *Rebuild) beforeWipe(ctx context.Context) error {
-	dead, err := r.still(ctx)
-	if err == nil && dead {
+	// There is no copy yet: the guards hold the server against what the donor has, which the copy
+	// will be, and all that preflight wanted must still hold.
+	donor, err := r.donorExecuted(ctx)
+	if err == nil {
+		err = r.note(func(j *journal.Journal) { j.Executed = donor })
+	}
+	if err == nil {
+		err = r.beforeClosing(ctx, watchdog.UnderLease|watchdog.BeforeClosing)
+	}
+	if err == nil && r.facts.Down != nil {
 		err = endf(errCancelled, "guard wipe-first: mysqld does not answer any more")
 	}
 	if err == nil {
@@ -51,15 +65,6 @@ func (r *Rebuild) beforeWipe(ctx context.Context) error {
 	}
 	if err == nil {
 		err = r.loggedIn(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	// There is no copy yet: the rules of stop are held against what the donor
-	// has, which the copy will be.
-	donor, err := r.donorExecuted(ctx)
-	if err == nil {
-		err = r.note(func(j *journal.Journal) { j.Executed = donor })
 	}
 	if err == nil {
 		err = r.keepPassword()
@@ -79,7 +84,7 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 	source := r.j.Source
 	source.Password = r.password
 	err := r.o.Server.TryLogin(ctx, source)
-	if errors.Is(err, replica.ErrUntried) && len(source.Changes(r.set)) == 0 {
+	if errors.Is(err, replica.ErrUntried) && r.j.SamePassword && !r.j.Rejoin {
 		if err = r.o.Server.Reconnect(ctx); err == nil {
 			err = replica.ReceiverLogin(ctx, r.o.Server.Observe)
 		}
@@ -167,7 +172,7 @@ func (r *Rebuild) removeData() error {
 		return err
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Live, j.Bare, j.Outside, j.Staged, j.Renames = live, true, parts, datadir.Ref{}, place.List{}
+		j.Live, j.Bare, j.Outside, j.Staged, j.Renames, j.Closings = live, true, parts, datadir.Ref{}, place.List{}, 0
 	})
 }
 

@@ -44,8 +44,7 @@ func newWipeCase(t *testing.T) *wipeCase {
 	must(t, place.Prepare())
 	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
-	r.j = journal.Journal{Step: state.StepWipe, WipeFirst: true, Live: place.Live.Ref, Was: place.Live, Away: state.StampOf(time.Now()),
-		Record: watchdog.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}}
+	r.j = journal.Journal{Step: state.StepWipe, Label: journal.Label{Record: watchdog.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Order: journal.Order{WipeFirst: true}, Replaced: journal.Replaced{Live: place.Live.Ref, Was: place.Live}}, Placing: journal.Placing{Away: state.StampOf(time.Now())}}
 	return &wipeCase{r, stateDir, "t.ibd"}
 }
 
@@ -221,7 +220,8 @@ func TestOnlyAPlaceholderIsDropped(t *testing.T) {
 // TestWipeIsAStepOfItsOwn: it stands before stage, and only until it is done.
 func TestWipeIsAStepOfItsOwn(t *testing.T) {
 	names := func(r *Rebuild) (out []state.Step) {
-		for _, s := range r.mode().copying {
+		first, _ := r.jobs()
+		for _, s := range first {
 			out = append(out, s.name)
 		}
 		return out

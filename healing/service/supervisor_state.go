@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"resilver/config/quote"
 	"time"
+
+	"resilver/config/quote"
 )
 
 // start asks the guard and starts mysqld. After an error the next attempt is

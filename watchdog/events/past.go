@@ -104,6 +104,8 @@ func end(r watchdog.Record) watchdog.Event {
 		if r.Method == watchdog.MethodRewind {
 			text += ": what only it had is archived and taken back, and nothing copied"
 		}
+	case r.CopyWaits:
+		text = short(r.Error)
 	case r.Outcome == watchdog.Passed && r.Backup != "":
 		text = "backup made in " + in + ", kept in " + r.Backup
 	case r.Outcome == watchdog.Passed:

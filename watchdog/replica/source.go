@@ -12,6 +12,7 @@ import (
 
 	"resilver/config/secret"
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // SourceConfig is all that is needed to set a replica up again as it was:
@@ -61,6 +62,11 @@ const (
 	defaultRetries = 10
 	retriesLast    = 12 * time.Hour
 )
+
+// Address is the source's host and port, as an observation has them.
+func (c SourceConfig) Address() string {
+	return (&state.SourceStatus{Host: c.Host, Port: c.Port}).Address()
+}
 
 // Patient is c with attempts for twelve hours where nobody has chosen their number for
 // a server of that flavour.

@@ -320,6 +320,7 @@ var (
 	TriedAgain   = next("tried-again", Passes, "it is tried again[ at {at}]: the last rebuild was given up", "")
 	NotCured     = next("not-cured", refusal, "not cured: {object}", guardsWay)
 	NotFollowing = next("not-following", refusal, "it does not follow {node} yet: {object}", guardsWay)
+	CopyWaits    = next("copy-waits", refusal, "its finished copy waits: {object}", guardsWay+"; `resilver cancel` there gives it up")
 	NotRebuilt   = next("not-rebuilt", refusal, "not rebuilt: {object}", guardsWay)
 
 	// What a plan says of a node that is in no condition.

@@ -144,6 +144,12 @@ type SemiSync struct {
 	Waiting, Through int `json:",omitempty"`
 }
 
+// BothRun says that the server answers, and both threads of its one source run.
+func (o *Observation) BothRun() bool {
+	src := o.Source()
+	return o.Reachable && src != nil && src.Receiver.Running == ThreadRunning && src.Applier.Running == ThreadRunning
+}
+
 // Writable says that ordinary clients can write here.
 func (o *Observation) Writable() bool { return o.Reachable && !o.ReadOnly && !o.SuperReadOnly }
 

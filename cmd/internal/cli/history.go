@@ -131,6 +131,9 @@ func recordText(w io.Writer, r watchdog.Record) {
 }
 
 func outcomeText(r watchdog.Record) string {
+	if r.CopyWaits {
+		return "waits"
+	}
 	return cmp.Or(string(r.Outcome), "running")
 }
 

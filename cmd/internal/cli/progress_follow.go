@@ -60,6 +60,11 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 		case ctx.Err() != nil:
 			f.endLine()
 			return record, fmt.Errorf("stopped following; rebuild %s goes on, see `resilver status --watch`", f.id)
+		case record.CopyWaits && !slices.ContainsFunc(watchdog.Failing(record.Guards), func(g watchdog.Guard) bool { return !g.WorthWaiting() }):
+			if f.endStep(now); quote.News(&f.said, record.Error) { // nobody has to act, and it goes on
+				say(f.out, "%s\n", record.Error)
+			}
+			f.step, known = "", now
 		case record.Outcome != "":
 			f.finished(record)
 			return record, nil

@@ -87,9 +87,9 @@ func Remove(ctx context.Context, o RemoveOptions) (plan *Plan, kept []Kept, err 
 // atRest refuses while there are files without which nobody would know which data
 // are the right ones, or how open the server was.
 func (p *planning) atRest(ctx context.Context, live string) error {
-	const wait = "`resilver cancel` ends it as long as it copies; otherwise wait until `resilver status` shows none, and run this again"
+	const wait = "`resilver cancel` ends it as long as it copies, or its copy waits; otherwise wait until `resilver status` shows none, and run this again"
 	dir := p.Config.StateDir
-	paths := []string{journal.Path(dir), mysqld.WipedPath(dir), mysqld.ClosedNotePath(dir), donor.RecordPath(dir)}
+	paths := []string{journal.Path(dir), journal.LabelPath(dir), mysqld.WipedPath(dir), mysqld.ClosedNotePath(dir), donor.RecordPath(dir)}
 	if live != "" {
 		paths = append(paths, filepath.Join(live, datadir.MarkerName))
 	}

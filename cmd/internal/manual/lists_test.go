@@ -19,13 +19,13 @@ import (
 
 func guardsText(*testing.T) string {
 	var b strings.Builder
-	b.WriteString("| guard | passes when | what ends a refusal |\n|---|---|---|\n")
+	b.WriteString("| guard | asked when | passes when | what ends a refusal |\n|---|---|---|---|\n")
 	for _, g := range watchdog.GuardTexts() {
 		cure := g.Cure
 		if g.Overridable {
 			cure += "; or `--override " + g.ID + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", g.ID, g.Passes, cure)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Asked, g.Passes, cure)
 	}
 	return b.String()
 }

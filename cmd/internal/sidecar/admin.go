@@ -159,11 +159,8 @@ func atTheGrant(d watchdog.Decision, no *watchdog.Refusal) error {
 
 // Cancel ends this node's rebuild, before its stop, and says which.
 func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelAnswer, error) {
-	running := d.healer.Running()
-	if running == nil {
-		return admin.CancelAnswer{UnderWay: new(false)}, nil
-	}
-	return admin.CancelAnswer{UnderWay: new(true), ID: running.ID}, d.healer.Cancel(by)
+	id, err := d.healer.Cancel(by)
+	return admin.CancelAnswer{UnderWay: new(id != ""), ID: id}, err
 }
 
 // Pause stops new rebuilds.

@@ -148,7 +148,7 @@ func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Ste
 		}
 		records, err := s.replica.History(ctx)
 		for i, r := range records {
-			if r.Node == s.replica.Name && r.Started.After(since) && r.Outcome != "" {
+			if r.Node == s.replica.Name && r.Started.After(since) && r.Outcome != "" && !r.CopyWaits {
 				found = &records[i]
 			}
 		}

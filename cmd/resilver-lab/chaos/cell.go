@@ -84,10 +84,9 @@ func cell(engine, point string, column Victim) Cell {
 }
 
 // Survives says that a rebuild whose own sidecar dies at a point goes on: its
-// old server was ended on purpose there, with every check passed. Before that
-// it is given up.
+// copy is finished there. Before that it is given up.
 func Survives(point string) bool {
-	return slices.Index(points, point) >= slices.Index(points, "stop.end")
+	return slices.Index(points, point) >= slices.Index(points, "rehearse.end")
 }
 
 // Cells are all cells of an engine.

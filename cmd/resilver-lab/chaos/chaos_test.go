@@ -29,7 +29,7 @@ func TestCells(t *testing.T) {
 			}
 		}
 	}
-	if !Survives("stop.end") || !Survives("settle.end") || Survives("stop.ending") || Survives("preflight.begin") {
+	if !Survives("rehearse.end") || !Survives("settle.end") || Survives("rehearse.begin") || Survives("preflight.begin") {
 		t.Error("a rebuild goes on from stop.end on, and not before")
 	}
 }

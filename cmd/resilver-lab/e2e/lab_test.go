@@ -210,7 +210,7 @@ func records(ctx context.Context, via *lab.Node, node string) ([]watchdog.Record
 	}
 	var out []watchdog.Record
 	for _, r := range all {
-		if r.Node == node && !r.Ended.IsZero() {
+		if r.Node == node && !r.Ended.IsZero() && !r.CopyWaits {
 			out = append(out, r)
 		}
 	}

@@ -28,7 +28,7 @@ func TestConfiguredAnewInStage(t *testing.T) {
 	gate := gated(t, c, n)
 	must(t, n.SQL(t.Context(), "STOP REPLICA", "CHANGE REPLICATION SOURCE TO SOURCE_USER='repl2', SOURCE_PASSWORD='in-no-error'", "START REPLICA"))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	left.givenUp(t, 1, `its replication was configured anew: user was "repl", is "repl2", password is another`)
+	left.asItWas(t, ended(t, n, 1, 3*time.Minute), `its replication was configured anew: user was "repl", is "repl2", password is another`)
 	cli(t, n, 0, "resume")
 	healed(t, n, 2)
 	if status, err := n.Replica(t.Context()); err != nil || status["Source_User"] != "repl2" {
@@ -39,7 +39,7 @@ func TestConfiguredAnewInStage(t *testing.T) {
 	gate = gated(t, c, n)
 	must(t, primary.SQL(t.Context(), "ALTER USER repl2@'%' ACCOUNT LOCK"))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	left.givenUp(t, 3, "guard source-account: ")
+	left.asItWas(t, waits(t, n, ""), "guard source-account: ")
 }
 
 // gated breaks a replica and returns when its copy is there; the file that is
@@ -66,11 +66,10 @@ func toBeLeft(t *testing.T, n *lab.Node) left {
 	return left{n, n.PID(lab.Mysqld), dataOf(t, n)}
 }
 
-// givenUp: the n-th rebuild ended for that reason, and has not touched the
+// asItWas: the rebuild ended for that reason, and has not touched the
 // server: the same process, on the same data, and never marked.
-func (l left) givenUp(t *testing.T, n int, why string) {
+func (l left) asItWas(t *testing.T, r watchdog.Record, why string) {
 	t.Helper()
-	r := ended(t, l.node, n, 3*time.Minute)
 	t.Logf("%s: %s: %s", l.node.Name, r.Outcome, r.Error)
 	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, why) || strings.Contains(r.Error, "in-no-error") {
 		t.Errorf("outcome %s, want cancelled for %q: %s", r.Outcome, why, r.Error)

@@ -202,13 +202,11 @@ func diesInStop(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	together(t, c)
 	breakIt(t, c, n, "row-missing")
 	reached(t, gate)
+	cli(t, n, 0, "pause", "--reason", "so that its copy waits")
 	ruin(t, n)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	r := ended(t, n, 1, 2*time.Minute)
-	if r.Outcome != watchdog.Cancelled {
-		t.Errorf("outcome %s, want cancelled: %s", r.Outcome, r.Error)
-	}
-	t.Logf("%s: %s", r.Outcome, r.Error)
+	waitsInVain(t, n, 1, "does not answer")
+	cli(t, n, 0, "resume")
 	letBe(t, n)
 	if now := statOf(t, n); now != dir {
 		t.Errorf("%s: its datadir was replaced", n.Name)
@@ -237,11 +235,11 @@ func TestDeadServerComesBack(t *testing.T) {
 	cli(t, n, 0, "rebuild")
 	died(t, n)
 	notRunning(t, n)
+	cli(t, c.Node(1), 0, "pause", "--reason", "so that its copy waits")
 	n.Env()
 	must(t, n.StartSidecar())
-	if r := ended(t, n, 1, time.Minute); r.Outcome != watchdog.Cancelled {
-		t.Errorf("outcome %s, want cancelled: %s", r.Outcome, r.Error)
-	}
+	waitsInVain(t, n, 1, "the sidecar ended")
+	cli(t, n, 0, "resume")
 	letBe(t, n)
 
 	gate := filepath.Join(t.TempDir(), "go-on")
@@ -252,8 +250,8 @@ func TestDeadServerComesBack(t *testing.T) {
 	must(t, os.Rename(whole+".away", whole))
 	must(t, n.WaitReplicating(t.Context(), 2*time.Minute))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	r := ended(t, n, 2, 2*time.Minute)
-	if r.Outcome != watchdog.Cancelled {
+	r := ended(t, n, 2, 3*time.Minute) // after a minute of it
+	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, watchdog.RunsAgain) {
 		t.Errorf("outcome %s, want cancelled: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

@@ -34,7 +34,7 @@ func frozenInStop(t *testing.T, engine string) {
 	must(t, n.Signal(lab.Mysqld, syscall.SIGSTOP))
 	t.Cleanup(func() { _ = n.Signal(lab.Mysqld, syscall.SIGCONT) })
 	must(t, os.WriteFile(gate, nil, 0o644))
-	givenUp(t, n, 1)
+	waitsInVain(t, n, 1, "does not answer")
 	breakIt(t, c, other, "row-missing")
 	r := healed(t, other, 1)
 	must(t, lab.WaitFor(t.Context(), 10*time.Second, "policy.systemic_window to be over", func(context.Context) (bool, string) {
@@ -53,7 +53,8 @@ func frozenInStop(t *testing.T, engine string) {
 	sneakSQL(t, n, "ALTER USER resilver@localhost ACCOUNT LOCK")
 	hangUp(t, n)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	givenUp(t, n, 2)
+	waits(t, n, "guard server")
+	cli(t, n, 0, "pause", "--reason", "to be looked at")
 	sneakSQL(t, n, "ALTER USER resilver@localhost ACCOUNT UNLOCK")
 	if now := n.PID(lab.Mysqld); now != pid {
 		t.Errorf("%s: mysqld is process %d, it was %d", n.Name, now, pid)
@@ -62,20 +63,10 @@ func frozenInStop(t *testing.T, engine string) {
 	doors(t, n, replicaDoors)
 	n.Env()
 	restart(t, c, n)
-	healed(t, n, 3)
+	cli(t, n, 0, "resume")
+	healed(t, n, 2)
 	before.unchanged(t, n)
 	equal(t, c)
-}
-
-// givenUp waits until a node's rebuild was cancelled, and left nothing behind.
-func givenUp(t *testing.T, node *lab.Node, n int) {
-	t.Helper()
-	r := ended(t, node, n, 2*time.Minute)
-	if r.Outcome != watchdog.Cancelled {
-		t.Fatalf("outcome %s, want cancelled: %s", r.Outcome, r.Error)
-	}
-	t.Logf("%s: %s: %s", node.Name, r.Outcome, r.Error)
-	settled(t, node)
 }
 
 // hangUp ends the sidecar's sessions with its server.

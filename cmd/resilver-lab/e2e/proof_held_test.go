@@ -119,6 +119,10 @@ func errantIsRefused(t *testing.T, engine string) {
 		cli(t, n, 0, "pause", "--reason", "one rebuild at a time")
 		must(t, made.on.SQL(t.Context(), onReplica(made.on, fmt.Sprintf("CREATE TABLE lab.only_here_%d (id INT PRIMARY KEY)", i))...))
 		must(t, os.WriteFile(gate, nil, 0o644))
+		if made.on == n { // which somebody may yet archive
+			waitsInVain(t, n, i+1, made.why)
+			made.why = "cancelled by"
+		}
 		r := ended(t, n, i+1, 3*time.Minute)
 		t.Logf("made on %s, copied from %s: %s at %s: %s", made.on.Name, r.Donor, r.Outcome, r.Steps[len(r.Steps)-1].Name, r.Error)
 		if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, made.why) {

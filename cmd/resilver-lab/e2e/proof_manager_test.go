@@ -63,15 +63,13 @@ func TestForeignManager(t *testing.T) {
 	reached(t, gate)
 	command(t, stop)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	givenUp(t, n, 1)
+	waits(t, n, "guard serv")
 	quiet(t, c, 1, 3*brokenFor)
 	if err := exec.Command(status[0], status[1:]...).Run(); err == nil {
 		t.Error("mysqld was started, and a person had stopped it")
 	}
 	command(t, start)
-	n.Env()
-	restart(t, c, n)
-	r := healed(t, n, 2)
+	r := healed(t, n, 1)
 	before.unchanged(t, n)
 	quarantined(t, n, before, r.ID)
 	equal(t, c)
@@ -79,7 +77,7 @@ func TestForeignManager(t *testing.T) {
 	// Its start fails where mysqld runs.
 	taken := toBePromoted(t, n)
 	promotedClosed(t, c, n)
-	taken.leftAlone(t, 3)
+	taken.leftAlone(t, 2)
 }
 
 // command runs a command of the manager to its end.

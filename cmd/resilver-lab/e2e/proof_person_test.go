@@ -6,16 +6,14 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 )
 
 // TestShutDownWhileCopying: a person shuts mysqld down while its copy is being
-// made. The copy is given up, and mysqld stays down until the person starts it.
+// made. The copy waits, and mysqld stays down until the person starts it.
 func TestShutDownWhileCopying(t *testing.T) {
 	t.Parallel()
 	c := up(t, map[string]string{"policy.cooldown": "1s"})
@@ -33,15 +31,10 @@ func TestShutDownWhileCopying(t *testing.T) {
 	notRunning(t, n)
 	must(t, os.WriteFile(gate, nil, 0o644))
 
-	r := ended(t, n, 1, 2*time.Minute)
-	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, "service") {
-		t.Errorf("outcome %s: %s", r.Outcome, r.Error)
-	}
-	t.Logf("%s: %s", r.Outcome, r.Error)
+	waits(t, n, "service")
 	notRunning(t, n)
 	must(t, n.StartServer(t.Context()))
-	before.untouched(t, n)
-	healed(t, n, 2)
+	healed(t, n, 1)
 	before.unchanged(t, n)
 	equal(t, c)
 }

@@ -50,7 +50,7 @@ func provision(t *testing.T, engine string) {
 		return "DROP DATABASE shop"
 	}, ownGTID(before))
 	forget(t, n)
-	provisionKilled(t, n, "stop.closed", 4, open)
+	provisionKilled(t, c, n, "stop.closed", 4, open)
 	provisionSpoilt(t, n, 5, open)
 	before.untouched(t, n)
 	quiet(t, c, 5, brokenFor+time.Second) // by policy nothing is done to it
@@ -166,11 +166,8 @@ func madeMeanwhile(t *testing.T, n *lab.Node, point string, rebuilds int, open m
 	reached(t, gate)
 	undo := make()
 	must(t, os.WriteFile(gate, nil, 0o644))
-	r := ended(t, n, rebuilds, 3*time.Minute)
-	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, why) {
-		t.Fatalf("%s: outcome %s, want cancelled for %q: %s", point, r.Outcome, why, r.Error)
-	}
-	t.Logf("%s: %s: %s", point, r.Outcome, r.Error)
+	waitsInVain(t, n, rebuilds, why)
+	r := ended(t, n, rebuilds, time.Minute)
 	asItWas(t, n, before, pid, open)
 	if strings.Contains(undo, "shop") {
 		rows, err := n.Rows(t.Context(), "SHOW DATABASES LIKE 'shop'")
@@ -205,18 +202,18 @@ func asItWas(t *testing.T, n *lab.Node, before identity, pid int, open map[strin
 
 // provisionKilled: the sidecar dies with the server closed, and opens it when it
 // is started again.
-func provisionKilled(t *testing.T, n *lab.Node, point string, rebuilds int, open map[string]string) {
+func provisionKilled(t *testing.T, c *lab.Cluster, n *lab.Node, point string, rebuilds int, open map[string]string) {
 	t.Helper()
 	before, pid := identityOf(t, n), n.PID(lab.Mysqld)
 	restartWith(t, n, point+"=kill")
 	provisionable(t, n)
 	cli(t, n, 0, provisionNow...)
 	died(t, n)
+	cli(t, c.Node(1), 0, "pause", "--reason", "so that its copy waits")
 	n.Env()
 	must(t, n.StartSidecar())
-	if r := ended(t, n, rebuilds, 2*time.Minute); r.Outcome != watchdog.Cancelled {
-		t.Fatalf("killed at %s: outcome %s: %s", point, r.Outcome, r.Error)
-	}
+	waitsInVain(t, n, rebuilds, "the sidecar ended")
+	cli(t, n, 0, "resume")
 	asItWas(t, n, before, pid, open)
 }
 

@@ -13,8 +13,8 @@ import (
 )
 
 // TestTrapP16PurgedWhileCopying: the primary purges logs that the copy would
-// need while it is made. The old server is closed, compared, opened again and
-// never ended; the next rebuild takes a copy that is new enough.
+// need while it is made. The old server is never closed;
+// the next rebuild takes a copy that is new enough.
 func TestTrapP16PurgedWhileCopying(t *testing.T) {
 	t.Parallel()
 	c := up(t, map[string]string{"policy.cooldown": "1s"})

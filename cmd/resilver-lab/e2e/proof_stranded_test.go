@@ -24,7 +24,7 @@ import (
 
 // TestManagerGone: the manager of mysqld cannot be reached any more when the
 // copy is ready, or already when the rebuild is asked for. The replica is as
-// it was, open as it was, and the lease is free.
+// it was, open as it was, the lease is free, and the one copy heals it in the end.
 func TestManagerGone(t *testing.T) {
 	t.Parallel()
 	c := up(t, map[string]string{"policy.cooldown": "1s"})
@@ -41,11 +41,7 @@ func TestManagerGone(t *testing.T) {
 		reached(t, gate)
 		must(t, os.Rename(sock, sock+".away"))
 		must(t, os.WriteFile(gate, nil, 0o644))
-		r := ended(t, n, i+1, 2*time.Minute)
-		if r.Outcome != watchdog.Cancelled {
-			t.Errorf("%s: outcome %s, want cancelled: %s", point, r.Outcome, r.Error)
-		}
-		t.Logf("%s: %s", r.Outcome, r.Error)
+		waits(t, n, "")
 		asBefore(t, n, before)
 		refuses(t, n, "service", time.Minute)
 		n.Env()
@@ -54,7 +50,7 @@ func TestManagerGone(t *testing.T) {
 	}
 	must(t, n.StartSidecar())
 	together(t, c)
-	healed(t, n, 3)
+	healed(t, n, 1)
 	before.unchanged(t, n)
 	equal(t, c)
 }

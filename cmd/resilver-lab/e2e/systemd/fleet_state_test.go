@@ -49,7 +49,7 @@ func records(m *machine) []watchdog.Record {
 	all, _ := ask[[]watchdog.Record](m, "history")
 	var out []watchdog.Record
 	for _, r := range all {
-		if r.Node == m.name && !r.Ended.IsZero() {
+		if r.Node == m.name && !r.Ended.IsZero() && !r.CopyWaits {
 			out = append(out, r)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"resilver/healing/journal"
@@ -60,10 +61,10 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 	} {
 		for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
 			r := &Rebuild{bytes: 300, o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
-				j: journal.Journal{Step: state.StepStage, Record: watchdog.Record{Donor: "db3", Trigger: trigger}}}
+				j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{Donor: "db3", Trigger: trigger}}}}
 			err := fmt.Errorf("copy from the donor: %w", c.err)
-			if away := r.donorAway(t.Context(), &err); away != c.passes || !errors.Is(err, c.err) {
-				t.Errorf("%s: passes %t: %v", c.name, away, err)
+			if err = r.blame(t.Context(), err); !errors.Is(err, c.err) {
+				t.Errorf("%s: %v", c.name, err)
 			}
 			r.conclude(err)
 			ends := c.ends
@@ -75,4 +76,46 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWhoseFaultACopyIs(t *testing.T) {
+	says := func(text string) error { return fmt.Errorf("stage: %w", &transfer.DonorError{Text: text}) }
+	for _, c := range []struct {
+		err    error
+		donors bool
+	}{
+		{&donorError{errors.New("it lacks a schema"), false}, true},
+		{says("mariadb-backup: exit status 1: Was only able to copy log from 1 to 2"), true},
+		{says("mariadb-backup: exit status 1: [00] FATAL ERROR: Can't open datafile s0/t1"), false},
+		{says("mbstream: out-of-order chunk: real offset = 0"), false},
+		{&transfer.DonorError{Text: watchdog.ErrTokenStale.Error(), Blameless: true}, false},
+		{errors.New("no space left on device"), false},
+		{nil, false},
+	} {
+		r := &Rebuild{o: &Options{Options: survey.Options{Peers: donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true}}}}}}
+		if _, got := errors.AsType[*donorError](r.blame(t.Context(), c.err)); got != c.donors {
+			t.Errorf("%v: the donor's fault: %t", c.err, got)
+		}
+	}
+}
+
+// TestDeadDonorIsGivenUp: within seconds, but not where nobody else answers either.
+func TestDeadDonorIsGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, cut := range []bool{true, false} {
+			n := &trio{}
+			r := copied(t, n)
+			n.cut.Store(cut)
+			n.dead.Store(true)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			giving, giveUp := context.WithCancelCause(ctx)
+			began := time.Now()
+			r.watchDonor(giving, giveUp)
+			fault, is := errors.AsType[*donorError](context.Cause(giving))
+			if took, blamed := time.Since(began), is && fault.passes; blamed == cut || !cut && took > 5*time.Second {
+				t.Errorf("cut off %t: ended after %s with %v", cut, took, context.Cause(giving))
+			}
+			cancel()
+		}
+	})
 }

@@ -9,13 +9,46 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/healing/archive"
+	"resilver/config/secret"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
 	"resilver/healing/statedir"
 	"resilver/healing/survey"
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
+
+// TestWhatAPersonSetMeanwhileCounts: a replica whose source was configured anew
+// during the copy is left as it is; no secret is told.
+func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
+	was := replica.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
+	dead := watchdog.Facts{Down: &watchdog.Down{}}
+	for name, c := range map[string]struct {
+		change  func(*replica.SourceConfig)
+		trigger string
+		want    string // empty: it goes on
+	}{
+		"nothing":    {func(*replica.SourceConfig) {}, "", ""},
+		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `its replication was configured anew: user was "repl", is "repl2"`},
+		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "its replication was configured anew: delay was 0, is 60, tls was false, is true"},
+		"rollback":   {func(s *replica.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
+	} {
+		now := was
+		now.Password = secret.Secret{} // as it is kept of a dead server
+		c.change(&now)
+		o := &Options{Options: survey.Options{Instance: mysqld.Instance{Known: remembered{mysqld.Last{Source: &now}}}}}
+		r := &Rebuild{o: o, inHand: inHand{facts: dead}}
+		r.j.Record.Trigger, r.j.Follows, r.j.SamePassword = c.trigger, was, true
+		if got, err := r.changed(t.Context(), watchdog.BeforeClosing); err != nil || got != c.want {
+			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
+		}
+	}
+	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{Known: remembered{}}}}, inHand: inHand{facts: dead}}
+	if _, err := r.changed(t.Context(), watchdog.BeforeClosing); !errors.Is(err, replica.ErrNotReplica) {
+		t.Errorf("without a source: %v", err)
+	}
+}
 
 // runes compares sets of letters; it stands for a server's arithmetic.
 type runes struct{}
@@ -74,18 +107,19 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 		"the copy cannot be asked":           {own: "ab", copied: "?", executed: "abc", purged: "", want: errSilent.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &Rebuild{o: &Options{}, j: journal.Journal{Executed: c.copied, Old: c.old}, archived: archive.Manifest{GTIDs: c.archived}, spared: spared{gtids: c.spared}, donated: c.donated}
-			err := r.rules(t.Context(), runes{}, c.own, 2, state.Observation{Executed: c.executed, Purged: c.purged})
-			got := ""
+			r, primary := &Rebuild{o: &Options{}}, state.Observation{Executed: c.executed, Purged: c.purged}
+			r.j.Executed, r.j.Old, r.j.Archived.GTIDs, r.j.Spared.GTIDs, r.j.Donated = c.copied, c.old, c.archived, c.spared, &journal.Donated{Executed: c.donated}
+			got, err := r.lost(t.Context(), runes{}, c.own, 2, primary)
+			if got != "" {
+				got = only + got
+			} else if err == nil {
+				got, err = r.unfit(t.Context(), runes{}, 2, primary)
+			}
 			if err != nil {
 				got = err.Error()
 			}
 			if got != c.want {
 				t.Errorf("%q, want %q", got, c.want)
-			}
-			var lost *onlyHereError
-			if errors.As(err, &lost) != strings.HasPrefix(c.want, only) {
-				t.Errorf("only here: %v", err) // what policy.errant: archive goes by
 			}
 		})
 	}
@@ -107,14 +141,65 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]survey.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Known: ran(dir)}}}, j: journal.Journal{Executed: "abx"}}
+	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Known: ran(dir)}}}, j: journal.Journal{Label: journal.Label{Executed: "abx"}}}
 	primary := state.Observation{Flavor: "mariadb", Executed: "abxy"}
-	var lost *onlyHereError
-	if err := r.rules(t.Context(), runes{}, "abx", 2, primary); !errors.As(err, &lost) || lost.set != "x" {
-		t.Errorf("before it is archived: %v", err)
+	if lost, err := r.lost(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "x" {
+		t.Errorf("before it is archived: %q, %v", lost, err)
 	}
-	r.archived.GTIDs = "x"
-	if err := r.rules(t.Context(), runes{}, "abx", 2, primary); err != nil {
-		t.Errorf("afterwards: %v", err)
+	r.j.Archived.GTIDs = "x"
+	if lost, err := r.lost(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "" {
+		t.Errorf("afterwards: %q, %v", lost, err)
+	}
+}
+
+// movedReplica is db3, as the view has it and as it answers.
+type movedReplica struct {
+	watchdog.Cluster
+	watchdog.Peers
+	answer state.Observation
+	err    error
+	leads  bool // the group has it on record as the primary
+}
+
+func (m movedReplica) View() state.View {
+	n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
+	view := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db3": n}}
+	if m.leads {
+		view.Primary = &state.PrimaryRecord{Node: "db3", Server: "u3"}
+	}
+	return view
+}
+
+func (m movedReplica) State(context.Context, string) (watchdog.PeerState, error) {
+	return watchdog.PeerState{Observation: m.answer}, m.err
+}
+
+// TestOnlyItsOwnAnswerExcusesAReplica: right before the server is stopped a report is not
+// enough, however fresh.
+func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
+	at := func(uuid, source string) state.Observation {
+		return state.Observation{Reachable: true, ServerUUID: uuid, Executed: "u1:1", Sources: []state.SourceStatus{{UUID: source, Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}}
+	}
+	alone := state.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1"}
+	for name, c := range map[string]struct {
+		there    movedReplica
+		attached string
+		left     bool
+	}{
+		"it has left":             {movedReplica{answer: at("u3", "u1")}, "u3", true},
+		"it is back":              {movedReplica{answer: at("u3", "u2")}, "u3", false},
+		"it is the primary now":   {movedReplica{answer: alone, leads: true}, "u3", true},
+		"it only has no source":   {movedReplica{answer: alone}, "u3", false},
+		"the primary follows it":  {movedReplica{answer: at("u3", "u2"), leads: true}, "u3", false},
+		"it does not answer":      {movedReplica{err: errors.New("time-out")}, "u3", false},
+		"another server answers":  {movedReplica{answer: at("u4", "u1")}, "u3", false},
+		"a server of no node":     {movedReplica{answer: at("u3", "u1")}, "u9", false},
+		"its mysqld is not there": {movedReplica{}, "u3", false},
+	} {
+		r := &Rebuild{o: &Options{Options: survey.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
+		obs := r.withoutLeft(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
+		if left := !slices.Contains(obs.Attached, c.attached); left != c.left {
+			t.Errorf("%s: left %t", name, left)
+		}
 	}
 }

@@ -1,0 +1,74 @@
+package crash
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/healing/journal"
+	"resilver/watchdog"
+)
+
+// relabelled changes the label of the copy that waits.
+func (w *world) relabelled(change func(*journal.Journal)) {
+	j, err := journal.Wake(w.state)
+	w.check(err)
+	change(j)
+	w.check(j.Save(w.state, time.Now()), journal.Rest(w.state))
+}
+
+// TestWhatEndsAWait: a copy that waits while no sidecar runs is never placed once it would cost data,
+// or undo what somebody has done. It goes whole, history says why, and the old server was not closed.
+func TestWhatEndsAWait(t *testing.T) {
+	for why, meanwhile := range map[string]func(*world){
+		"has purged logs":                 func(w *world) { w.purged = first + ":1-7" },
+		"must stay free":                  func(w *world) { w.room(false); w.until = w.now.Add(time.Hour) },
+		"the primary is db3":              func(w *world) { w.moved = w.now },
+		"does not say its donor's own":    func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated = nil }) },
+		"does not say its transactions":   func(w *world) { w.relabelled(func(j *journal.Journal) { j.Executed = "" }) },
+		"transactions of the donor":       func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated.Executed = first + ":1-9" }) },
+		"its source is elsewhere":         func(w *world) { w.server.source.Host = "elsewhere" },
+		"files have changed that the cop": func(w *world) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
+		"no such file":                    func(w *world) { j, _ := journal.Waiting(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
+	} {
+		for _, l := range []layout{flat, apart} {
+			t.Run(why+", "+string(l), func(t *testing.T) {
+				t.Parallel()
+				w := newWorld(t, t.TempDir(), l)
+				t.Cleanup(w.close)
+				w.began, w.waits, w.strike = old, true, strike{killed, "waited.look"}
+				if w.run("wait") || len(w.history) != 1 || !w.history[0].CopyWaits {
+					t.Fatalf("no copy waits: %+v\n%s", w.history, &w.said)
+				}
+				meanwhile(w)
+				w.through("", cell{})
+				w.room(true)
+				w.leftovers("wait", old)
+				if r := w.history[0]; len(w.history) != 1 || r.Outcome != watchdog.Cancelled || r.CopyWaits || !strings.Contains(r.Error, why) || w.passed("stop.closing") > 0 {
+					t.Errorf("history has %+v", w.history)
+				}
+				if len(w.faults) > 0 || t.Failed() {
+					t.Errorf("%s\n%s\n%s", w.faults, w.path, &w.said)
+				}
+			})
+		}
+	}
+}
+
+// TestOneCopyClosesItsServerThreeTimes: a sidecar that dies at each closing does not do that for ever,
+// and is charged for it.
+func TestOneCopyClosesItsServerThreeTimes(t *testing.T) {
+	w := newWorld(t, t.TempDir(), flat)
+	t.Cleanup(w.close)
+	w.began = old
+	for order, ended := "rebuild", false; !ended && w.passed("stop.closed") < 9; order = "" {
+		w.strike = strike{killed, "stop.closed"}
+		ended = w.run(order)
+	}
+	w.leftovers("rebuild", old)
+	if r := w.history[0]; w.passed("stop.closed") != 3 || len(w.history) != 1 || r.CopyWaits || r.Untouched || len(w.faults) > 0 {
+		t.Errorf("closed %d times: %+v, %s", w.passed("stop.closed"), w.history, w.faults)
+	}
+}

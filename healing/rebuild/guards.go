@@ -1,0 +1,344 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/healing/datadir"
+	"resilver/healing/gtids"
+	"resilver/healing/journal"
+	"resilver/healing/layout"
+	"resilver/healing/retry"
+	"resilver/healing/survey"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// refusedError is a job that guards have ended.
+type refusedError struct{ guards []watchdog.Guard }
+
+// first is the guard that says most.
+func (e *refusedError) first() *watchdog.Guard {
+	return cmp.Or(watchdog.Voiding(e.guards), &e.guards[0])
+}
+
+func (e *refusedError) Error() string {
+	return fmt.Sprintf("guard %s: %s", e.first().ID, e.first().Reason)
+}
+
+func (e *refusedError) Unwrap() []error {
+	switch void := watchdog.Voiding(e.guards); {
+	case void == nil:
+		return []error{errCancelled}
+	case void.ID == "same-primary":
+		return []error{errCancelled, errChanged}
+	}
+	return []error{errCancelled, errUseless}
+}
+
+// How much is asked for the guards: all that package survey finds, which may take seconds, or what
+// a closed server can wait for.
+const (
+	allFacts = true
+	fewFacts = false
+)
+
+// ask wants the guards of a moment to pass. What is merely unknown, or may pass by itself soon, is
+// asked again for a while.
+func (r *Rebuild) ask(ctx context.Context, at watchdog.Moment, all bool) error {
+	defer r.waitFor("", "")
+	for began := time.Now(); ; {
+		gs, err := r.weigh(ctx, at, all)
+		if ctx.Err() != nil { // its cause is why, not what could not be asked any more
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		failing := watchdog.Failing(gs)
+		if len(failing) == 0 || slices.ContainsFunc(failing, func(g watchdog.Guard) bool { return time.Since(began) >= g.Patience() }) {
+			return r.noteGuards(at, gs)
+		}
+		r.waitFor(failing[0].ID+": "+failing[0].Reason, failing[0].Cure)
+		if retry.Wait(ctx, askPace) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// askPace is how often guards are asked that may pass soon.
+const askPace = time.Second
+
+// noteGuards keeps for history the guards of preflight as they were asked last, and those that have
+// refused since.
+func (r *Rebuild) noteGuards(at watchdog.Moment, gs []watchdog.Guard) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	kept := slices.DeleteFunc(slices.Clone(r.j.Record.Guards), func(g watchdog.Guard) bool { return g.Verdict != watchdog.Pass || at == watchdog.UnderLease })
+	for _, g := range gs {
+		if i := slices.IndexFunc(kept, func(was watchdog.Guard) bool { return was.ID == g.ID }); i >= 0 {
+			kept[i] = g
+		} else if at == watchdog.UnderLease || g.Verdict != watchdog.Pass {
+			kept = append(kept, g)
+		}
+	}
+	r.j.Record.Guards = kept
+	if failing := watchdog.Failing(gs); len(failing) > 0 {
+		return &refusedError{failing}
+	}
+	return nil
+}
+
+// weigh asks the guards of a moment once.
+func (r *Rebuild) weigh(ctx context.Context, at watchdog.Moment, all bool) ([]watchdog.Guard, error) {
+	var facts *watchdog.Facts
+	if all {
+		w := r.wish()
+		w.From, w.Rows, w.Manual = r.from, r.repairs || r.j.Rewind != nil, r.j.Manual && r.j.Rejoin
+		r.facts = r.survey.Gather(ctx, r.o.Cluster.View(), w)
+		facts = new(r.facts)
+	}
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	if all {
+		d := watchdog.Decide(r.input(facts), time.Now())
+		switch r.already = d.Already; {
+		case r.repairs && !d.Repairs: // then all is asked
+			r.repairs = false
+			return r.weigh(ctx, at, all)
+		case r.j.Rejoin && d.Rung == state.RungFollow && (at == watchdog.UnderLease || r.facts.Errant.Open() == ""):
+			return nil, ended{errCancelled, endf(errUseless, "it can simply follow %s now", r.ownRole().Primary)}
+		case r.j.Rewind != nil && !d.Rewinds:
+			return nil, fmt.Errorf("%w: %s", errCopies, watchdog.Few(d.Warnings))
+		}
+	}
+	var recheck *watchdog.Recheck
+	if at != watchdog.UnderLease {
+		recheck = r.recheck(ctx, at)
+	}
+	if all && at&watchdog.BeforeClosing != 0 {
+		facts.Account = r.letIn(ctx, at)
+	}
+	in := r.input(facts)
+	in.Recheck = recheck
+	return watchdog.Ask(at, in, time.Now()), nil
+}
+
+// input is what the guards are asked under the lease: only the reserved donor
+// counts, and the cause is the one that the lease was granted for.
+func (r *Rebuild) input(facts *watchdog.Facts) watchdog.Input {
+	in := watchdog.Input{
+		View: r.o.Cluster.View(), Lease: r.o.Leases.State(), Policy: r.o.Policy().Archiving(r.j.Archives), Facts: facts, Wiped: r.o.Wiped(),
+		Wish: r.wish(), State: r.j.Record.Cause.State(), Holding: r.j.Record.ID, Underway: !r.j.At(state.StepPreflight),
+	}
+	if in.State.Turn.Rung = state.RungRebuild; r.j.Rejoin {
+		in.State.Turn.Rung = state.RungFollow
+	}
+	if facts != nil && r.j.Rejoin && r.j.Rewind == nil { // a copy has been decided on
+		facts.Rejoin.Undo = watchdog.AnswerOf("a copy is made", nil)
+	}
+	if facts != nil && !r.repairs {
+		facts.Repair = watchdog.Answer{} // what needs a copy is refused without room for one
+	}
+	if in.Lease.Lease != nil && in.Lease.Lease.ID == r.j.Record.ID {
+		in.Lease.Lease = nil // the donor is BACKUPING for us
+	}
+	return in
+}
+
+// wish is what this rebuild was asked for, of the donor that is reserved.
+func (r *Rebuild) wish() watchdog.Wish {
+	return watchdog.Wish{Manual: r.j.Manual, Drill: r.j.Record.Drill(), Rollback: r.j.Record.Rollback(), WipeFirst: r.j.Wiping(), Provision: r.j.Provision,
+		Rejoin: r.j.Rejoin, Archive: r.j.Archives, From: r.j.Record.Donor, Method: r.only, Override: r.j.Override}
+}
+
+// wanted says that the rebuild is not given up where replication runs: an operator has asked for it,
+// unless that was for a server that was down, or the data are not the primary's all the same.
+func (r *Rebuild) wanted() bool {
+	cause := r.j.Record.Cause.State()
+	return r.j.Manual && !cause.Is(state.Dead) || r.givesUp() || cause.Has(state.HalfRepaired) || r.j.Rejoin
+}
+
+// letIn tries the very login that attach will use: a change of it meanwhile, or the death of a server
+// that had it stored, makes no difference. While a copy waits the source is spared that.
+func (r *Rebuild) letIn(ctx context.Context, at watchdog.Moment) watchdog.Answer {
+	dead := r.facts.Down != nil
+	switch {
+	case r.j.Record.Rollback(), at&watchdog.Waited != 0 && dead: // an old server has its own password
+		return watchdog.AnswerOf("", nil)
+	case at&watchdog.Waited != 0:
+		return r.facts.Account
+	case !dead && !r.j.Rejoin && survey.RefusedReceiver(r.facts.Self) != "":
+		return watchdog.AnswerOf(survey.RefusedReceiver(r.facts.Self), nil)
+	}
+	source, err := r.source()
+	if err != nil {
+		return watchdog.AnswerOf("", err)
+	}
+	return watchdog.AnswerOf(r.survey.Refused(ctx, source, r.facts.Self, dead, true), nil)
+}
+
+// recheck holds the server, and then its primary, against the label.
+func (r *Rebuild) recheck(ctx context.Context, at watchdog.Moment) *watchdog.Recheck {
+	s := &watchdog.Recheck{UUID: r.j.UUID, Primary: r.j.Primary, Wanted: r.wanted() || r.facts.Down != nil, Copy: r.usable()}
+	if !r.j.Alone {
+		s.Source = r.j.Follows.Address()
+	}
+	var sets gtids.Sets = r.o.Server
+	var held string
+	var err error
+	if r.facts.Down != nil {
+		sets = gtids.By(r.o.Peers, r.j.Primary)
+		s.Self, held, err = r.atRest(ctx, at, sets)
+	} else if s.Self = r.observe(ctx, subsetPatience); !s.Self.Reachable {
+		err = fmt.Errorf("this node's mysqld does not answer: %s", s.Self.Err)
+	} else if at&watchdog.Closed != 0 {
+		held, err = gtids.Held(ctx, sets, s.Self)
+	}
+	if s.Silent = err; err == nil {
+		s.Self, s.Changed = r.withoutLeft(ctx, s.Self), watchdog.AnswerOf(r.changed(ctx, at))
+	}
+	primary, replaced := r.samePrimary(ctx)
+	if s.Replaced = replaced; err != nil || replaced != watchdog.AnswerOf("", nil) {
+		return s
+	}
+	s.Unfit = watchdog.AnswerOf(r.unfit(ctx, sets, s.Self.ServerID, primary.Observation))
+	if at&watchdog.Closed != 0 {
+		s.Lost = watchdog.AnswerOf(r.lost(ctx, sets, held, s.Self.ServerID, primary.Observation))
+		r.trail = r.trailOf(s.Self, primary, sets)
+		r.leaves = datadir.Served{Executed: s.Self.Executed, UUID: s.Self.ServerUUID, Source: s.Source, Version: s.Self.Version}
+	}
+	return s
+}
+
+// subsetPatience is how long a server that does not answer is asked again: one hiccup is no change.
+const subsetPatience = 5 * time.Second
+
+// atRest is a dead server as it was last seen; once it is held down, with what its files hold, by the
+// primary's own arithmetic.
+func (r *Rebuild) atRest(ctx context.Context, at watchdog.Moment, sets gtids.Sets) (self state.Observation, held string, err error) {
+	last, err := r.o.Last()
+	if self = last.Observation; err == nil && at&watchdog.Closed != 0 {
+		self.Executed, held, err = r.o.AtRest(ctx, &last, sets)
+	}
+	return self, held, err
+}
+
+// usable says why a finished copy is not what its label says, or is in the way.
+func (r *Rebuild) usable() watchdog.Answer {
+	if r.j.Old != "" || r.j.Wiping() || r.j.Rewind != nil { // there is none
+		return watchdog.AnswerOf("", nil)
+	}
+	if lacks := r.j.Lacks(); lacks != "" {
+		return watchdog.AnswerOf("its label does not say "+lacks, nil)
+	}
+	if _, err := datadir.RefOf(r.j.Live.Path); err != nil { // its volume may come later
+		return watchdog.AnswerOf("", err)
+	}
+	err := cmp.Or(r.j.Live.There(), r.j.Staged.There())
+	if gone(err) {
+		return watchdog.AnswerOf(err.Error(), nil)
+	}
+	if err == nil && r.j.Record.CopyWaits {
+		space := r.spaceLeft(nil)
+		space.keep = func(total int64) int64 { return max(r.o.MinFree(total), 1) } // it never stays on a disk that is full
+		if _, err = space.spare(); errors.Is(err, errNoRoom) {
+			return watchdog.AnswerOf(err.Error(), nil)
+		}
+	}
+	return watchdog.AnswerOf("", err)
+}
+
+// changed says in what the server is configured otherwise than it was found: old logs must not meet
+// the new data, and nothing that an operator has changed since is taken back.
+func (r *Rebuild) changed(ctx context.Context, at watchdog.Moment) (string, error) {
+	paths, is, err := r.configured(ctx)
+	if err != nil {
+		return "", fmt.Errorf("whether it was configured anew: %w", err)
+	}
+	if what := layout.Moved(r.j.Paths, paths); what != "" {
+		return "the server was restarted with another layout: " + what, nil
+	}
+	was := r.j.Follows
+	if was.Password = is.Password; r.j.SamePassword && r.facts.Down == nil { // of a dead server it is not kept
+		if was.Password, err = r.keptPassword(); err != nil {
+			return "", err
+		}
+	}
+	if changes := is.Changes(was); len(changes) > 0 && !r.j.Record.Rollback() {
+		return "its replication was configured anew: " + strings.Join(changes, ", "), nil
+	}
+	if at&watchdog.Waited == 0 {
+		return "", nil
+	}
+	sum, err := datadir.SumPreserved(r.j.Live, r.j.Brought)
+	if err != nil || sum == r.j.BroughtSum {
+		return "", err
+	}
+	return "files have changed that the copy was given: " + watchdog.Few(r.j.Brought), nil
+}
+
+// withoutLeft is obs without the replicas that say themselves, asked now, that they are
+// connected to another source, or, being the primary, to none. Who does not answer stays.
+func (r *Rebuild) withoutLeft(ctx context.Context, obs state.Observation) state.Observation {
+	view := r.o.Cluster.View()
+	obs.Attached = slices.DeleteFunc(slices.Clone(obs.Attached), func(uuid string) bool {
+		for name, n := range view.Nodes {
+			if name != r.o.Node && n.Alive && n.ServerUUID == uuid {
+				state, err := survey.AskState(ctx, r.o.Peers, name)
+				there := &state.Observation
+				promoted := len(there.Sources) == 0 && view.Primary.Names(n)
+				return err == nil && there.ServerUUID == uuid && (promoted || there.LeftFor(obs.ServerUUID))
+			}
+		}
+		return false
+	})
+	return obs
+}
+
+// lost are the transactions of held, this node's, that would be gone with its data.
+func (r *Rebuild) lost(ctx context.Context, sets gtids.Sets, held string, id uint32, primary state.Observation) (only string, err error) {
+	if held != "" { // a server that was wiped holds nothing
+		only, err = sets.GTIDBeyond(ctx, held, id, primary)
+	}
+	if err == nil {
+		only, err = sets.GTIDSubtract(ctx, only, r.j.Executed)
+	}
+	if err == nil { // the numbers of the copy and the primary may hide some
+		only, err = r.o.Hidden(ctx, sets, only, primary)
+	}
+	for _, kept := range []string{r.j.Archived.GTIDs, r.j.Spared.GTIDs} {
+		if err == nil {
+			only, err = sets.GTIDSubtract(ctx, only, kept)
+		}
+	}
+	if r.givesUp() {
+		only = ""
+	}
+	return only, err
+}
+
+// unfit says why the data that are to come could not follow the primary.
+func (r *Rebuild) unfit(ctx context.Context, sets gtids.Sets, id uint32, primary state.Observation) (string, error) {
+	if diff, err := sets.GTIDSubtract(ctx, primary.Purged, r.j.Executed); err != nil || diff != "" {
+		return "the primary has purged logs that " + r.j.Incoming() + " would need: " + diff, err
+	}
+	if r.j.Old != "" {
+		return "", nil // it had them before, and an operator wants it as it was
+	}
+	if diff, err := sets.GTIDBeyond(ctx, r.j.Executed, id, primary); err != nil || diff != "" {
+		return "the copy has transactions that the primary does not have: " + diff, err
+	}
+	if d := cmp.Or(r.j.Donated, &journal.Donated{}); d.Executed != "" {
+		if diff, err := sets.GTIDBeyond(ctx, d.Executed, d.ServerID, primary); err != nil || diff != "" {
+			return "the copy may have transactions of the donor that the primary does not have: " + diff, err
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,177 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"resilver/healing/datadir"
+	"resilver/healing/journal"
+	"resilver/healing/place"
+	"resilver/healing/survey"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// A finished copy that cannot be put in place now lies on disk with its label, and nothing of it is in
+// memory: no job, no lease. The loop weighs it again and again, and has it placed or given up.
+
+// Waiting is the rebuild whose copy waits, nil for none. Nothing is done to that until Wake.
+func Waiting(o *Options, s *survey.Survey) (*Rebuild, error) {
+	j, err := journal.Waiting(o.StateDir)
+	if err != nil || j == nil {
+		return nil, err
+	}
+	if j.Record.Node != o.Node {
+		return nil, fmt.Errorf("%s is of node %s, this is %s: is the state directory another machine's?", journal.LabelPath(o.StateDir), j.Record.Node, o.Node)
+	}
+	r := &Rebuild{o: o, survey: s, log: o.Logger.With("rebuild", j.Record.ID)}
+	r.goBy(j)
+	return r, nil
+}
+
+// goBy takes up a label.
+func (r *Rebuild) goBy(j *journal.Journal) {
+	j.Renumber()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.j, r.bytes, r.total = *j, j.Record.Bytes, j.Record.Bytes
+	r.place, _ = j.Place() // guard copy says what is wrong with it
+}
+
+// asked adds what an operator wants to what the copy was made for.
+func (r *Rebuild) asked(w watchdog.Wish) {
+	r.j.Manual, r.j.Archives = r.j.Manual || w.Manual, r.j.Archives || w.Archive
+	r.j.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.j.Override, w.Override))))
+}
+
+// Weigh decides whether the copy can be placed now, or never. Servers are asked for all only once
+// the little that says most has passed. It changes nothing.
+func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish) watchdog.Decision {
+	rec := r.j.Record
+	d := watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: rec.ID, Donor: rec.Donor, Method: rec.Method}
+	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.j.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
+		why := fmt.Sprintf("the copy of rebuild %s, from %s by %s, waits here", rec.ID, rec.Donor, rec.Method)
+		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: watchdog.Fail, Value: why, Want: "none", Reason: why, Cure: watchdog.WaitingWays}}
+		return d
+	}
+	r.asked(w)
+	const at = watchdog.Waited | watchdog.BeforeClosing
+	var err error
+	silent := !r.o.Server.Observe(ctx).Reachable // whether it is dead, only all facts tell
+	if !silent {
+		d.Guards, err = r.weigh(ctx, at, fewFacts)
+	}
+	if silent || err == nil && len(watchdog.Failing(d.Guards)) == 0 {
+		d.Guards, err = r.weigh(ctx, at, allFacts)
+	}
+	if err != nil {
+		verdict := watchdog.Unknown
+		if errors.Is(err, errUseless) {
+			verdict = watchdog.Fail
+		}
+		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Cure: watchdog.CureOf("copy")}}
+	}
+	d.WouldAct, d.Useless = len(watchdog.Failing(d.Guards)) == 0, watchdog.Voiding(d.Guards)
+	return d
+}
+
+// tellPatience is how long the group is waited for, to be told that a copy waits.
+const tellPatience = 3 * time.Second
+
+// Tell has the group know that the copy waits, where its job could not say so: else its lease would
+// stay, or it would get no other.
+func (r *Rebuild) Tell(ctx context.Context) error {
+	group := r.o.Leases.State()
+	i := slices.IndexFunc(group.History, func(rec watchdog.Record) bool { return rec.ID == r.ID() })
+	if i < 0 || group.History[i].Untouched || !group.Quorum {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, tellPatience)
+	defer cancel()
+	return r.o.Leases.Conclude(ctx, group.History[i].Token, r.j.Record) // a process may have died with a later token than its label's
+}
+
+// wake makes the label the journal of a job.
+func (r *Rebuild) wake() error {
+	j, err := journal.Wake(r.o.StateDir)
+	if j == nil || err != nil {
+		return cmp.Or(err, errors.New("no copy waits any more"))
+	}
+	r.goBy(j)
+	r.o.Failpoint("waited.woken")
+	return nil
+}
+
+// Place takes the lease for the copy, which Run then puts in place. After an error it waits as before.
+func (r *Rebuild) Place(ctx context.Context, w watchdog.Wish) error {
+	if err := cmp.Or(r.Tell(ctx), r.wake()); err != nil {
+		return errors.Join(err, r.rest())
+	}
+	r.mu.Lock()
+	r.asked(w)
+	r.mu.Unlock()
+	if err := r.acquire(ctx); err != nil {
+		return errors.Join(err, r.rest())
+	}
+	r.o.Failpoint("waited.leased")
+	if err := r.o.Leases.YieldLeadership(ctx); err != nil {
+		r.log.Warn("this node leads the group while its server is away", "error", err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	rec := &r.j.Record
+	rec.Outcome, rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = "", state.Stamp{}, "", false, false
+	rec.Steps = slices.DeleteFunc(rec.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepStop })
+	r.j.Step, r.j.Done, r.j.EndedIn, r.j.Placing = state.StepStop, false, "", journal.Placing{Untouched: true} // the step notes it
+	r.tookUp = true
+	return nil
+}
+
+// rest lays the journal down again, where it is that of the copy.
+func (r *Rebuild) rest() error {
+	if j, err := journal.Load(r.o.StateDir); err != nil || j == nil || !j.Record.CopyWaits {
+		return err
+	}
+	return journal.Rest(r.o.StateDir)
+}
+
+// GiveUp ends the rebuild for a guard's refusal, or else at an operator's word. Run then removes the
+// copy.
+func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
+	why := fmt.Errorf("%w by %s", errCancelled, by)
+	if useless != nil {
+		why = &refusedError{[]watchdog.Guard{*useless}}
+	}
+	if _, err := r.j.Place(); err != nil {
+		return fmt.Errorf("the copy cannot be removed now: %w", err)
+	}
+	if err := r.wake(); err != nil {
+		return err
+	}
+	err := r.note(func(j *journal.Journal) {
+		rec := &j.Record
+		rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = state.StampOf(time.Now()), why.Error(), errors.Is(why, errChanged), false
+		// Somebody may have put others in their places.
+		j.Outside = slices.DeleteFunc(j.Outside, func(p place.Part) bool { return gone(p.Dir.There()) })
+		if gone(j.Staged.There()) {
+			j.Staged = datadir.Ref{}
+		}
+		if gone(j.Live.There()) { // and the archive is all that is left of these
+			j.Bare = true
+		}
+	})
+	if err != nil {
+		return errors.Join(err, r.rest())
+	}
+	r.log.Info("the copy that waited is given up", "reason", why)
+	r.left, r.past = journal.Settle, true
+	return nil
+}
+
+// gone says of a directory that it is not there, or another one.
+func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, datadir.ErrOther) }

@@ -1,0 +1,89 @@
+package healing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/healing/rebuild"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// Waiting is the id of the rebuild whose finished copy waits to be placed; empty for none.
+func (h *Healer) Waiting() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.running != nil {
+		return ""
+	}
+	return h.waits
+}
+
+// waiting reads the label of that copy. One that somebody has removed is forgotten.
+func (h *Healer) waiting(id string) (*rebuild.Rebuild, error) {
+	h.mu.Lock() // so that no job has it meanwhile
+	defer h.mu.Unlock()
+	r, err := rebuild.Waiting(h.options(), h.survey)
+	if err == nil && r == nil && h.running == nil {
+		h.waits = ""
+	}
+	if r == nil || r.ID() != id {
+		return nil, cmp.Or(err, fmt.Errorf("the copy of rebuild %s does not wait any more", id))
+	}
+	return r, nil
+}
+
+// takeUp starts a job with the copy that waits.
+func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (watchdog.Record, error) {
+	h.tending.Lock()
+	defer h.tending.Unlock()
+	r, err := h.waiting(id)
+	if err != nil {
+		return watchdog.Record{}, err
+	}
+	return h.start(r, ready)
+}
+
+// WeighCopy decides on the copy that waits, and changes nothing.
+func (h *Healer) WeighCopy(ctx context.Context, id string, w watchdog.Wish) watchdog.Decision {
+	r, err := h.waiting(id)
+	if err != nil {
+		unknown := watchdog.Guard{ID: "copy", Verdict: watchdog.Unknown, Value: "unknown", Reason: err.Error()}
+		return watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: id, Guards: []watchdog.Guard{unknown}}
+	}
+	return r.Weigh(ctx, w)
+}
+
+// wellFor is how long replication runs again before a copy is given up for that: after a restart it
+// does for a while, however broken it is.
+const wellFor = time.Minute
+
+// Tend looks after a copy that a decision does not let be placed: it goes where it is of no use any
+// more, and else the group is told that it waits.
+func (h *Healer) Tend(ctx context.Context, d watchdog.Decision) error {
+	runs := slices.IndexFunc(d.Guards, func(g watchdog.Guard) bool { return g.ID == "still-broken" && g.Verdict == watchdog.Fail })
+	h.mu.Lock()
+	switch {
+	case runs < 0:
+		h.well = time.Time{}
+	case h.well.IsZero():
+		h.well = time.Now()
+	case time.Since(h.well) >= wellFor:
+		d.Useless = cmp.Or(d.Useless, &d.Guards[runs])
+	}
+	h.mu.Unlock()
+	h.tending.Lock()
+	defer h.tending.Unlock()
+	r, err := h.waiting(d.Copy)
+	if err != nil {
+		return err
+	}
+	if err := r.Tell(ctx); d.Useless == nil {
+		return err
+	}
+	_, err = h.start(r, func(r *rebuild.Rebuild) error { return r.GiveUp(d.Useless, "") })
+	return err
+}

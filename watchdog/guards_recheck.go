@@ -1,0 +1,96 @@
+package watchdog
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// Recheck is how a server and its primary stand by what a rebuild has found, once that is about to
+// replace the server's data. It is little, and quickly asked: the server may be closed meanwhile.
+type Recheck struct {
+	// Self is the server as it answers, or as it was last seen, without the replicas that say
+	// themselves that they have left it.
+	Self state.Observation
+	// Silent is why that is not known; then neither is what rests on it.
+	Silent error
+	// UUID and Source are what it was found with, the latter an address, empty for none; Primary
+	// is the node that was that.
+	UUID, Source, Primary string
+	Wanted                bool // although its replication runs, or did when it was last seen
+
+	Copy     Answer // why the copy cannot be used, whatever the cluster does
+	Changed  Answer // in what else the server is not as it was found
+	Replaced Answer // by which node the primary was; not known while that does not answer
+	Unfit    Answer // why the data that are to come do not fit the primary's
+	Lost     Answer // the transactions that would be gone with the server's data; asked once it is closed
+}
+
+// Ask returns the guards that are asked at these moments. Without Facts they are those that
+// Recheck, gossip and raft answer.
+func Ask(at Moment, in Input, now time.Time) []Guard {
+	g := guards{in: in, now: now, ownRole: in.ownRole()}
+	if in.Recheck != nil {
+		g.recheck()
+	}
+	switch {
+	case in.Facts != nil, at&Waited != 0:
+		g.out = append(g.out, Decide(in, now).Guards...)
+	case !in.Provision: // which has no role
+		g.role()
+	}
+	return slices.DeleteFunc(overridden(g.out, in.granted()), func(g Guard) bool { return rowOf(g.ID).asked&at == 0 })
+}
+
+func (g *guards) recheck() {
+	s := g.in.Recheck
+	g.answer("copy", s.Copy)
+	primary := s.Replaced
+	if primary == AnswerOf("", nil) && g.ownRole.Primary != s.Primary {
+		primary.Err = "what this node is to follow is not known: " + cmp.Or(g.ownRole.Why, "it may be "+g.ownRole.Primary)
+	}
+	if s.Silent != nil {
+		g.add("server", false, "does not answer", s.Silent.Error())
+		g.answer("same-primary", primary)
+		return
+	}
+	g.answer("same-server", s.otherServer())
+	g.add("still-broken", s.Wanted || !s.Self.BothRun(), fmt.Sprint(!s.Self.BothRun()), RunsAgain)
+	if g.answer("same-primary", primary); s.Replaced != AnswerOf("", nil) {
+		return // there is nothing to hold the sets against
+	}
+	g.answer("copy-fits", s.Unfit)
+	if lost := g.answer("nothing-lost", s.Lost); lost.Verdict == Fail {
+		lost.Reason = "this node holds transactions that neither the copy nor the primary has: " + lost.Reason
+		lost.Cure = CureOf("errant")
+	}
+}
+
+// WaitingWays is what an operator can do about a copy that waits.
+const WaitingWays = "`resilver rebuild` has it placed, `resilver cancel` gives it up"
+
+// RunsAgain is why a rebuild is given up that nobody has asked for.
+const RunsAgain = "its replication runs again"
+
+// otherServer is how the server is not the one that was found.
+func (s *Recheck) otherServer() Answer {
+	why, src := "", s.Self.Source()
+	switch {
+	case s.Self.ServerUUID != s.UUID:
+		why = "another server answers on its socket"
+	case s.Source == "" && len(s.Self.Sources) > 0:
+		why = fmt.Sprintf("it replicates from %s meanwhile", s.Self.Sources[0].Address())
+	case s.Source == "":
+	case src == nil:
+		why = fmt.Sprintf("this node has %d sources, it had one: was it promoted?", len(s.Self.Sources))
+	case src.Address() != s.Source:
+		why = fmt.Sprintf("its source is %s, it was %s", src.Address(), s.Source)
+	}
+	if why != "" {
+		return AnswerOf(why, nil)
+	}
+	return s.Changed
+}
