@@ -1,15 +1,19 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"resilver/healing/compare"
 	"resilver/healing/datadir"
 	"resilver/healing/journal"
+	"resilver/healing/scan"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
 )
@@ -41,7 +45,7 @@ func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) e
 	case r.password.IsZero():
 		err = errors.New("the source's password is not known: name the account in mysql.replication")
 	default:
-		_, err = r.comparison(r.ownRole().Primary, compare.Options{Patience: watchdog.Patience}).Tables(ctx)
+		_, err = r.comparison(compare.Options{Patience: watchdog.Patience}).Tables(ctx)
 	}
 	if err != nil {
 		return endf(errCancelled, "verify.checksum: %w", err)
@@ -81,36 +85,9 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 	return id, back, err
 }
 
-// comparison is with the primary, which is asked under the lease.
-func (r *Rebuild) comparison(primary string, o compare.Options) *compare.Comparison {
-	o.Primary = primary
-	o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
-		order.ClusterID, order.Token = r.j.ClusterID, r.j.Token
-		return r.o.Checksums(ctx, primary, order)
-	}
-	o.Exclude, o.MaxLag, o.Logger = r.o.Exclude, r.o.MaxLag, r.log
-	if o.Lags == nil {
-		o.Lags = r.lags
-	}
-	return compare.New(o)
-}
-
-// untold cancels the rebuild where the data could not be compared: nothing is said
-// against them.
-func untold(err error) error {
-	if _, is := errors.AsType[*compare.UntoldError](err); is {
-		return endf(errCancelled, "verify.checksum: %w", err)
-	}
-	return err
-}
-
-// compare has the copy follow the primary, and fails where they differ.
+// compare has the scanner hold the copy against the primary, and fails where they differ.
 func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
-	source, err := r.presentSource(ctx)
-	if err != nil {
-		return err
-	}
-	primary, err := r.primaryInTime(ctx)
+	source, err := r.source()
 	if err != nil {
 		return err
 	}
@@ -118,71 +95,30 @@ func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
 	if err := db.PrepareToFollow(ctx, source); err != nil {
 		return err
 	}
-	node := primary.Report.Node
-	var c *compare.Comparison
-	c = r.comparison(node, compare.Options{
-		Mode: r.o.Checksum,
-		Follow: func(ctx context.Context, position string) error {
-			return db.FollowTo(ctx, source.Channel, position, r.o.VerifyStall)
-		},
-		Sums:     db.Sums,
-		Patience: r.o.VerifyStall,
-		Differ: func(ctx context.Context, found []compare.Difference) error {
-			left, _, err := c.Pinpoint(ctx, found) // nobody writes to the copy
-			if err == nil && len(left) > 0 {
-				err = r.differs(node, left)
-			}
-			return err
-		},
-	})
-	r.log.Info("comparison begins", "mode", r.o.Checksum, "with", node)
-	began := time.Now()
-	err = r.compareTables(ctx, c)
-	out := c.Compared()
-	if note := r.note(func(j *journal.Journal) { j.Record.Compared = &out }); err == nil {
-		err = note
-	}
-	if err != nil {
-		return untold(err)
-	}
-	r.log.Info("copy compared", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.Omitted,
-		"seconds", time.Since(began).Seconds(), "position", out.Position)
-	return nil
-}
-
-func (r *Rebuild) compareTables(ctx context.Context, c *compare.Comparison) error {
-	all, err := c.Tables(ctx)
-	if err != nil {
-		return err
-	}
+	of := scan.Copy{Server: db, Channel: source.Channel, Primary: r.j.Primary, Mode: r.o.Checksum, First: r.named, Replaces: !r.j.Record.Drill()}
 	if r.o.Checksum == ChecksumSample {
-		return r.sample(ctx, c, all)
+		of.Sample = r.o.Sample
 	}
-	return full(ctx, c, all)
+	r.log.Info("comparison begins", "mode", of.Mode, "with", of.Primary)
+	began := time.Now()
+	out, err := r.o.CompareCopy(ctx, of)
+	err = cmp.Or(err, r.note(func(j *journal.Journal) { j.Record.Compared = &out }))
+	if _, is := errors.AsType[*scan.DiffersError](err); is {
+		return &donorError{fmt.Errorf("the copy from %s %w", r.j.Record.Donor, err), false}
+	}
+	if _, is := errors.AsType[*compare.UntoldError](err); is { // nothing is said against the data
+		return endf(errCancelled, "verify.checksum: %w", err)
+	}
+	if err == nil {
+		r.log.Info("copy compared", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.Omitted,
+			"seconds", time.Since(began).Seconds(), "position", out.Position)
+	}
+	return err
 }
 
-// full goes through all tables, and then through those made meanwhile.
-func full(ctx context.Context, c *compare.Comparison, tables []watchdog.TableSize) error {
-	const times = 3
-	done := map[watchdog.TableName]bool{}
-	for range times {
-		var walks []watchdog.Walk
-		for _, t := range tables {
-			if !done[t.TableName] {
-				walks = append(walks, watchdog.Walk{TableName: t.TableName})
-				done[t.TableName] = true
-			}
-		}
-		if len(walks) == 0 {
-			return nil
-		}
-		if err := c.Through(ctx, walks, time.Time{}); err != nil {
-			return err
-		}
-		var err error
-		if tables, err = c.Tables(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+// named says that the fault's message names a table, as of errors 1032 and
+// 1062: "Could not execute Write_rows event on table shop.orders; …".
+func (r *Rebuild) named(t watchdog.TableName) bool {
+	src := r.facts.Self.Source()
+	return src != nil && strings.Contains(src.Applier.Message, " on table "+t.String()+";")
 }

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"resilver/healing/scan"
 	"resilver/healing/survey"
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
@@ -23,8 +24,9 @@ type Options struct {
 	Tunnel func(ctx context.Context, donor, clusterID string, token uint64) (net.Conn, error)
 	// Backup opens the stream of a backup that the donor makes, under the token.
 	Backup func(ctx context.Context, donor, clusterID string, token uint64, tool string, parallel int) (net.Conn, error)
-	// Checksums asks a node for checksums of its tables; needed where copies are
-	// compared.
+	// CompareCopy is that of the scanner; needed unless Checksum is off.
+	CompareCopy func(ctx context.Context, of scan.Copy) (watchdog.Compared, error)
+	// Checksums asks a node for checksums of its tables, or for rows.
 	Checksums func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
 
 	Shutdown     bool                         // end the old server cleanly rather than kill it

@@ -24,7 +24,7 @@ const repairFor = 10 * time.Minute
 func (r *Rebuild) repair(ctx context.Context) error {
 	one := repair.New(repair.Options{
 		Rebuild: r.ID(), Since: r.j.Record.Cause.Since, Place: r.place, Channel: layout.ChannelOf(r.facts.Self), Server: r.o.Server,
-		Compare: func(o compare.Options) *compare.Comparison { return r.comparison(r.j.Primary, o) },
+		Compare: r.comparison,
 		MaxRows: r.o.MaxRows, Stall: r.o.VerifyStall, Serve: r.serveRepaired, Failpoint: r.o.Failpoint, Logger: r.log,
 		Only: r.onlyAlready(),
 	})
@@ -45,7 +45,7 @@ func (r *Rebuild) repair(ctx context.Context) error {
 	done.From = r.j.Primary
 	copies := err != nil && !errors.Is(err, errCancelled) && ctx.Err() == nil
 	if copies {
-		done.GaveUp = shorten(err.Error(), 1000)
+		done.GaveUp = fmt.Sprintf("%.1000s", err)
 	}
 	note := r.note(func(j *journal.Journal) {
 		j.Record.Repaired = &done
@@ -121,11 +121,6 @@ func (r *Rebuild) writable(ctx context.Context) bool {
 	return obs.Writable()
 }
 
-// halfRepaired says that the live data lack rows, whatever replication shows.
-func (r *Rebuild) halfRepaired() bool {
-	return r.j.Record.Cause.State().Has(state.HalfRepaired)
-}
-
 // onlyAlready keeps a repair to transactions that come to rows which are here already, where
 // other replicas stand alike: what makes this one another one than it was has its cause upstream.
 func (r *Rebuild) onlyAlready() func(context.Context) error {
@@ -143,4 +138,17 @@ func (r *Rebuild) onlyAlready() func(context.Context) error {
 		}
 		return err
 	}
+}
+
+// comparison is with the primary, which is asked under the lease.
+func (r *Rebuild) comparison(o compare.Options) *compare.Comparison {
+	o.Primary, o.Exclude, o.MaxLag, o.Logger = r.j.Primary, r.o.Exclude, r.o.MaxLag, r.log
+	o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+		order.ClusterID, order.Token = r.j.ClusterID, r.j.Token
+		return r.o.Checksums(ctx, r.j.Primary, order)
+	}
+	if o.Lags == nil {
+		o.Lags = func() map[string]float64 { return r.o.Cluster.View().Lags(r.o.Node, r.o.Policy().Fresh) }
+	}
+	return compare.New(o)
 }

@@ -4,5 +4,5 @@
 //
 // Which ranges differ is found out by package healing/compare, and rows are written by package
 // healing/repair, under the lease. What was found, and how far it came, is in
-// state_dir/scan.json: state.go.
+// state_dir/scan.json: state.go. A copy is compared the same way while it is rehearsed: copy.go.
 package scan

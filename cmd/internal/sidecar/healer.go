@@ -66,6 +66,9 @@ func (s *Sidecar) buildHealer() error {
 		},
 		Tunnel: s.port.Client().Tunnel, Backup: s.port.Client().Backup,
 		Checksums: s.port.Client().Checksums, Refresh: s.refresh,
+		CompareCopy: func(ctx context.Context, of scan.Copy) (watchdog.Compared, error) {
+			return s.scanner.CompareCopy(ctx, of)
+		},
 		KeepRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*watchdog.OnlyHere, error) {
 			return s.scanner.Keep(ctx, scan.Keeping{Rebuild: rebuild, Primary: primary, Answers: answers, Room: room}) // built later
 		},
