@@ -135,5 +135,5 @@ type Record struct {
 	// CopyWaits says that its copy is finished, and lies on its node until it can be put in place.
 	// The same rebuild goes on then, on the charge that it has. It is Cancelled and Untouched
 	// meanwhile, by which a leader of an earlier release lets it go on, too.
-	CopyWaits bool `json:"copy_waits,omitempty" tell:"-"`
+	CopyWaits bool `json:"copy_waits"`
 }

@@ -70,9 +70,9 @@ func TestShapes(t *testing.T) {
 			Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
 			`[{"id":"r1","node":"db2","trigger":"auto","by":null,"cause":{"class":"divergent","reason":"row-missing","gtid":null,"since":null,"words":"divergent (row-missing)"},"donor":"db3","method":"clone","token":9,` +
 				`"started":"2026-01-02T02:04:01.005Z","ended":"2026-01-02T02:04:04.005Z","outcome":"healed","error":null,"bytes":10,"outage_seconds":1.25,` +
-				`"steps":[{"name":"stage","seconds":2}],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false},` +
+				`"steps":[{"name":"stage","seconds":2}],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false},` +
 				`{"id":"r0","node":"db3","trigger":"manual","by":"ann","cause":{"class":null,"reason":null,"gtid":null,"since":null,"words":null},"donor":null,"method":null,"token":0,` +
-				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"steps":[],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false}]`},
+				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"steps":[],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false}]`},
 		"no nodes": {&daemon{}, "nodes", `{"nodes":[],"removed":[]}`},
 		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Votes: true, Release: "v2", CertificateEnds: stamp(2)}, {Name: "db2"}},
 			Removed: []watchdog.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",

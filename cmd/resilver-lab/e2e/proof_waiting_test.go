@@ -75,6 +75,7 @@ func TestOperatorPlacesAWaitingCopy(t *testing.T) {
 	end := rebuilding(t, n)
 	reached(t, gate)
 	breakIt(t, c, c.Node(3), "row-missing")
+	refuses(t, n, "keep-serving", time.Minute)
 	must(t, os.WriteFile(gate, nil, 0o644))
 	if code, said := end(); code != 1 || !strings.Contains(said, "keep-serving") || !strings.Contains(said, "resilver cancel") {
 		t.Errorf("exit code %d: %s", code, said)
@@ -90,7 +91,7 @@ func TestOperatorPlacesAWaitingCopy(t *testing.T) {
 // waits returns the rebuild of a node once its copy does, for that reason.
 func waits(t *testing.T, n *lab.Node, why string) (r watchdog.Record) {
 	t.Helper()
-	must(t, lab.WaitFor(t.Context(), 3*time.Minute, "the copy of "+n.Name+" to wait", func(ctx context.Context) (bool, string) {
+	must(t, lab.WaitFor(t.Context(), 90*time.Second, "the copy of "+n.Name+" to wait", func(ctx context.Context) (bool, string) {
 		all, err := n.History(ctx)
 		for _, r = range all {
 			if r.Node == n.Name && r.CopyWaits {
