@@ -88,6 +88,37 @@ func backuping(l LeaseState, node string) string {
 	return ""
 }
 
+// begunBytes is from when on a copy had begun: to log in takes some, too.
+const begunBytes = 1 << 20
+
+// leftAlone is until when a donor is not copied from, and why: for half an hour after a copy that came
+// to nothing by its fault, for a minute where that passes by itself, and twice as long with each in a
+// row. A copy of it that was good since clears it.
+func leftAlone(history []Record, donor string) (until time.Time, why string) {
+	inRow := 0
+	for _, r := range slices.Backward(history) { // the oldest first
+		alone, longest := 30*time.Minute, day
+		switch {
+		case r.Donor != donor || r.Method == MethodRepair:
+			continue
+		case r.Outcome == Healed || r.Outcome == Passed:
+			until, why, inRow = time.Time{}, "", 0
+		case r.DonorPasses && r.Bytes >= begunBytes: // the copy itself may be what ends its server
+			alone = time.Minute
+		case r.DonorPasses:
+			alone, longest = time.Minute, 10*time.Minute
+		}
+		if r.DonorFault == "" {
+			continue
+		}
+		if end := r.Ended.Add(min(alone<<min(inRow, 12), longest)); end.After(until) {
+			until, why = end, r.DonorFault
+		}
+		inRow++
+	}
+	return until, why
+}
+
 // failedLast says that this node's last rebuild failed with that donor: any
 // other that fits comes first then. Drills say nothing here, neither one that
 // failed nor one that passed since.
