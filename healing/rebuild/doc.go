@@ -1,44 +1,42 @@
-// Package rebuild carries out what was decided, step by step: a heal, a drill, a
-// backup, a rollback. It does not decide that one is due. A heal by a copy does
-// not touch the live datadir until swap; from stop to start the start guard keeps mysqld down.
+// Package rebuild carries out what was decided, by three jobs. It does not decide that one is due.
 //
-// rebuild.go takes the lease. run.go lists the jobs, with their steps and deadlines, and
-// runs them, with the journal written before and after each; the last one ends every
-// mode, and is in no list:
+// Make a copy ends when one lies beside the live data, rehearsed, and its label (package
+// healing/journal) says all that is asked later. The live server serves meanwhile.
 //
-//	 1 preflight   preflight.go          the guards once more, under the lease
-//	 2 quarantine  makeroom_and_save.go  the staging area; what only this node has is saved
-//	 3 stage       stage.go              the copy from the donor
-//	 4 prepare     prepare.go            the log of a physical backup is applied
-//	 5 own         own.go                owner, mode and this server's own files
-//	 6 rehearse    rehearse.go           a private boot, held against the primary (compare*.go)
-//	 7 stop        stop*.go              the live server is closed, checked and ended
-//	 8 swap        swap.go               copy and live data change places, by package healing/place
-//	 9 start       start.go              mysqld starts on the copy
-//	10 attach      attach.go             it is given its source
-//	11 verify      verify.go             it replicates, and is opened to clients
-//	12 settle      settle.go             the old datadir goes into quarantine (tidy.go)
+//	1 preflight   copy_preflight.go  the guards once more, under the lease
+//	2 quarantine  copy_save.go       the staging area; what only this node has is saved
+//	3 stage       copy_stage.go      the copy from the donor, and whose fault it is where it breaks
+//	4 prepare                        the log of a physical backup is applied
+//	5 own                            owner, mode and this server's own files
+//	6 rehearse    copy_rehearse.go   a private boot, held against the primary
 //
-// However the steps end, outcome.go completes the record, and settle releases the
-// lease with it: that completes the entry in history. What fails from stop to start leads
-// back to the old server by revert.go. After a crash resume.go takes up what
-// journal.Next says is left; what could not wait for a sidecar has been done by
-// package boot.
+// Put it in place begins from the label, and ends when the server replicates or the old one is back
+// (place_back.go). From stop to start the start guard keeps mysqld down.
 //
-// Steps of other modes:
+//	 7 stop        place_stop.go      the live server is closed, checked and ended
+//	 8 swap        place_start.go     copy and live data change places, by package healing/place
+//	 9 start                          mysqld starts on the copy
+//	10 attach                         it is given its source
+//	11 verify      place_verify.go    it replicates, and is opened to clients
 //
-//	repair_or_copy.go  after preflight: single rows, by package healing/repair
-//	rewind*.go         an old primary takes its own transactions back
-//	wipe*.go           the data are removed before the copy
-//	keep*.go           the copy is kept as a backup
-//	rollback.go        back to the datadir in quarantine
+// Take back, in takeback.go, has an old primary undo its own transactions, and goes on with attach.
 //
-// What several steps share:
+// Each ends with settle.go: what is left behind goes, and the lease is released with the record. No
+// job waits for long: a finished copy that cannot be placed stays on disk, and waiting.go is how the
+// loop comes back to it.
 //
-//	guards.go, primary.go             guards, primary and lease must still hold
-//	archive*.go, serveruuid.go        errant transactions, and their numbers
-//	tablespaces.go                    tablespaces at paths of their own
-//	extensions.go, setglobal.go       plugins and settings that the new server gets
-//	waiting.go, donor.go              failures that are not this node's
-//	deadline.go, retry.go, space.go   how long a step goes on
+// jobs.go says which of them a rebuild has, runs their steps with the journal written before and after
+// each, and takes up what a crash has left:
+//
+//	a heal, or a provision  a copy, put in place; repair.go may spare both
+//	drill.go                a copy alone, thrown away or kept as a backup
+//	rollback.go             the old data, put in place
+//	wipe.go                 nothing is put in place, then as a heal
+//
+// What the jobs share:
+//
+//	guards.go      the guards at each moment, and the facts for those that are asked again
+//	primary.go     who that is, and whether the cluster is in reach
+//	serveruuid.go  no number of a transaction is given twice
+//	space.go       what must stay free
 package rebuild

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 	"resilver/healing/method"
 	"resilver/healing/mysqld"
 	"resilver/healing/place"
+	"resilver/healing/scan"
 	"resilver/healing/service"
 	"resilver/healing/survey"
 	"resilver/watchdog"
@@ -200,3 +202,94 @@ func (r *Rebuild) overridden(guard string) bool {
 	}
 	return slices.Contains(r.j.Override, guard)
 }
+
+// Options is what a healer needs.
+type Options struct {
+	survey.Options
+	ClusterName string
+	Leases      watchdog.Leases
+	Cluster     watchdog.Cluster
+	// Connect opens this node's own account at a private server.
+	Connect func(socket string) (*replica.Server, error)
+	// Tunnel opens one connection to the donor's mysqld, under the token.
+	Tunnel func(ctx context.Context, donor, clusterID string, token uint64) (net.Conn, error)
+	// Backup opens the stream of a backup that the donor makes, under the token.
+	Backup func(ctx context.Context, donor, clusterID string, token uint64, tool string, parallel int) (net.Conn, error)
+	// CompareCopy is that of the scanner; needed unless Checksum is off.
+	CompareCopy func(ctx context.Context, of scan.Copy) (watchdog.Compared, error)
+	// Checksums asks a node for checksums of its tables, or for rows.
+	Checksums func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
+
+	Shutdown     bool                         // end the old server cleanly rather than kill it
+	NewUUID      bool                         // the rebuilt server gets another server_uuid
+	Deadlines    map[state.Step]time.Duration // over the built-in ones
+	StallTimeout time.Duration                // a copy without a byte for so long is given up
+	VerifyStall  time.Duration                // a replica without progress for so long is not verified
+	PrimaryOnly  []string                     // schemas and tables that no copy need have
+	Checksum     string                       // how much of a copy is compared with the primary: ChecksumOff, ChecksumSample or ChecksumFull
+	Exclude      []string                     // tables that are not: watchdog.TableName.ExcludedBy
+	Sample       time.Duration                // how long ChecksumSample looks into other tables than that of the fault
+	MaxLag       time.Duration                // a comparison waits while a replica is further behind
+	MaxRows      int                          // that may be repaired in place of a copy; 0: none
+	// KeepRows writes down the rows that comparisons have found here alone, nil for none;
+	// answers says whether the server does, and room whether there is some for so many bytes. It
+	// may be nil.
+	KeepRows func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*watchdog.OnlyHere, error)
+	// Refresh brings a copy of these up to date with the configuration, for each rebuild
+	// that begins; nil: they stay.
+	Refresh func(*Options)
+	// For package healing, after a rebuild.
+	Keep     time.Duration           // old datadirs are kept so long,
+	KeepFree func(total int64) int64 // and only with so many bytes free on a file system of that size
+	Well     func() bool             // this node is healthy now; nil: the newest old datadir always stays
+
+	Failpoint func(point string)              // for crash tests; nil: none
+	Stepped   func(state.Step, time.Duration) // for metrics
+	Copied    func(n int64)                   // for metrics: n bytes more of a copy
+	Ended     func(watchdog.Record)           // for metrics
+}
+
+// Ends of a rebuild to branch on.
+var (
+	// errCancelled is a rebuild given up before the live server was ended,
+	// by a guard or an operator: nothing is wrong here.
+	errCancelled = errors.New("cancelled")
+	// errRolledBack is a new server that would not come up, and the old one
+	// that is back.
+	errRolledBack = errors.New("rolled back")
+	// errTaken is a new server that is in use already: it is never
+	// ended again, whatever it lacks.
+	errTaken = errors.New("the new server is in use already")
+	// errUnprepared is a copy that its method could not make bootable: another
+	// method may.
+	errUnprepared = errors.New("not prepared")
+	// ErrStopping is the end of the process: what is past stop waits in the
+	// journal for the next one.
+	ErrStopping = errors.New("the sidecar stops")
+	// ErrTold is ErrStopping of a process that was told to end, as for a package or with
+	// the machine: what it gives up for that is no attempt.
+	ErrTold = fmt.Errorf("%w, as it was told to", ErrStopping)
+	// errDied is the end of a copy whose sidecar went away under it.
+	errDied = errors.New("the sidecar ended in the middle of it")
+	// errForward is an old server that would not come up, and the one before it
+	// that is back: the rollback has failed.
+	errForward = errors.New("the server that was in service is back")
+	// errBare is a node without data that a rebuild has not brought back.
+	errBare = errors.New("there are still no data here")
+	// errNeverLive keeps a drill from going on where a rebuild would.
+	errNeverLive = errors.New("the copy of a drill never goes live")
+	// errUseless is a finished copy that can never be put in place.
+	errUseless = errors.New("the copy is of no use any more")
+	// errChanged is a cluster that is not what preflight saw.
+	errChanged = errors.New("the cluster has changed")
+)
+
+// ended is why a rebuild has come to an outcome, which its record says beside that.
+type ended struct{ outcome, why error }
+
+func endf(outcome error, format string, args ...any) error {
+	return ended{outcome, fmt.Errorf(format, args...)}
+}
+
+func (e ended) Error() string   { return e.why.Error() }
+func (e ended) Unwrap() []error { return []error{e.outcome, e.why} }

@@ -4,16 +4,148 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
+	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
+	"resilver/healing/place"
+	"resilver/healing/private"
 	"resilver/healing/retry"
 	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
+
+// finish records how the rebuild ended, cleans up behind it and releases the
+// lease. What the process leaves in the middle of stop to verify stays in the
+// journal, which leads the next one on.
+func (r *Rebuild) finish(err error) (ended bool) {
+	if errors.Is(err, ErrStopping) && r.past {
+		r.log.Warn("rebuild left to its journal", "step", r.j.Step, "error", err)
+		return false
+	}
+	r.conclude(err)
+	return r.settle()
+}
+
+// conclude turns the last error into the outcome.
+func (r *Rebuild) conclude(err error) {
+	note := r.note(func(j *journal.Journal) {
+		rec := &j.Record
+		rec.Bytes = max(rec.Bytes, r.bytes)
+		rec.Ended = state.StampOf(time.Now())
+		rec.Outcome = outcomeOf(err)
+		cut := r.lostTouch(err)
+		if fault, is := errors.AsType[*donorError](err); is && !cut {
+			rec.DonorFault, rec.DonorPasses = fault.err.Error(), fault.passes
+		}
+		if rec.DonorFault != "" && (!rec.Drill() || rec.DonorPasses) {
+			rec.Outcome = watchdog.Cancelled // nothing was touched, and the next donor gets its turn at once
+		}
+		if cut {
+			rec.Outcome = watchdog.Cancelled
+		}
+		switch {
+		case rec.Drill() && rec.Outcome == watchdog.Healed:
+			rec.Outcome = watchdog.Passed
+		case rec.Rollback():
+			rec.Outcome = rollbackOutcome(rec.Outcome)
+		}
+		if err != nil {
+			rec.Error = err.Error()
+		} else if rec.Rollback() {
+			rec.Error = r.wentBack()
+		}
+		if cut {
+			rec.Error = "the network was cut: " + rec.Error
+		}
+		if w := r.o.Wiped(); w != nil && err != nil {
+			rec.Error += "; " + w.Condition().Words() + ": the next rebuild goes on, by itself where policy.mode is heal and the breaker is closed, else at `resilver rebuild`"
+		}
+		if rec.Outcome == watchdog.Failed {
+			switch {
+			case j.Rewind != nil && j.Rewind.Undone:
+				rec.Error += "; what only this node had is taken back, and in the archive: mend the cause, then `resilver ack` and `resilver rejoin`"
+			case j.Rewind != nil && j.Rewind.Begun:
+				rec.Error += "; what only this node had may be taken back, and is in the archive: mend the cause, then `resilver ack` and `resilver rejoin`"
+			case errors.Is(err, errTaken):
+				rec.Error += "; it is left as it is: where that is right, `resilver ack` lets rebuilds begin again"
+			case j.At(state.StepAttach):
+				rec.Error += "; the new copy stays, " + closedTo(j) + " and without a source: give it one by hand, then `resilver ack` and `resilver rebuild`"
+			case j.At(state.StepVerify):
+				rec.Error += "; the new copy stays, " + closedTo(j) + ": mend the cause, then `resilver ack` and `resilver rebuild`"
+			}
+		}
+		// Given up before the first step (it has no name then) or before stage, or because
+		// another server has become the primary.
+		// A copy that was begun has cost something, and is charged, unless the system
+		// ended it; so is one whose sidecar died, or one that dies each time would never
+		// meet its budget.
+		rec.Untouched = rec.Outcome == watchdog.Cancelled && !errors.Is(err, errDied) &&
+			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
+		if rec.CopyWaits = r.keeps(err); rec.CopyWaits {
+			rec.Untouched, rec.Error = true, "its finished copy waits, until it can be placed or `resilver cancel` gives it up: "+err.Error()
+		}
+	})
+	if note != nil {
+		r.log.Error("journal not written", "error", note)
+	}
+	if rec := r.j.Record; rec.Drill() && rec.Outcome == watchdog.Failed {
+		r.log.Warn("drill failed: a rebuild would not work here now", "error", rec.Error, "step", r.j.Step)
+	}
+	r.log.Info("rebuild ended", "trigger", r.j.Record.Trigger, "outcome", r.j.Record.Outcome, "error", r.j.Record.Error, "step", r.j.Step)
+}
+
+// mostClosings is how often a server is closed for one copy.
+const mostClosings = 3
+
+// keeps says that the copy outlasts a job that has ended so: it is finished, the old server serves,
+// and nothing says that it could never take that one's place. The mutex is held.
+func (r *Rebuild) keeps(err error) bool {
+	unmoved := r.j.At(state.StepRehearse) || r.j.At(state.StepStop) && !r.j.Done
+	return r.j.Finished() && unmoved && r.j.Record.Outcome == watchdog.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings &&
+		!errors.Is(err, errUseless) && !errors.Is(err, errChanged) && !statedir.Full(err)
+}
+
+// lostTouch says that a copy came to nothing because its lease was lost, or because
+// the cluster was out of reach. That is nobody's fault, and nothing is charged for it.
+// The mutex is held.
+func (r *Rebuild) lostTouch(err error) bool {
+	if err == nil || r.past || errors.Is(err, errCancelled) || errors.Is(err, errDied) || errors.Is(err, ErrStopping) {
+		return false
+	}
+	return errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrNoQuorum) || r.j.At(state.StepStage) && r.cutLately()
+}
+
+// closedTo says whom a closed server keeps out: MariaDB has no offline_mode, and
+// its clients read on. It has no server_uuid either.
+func closedTo(j *journal.Journal) string {
+	if strings.HasPrefix(j.UUID, "server-id:") {
+		return "closed to writers"
+	}
+	return "closed to clients"
+}
+
+// outcomeOf tells a failure from a rebuild that was only given up: by a guard,
+// an operator, the end of the process or its death.
+func outcomeOf(err error) watchdog.Result {
+	switch {
+	case err == nil:
+		return watchdog.Healed
+	case errors.Is(err, errTaken):
+		return watchdog.Failed
+	case errors.Is(err, errRolledBack):
+		return watchdog.RolledBack
+	case errors.Is(err, errCancelled), errors.Is(err, errDied), errors.Is(err, ErrStopping):
+		return watchdog.Cancelled
+	}
+	return watchdog.Failed
+}
 
 // settle is the last step: what was left behind goes, the lease is released
 // with the record, and only then the journal. Each is tried until it succeeds;
@@ -124,4 +256,160 @@ func (r *Rebuild) forget(context.Context) error {
 		return err
 	}
 	return journal.Remove(r.o.StateDir)
+}
+
+// quiet lets go of the live server and ends private ones that are left.
+func (r *Rebuild) quiet() error {
+	errs := []error{r.locks.Release()}
+	if r.process != nil {
+		errs = append(errs, r.process.Close())
+		r.process = nil
+	}
+	if r.place.Root == "" {
+		return errors.Join(errs...)
+	}
+	n, err := private.EndOrphans(r.place.Root)
+	if n > 0 || err != nil {
+		r.log.Warn("private servers of an earlier process ended", "count", n, "error", err)
+	}
+	return errors.Join(append(errs, err)...)
+}
+
+// tidy removes what is of no use any more and sets the old datadir aside. The
+// journal stays until it has succeeded, because only it says what is what.
+func (r *Rebuild) tidy(context.Context) error {
+	errs := []error{r.quiet()}
+	if r.place.Root == "" {
+		return errors.Join(errs...)
+	}
+	if errs[0] == nil {
+		errs = append(errs, private.Sweep(r.place.Root))
+	}
+	r.dropUnkept()
+	if scratch, err := r.place.Find(datadir.NameScratch); err == nil {
+		errs = append(errs, r.place.Discard(scratch))
+	}
+	switch done, err := r.j.Swap().Done(); {
+	case err != nil:
+		errs = append(errs, err)
+	case r.j.Record.CopyWaits:
+	case !done:
+		errs = append(errs, r.dropCopy())
+	case r.j.Wiping() && r.j.Renames.Placed:
+		errs = append(errs, r.removeData())
+	case r.j.Bare:
+		errs = append(errs, r.j.Swap().DropPlaceholder(r.place))
+	default:
+		errs = append(errs, r.keepOld())
+	}
+	return errors.Join(errs...)
+}
+
+// dropCopy removes what there is of data that have not gone live.
+func (r *Rebuild) dropCopy() (err error) {
+	switch {
+	case r.j.Rewind != nil && r.j.Rewind.Begun:
+		return nil // the archive has what the live datadir lacks from now on
+	case r.j.Rewind != nil, slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, r.j.EndedIn):
+		return r.dropArchive() // nothing else of this rebuild can be there; what is may be old data
+	case r.j.Old != "": // the old datadir is in quarantine, where it was
+	case r.j.Staged.Ino != 0:
+		err = r.place.Discard(r.j.Staged)
+	case r.j.EndedIn == state.StepStage, r.j.EndedIn == state.StepWipe: // made, and not in the journal yet
+		if staged, missing := r.place.Adopt(datadir.NameNew, r.j.Live); missing == nil {
+			err = r.place.Discard(staged)
+		}
+	}
+	return errors.Join(err, r.dropArchive(), r.j.Swap().Abandon())
+}
+
+// keepOld puts the old data into quarantine.
+func (r *Rebuild) keepOld() error {
+	if whole := place.ByEntry(r.j.Outside); whole != nil && r.j.Old != "" {
+		shelf, err := datadir.RefOf(whole.Shelf(r.ID()))
+		if err == nil {
+			err = r.moveClosed(map[uint64]uint64{r.j.Live.Ino: shelf.Ino, r.j.Staged.Ino: r.j.Live.Ino})
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return r.j.Swap().Quarantine(r.place, r.j.Leaves)
+}
+
+// keepClosed writes the note where there is something to note.
+func (r *Rebuild) keepClosed(context.Context) error {
+	if r.j.Record.Outcome != watchdog.Failed || !slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, r.j.EndedIn) ||
+		r.j.Rewind != nil && r.j.Persisted == nil { // it was never closed
+		return nil
+	}
+	persisted, offline, err := r.openAs()
+	if err != nil {
+		return err
+	}
+	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), mysqld.ClosedNote{
+		Rebuild: r.j.Record.ID, Datadir: r.swapped(), OfflineMode: offline, Persisted: persisted,
+	})
+}
+
+// swapped is the directory that is the datadir after the swap.
+func (r *Rebuild) swapped() datadir.Ref {
+	if place.ByEntry(r.j.Outside) != nil || r.j.Rewind != nil {
+		return r.j.Live
+	}
+	return r.j.Staged.At(r.j.Live.Path)
+}
+
+// moveClosed has the note of an earlier rebuild that failed follow the data that it is about,
+// once: from one directory to another, by their inodes.
+func (r *Rebuild) moveClosed(to map[uint64]uint64) error {
+	var note mysqld.ClosedNote
+	_, err := statedir.Load(mysqld.ClosedNotePath(r.o.StateDir), &note)
+	if err != nil || note.MovedBy == r.ID() || to[note.Datadir.Ino] == 0 {
+		return err
+	}
+	note.Datadir.Ino, note.MovedBy = to[note.Datadir.Ino], r.ID()
+	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), note)
+}
+
+// startAsConfigured gives the next start back to the option files, unless a rebuild has left
+// a copy in service that was never verified. One that never found the datadir has closed nothing.
+func (r *Rebuild) startAsConfigured(context.Context) error {
+	if r.j.Live.Path == "" || r.o.LeftClosed(r.j.Live.Path) != "" {
+		return nil
+	}
+	return r.o.StartAsConfigured()
+}
+
+// managerCloses says that mysqld's manager starts it closed to writers, whatever its option
+// files say. One that does not answer is not counted on.
+func (r *Rebuild) managerCloses(ctx context.Context) bool {
+	status, err := r.o.Service.Status(ctx)
+	return err == nil && status.Closes
+}
+
+// openAs is how the new server is to be opened: what mysqld-auto.cnf said, and
+// whether offline_mode was on, as the server was before resilver closed it,
+// now or in an earlier rebuild that failed. What an operator has opened since
+// then is open.
+func (r *Rebuild) openAs() (replica.Persisted, bool, error) {
+	persisted, offline := r.j.Persisted, r.j.Closed != nil && r.j.Closed.OfflineMode
+	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Live)
+	if err != nil || note == nil {
+		return persisted, offline, err
+	}
+	if allOn(persisted) {
+		persisted = note.Persisted
+	}
+	return persisted, offline && note.OfflineMode, nil
+}
+
+// allOn says that mysqld-auto.cnf is still as closing leaves it.
+func allOn(p replica.Persisted) bool {
+	for _, v := range p {
+		if v == nil || *v != "ON" {
+			return false
+		}
+	}
+	return true
 }

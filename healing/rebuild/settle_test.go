@@ -3,6 +3,7 @@ package rebuild
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -17,8 +18,72 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
+
+// remembered is all that is known of a server.
+type remembered struct{ is mysqld.Last }
+
+func (r remembered) Last() (mysqld.Last, error) { return r.is, nil }
+
+// lone is the view of a node that sees nobody.
+type lone struct{ watchdog.Cluster }
+
+func (lone) View() state.View { return state.View{Self: "db1"} }
+
+// unasked is a lease machine that knows nothing.
+type unasked struct{ watchdog.Leases }
+
+func (unasked) Confirm(context.Context) error { return nil }
+
+func (unasked) State() watchdog.LeaseState { return watchdog.LeaseState{} }
+
+// TestCancelledWhileTheGuardsAreAsked: the record names who cancelled, not a
+// guard that could not be asked any more.
+func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
+	server, err := replica.Open(replica.Options{Socket: filepath.Join(t.TempDir(), "none.sock"), User: "resilver", Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Disconnect() //nolint:errcheck // it never connected
+	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.Live{Server: server}, Known: remembered{}}, Policy: anyPolicy}, Cluster: lone{}, Leases: unasked{}}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	by := fmt.Errorf("%w by root", errCancelled)
+	cancel(by)
+	err = (&Rebuild{o: o, survey: &survey.Survey{Options: o.Options}}).ask(ctx, watchdog.UnderLease, allFacts)
+	if err != by { //nolint:errorlint // this very error, and nothing around it
+		t.Errorf("ended with %v, want %v", err, by)
+	}
+}
+
+// TestWhatIsCharged: a rebuild that was given up before a copy was begun gives
+// its charge back, and so does one whose sidecar was told to end; one whose sidecar
+// died never.
+func TestWhatIsCharged(t *testing.T) {
+	for _, c := range []struct {
+		step      state.Step
+		err       error
+		untouched bool
+	}{
+		{"", errCancelled, true},
+		{state.StepPreflight, errCancelled, true},
+		{state.StepQuarantine, ErrStopping, true},
+		{state.StepRepair, errCancelled, true},
+		{state.StepStage, errCancelled, false},
+		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrTold), true},
+		{state.StepStage, ErrStopping, false}, // for a fault of its own
+		{state.StepStage, endf(errCancelled, "%w", errChanged), true},
+		{state.StepPreflight, errDied, false},
+		{"", errors.New("something else"), false},
+	} {
+		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: c.step}}
+		r.conclude(c.err)
+		if r.j.Record.Untouched != c.untouched {
+			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.j.Record.Untouched)
+		}
+	}
+}
 
 // TestSettleIsAStep: journal, status and metric show it like any other; what
 // the rebuild ended in stays known, also to a process that settles again.
@@ -124,5 +189,39 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 			t.Errorf("%s: not tidied: %v", trigger, err)
 		}
 		die()
+	}
+}
+
+// A copy that an earlier rebuild left closed is opened as the server was
+// before it; what a person has opened since is open.
+func TestOpenAs(t *testing.T) {
+	on := "ON"
+	closed := replica.Persisted{"offline_mode": &on}
+	free := replica.Persisted{"offline_mode": nil}
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &replica.Openness{}}}
+	for name, test := range map[string]struct {
+		ino       uint64
+		persisted replica.Persisted
+		offline   bool
+		want      bool
+	}{
+		"as it was left":         {3, closed, true, false},
+		"opened by a person":     {3, free, false, false},
+		"closed for good":        {3, free, true, false},
+		"another datadir, open":  {4, free, false, false},
+		"another datadir, close": {4, closed, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			first := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: dir}}}, j: failed}
+			if err := first.keepClosed(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			next := &Rebuild{o: first.o, j: journal.Journal{Label: journal.Label{Persisted: test.persisted, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, Placing: journal.Placing{Closed: &replica.Openness{OfflineMode: test.offline}}}}
+			persisted, offline, err := next.openAs()
+			if err != nil || offline != test.want || allOn(persisted) != test.want {
+				t.Errorf("persisted %v, offline %t, %v", persisted, offline, err)
+			}
+		})
 	}
 }

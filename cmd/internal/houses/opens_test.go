@@ -18,7 +18,7 @@ var (
 )
 
 // ownFiles are the sources whose files lie in state_dir or /run, where only root writes.
-var ownFiles = []string{"healing/statedir/", "healing/journal/", "healing/fence/", "healing/donor/restoreapplier.go", "healing/mysqld/wiped.go", "healing/rebuild/attach.go",
+var ownFiles = []string{"healing/statedir/", "healing/journal/", "healing/fence/", "healing/donor/restoreapplier.go", "healing/mysqld/wiped.go", "healing/rebuild/place_start.go",
 	"healing/service/supervisor_api.go", "healing/service/systemd_hold.go"}
 
 // TestServersFilesAreOpenedInOnePlace: the code that works in a server's directories opens

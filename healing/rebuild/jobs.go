@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"resilver/healing/journal"
 	"resilver/healing/retry"
+	"resilver/healing/service"
+	"resilver/healing/survey"
 	"resilver/watchdog"
+	"resilver/watchdog/replica"
 	"resilver/watchdog/state"
 )
 
@@ -243,4 +247,205 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 		r.o.Failpoint(string(s.name) + ".end")
 	}
 	return err
+}
+
+// clock is a step's deadline, which may stand still for a while: for what ends
+// by a rule of progress of its own.
+type clock struct {
+	timer  *time.Timer // nil: the step has no deadline
+	since  time.Time
+	left   time.Duration // when it began to run last
+	paused int           // by so many
+}
+
+// errOverdue is the end of a step whose clock has run out.
+var errOverdue = errors.New("not done within")
+
+// start returns a context that ends when the clock has run for so long.
+func (c *clock) start(ctx context.Context, limit time.Duration) (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	c.since, c.left = time.Now(), limit
+	c.timer = time.AfterFunc(limit, func() { cancel(fmt.Errorf("%w %s", errOverdue, limit)) })
+	return ctx, func() { c.timer.Stop(); c.timer = nil; cancel(nil) }
+}
+
+func (c *clock) pause() {
+	if c.paused++; c.paused > 1 || c.timer == nil {
+		return
+	}
+	c.timer.Stop()
+	c.left -= time.Since(c.since)
+}
+
+// resume lets it run for what was left, once all have resumed it.
+func (c *clock) resume() {
+	if c.paused--; c.paused > 0 || c.timer == nil {
+		return
+	}
+	c.since = time.Now()
+	c.timer.Reset(max(c.left, 0))
+}
+
+// Left is what an earlier process of this sidecar left, nil for nothing: a copy that is not finished
+// is thrown away, in stop the closing is undone unless the server had been ended with every check
+// passed, and from there on the rebuild goes forward.
+func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
+	j, err := journal.Load(o.StateDir)
+	if err != nil || j == nil {
+		return nil, err
+	}
+	if j.Record.Node != o.Node {
+		return nil, fmt.Errorf("the journal in %s is that of node %s, this is %s: is the state directory another machine's?", o.StateDir, j.Record.Node, o.Node)
+	}
+	if j.Renumber() {
+		if err := j.Save(o.StateDir, time.Now()); err != nil {
+			return nil, err
+		}
+	}
+	j.Manual = j.Manual || j.Record.Trigger == state.TriggerManual || j.Record.Rollback() // earlier releases did not note it
+	next := j.Next()
+	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes}
+	// Set before it is found: an operator would be told that it is given up.
+	r.past = next != journal.DropCopy && next != journal.AwaitCopy
+	return r, nil
+}
+
+func (r *Rebuild) resume() (ended bool) {
+	r.log.Info("rebuild resumed", "step", r.j.Step, "done", r.j.Done, "next", r.left)
+	switch {
+	case r.left == journal.Settle && r.j.Record.CopyWaits: // it stays as it is, wherever that may be by now
+		r.place, _ = r.j.Place()
+		return r.settle()
+	case !r.findPlace():
+		return false
+	case r.left == journal.Settle:
+		return r.settle()
+	}
+	return r.finish(r.takeUp())
+}
+
+// findPlace lays the directories out again; where that cannot be done now, it
+// is tried again, because the replica may be away.
+func (r *Rebuild) findPlace() bool {
+	for r.j.Live.Path != "" {
+		place, err := r.j.Place()
+		if err == nil {
+			r.place = place
+			return true
+		}
+		r.log.Error("rebuild cannot be resumed yet", "error", err)
+		if retry.Wait(r.life, backPause) != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// takeUp finishes, or undoes, what stands between stop and verify. The swap is
+// finished before anything is asked of the cluster: the replica is away.
+func (r *Rebuild) takeUp() error {
+	died := fmt.Errorf("%s: %w", r.j.Step, errDied)
+	switch {
+	case r.j.At(state.StepWipe) && !r.j.Done:
+		return r.unwipe(died)
+	case r.left == journal.DropCopy:
+		if r.j.At(state.StepRepair) {
+			r.letGoOn(r.life)
+		}
+		return died
+	case r.left == journal.GoBack:
+		return r.back(errDied)
+	case r.left == journal.FinishSwap && !(r.j.At(state.StepSwap) && r.j.Done):
+		if err := r.lock(); err != nil { // a server runs on one of them, past every guard
+			return r.back(fmt.Errorf("%w: %w", errDied, err))
+		}
+	}
+	return r.forward(r.ahead())
+}
+
+// ahead are the steps still to be done: from the journalled one on, or after
+// it where it was done.
+func (r *Rebuild) ahead() job {
+	_, todo := r.jobs()
+	if todo = todo.from(r.j.Step); r.j.Done {
+		return todo[1:]
+	}
+	return todo
+}
+
+// insist tries again what fails only because the live server was slow, or away
+// for a moment: one statement that did not end in time must not cost the copy,
+// nor leave the new server closed.
+func (r *Rebuild) insist(ctx context.Context, patience time.Duration, try func() error) error {
+	deadline := time.Now().Add(patience)
+	for {
+		err := try()
+		if !errors.Is(err, replica.ErrHung) && !errors.Is(err, replica.ErrDown) || time.Now().After(deadline) {
+			return err
+		}
+		if end := r.pause(ctx, bootPause); end != nil {
+			return fmt.Errorf("%w: %w", end, err)
+		}
+	}
+}
+
+// observe looks at the live server, again for a while where it does not
+// answer: one hiccup is not a change.
+func (r *Rebuild) observe(ctx context.Context, patience time.Duration) (obs state.Observation) {
+	_ = retry.Until(ctx, patience, bootPause, func() (bool, error) {
+		obs = r.o.Server.Observe(ctx)
+		return obs.Reachable, nil
+	})
+	return obs
+}
+
+// pause waits in what ends with ctx and with the process.
+func (r *Rebuild) pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-r.life.Done():
+		return context.Cause(r.life)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// outliving is the context of what goes on although the process was told to
+// end, because the replica is away. It ends where the whole machine goes down:
+// no server can be started there any more, and that is no fault of the copy.
+// The journal leads on after the boot.
+func (r *Rebuild) outliving() (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.life))
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.life.Done():
+		}
+		for !r.goingDown() {
+			if retry.Wait(ctx, downPace) != nil {
+				return
+			}
+		}
+		cancel(ErrStopping)
+	})
+	return ctx, func() { cancel(nil); watch.Wait() }
+}
+
+// downPace is how often a process that was told to end, and goes on, looks
+// whether the machine goes down.
+const downPace = time.Second
+
+// managerTimeout bounds one question to mysqld's manager.
+const managerTimeout = 10 * time.Second
+
+// goingDown asks mysqld's manager, which is the machine's where it can tell.
+func (r *Rebuild) goingDown() bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.life), managerTimeout)
+	defer cancel()
+	_, err := r.o.Service.Status(ctx)
+	// A manager that is gone while this process ends, too, went down with it.
+	return errors.Is(err, service.ErrGoingDown) || err != nil && r.life.Err() != nil
 }

@@ -1,0 +1,308 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"resilver/healing/census"
+	"resilver/healing/compare"
+	"resilver/healing/datadir"
+	"resilver/healing/gtids"
+	"resilver/healing/journal"
+	"resilver/healing/place"
+	"resilver/healing/private"
+	"resilver/healing/retry"
+	"resilver/healing/scan"
+	"resilver/healing/survey"
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
+)
+
+// bootTimeout is what a private server gets until it answers.
+const bootTimeout = 5 * time.Minute
+
+// rehearse boots the copy once, sealed, and makes it fit to be the live one.
+func (r *Rebuild) rehearse(ctx context.Context) error {
+	links, err := place.HideLinks(r.j.Staged)
+	if err != nil {
+		return err
+	}
+	out, err := r.rehearsed(ctx, private.RehearseOptions{
+		Options: private.Options{Program: r.program(), Paths: r.j.Paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
+		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: r.after,
+		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
+		AnyEngine: r.overridden("engines"), Whole: r.hasAll, ClosedByManager: r.managerCloses(ctx),
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.placeScattered(out.Scattered, links); err != nil {
+		return err
+	}
+	if r.j.Record.Trigger != state.TriggerBackup { // which stays in one directory
+		if err := r.placeOutside(); err != nil {
+			return err
+		}
+	}
+	// The rehearsal wrote files of its own; they are the owner's already.
+	if err := datadir.Sync(r.j.Staged.Path); err != nil {
+		return err
+	}
+	r.log.Info("copy rehearsed", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
+	own := r.keptExtensions(out)
+	if err := r.note(func(j *journal.Journal) {
+		j.Executed, j.Persisted, j.Record.Extensions = out.Executed, out.Persisted, own
+	}); err != nil {
+		return err
+	}
+	if err := cmp.Or(r.reissues(r.j.Archived.GTIDs), r.reissues(r.j.Spared.GTIDs)); err != nil || r.j.Record.Drill() {
+		return err
+	}
+	if err := r.keepPassword(); err != nil {
+		return err
+	}
+	return r.note(func(j *journal.Journal) { j.Rehearsed = state.StampOf(time.Now()) })
+}
+
+// rehearsed rehearses, and compares the copy in between, where it is to be. The
+// step's clock stands still for that: it ends when nothing goes on any more.
+func (r *Rebuild) rehearsed(ctx context.Context, o private.RehearseOptions) (private.Rehearsed, error) {
+	if !r.compares() {
+		return r.o.Machine.Rehearse(ctx, o)
+	}
+	id, back, err := r.as()
+	if err != nil {
+		return private.Rehearsed{}, err
+	}
+	o.Outward = id
+	o.Compare = func(ctx context.Context, db *replica.Server) error {
+		r.clock.pause()
+		defer r.clock.resume()
+		ctx, stop := context.WithCancelCause(ctx)
+		defer stop(nil)
+		defer r.whileThereIsRoom(ctx, stop)() // it replicates, and keeps relay logs
+		return r.compare(ctx, db)
+	}
+	out, err := r.o.Machine.Rehearse(ctx, o)
+	if err != nil {
+		return out, err
+	}
+	return out, back()
+}
+
+// donorExecuted asks the donor what it has executed, for a while: one hiccup
+// must not cost the copy.
+func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
+	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
+		set, err = survey.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
+		return err == nil, err
+	})
+	return set, err
+}
+
+// A copy must have every schema, table, index and routine that the primary has.
+// What the primary changes meanwhile says nothing against it, so only that
+// counts which two looks at the primary found the same: one before the copy,
+// whose transactions the donor had by then, and one after it.
+
+// lookFirst takes the first look, and gives a donor up that falls short before
+// anything is copied from it.
+func (r *Rebuild) lookFirst(ctx context.Context) error {
+	primary := r.ownRole().Primary
+	first, err := r.structure(ctx, primary)
+	if errors.Is(err, watchdog.ErrOlder) {
+		r.log.Warn("the copy is not held against the primary's tables", "primary", primary, "error", err)
+		return r.note(func(j *journal.Journal) {
+			j.Record.Held = &watchdog.Held{With: primary, Skipped: watchdog.ErrOlder.Error()}
+		})
+	}
+	if err != nil {
+		return endf(errCancelled, "the primary's tables: %w", err)
+	}
+	r.first = &first
+	return r.donorShort(ctx, primary, first)
+}
+
+// hasAll holds the rehearsed copy against the primary.
+func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
+	if r.first == nil {
+		return nil // the primary's sidecar cannot say
+	}
+	primary := r.j.Primary
+	copied, err := db.Structure(ctx)
+	if err != nil {
+		return err
+	}
+	later := *r.first
+	if len(later.Missing(copied)) > 0 { // else it needs no primary, which may be away
+		if later, err = r.structure(ctx, primary); err != nil {
+			return endf(errCancelled, "the primary's tables: %w", err)
+		}
+	}
+	settled := r.first.Settled(later)
+	missing := settled.Missing(copied)
+	if len(missing) == 0 {
+		return r.note(func(j *journal.Journal) { j.Record.Held = &watchdog.Held{With: primary, Objects: len(settled.Defined)} })
+	}
+	if err := r.donorShort(ctx, primary, later); err != nil {
+		return err
+	}
+	return endf(errCancelled, "the copy does not have all that the primary has, though its donor does: %s: was it changed at the primary and changed back?", watchdog.Few(missing))
+}
+
+// donorShort blames a donor that lacks something of the primary's.
+func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog.Structure) error {
+	donor := r.j.Record.Donor
+	if donor == primary {
+		return nil
+	}
+	l := census.Look{
+		Sets: r.sets(), Patience: watchdog.Patience + r.o.Policy().Donor.MaxLag,
+		Primary: func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, primary) },
+		There:   func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, donor) },
+		Observe: func(ctx context.Context) (state.Observation, error) {
+			state, err := survey.AskState(ctx, r.o.Peers, donor)
+			return state.Observation, err
+		},
+	}
+	missing, err := l.Missing(ctx, first)
+	switch {
+	case errors.Is(err, watchdog.ErrOlder):
+		return nil // the copy itself tells
+	case err != nil:
+		return endf(errCancelled, "the donor's tables: %w", err)
+	case len(missing) > 0:
+		return &donorError{fmt.Errorf("%s does not have all that the primary has: %s", donor, watchdog.Few(missing)), false}
+	}
+	return nil
+}
+
+// sets counts GTID sets for this rebuild, also while its own server is dead.
+func (r *Rebuild) sets() gtids.Sets {
+	if r.facts.Down != nil {
+		return gtids.By(r.o.Peers, r.ownRole().Primary)
+	}
+	return r.o.Server
+}
+
+// structure asks a node for its structure, again where it was only slow.
+func (r *Rebuild) structure(ctx context.Context, node string) (out watchdog.Structure, err error) {
+	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
+		out, err = r.o.Peers.Structure(ctx, node)
+		out = out.Without(r.o.PrimaryOnly)
+		return err == nil || errors.Is(err, watchdog.ErrOlder), err
+	})
+	return out, err
+}
+
+// What verify.checksum says.
+const (
+	ChecksumOff    = "off"
+	ChecksumSample = "sample" // the table of the fault, and of the others some chunks
+	ChecksumFull   = "full"
+)
+
+// compares says that the copy is held against the primary.
+func (r *Rebuild) compares() bool {
+	return r.o.Checksum == ChecksumSample || r.o.Checksum == ChecksumFull
+}
+
+// comparable finds out before anything is copied whether a copy could be
+// compared.
+func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) error {
+	if !r.compares() {
+		return nil
+	}
+	var err error
+	switch {
+	case len(source.Filters) > 0 || r.facts.Self.Source() != nil && r.facts.Self.Source().Filters != "":
+		err = errors.New("a replica with replication filters does not hold what the primary does: set verify.checksum to off")
+	case r.j.Flavor == "mariadb" && len(r.j.Scattered) > 0:
+		err = errors.New("a copy with tablespaces at paths of their own must not replicate before it is in its place: set verify.checksum to off")
+	case r.password.IsZero():
+		err = errors.New("the source's password is not known: name the account in mysql.replication")
+	default:
+		_, err = r.comparison(compare.Options{Patience: watchdog.Patience}).Tables(ctx)
+	}
+	if err != nil {
+		return endf(errCancelled, "verify.checksum: %w", err)
+	}
+	return nil
+}
+
+// as gives the copy an identity of its own for as long as it is rehearsed: it
+// replicates while the live server may still be connected to the same source,
+// and a source has each of them once. The function returned takes it back.
+func (r *Rebuild) as() (id uint32, back func() error, err error) {
+	for id == 0 || id == r.facts.Self.ServerID {
+		var b [4]byte
+		if _, err := rand.Read(b[:]); err != nil {
+			return 0, nil, err
+		}
+		id = binary.BigEndian.Uint32(b[:]) | 1<<31 // away from those that people give
+	}
+	uuid, err := newUUID()
+	if err != nil {
+		return 0, nil, err
+	}
+	var was []byte
+	if r.j.Flavor == "mariadb" { // which has none
+		return id, func() error { return nil }, nil
+	}
+	err = datadir.EditFile(r.j.Staged, autoCnf, func(b []byte) []byte {
+		was = b
+		return autoText(uuid)
+	})
+	if err == nil && was == nil {
+		err = errors.New("the copy has no auto.cnf to write a server_uuid to")
+	}
+	back = func() error {
+		return datadir.EditFile(r.j.Staged, autoCnf, func([]byte) []byte { return was })
+	}
+	return id, back, err
+}
+
+// compare has the scanner hold the copy against the primary, and fails where they differ.
+func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
+	source, err := r.source()
+	if err != nil {
+		return err
+	}
+	source.Delay, source.AutoFailover = 0, false
+	if err := db.PrepareToFollow(ctx, source); err != nil {
+		return err
+	}
+	of := scan.Copy{Server: db, Channel: source.Channel, Primary: r.j.Primary, Mode: r.o.Checksum, First: r.named, Replaces: !r.j.Record.Drill()}
+	if r.o.Checksum == ChecksumSample {
+		of.Sample = r.o.Sample
+	}
+	r.log.Info("comparison begins", "mode", of.Mode, "with", of.Primary)
+	began := time.Now()
+	out, err := r.o.CompareCopy(ctx, of)
+	err = cmp.Or(err, r.note(func(j *journal.Journal) { j.Record.Compared = &out }))
+	if _, is := errors.AsType[*scan.DiffersError](err); is {
+		return &donorError{fmt.Errorf("the copy from %s %w", r.j.Record.Donor, err), false}
+	}
+	if _, is := errors.AsType[*compare.UntoldError](err); is { // nothing is said against the data
+		return endf(errCancelled, "verify.checksum: %w", err)
+	}
+	if err == nil {
+		r.log.Info("copy compared", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.Omitted,
+			"seconds", time.Since(began).Seconds(), "position", out.Position)
+	}
+	return err
+}
+
+// named says that the fault's message names a table, as of errors 1032 and
+// 1062: "Could not execute Write_rows event on table shop.orders; …".
+func (r *Rebuild) named(t watchdog.TableName) bool {
+	src := r.facts.Self.Source()
+	return src != nil && strings.Contains(src.Applier.Message, " on table "+t.String()+";")
+}

@@ -1,0 +1,243 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/healing/datadir"
+	"resilver/healing/journal"
+	"resilver/healing/journal/journaltest"
+	"resilver/healing/method"
+	"resilver/healing/mysqld"
+	"resilver/healing/service"
+	"resilver/healing/survey"
+	"resilver/watchdog"
+	"resilver/watchdog/replica"
+	"resilver/watchdog/state"
+)
+
+// TestClockOfAStepStandsStill: while a copy is compared the deadline of its
+// rehearsal stands still, and what was left of it holds for all that comes after.
+func TestClockOfAStepStandsStill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}}}
+		for _, compared := range []time.Duration{0, 10 * time.Hour} {
+			began := time.Now()
+			err := r.step(t.Context(), step{state.StepRehearse, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
+				time.Sleep(20 * time.Minute)
+				r.clock.pause()
+				time.Sleep(compared)
+				r.clock.resume()
+				<-ctx.Done()
+				return ctx.Err()
+			}})
+			if took := time.Since(began) - compared; took != 30*time.Minute || err == nil || !strings.Contains(err.Error(), "not done within 30m0s") {
+				t.Errorf("compared for %s: ended after %s more: %v", compared, took, err)
+			}
+		}
+	})
+}
+
+// TestAhead: what is left to do after a crash in or after stop.
+func TestAhead(t *testing.T) {
+	for _, c := range []struct {
+		step state.Step
+		done bool
+		want string
+	}{
+		{state.StepStop, true, "swap start attach verify"},
+		{state.StepSwap, false, "swap start attach verify"},
+		{state.StepSwap, true, "start attach verify"},
+		{state.StepStart, false, "start attach verify"},
+		{state.StepAttach, true, "verify"},
+		{state.StepVerify, false, "verify"},
+		{state.StepVerify, true, ""},
+	} {
+		r := Rebuild{j: journal.Journal{Step: c.step, Done: c.done}}
+		var got []string
+		for _, s := range r.ahead() {
+			got = append(got, string(s.name))
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s, done %t: ahead are %v, want %s", c.step, c.done, got, c.want)
+		}
+	}
+}
+
+// One statement that hung costs neither copy nor new server; anything else is
+// an answer, and a server that stays away is given up.
+func TestInsist(t *testing.T) {
+	r := &Rebuild{life: t.Context()}
+	hung := fmt.Errorf("read paths: %w", replica.ErrHung)
+	other := errors.New("access denied")
+	for name, test := range map[string]struct {
+		answers  []error
+		patience time.Duration
+		want     error
+	}{
+		"slow once":      {[]error{hung, nil}, time.Minute, nil},
+		"away, then not": {[]error{replica.ErrDown, hung, other, nil}, time.Minute, other},
+		"no patience":    {[]error{hung, nil}, -time.Second, replica.ErrHung},
+	} {
+		asked := 0
+		err := r.insist(t.Context(), test.patience, func() error { asked++; return test.answers[asked-1] })
+		if !errors.Is(err, test.want) {
+			t.Errorf("%s: %v, want %v", name, err, test.want)
+		}
+	}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(other)
+	if err := r.insist(ctx, time.Minute, func() error { return hung }); !errors.Is(err, other) {
+		t.Errorf("given up: %v", err)
+	}
+}
+
+// manager is one that says only how it is.
+type manager struct {
+	service.Service
+	mu  sync.Mutex
+	err error
+}
+
+func (m *manager) Status(context.Context) (service.Status, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return service.Status{}, m.err
+}
+
+func (m *manager) says(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.err = err
+}
+
+// TestOutliving: what goes on after the process was told to end goes on until
+// the machine goes down, or mysqld's manager has gone, and no longer.
+func TestOutliving(t *testing.T) {
+	for name, ends := range map[string]error{"the machine": service.ErrGoingDown, "the manager": errors.New("no answer")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := &manager{err: ends}
+				r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{Service: m}}}}
+				var stop context.CancelCauseFunc
+				r.life, stop = context.WithCancelCause(t.Context())
+				ctx, end := r.outliving()
+				defer end()
+				time.Sleep(time.Minute)
+				if ctx.Err() != nil {
+					t.Error("it ended although the process goes on")
+				}
+				m.says(nil)
+				stop(ErrStopping)
+				time.Sleep(time.Minute)
+				if ctx.Err() != nil || r.goingDown() {
+					t.Error("it ended although the machine does not go down")
+				}
+				m.says(ends)
+				time.Sleep(2 * downPace)
+				if !errors.Is(context.Cause(ctx), ErrStopping) {
+					t.Errorf("it goes down, and this ends by %v", context.Cause(ctx))
+				}
+			})
+		})
+	}
+}
+
+// grant is a lease that a test ends, and that keeps the record it was given.
+type grant struct {
+	watchdog.Lease
+	ctx  context.Context
+	with *watchdog.Record
+}
+
+func (grant) Token() uint64 { return 7 }
+
+func (grant) ClusterID() string { return "c" }
+
+func (g grant) Context() context.Context { return g.ctx }
+
+func (g grant) Release(_ context.Context, rec watchdog.Record) error {
+	*g.with = rec
+	return watchdog.ErrLeaseLost
+}
+
+// endless is a method whose copy is never done; begun is called once there is
+// some of it.
+type endless struct {
+	method.Method
+	name  string
+	begun func()
+}
+
+func (m endless) Name() string { return m.name }
+
+func (m endless) Fit(context.Context, method.Facts) (bool, string) { return true, "" }
+
+func (m endless) Stage(ctx context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
+	if err := os.Mkdir(job.Staging, 0o700); err != nil {
+		return method.Copy{}, err
+	}
+	if err := os.WriteFile(filepath.Join(job.Staging, "ibdata1"), []byte("half"), 0o600); err != nil {
+		return method.Copy{}, err
+	}
+	report(4, 8)
+	m.begun()
+	select {
+	case <-ctx.Done():
+		return method.Copy{}, ctx.Err()
+	case <-time.After(20 * time.Second):
+		return method.Copy{}, errors.New("nobody has stopped the copy")
+	}
+}
+
+// TestLostLeaseStopsTheCopy: the end of the lease's context is that of the
+// step, with its cause; no other method is tried, what was copied goes, and the
+// live data are not touched. It is no failure, and nothing is charged.
+func TestLostLeaseStopsTheCopy(t *testing.T) {
+	place := journaltest.New(t, "", false).Place(t)
+	if err := os.RemoveAll(place.Path(datadir.NameNew)); err != nil {
+		t.Fatal(err)
+	}
+	var recorded watchdog.Record
+	ctx, lose := context.WithCancelCause(t.Context())
+	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
+		endless{name: "first", begun: func() { lose(watchdog.ErrLeaseLost) }},
+		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
+	}}, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Copied: func(int64) {}}
+	r := &Rebuild{o: o, place: place}
+	r.j.Record = watchdog.Record{ID: "r1", Node: "db2", Method: "first"}
+	r.j.Live, r.j.Was = place.Live.Ref, place.Live
+	r.Bind(t.Context())
+	r.hold(grant{ctx: ctx, with: &recorded})
+	err := r.steps(r.ctx, makeCopy.from(state.StepStage))
+	if !errors.Is(err, watchdog.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
+		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.j.Step, r.j.Done, err, watchdog.ErrLeaseLost)
+	}
+	if _, err := os.Stat(place.Path(datadir.NameNew)); err != nil {
+		t.Fatalf("there is nothing to be removed: %v", err)
+	}
+	if !r.finish(err) {
+		t.Error("it is left to the next process")
+	}
+	if recorded.Outcome != watchdog.Cancelled || !recorded.Untouched || recorded.DonorFault != "" || !strings.Contains(recorded.Error, watchdog.ErrLeaseLost.Error()) {
+		t.Errorf("recorded %s, untouched %t: %s", recorded.Outcome, recorded.Untouched, recorded.Error)
+	}
+	if _, err := os.Stat(place.Path(datadir.NameNew)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("what was copied is left: %v", err)
+	}
+	if live, err := os.ReadFile(filepath.Join(place.Live.Path, "which")); string(live) != "old" {
+		t.Errorf("the live data are %q: %v", live, err)
+	}
+	if left, err := journal.Load(o.StateDir); left != nil || err != nil {
+		t.Errorf("the journal is left: %+v, %v", left, err)
+	}
+}
