@@ -91,6 +91,7 @@ type RebuildAnswer struct {
 	Donor  string `json:"donor" tell:"always"`
 	Method string `json:"method" tell:"always"`
 	Token  uint64 `json:"token"`
+	Waited bool   `json:"waited,omitempty"` // nothing is copied: a copy that has is put in place
 }
 
 // CancelAnswer says what was cancelled.

@@ -35,6 +35,7 @@ type follower struct {
 	out   io.Writer
 	width int // of the terminal, 0: none
 	id    string
+	token uint64 // of its lease: what history says under an earlier one is past
 
 	step    state.Step
 	stepped time.Time
@@ -43,9 +44,9 @@ type follower struct {
 	dirty   bool   // an unfinished line is on the terminal
 }
 
-// followed shows the rebuild of that id on out, and returns its record.
-func followed(ctx context.Context, daemon *admin.Client, out io.Writer, id string) (watchdog.Record, error) {
-	f := follower{ask: daemon, out: out, width: terminalWidth(out), id: id}
+// followed shows a rebuild on out, and returns its record.
+func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildAnswer) (watchdog.Record, error) {
+	f := follower{ask: daemon, out: out, width: terminalWidth(out), id: begun.ID, token: begun.Token}
 	return f.run(ctx)
 }
 
@@ -60,8 +61,8 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 		case ctx.Err() != nil:
 			f.endLine()
 			return record, fmt.Errorf("stopped following; rebuild %s goes on, see `resilver status --watch`", f.id)
-		case record.CopyWaits && !slices.ContainsFunc(watchdog.Failing(record.Guards), func(g watchdog.Guard) bool { return !g.WorthWaiting() }):
-			if f.endStep(now); quote.News(&f.said, record.Error) { // nobody has to act, and it goes on
+		case goesOn(record):
+			if f.endStep(now); quote.News(&f.said, record.Error) {
 				say(f.out, "%s\n", record.Error)
 			}
 			f.step, known = "", now
@@ -79,6 +80,11 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 		}
 		_ = retry.Wait(ctx, followPace)
 	}
+}
+
+// goesOn says that its copy waits for nothing that somebody has to mend.
+func goesOn(r watchdog.Record) bool {
+	return r.CopyWaits && !slices.ContainsFunc(watchdog.Failing(r.Guards), func(g watchdog.Guard) bool { return !g.WorthWaiting() })
 }
 
 // look asks once: the record where it has ended, or whether it is under way.
@@ -102,7 +108,7 @@ func (f *follower) look(ctx context.Context) (record watchdog.Record, seen bool,
 	if err != nil {
 		return record, seen, explained(err)
 	}
-	if i := slices.IndexFunc(records, func(r watchdog.Record) bool { return r.ID == f.id }); i >= 0 {
+	if i := slices.IndexFunc(records, func(r watchdog.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyWaits) }); i >= 0 {
 		return records[i], true, nil
 	}
 	return record, seen, nil
@@ -167,5 +173,5 @@ func (f *follower) finished(r watchdog.Record) {
 		say(f.out, "%s in %s, %s: %s\n", r.Outcome, totalText(r), end, r.Error)
 		return
 	}
-	say(f.out, "%s: %s from %s in %s, %s\n", r.Outcome, size.Text(r.Bytes), orDash(r.Donor), totalText(r), end)
+	say(f.out, "%s: %s from %s in %s, %s\n", outcomeText(r), size.Text(r.Bytes), orDash(r.Donor), totalText(r), end)
 }

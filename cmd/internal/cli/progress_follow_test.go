@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"strings"
 	"testing"
@@ -196,5 +197,24 @@ func TestSecondsText(t *testing.T) {
 		if got := secondsText(seconds); got != want {
 			t.Errorf("%v: %s, want %s", seconds, got, want)
 		}
+	}
+}
+
+// TestFollowACopyThatWaits: it stays for what passes by itself, and for a record that is older than its
+// lease; where somebody has to act it ends.
+func TestFollowACopyThatWaits(t *testing.T) {
+	for _, c := range []struct {
+		guard string
+		token uint64
+		ends  bool
+	}{{"closable", 9, false}, {"errant", 9, true}, {"errant", 8, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			waits := watchdog.Record{ID: "r1", Token: c.token, Outcome: watchdog.Cancelled, CopyWaits: true, Guards: []watchdog.Guard{{ID: c.guard, Verdict: watchdog.Fail}}}
+			looks := []look{{status: status("", 0), history: []watchdog.Record{waits}}, {status: status("", 0), history: []watchdog.Record{healed()}}}
+			f := follower{ask: &script{looks: looks}, out: io.Discard, id: "r1", token: 9}
+			if r, err := f.run(t.Context()); err != nil || r.CopyWaits != c.ends {
+				t.Errorf("%+v: ended with %+v, %v", c, r, err)
+			}
+		})
 	}
 }

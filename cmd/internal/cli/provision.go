@@ -48,7 +48,7 @@ func (a *app) join(ctx context.Context, socket string) error {
 		out = a.Stderr
 	}
 	say(out, "copying from %s by %s\n", answer.Donor, orDash(answer.Method))
-	record, err := followed(ctx, daemon, out, answer.ID)
+	record, err := followed(ctx, daemon, out, answer)
 	if err != nil {
 		return err
 	}

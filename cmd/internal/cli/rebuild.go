@@ -110,6 +110,8 @@ func (a *app) act(c *cobra.Command, ask asking, req admin.RebuildRequest, follow
 		return nil
 	case !a.json() && answer.Method == watchdog.MethodRewind:
 		a.printf("%s %s has the lease, token %d: what only this node has is archived and taken back, then it follows %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
+	case !a.json() && answer.Waited:
+		a.printf("%s %s has the lease, token %d: its copy from %s has waited, and is put in place\n", c.Name(), answer.ID, answer.Token, answer.Donor)
 	case !a.json() && answer.Donor == "":
 		a.printf("%s %s has the lease, token %d: going back to the datadir that the last rebuild set aside\n", c.Name(), answer.ID, answer.Token)
 	case !a.json():
@@ -122,7 +124,7 @@ func (a *app) act(c *cobra.Command, ask asking, req admin.RebuildRequest, follow
 	if a.json() {
 		out = io.Discard
 	}
-	record, err := followed(c.Context(), daemon, out, answer.ID)
+	record, err := followed(c.Context(), daemon, out, answer)
 	if err != nil {
 		return err
 	}
@@ -164,6 +166,9 @@ func outcomeError(r watchdog.Record) error {
 		return nil
 	}
 	reason := cmp.Or(r.Error, "no reason is recorded")
+	if r.CopyWaits {
+		return fmt.Errorf("rebuild %s of %s: %s; see `resilver plan`", r.ID, r.Node, reason)
+	}
 	return fmt.Errorf("%s %s of %s ended %s: %s; see `resilver history %s`", nameOf(r.Trigger), r.ID, r.Node, r.Outcome, reason, r.ID)
 }
 

@@ -113,7 +113,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	if err != nil {
 		return admin.RebuildAnswer{}, err
 	}
-	answer := admin.RebuildAnswer{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token}
+	answer := admin.RebuildAnswer{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token, Waited: decision.Copy != ""}
 	if decision.Rewinds {
 		answer.Donor, answer.Method = order.Primary, watchdog.MethodRewind
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/datadir"
 	"resilver/healing/journal"
 	"resilver/watchdog"
 )
@@ -31,8 +30,7 @@ func finishedCopyGoesOn(t *testing.T, engine string) {
 	together(t, c)
 	breakIt(t, c, n, "row-missing")
 	reached(t, gate)
-	copied, err := datadir.RefOf(filepath.Join(areaOf(t, n), "new"))
-	must(t, err)
+	copied := identityOfDir(t, filepath.Join(areaOf(t, n), "new", "mysql"))
 	cli(t, n, 0, "pause", "--reason", "so that it waits")
 	must(t, n.Kill(t.Context(), lab.Sidecar))
 	n.Env()
@@ -56,8 +54,8 @@ func finishedCopyGoesOn(t *testing.T, engine string) {
 	cli(t, n, 0, "resume")
 	r := healed(t, n, 1)
 	stopLoad()
-	if now := dataOf(t, n); r.ID != waited.ID || begun(t, c) != 1 || now != copied.Ino {
-		t.Errorf("healed by %s, of %d rebuilds, on directory %d; %s had copied to %d", r.ID, begun(t, c), now, waited.ID, copied.Ino)
+	if now := dataOf(t, n); r.ID != waited.ID || begun(t, c) != 1 || now != copied {
+		t.Errorf("healed by %s, of %d rebuilds, on directory %d; %s had copied to %d", r.ID, begun(t, c), now, waited.ID, copied)
 	}
 	before.unchanged(t, n)
 	quarantined(t, n, before, r.ID)
