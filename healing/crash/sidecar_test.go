@@ -1,6 +1,7 @@
 package crash
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,7 +67,7 @@ func sidecar(stateDir, order string) error {
 		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
 		Node:     "db2", Policy: func() watchdog.Policy { return policy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
 		Accounts: func(state.Observation) []string { return nil },
-		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New("x") },
+		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
 		Account: func(context.Context, string) (watchdog.Account, error) { return watchdog.Account{}, nil },
 	}
 	h, err := healing.New(rebuild.Options{

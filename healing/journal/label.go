@@ -43,6 +43,7 @@ type Label struct {
 	// Rehearsed is when it was finished; absent: it is not, or never goes live.
 	Rehearsed state.Stamp `json:"rehearsed,omitzero"`
 	Closings  int         `json:"closings,omitempty"` // how often the live server was closed for it
+	Tries     int         `json:"tries,omitempty"`    // how often it was taken up after a wait
 	GivenUp   string      `json:"given_up,omitempty"` // by which operator
 
 	// Old is the id of the quarantined datadir that a rollback goes back to:

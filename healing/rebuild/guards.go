@@ -177,6 +177,14 @@ func (r *Rebuild) letIn(ctx context.Context, at watchdog.Moment) watchdog.Answer
 	case !dead && !r.j.Rejoin && survey.RefusedReceiver(r.facts.Self) != "":
 		return watchdog.AnswerOf(survey.RefusedReceiver(r.facts.Self), nil)
 	}
+	if r.tookUp && (r.j.Rejoin || !r.j.SamePassword) { // the account may be another one by now; spare ones are stored nowhere
+		if err := r.nextSource(ctx, r.j.Follows); err != nil {
+			return watchdog.AnswerOf("", err)
+		}
+		if err := r.keepPassword(); err != nil {
+			return watchdog.AnswerOf("", err)
+		}
+	}
 	source, err := r.source()
 	if err != nil {
 		return watchdog.AnswerOf("", err)

@@ -73,10 +73,6 @@ func (r *Rebuild) ready(ctx context.Context) error {
 func (r *Rebuild) beforeClosing(ctx context.Context, at watchdog.Moment) error {
 	err := r.ask(ctx, at, allFacts)
 	dead := r.facts.Down != nil
-	if err == nil && r.tookUp && (r.j.Rejoin || r.j.Provision) { // its spare accounts are stored nowhere
-		err = r.nextSource(ctx, replica.SourceConfig{})
-		err = cmp.Or(err, r.keepPassword())
-	}
 	if err == nil && !dead && r.replaces() { // so that no log is read with the server closed
 		err = r.spareFound(ctx, r.facts, r.o.Server)
 	}
@@ -196,7 +192,7 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Once more: it may have answered until it was held.
+	// Once more, for how open it was: it may have answered until it was held.
 	if last, err = r.o.Last(); err != nil {
 		return err
 	}

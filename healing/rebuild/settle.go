@@ -101,14 +101,18 @@ func (r *Rebuild) conclude(err error) {
 	r.log.Info("rebuild ended", "trigger", r.j.Record.Trigger, "outcome", r.j.Record.Outcome, "error", r.j.Record.Error, "step", r.j.Step)
 }
 
-// mostClosings is how often a server is closed for one copy.
-const mostClosings = 3
+// How often a server is closed for one copy, and how often that is taken up in vain although every
+// guard has passed.
+const (
+	mostClosings = 3
+	mostTries    = 20
+)
 
 // keeps says that the copy outlasts a job that has ended so: it is finished, the old server serves,
 // and nothing says that it could never take that one's place. The mutex is held.
 func (r *Rebuild) keeps(err error) bool {
 	unmoved := r.j.At(state.StepRehearse) || r.j.At(state.StepStop) && !r.j.Done
-	return r.j.Finished() && unmoved && r.j.Record.Outcome == watchdog.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings &&
+	return r.j.Finished() && unmoved && r.j.Record.Outcome == watchdog.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings && r.j.Tries < mostTries &&
 		!errors.Is(err, errUseless) && !errors.Is(err, errChanged) && !statedir.Full(err)
 }
 

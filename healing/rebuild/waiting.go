@@ -128,7 +128,7 @@ func (r *Rebuild) Place(ctx context.Context, w watchdog.Wish) error {
 	rec.Outcome, rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = "", state.Stamp{}, "", false, false
 	rec.Steps = slices.DeleteFunc(rec.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepStop })
 	r.j.Step, r.j.Done, r.j.EndedIn, r.j.Placing = state.StepStop, false, "", journal.Placing{Untouched: true} // the step notes it
-	r.tookUp = true
+	r.tookUp, r.j.Tries = true, r.j.Tries+1
 	return nil
 }
 
