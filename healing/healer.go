@@ -130,7 +130,7 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 		return rebuild.ErrStopping
 	}
 	if h.running != nil {
-		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of this node is under way", h.running.ID())}
+		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of this node is under way", h.running.SoFar().ID)}
 	}
 	if h.waits != "" && h.waits != r.ID() {
 		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("the copy of rebuild %s waits here: %s", h.waits, watchdog.WaitingWays)}
@@ -197,7 +197,7 @@ func (h *Healer) Cancel(by string) (string, error) {
 	r, waits := h.running, h.waits
 	h.mu.Unlock()
 	if r != nil {
-		return r.ID(), r.Cancel(by)
+		return r.SoFar().ID, r.Cancel(by)
 	}
 	if waits == "" {
 		return "", nil

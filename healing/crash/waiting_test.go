@@ -3,11 +3,13 @@ package crash
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"resilver/healing/journal"
+	"resilver/healing/mysqld"
 	"resilver/watchdog"
 )
 
@@ -36,12 +38,7 @@ func TestWhatEndsAWait(t *testing.T) {
 		for _, l := range []layout{flat, apart} {
 			t.Run(why+", "+string(l), func(t *testing.T) {
 				t.Parallel()
-				w := newWorld(t, t.TempDir(), l)
-				t.Cleanup(w.close)
-				w.began, w.waits, w.strike = old, true, strike{killed, "waited.look"}
-				if w.run("wait") || len(w.history) != 1 || !w.history[0].CopyWaits {
-					t.Fatalf("no copy waits: %+v\n%s", w.history, &w.said)
-				}
+				w := waiting(t, l, "waited.look")
 				meanwhile(w)
 				w.through("", cell{})
 				w.room(true)
@@ -70,5 +67,45 @@ func TestOneCopyClosesItsServerThreeTimes(t *testing.T) {
 	w.leftovers("rebuild", old)
 	if r := w.history[0]; w.passed("stop.closed") != 3 || len(w.history) != 1 || r.CopyWaits || r.Untouched || len(w.faults) > 0 {
 		t.Errorf("closed %d times: %+v, %s", w.passed("stop.closed"), w.history, w.faults)
+	}
+}
+
+// waiting is a world in which a copy does, and whose sidecar was killed there.
+func waiting(t *testing.T, l layout, at string) *world {
+	w := newWorld(t, t.TempDir(), l)
+	t.Cleanup(w.close)
+	w.began, w.waits, w.strike = old, true, strike{killed, at}
+	if w.run("wait") || !slices.Contains(w.path, at) {
+		t.Fatalf("no copy waits: %+v\n%s", w.history, &w.said)
+	}
+	return w
+}
+
+// TestACopyIsAlwaysGivenUp: also by a later token than its label's, and where the datadir is not there
+// any more. Nothing is removed then, and history says what is left.
+func TestACopyIsAlwaysGivenUp(t *testing.T) {
+	for _, moved := range []bool{false, true} {
+		w := waiting(t, flat, "waited.leased")
+		if w.gives = true; moved {
+			w.die()
+			w.check(os.Rename(w.live, w.live+".moved"))
+		}
+		w.through("", cell{})
+		j, err := journal.Waiting(w.state)
+		if r := w.history[0]; j != nil || err != nil || r.CopyWaits || strings.Contains(r.Error, "the copy is left in "+w.live) != moved {
+			t.Errorf("moved %t: history has %+v, %v\n%s", moved, r, err, &w.said)
+		}
+	}
+}
+
+// TestAPasswordOfToday: where it is the configuration's, the copy is attached with that.
+func TestAPasswordOfToday(t *testing.T) {
+	w := waiting(t, flat, "waited.look")
+	w.relabelled(func(j *journal.Journal) { j.SamePassword = false })
+	t.Setenv("CRASH_PASSWORD", "renewed")
+	w.strike = strike{killed, "stop.closing"}
+	w.run("")
+	if kept, err := os.ReadFile(mysqld.PasswordPath(w.state)); string(kept) != "renewed" {
+		t.Errorf("it would be attached with %q, %v", kept, err)
 	}
 }

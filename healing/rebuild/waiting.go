@@ -86,14 +86,22 @@ const tellPatience = 3 * time.Second
 // Tell has the group know that the copy waits, where its job could not say so: else its lease would
 // stay, or it would get no other.
 func (r *Rebuild) Tell(ctx context.Context) error {
-	group := r.o.Leases.State()
-	i := slices.IndexFunc(group.History, func(rec watchdog.Record) bool { return rec.ID == r.ID() })
-	if i < 0 || group.History[i].Untouched || !group.Quorum {
+	known, there := r.known()
+	if !there || known.Untouched || !r.o.Leases.State().Quorum {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, tellPatience)
 	defer cancel()
-	return r.o.Leases.Conclude(ctx, group.History[i].Token, r.j.Record) // a process may have died with a later token than its label's
+	return r.o.Leases.Conclude(ctx, known.Token, r.j.Record)
+}
+
+// known is the rebuild as the group has it. A process may have died with a later token than its label's.
+func (r *Rebuild) known() (watchdog.Record, bool) {
+	history := r.o.Leases.State().History
+	if i := slices.IndexFunc(history, func(rec watchdog.Record) bool { return rec.ID == r.ID() }); i >= 0 {
+		return history[i], true
+	}
+	return watchdog.Record{}, false
 }
 
 // wake makes the label the journal of a job.
@@ -147,14 +155,16 @@ func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
 	if useless != nil {
 		why = &refusedError{[]watchdog.Guard{*useless}}
 	}
-	if _, err := r.j.Place(); err != nil {
-		return fmt.Errorf("the copy cannot be removed now: %w", err)
-	}
 	if err := r.wake(); err != nil {
 		return err
 	}
+	known, _ := r.known()
 	err := r.note(func(j *journal.Journal) {
 		rec := &j.Record
+		j.Token, r.past = max(j.Token, known.Token), true
+		if r.place.Root == "" { // the datadir was moved: nothing is removed where nothing can be told
+			why, j.Live = fmt.Errorf("%w; the copy is left in %s: remove it", why, j.Staged.Path), datadir.Ref{}
+		}
 		rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = state.StampOf(time.Now()), why.Error(), errors.Is(why, errChanged), false
 		// Somebody may have put others in their places.
 		j.Outside = slices.DeleteFunc(j.Outside, func(p place.Part) bool { return gone(p.Dir.There()) })
@@ -169,7 +179,7 @@ func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
 		return errors.Join(err, r.rest())
 	}
 	r.log.Info("the copy that waited is given up", "reason", why)
-	r.left, r.past = journal.Settle, true
+	r.left = journal.Settle
 	return nil
 }
 
