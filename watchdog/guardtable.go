@@ -134,7 +134,7 @@ var guardTable = []guardRow{
 		passes: "`rebuild --provision` only: [the server is empty](modes.md#an-empty-server), and one other node is the primary",
 		cure:   "mend what it names; `resilver plan --provision` asks again"},
 	{id: "copy", want: "whole, labelled, and not in the way", asked: BeforeClosing, voids: true,
-		passes: "the finished copy lies where its label says, the label says all that is asked here, and `rebuild.min_free` is free",
+		passes: "the finished copy lies where its label says, the label says all that is asked here, what was archived is there and its binary logs were not reset, and `rebuild.min_free` is free",
 		cure:   "passes by itself: the copy is given up, and the next rebuild makes another one"},
 	{id: "same-server", want: "the one that the rebuild began with", asked: BeforeClosing | Closed, voids: true,
 		passes: "the same server answers, on the same data and paths, with the same source and options for it; for a copy that has waited, the files of `rebuild.preserve` are as they were",

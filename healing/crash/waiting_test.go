@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/healing/archive"
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
@@ -33,7 +34,13 @@ func TestWhatEndsAWait(t *testing.T) {
 		"transactions of the donor":       func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated.Executed = first + ":1-9" }) },
 		"its source is elsewhere":         func(w *world) { w.server.source.Host = "elsewhere" },
 		"files have changed that the cop": func(w *world) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
-		"no such file":                    func(w *world) { j, _ := journal.Waiting(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
+		"is not what was archived": func(w *world) {
+			w.relabelled(func(j *journal.Journal) {
+				j.Record.Archive, j.Archived.Files = &watchdog.Archive{Path: w.base}, []archive.File{{Name: "01-binlog.000001"}}
+			})
+		},
+		"binary logs were reset": func(w *world) { w.relabelled(func(j *journal.Journal) { j.ArchivedAt = "binlog.000009" }) },
+		"no such file":           func(w *world) { j, _ := journal.Waiting(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
 	} {
 		for _, l := range []layout{flat, apart} {
 			t.Run(why+", "+string(l), func(t *testing.T) {

@@ -91,8 +91,9 @@ type Replaced struct {
 	Alone        bool                 `json:"alone,omitempty"`
 	SamePassword bool                 `json:"same_password,omitempty"`
 	// Of the transactions that only it has, Archived are kept, and Spared hold no data.
-	Archived archive.Manifest `json:"archived,omitzero"`
-	Spared   Spared           `json:"spared,omitzero"`
+	Archived   archive.Manifest `json:"archived,omitzero"`
+	ArchivedAt string           `json:"archived_at,omitempty"` // the newest binary log then
+	Spared     Spared           `json:"spared,omitzero"`
 }
 
 // Donated is what a donor had executed after the copy. A copy of MariaDB from a replica is at the

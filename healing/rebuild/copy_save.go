@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"resilver/config/quote"
@@ -214,7 +215,13 @@ func (r *Rebuild) archive(ctx context.Context, t archive.Trail, set string) erro
 	}
 	m := r.j.Archived
 	m.Rebuild, m.Node = r.j.Record.ID, r.o.Node
-	m, err = found.Keep(ctx, dir, m)
+	newest, err := r.newestLog(t)
+	if err == nil {
+		err = r.note(func(j *journal.Journal) { j.ArchivedAt = newest })
+	}
+	if err == nil {
+		m, err = found.Keep(ctx, dir, m)
+	}
 	if err != nil {
 		return err
 	}
@@ -276,14 +283,34 @@ func (r *Rebuild) leaveBehind(ctx context.Context, t archive.Trail, set string, 
 	if err != nil {
 		return err
 	}
-	newest := ""
-	if t.Self.LogBin {
-		if newest, err = r.binaryLogs().Newest(); err != nil {
-			return err
-		}
+	newest, err := r.newestLog(t)
+	if err != nil {
+		return err
 	}
 	r.log.Info("transactions that exist only here hold no data, and stay in the old datadir", "gtids", set, "what", watchdog.Few(what))
 	return r.note(func(j *journal.Journal) { j.Spared = journal.Spared{GTIDs: all, Log: newest} })
+}
+
+// newestLog is the live server's newest binary log, empty where it writes none.
+func (r *Rebuild) newestLog(t archive.Trail) (string, error) {
+	if !t.Self.LogBin {
+		return "", nil
+	}
+	return r.binaryLogs().Newest()
+}
+
+// archiveLacks says why what was archived does not count any more, empty where it does.
+func (r *Rebuild) archiveLacks() string {
+	for _, f := range r.j.Archived.Files {
+		path := filepath.Join(r.j.Record.Archive.Path, f.Name)
+		if info, err := os.Lstat(path); gone(err) || err == nil && info.Size() != f.Bytes {
+			return path + " is not what was archived"
+		}
+	}
+	if log := r.j.ArchivedAt; log != "" && !r.binaryLogs().GoesOn(log) {
+		return "the binary logs were reset: the numbers of what is archived may be those of other transactions"
+	}
+	return ""
 }
 
 func (r *Rebuild) binaryLogs() binlog.Logs {

@@ -253,6 +253,9 @@ func (r *Rebuild) usable() watchdog.Answer {
 	if gone(err) {
 		return watchdog.AnswerOf(err.Error(), nil)
 	}
+	if lacks := r.archiveLacks(); err == nil && lacks != "" {
+		return watchdog.AnswerOf(lacks, nil)
+	}
 	if err == nil && r.j.Record.CopyWaits {
 		space := r.spaceLeft(nil)
 		space.keep = func(total int64) int64 { return max(r.o.MinFree(total), 1) } // it never stays on a disk that is full

@@ -26,7 +26,7 @@ func (r *Rebuild) copies(why error) error {
 		return err
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Rewind, j.NewUUID, j.Archived, j.Spared = nil, "", archive.Manifest{}, journal.Spared{}
+		j.Rewind, j.NewUUID, j.Archived, j.ArchivedAt, j.Spared = nil, "", archive.Manifest{}, "", journal.Spared{}
 	})
 }
 
