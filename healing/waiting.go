@@ -48,13 +48,13 @@ func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (watchdog
 }
 
 // WeighCopy decides on the copy that waits, and changes nothing.
-func (h *Healer) WeighCopy(ctx context.Context, id string, w watchdog.Wish) watchdog.Decision {
+func (h *Healer) WeighCopy(ctx context.Context, id string, w watchdog.Wish, is state.State) watchdog.Decision {
 	r, err := h.waiting(id)
 	if err != nil {
 		unknown := watchdog.Guard{ID: "copy", Verdict: watchdog.Unknown, Value: "unknown", Reason: err.Error()}
 		return watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: id, Guards: []watchdog.Guard{unknown}}
 	}
-	return r.Weigh(ctx, w)
+	return r.Weigh(ctx, w, is)
 }
 
 // wellFor is how long replication runs again before a copy is given up for that: after a restart it

@@ -21,6 +21,7 @@ type Recheck struct {
 	// is the node that was that.
 	UUID, Source, Primary string
 	Wanted                bool // although its replication runs, or did when it was last seen
+	Needless              bool // by the node's present state, which is asked for a copy that has waited
 
 	Copy     Answer // why the copy cannot be used, whatever the cluster does
 	Changed  Answer // in what else the server is not as it was found
@@ -58,7 +59,11 @@ func (g *guards) recheck() {
 		return
 	}
 	g.answer("same-server", s.otherServer())
-	g.add("still-broken", s.Wanted || !s.Self.BothRun(), fmt.Sprint(!s.Self.BothRun()), RunsAgain)
+	if runs := s.Self.BothRun(); s.Needless && !s.Wanted && !runs {
+		g.unknown("still-broken", "it has no fault now that a copy cures").Cure = "passes by itself when the fault shows again, as after `START REPLICA`; " + WaitingWays
+	} else {
+		g.add("still-broken", s.Wanted || !runs, fmt.Sprint(!runs), RunsAgain)
+	}
 	if g.answer("same-primary", primary); s.Replaced != AnswerOf("", nil) {
 		return // there is nothing to hold the sets against
 	}

@@ -44,6 +44,7 @@ func TestWhatIsAskedAgain(t *testing.T) {
 		"it came up open":    {func(r *Recheck) { r.Self.ReadOnly, r.Self.SuperReadOnly = false, false }, "not-primary", false},
 		"a replica":          {func(r *Recheck) { r.Self.Attached = []string{"u9"} }, "no-replicas-attached", false},
 		"it runs again":      {func(r *Recheck) { r.Self.Sources[0].Applier.Running = state.ThreadRunning }, "still-broken", false},
+		"stopped by hand":    {func(r *Recheck) { r.Needless = true }, "still-broken", false},
 		"and is wanted":      {func(r *Recheck) { r.Self.Sources[0].Applier.Running, r.Wanted = state.ThreadRunning, true }, "", false},
 		"another primary":    {func(r *Recheck) { r.Replaced = AnswerOf("db3", nil) }, "same-primary", true},
 		"a silent primary":   {func(r *Recheck) { r.Replaced = silent }, "same-primary", false},

@@ -43,7 +43,7 @@ type Healer interface {
 	// Waiting is the id of the rebuild whose finished copy waits, empty for none. WeighCopy decides
 	// on that; Begin has it placed, and Tend looks after it where it cannot be.
 	Waiting() string
-	WeighCopy(ctx context.Context, id string, w Wish) Decision
+	WeighCopy(ctx context.Context, id string, w Wish, is state.State) Decision
 	Tend(ctx context.Context, d Decision) error
 	// Progress is the rebuild under way, nil for none.
 	Progress() *state.Progress

@@ -76,7 +76,7 @@ func (l *Loop) attempt(ctx context.Context) {
 // ready to be carried out where the decision would act.
 func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	if id := l.o.Healer.Waiting(); id != "" {
-		d := l.o.Healer.WeighCopy(ctx, id, w)
+		d := l.o.Healer.WeighCopy(ctx, id, w, l.State())
 		return d, Order{Decision: d, Wish: w}
 	}
 	in := l.input()

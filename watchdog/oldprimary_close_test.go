@@ -112,6 +112,6 @@ func TestPromotedRightAfterItWasClosed(t *testing.T) {
 
 func (*formerLoop) Waiting() string { return "" }
 
-func (*formerLoop) WeighCopy(context.Context, string, Wish) Decision { return Decision{} }
+func (*formerLoop) WeighCopy(context.Context, string, Wish, state.State) Decision { return Decision{} }
 
 func (*formerLoop) Tend(context.Context, Decision) error { return nil }

@@ -335,6 +335,6 @@ func (n *heirServer) Begin(_ context.Context, o Order) (Record, error) {
 
 func (*heirServer) Waiting() string { return "" }
 
-func (*heirServer) WeighCopy(context.Context, string, Wish) Decision { return Decision{} }
+func (*heirServer) WeighCopy(context.Context, string, Wish, state.State) Decision { return Decision{} }
 
 func (*heirServer) Tend(context.Context, Decision) error { return nil }

@@ -199,7 +199,7 @@ func (p *pipe) comesBack() {
 		var err error
 		if time.Now().After(end) {
 			p.do("cancel")
-		} else if d := p.healer.WeighCopy(ctx, id, watchdog.Wish{}); d.WouldAct {
+		} else if d := p.healer.WeighCopy(ctx, id, watchdog.Wish{}, state.State{Turn: state.Turn{Rung: state.RungRebuild}}); d.WouldAct {
 			_, err = p.healer.Begin(ctx, watchdog.Order{Decision: d})
 		} else {
 			fmt.Fprintln(os.Stderr, "the copy waits:", watchdog.Failing(d.Guards))

@@ -194,7 +194,7 @@ func (r *Rebuild) letIn(ctx context.Context, at watchdog.Moment) watchdog.Answer
 
 // recheck holds the server, and then its primary, against the label.
 func (r *Rebuild) recheck(ctx context.Context, at watchdog.Moment) *watchdog.Recheck {
-	s := &watchdog.Recheck{UUID: r.j.UUID, Primary: r.j.Primary, Wanted: r.wanted() || r.facts.Down != nil, Copy: r.usable()}
+	s := &watchdog.Recheck{UUID: r.j.UUID, Primary: r.j.Primary, Wanted: r.wanted() || r.facts.Down != nil, Needless: r.needless, Copy: r.usable()}
 	if !r.j.Alone {
 		s.Source = r.j.Follows.Address()
 	}

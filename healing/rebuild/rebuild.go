@@ -73,12 +73,13 @@ type inHand struct {
 	first             *watchdog.Structure // what the primary held before the copy; nil: it was not told
 
 	// While data are put in place.
-	tookUp  bool           // the copy has waited
-	closed  mysqld.Closed  // the live server
-	locks   place.Locks    // on the old and the new data
-	trail   archive.Trail  // of the live server, as it was last looked at
-	leaves  datadir.Served // what it was then
-	replica string         // after a rollback: what its replication does
+	needless bool           // see watchdog.Recheck
+	tookUp   bool           // the copy has waited
+	closed   mysqld.Closed  // the live server
+	locks    place.Locks    // on the old and the new data
+	trail    archive.Trail  // of the live server, as it was last looked at
+	leaves   datadir.Served // what it was then
+	replica  string         // after a rollback: what its replication does
 }
 
 // New is what an order asks for.

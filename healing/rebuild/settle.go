@@ -90,6 +90,8 @@ func (r *Rebuild) conclude(err error) {
 			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
 		if rec.CopyWaits = r.keeps(err); rec.CopyWaits {
 			rec.Untouched, rec.Error = true, "its finished copy waits, until it can be placed or `resilver cancel` gives it up: "+err.Error()
+			// These were about what was there then.
+			j.Override = slices.DeleteFunc(slices.Clone(j.Override), func(id string) bool { return id == "breaker" || id == "no-replicas-attached" })
 		}
 	})
 	if note != nil {

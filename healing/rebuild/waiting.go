@@ -51,7 +51,7 @@ func (r *Rebuild) asked(w watchdog.Wish) {
 
 // Weigh decides whether the copy can be placed now, or never. Servers are asked for all only once
 // the little that says most has passed. It changes nothing.
-func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish) watchdog.Decision {
+func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish, is state.State) watchdog.Decision {
 	rec := r.j.Record
 	d := watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: rec.ID, Donor: rec.Donor, Method: rec.Method}
 	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.j.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
@@ -60,6 +60,7 @@ func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish) watchdog.Decision 
 		return d
 	}
 	r.asked(w)
+	r.needless = !is.Turn.Rung.Weighed()
 	const at = watchdog.Waited | watchdog.BeforeClosing
 	var err error
 	silent := !r.o.Server.Observe(ctx).Reachable // whether it is dead, only all facts tell
