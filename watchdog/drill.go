@@ -23,12 +23,12 @@ func GivesWay(v state.View, fresh time.Duration) string {
 	if s := self.Told(); !s.Replicates() {
 		return fmt.Sprintf("this node is %s; a drill needs a replica that replicates", cmp.Or(string(self.Class), "not diagnosed yet"))
 	}
-	return NeedsLease(v)
+	return needsLease(v)
 }
 
-// NeedsLease names a node that may need the lease for a rebuild, empty for none;
+// needsLease names a node that may need the lease for a rebuild, empty for none;
 // this one does not count where it is being rebuilt.
-func NeedsLease(v state.View) string {
+func needsLease(v state.View) string {
 	for _, name := range v.Names() {
 		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
 			return fmt.Sprintf("%s is %s and may need the lease for a rebuild", name, n.Class)

@@ -43,6 +43,9 @@ func Ask(at Moment, in Input, now time.Time) []Guard {
 	case !in.Provision: // which has no role
 		g.role()
 	}
+	if s := in.Recheck; in.Provision && s != nil && len(s.Self.Attached) > 0 { // the facts are older, and closing drops them
+		g.add("provision", false, "refused", "other servers replicate from it: "+Few(s.Self.Attached))
+	}
 	return slices.DeleteFunc(overridden(g.out, in.granted()), func(g Guard) bool { return rowOf(g.ID).asked&at == 0 })
 }
 

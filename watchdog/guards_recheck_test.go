@@ -85,6 +85,12 @@ func TestWhenAGuardIsAsked(t *testing.T) {
 			t.Errorf("asked %s: %v refuse, want %v", at, got, want)
 		}
 	}
+	followed, full := rechecked(provisioning()), rechecked(wiping())
+	followed.Facts, followed.Recheck.Self.Attached, followed.Override = nil, []string{"u9"}, Overridable()
+	full.Facts.Need = 1 << 50
+	if got := guardIDs(Failing(append(Ask(BeforeClosing, followed, now), Ask(Closed, full, now)...))); got != "provision wipe-first " {
+		t.Errorf("an empty server that is followed, and a wipe without room: %s", got)
+	}
 	for id, in := range map[string]Input{"provision": rechecked(provisioning()), "wipe-first": rechecked(wiping())} {
 		in.Facts.Errant = AnswerOf("x:1", nil)
 		if got := guardIDs(Failing(Ask(Closed, in, now))); !strings.Contains(got, id) {

@@ -82,6 +82,8 @@ func (g *guards) unwipeable(f *Facts) string {
 		return "mysqld does not answer, so what exists only here is not known"
 	case g.ownRole.Role != state.RoleReplica:
 		return "this node is not known to be a replica: " + g.ownRole.Why
+	case g.in.Recheck != nil && (f.SpaceErr != "" || f.room(g.in.Wish) < f.Need): // guard disk-space is not asked of a closed server
+		return "there would be no room for the copy"
 	case f.Self.Writable():
 		return "this server is writable"
 	case len(attached) > 0:
