@@ -52,6 +52,17 @@ func (l Logs) GoesOn(newest string) bool {
 	return err == nil && is == newest
 }
 
+// ResetSince says that the logs are known to have been reset since one was the newest. That it has
+// expired does not say so.
+func (l Logs) ResetSince(newest string) bool {
+	name, _, _ := strings.Cut(newest, "@")
+	if is, err := begun(filepath.Join(filepath.Dir(l.at(l.Basename)), name)); err == nil {
+		return is != newest
+	}
+	now, err := l.Newest()
+	return err == nil && BegunAgain(newest, now)
+}
+
 // BegunAgain says that logs were numbered anew between two answers of Newest.
 func BegunAgain(was, now string) bool {
 	wasFile, wasBegun, ok1 := strings.Cut(was, "@")

@@ -39,8 +39,11 @@ func TestWhatEndsAWait(t *testing.T) {
 				j.Record.Archive, j.Archived.Files = &watchdog.Archive{Path: w.base}, []archive.File{{Name: "01-binlog.000001"}}
 			})
 		},
-		"binary logs were reset": func(w *world) { w.relabelled(func(j *journal.Journal) { j.ArchivedAt = "binlog.000009" }) },
-		"no such file":           func(w *world) { j, _ := journal.Waiting(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
+		"binary logs were reset": func(w *world) {
+			w.check(os.WriteFile(filepath.Join(w.logs, "binlog.000002"), []byte("\xfebin anew"), 0o640))
+			w.relabelled(func(j *journal.Journal) { j.ArchivedAt = "binlog.000002@earlier" })
+		},
+		"no such file": func(w *world) { j, _ := journal.Waiting(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
 	} {
 		for _, l := range []layout{flat, apart} {
 			t.Run(why+", "+string(l), func(t *testing.T) {

@@ -215,11 +215,8 @@ func (r *Rebuild) archive(ctx context.Context, t archive.Trail, set string) erro
 	}
 	m := r.j.Archived
 	m.Rebuild, m.Node = r.j.Record.ID, r.o.Node
-	newest, err := r.newestLog(t)
-	if err == nil {
-		err = r.note(func(j *journal.Journal) { j.ArchivedAt = newest })
-	}
-	if err == nil {
+	newest, _ := r.newestLog(t) // a dead server may have lost its index
+	if err = r.note(func(j *journal.Journal) { j.ArchivedAt = newest }); err == nil {
 		m, err = found.Keep(ctx, dir, m)
 	}
 	if err != nil {
@@ -307,7 +304,7 @@ func (r *Rebuild) archiveLacks() string {
 			return path + " is not what was archived"
 		}
 	}
-	if log := r.j.ArchivedAt; log != "" && !r.binaryLogs().GoesOn(log) {
+	if log := r.j.ArchivedAt; log != "" && r.binaryLogs().ResetSince(log) {
 		return "the binary logs were reset: the numbers of what is archived may be those of other transactions"
 	}
 	return ""
