@@ -28,6 +28,7 @@ var notCuredInTheLab = map[string][]state.ID{
 	"it needs an installation, a series or an earlier release that the lab has not": {state.OwnAccount, state.NotProven, state.ByWordOnly, state.RepairAtPrimary},
 	"TestSwitch runs it, or the command is that of a rival":                         {state.Unopened, state.KeptClosed, state.Fenced},
 	"the command is a guard's, and TestPrimaryDies runs one":                        {state.Unleased, state.NotFailedOver},
+	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.CopyWaits},
 	"the command needs a value":                                                     {state.ServerFull},
 }
 
