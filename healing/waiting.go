@@ -81,8 +81,8 @@ func (h *Healer) Tend(ctx context.Context, d watchdog.Decision) error {
 	if err != nil {
 		return err
 	}
-	if err := r.Tell(ctx); d.Useless == nil {
-		return err
+	if d.Useless == nil {
+		return r.Tell(ctx)
 	}
 	_, err = h.start(r, func(r *rebuild.Rebuild) error { return r.GiveUp(d.Useless, "") })
 	return err

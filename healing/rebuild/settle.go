@@ -237,10 +237,11 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 	} else {
 		err = r.o.Leases.Conclude(ctx, r.j.Token, r.j.Record)
 	}
-	if errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrTokenStale) || waits {
-		return nil
-	}
-	if err != nil {
+	switch {
+	case err == nil, errors.Is(err, watchdog.ErrLeaseLost), errors.Is(err, watchdog.ErrTokenStale):
+	case waits:
+		r.log.Warn("the group is told later that the copy waits", "error", err)
+	default:
 		return fmt.Errorf("release the lease: %w", err)
 	}
 	return nil
