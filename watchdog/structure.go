@@ -165,7 +165,7 @@ func (s Structure) said(d Definition, there Structure) bool {
 // keeps it.
 type Held struct {
 	With    string `json:"with" tell:"all"`        // the primary's node
-	Objects int    `json:"objects"`                // how many were the same there before and after the copy
+	Objects int    `json:"objects"`                // how many of the primary's the copy had to have
 	Skipped string `json:"skipped" tell:"history"` // why nothing was held against it; empty: it was
 }
 

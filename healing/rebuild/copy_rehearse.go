@@ -110,7 +110,7 @@ func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 // A copy must have every schema, table, index and routine that the primary has.
 // What the primary changes meanwhile says nothing against it, so only that
 // counts which two looks at the primary found the same: one before the copy,
-// whose transactions the donor had by then, and one after it.
+// whose transactions the donor had by then, and one after it, where the copy lacks something.
 
 // lookFirst takes the first look, and gives a donor up that falls short before
 // anything is copied from it.

@@ -69,7 +69,7 @@ func (p *Progress) Leaving() bool {
 	case p.Trigger == TriggerRollback, p.Step == StepWipe:
 		return true
 	case p.Step == StepStop && p.Waits != "":
-		return false // the live server is left alone until the others are in reach
+		return false // the live server is left alone while a guard is asked again
 	}
 	return slices.Index(Steps(), p.Step) >= slices.Index(Steps(), StepRehearse)
 }

@@ -183,7 +183,7 @@ func nameOf(trigger string) string {
 func (a *app) cancelCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel", GroupID: "act", Args: cobra.NoArgs,
-		Short: "end this node's rebuild, while the old server still runs",
+		Short: "end this node's rebuild, while the old server still runs, or give up a copy that waits",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return told(a, c, (*admin.Client).Cancel, cancelText)
 		},
