@@ -239,6 +239,7 @@ func TestCommands(t *testing.T) {
 		stdout string // part of it
 		stderr string // all of it
 	}{
+		"version flag":        {args: "--version", stdout: "resilver 1.2.3 (go"},
 		"version":             {args: "version", stdout: "resilver 1.2.3 (go"},
 		"help":                {args: "--help", stdout: "Exit codes: 0 done"},
 		"unknown command":     {args: "reboot", code: 2, stderr: "resilver: unknown command \"reboot\" for \"resilver\"; see `resilver --help`\n"},

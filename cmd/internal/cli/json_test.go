@@ -67,6 +67,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		{args: "resume", says: `{}`},
 		{args: "ack", says: `{"breaker":{"open":true`},
 		{args: "ack", err: watchdog.ErrNoQuorum, code: 1, says: `{"code":"no-quorum"`},
+		{args: "--version", says: `"version":"1.2.3"`},
 		{args: "version", says: `"version":"1.2.3"`},
 		{args: "grants", says: `[{"role":"sidecar"`},
 		{args: "grants --role king", code: 2, says: `{"code":"usage"`},

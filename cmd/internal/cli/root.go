@@ -79,6 +79,7 @@ func asksJSON(args []string) bool {
 }
 
 func (a *app) root() *cobra.Command {
+	var version bool // not cobra's own, which knows no JSON
 	root := &cobra.Command{
 		Use:   "resilver",
 		Short: "rebuild broken replicas from healthy peers, by themselves",
@@ -88,7 +89,12 @@ func (a *app) root() *cobra.Command {
 			"Exit codes: 0 done, 1 failed, 2 usage or configuration, 3 refused by a guard, 4 the daemon cannot be reached.",
 		SilenceErrors: true, SilenceUsage: true,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+		RunE: func(c *cobra.Command, _ []string) error {
+			if version {
+				return a.version()
+			}
+			return c.Help()
+		},
 		PersistentPreRunE: func(*cobra.Command, []string) error {
 			if a.output != "text" && a.output != "json" {
 				return fmt.Errorf("unknown output %q: it is text or json", a.output)
@@ -96,6 +102,7 @@ func (a *app) root() *cobra.Command {
 			return nil
 		},
 	}
+	root.Flags().BoolVar(&version, "version", false, "print the version")
 	root.PersistentFlags().StringVar(&a.socket, "socket", defaultSocket, "admin socket of the daemon to ask")
 	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "text | json")
 	root.AddGroup(&cobra.Group{ID: "daemon", Title: "Daemon:"}, &cobra.Group{ID: "look", Title: "Look:"},

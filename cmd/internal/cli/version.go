@@ -10,12 +10,14 @@ func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", GroupID: "setup", Args: cobra.NoArgs,
 		Short: "print the version",
-		RunE: func(*cobra.Command, []string) error {
-			if a.json() {
-				return a.printJSON(map[string]string{"version": a.Version, "go": runtime.Version()})
-			}
-			a.printf("resilver %s (%s)\n", a.Version, runtime.Version())
-			return nil
-		},
+		RunE:  func(*cobra.Command, []string) error { return a.version() },
 	}
+}
+
+func (a *app) version() error {
+	if a.json() {
+		return a.printJSON(map[string]string{"version": a.Version, "go": runtime.Version()})
+	}
+	a.printf("resilver %s (%s)\n", a.Version, runtime.Version())
+	return nil
 }
