@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,8 @@ type removed struct {
 	DryRun  bool             `json:"dry_run"`
 	Changes []install.Change `json:"changes"`
 	Kept    []install.Kept   `json:"kept"`
+	// DropAccounts is a line for a shell; empty: there is nothing to drop.
+	DropAccounts string `json:"drop_accounts"`
 }
 
 func (a *app) uninstallCommand() *cobra.Command {
@@ -38,29 +41,48 @@ func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun boo
 	if os.Geteuid() != 0 {
 		return errOnlyRoot
 	}
-	plan, kept, err := install.Remove(ctx, o)
+	r, err := install.Remove(ctx, o)
 	if err != nil {
 		return err
 	}
-	if err := a.carryOut(ctx, plan, dryRun); err != nil {
+	if err := a.carryOut(ctx, r.Plan, dryRun); err != nil {
 		return err
 	}
 	if a.json() {
-		return a.printJSON(removed{dryRun, plan.Changes, append([]install.Kept{}, kept...)})
+		return a.printJSON(removed{dryRun, r.Changes, r.Kept, r.DropAccounts})
 	}
-	if len(kept) > 0 {
-		a.printf("\nthese stay, until you do not need them:\n")
-		for _, k := range kept {
-			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), size.Text(k.Bytes))
-		}
-	}
-	for _, note := range plan.Notes {
-		a.printf("\nleft alone: %s\n", note)
-	}
-	a.printf("\nthe server keeps its options (a log_bin has to stay) and the accounts of `resilver grants`\n" +
-		"the other sidecars still count this one: without most of all, and the primary's, no node is healed\n")
+	a.afterUninstall(r)
 	if dryRun {
 		a.printf("\nnothing was removed\n")
 	}
 	return nil
+}
+
+// afterUninstall says what stays, and what is left to do.
+func (a *app) afterUninstall(r *install.Removal) {
+	if len(r.Kept) > 0 {
+		a.printf("\nthese stay, until you do not need them:\n")
+		for _, k := range r.Kept {
+			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), size.Text(k.Bytes))
+		}
+	}
+	for _, note := range r.Notes {
+		a.printf("\nleft alone: %s\n", note)
+	}
+	if r.Options != "" {
+		a.printf("\nthe server keeps its options in %s; a log_bin there has to stay\n", r.Options)
+	}
+	if r.DropAccounts != "" {
+		a.printf("\nresilver's accounts stay in the server. To remove them, run this as root on this node, any time after\n"+
+			"the uninstall (with -p where the server's root has a password). It is not replicated: each node needs its own.\n  %s\n", r.DropAccounts)
+	}
+	others := strings.Join(r.Others, ", ")
+	switch {
+	case others == "":
+	case r.Primary:
+		a.printf("\nresilver still runs on %s, but heals nothing without a sidecar on this node, the primary.\n"+
+			"A load balancer that asks the sidecars finds no primary. Uninstall it there, too, or install it here again.\n", others)
+	default:
+		a.printf("\nresilver still runs on %s. If it is to stay, run this there: `resilver node remove %s`\n", others, quote.Shell(r.Node))
+	}
 }

@@ -1,7 +1,10 @@
 package install
 
 import (
+	"strings"
+
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/config/secret"
 	"resilver/healing/donor"
 	"resilver/watchdog/replica"
@@ -32,4 +35,32 @@ func (a Accounts) OfDonor(cfg *config.Config) replica.GrantsOptions {
 		return replica.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: replica.AccountBackup, Name: a.Mysqld, OSUser: a.Mysqld}
 	}
 	return replica.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: replica.AccountClone, Name: donor.CloneAccount, OSUser: cfg.Donor.OSUser}
+}
+
+// dropAccounts is a line for a shell that removes resilver's accounts from this server alone,
+// however they came there; empty where it has none. It is not logged: a replica would have a
+// transaction of its own, and the primary's would go to replicas that lack the accounts, or
+// still need them. It asks the server how closed it is, since roles may change before it is run.
+//
+// Only names that resilver has chosen are in it: another mysql.user may be anybody's, and the
+// donor's account on MariaDB is that of the server's own package. An empty flavor is either.
+func dropAccounts(cfg *config.Config, flavor string) string {
+	var names []string
+	if name := config.Default().MySQL.User; cfg.MySQL.User == name {
+		names = append(names, name+"@localhost")
+	}
+	client, open, restore := "mysql", "SET @was=@@super_read_only; SET GLOBAL super_read_only=0; ", "; SET GLOBAL super_read_only=@was"
+	switch flavor {
+	case "mariadb": // whose read_only does not hold root
+		client, open, restore = "mariadb", "", ""
+	case "": // MariaDB skips comments with a version of MySQL's
+		open, restore = "/*!80000 SET @was=@@super_read_only */; /*!80000 SET GLOBAL super_read_only=0 */; ", "; /*!80000 SET GLOBAL super_read_only=@was */"
+	}
+	if flavor != "mariadb" {
+		names = append(names, donor.CloneAccount+"@localhost")
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return quote.Shell(client, "-S", cfg.MySQL.Socket, "-e", "SET sql_log_bin=0; "+open+"DROP USER IF EXISTS "+strings.Join(names, ", ")+restore)
 }

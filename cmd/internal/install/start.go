@@ -109,7 +109,7 @@ func (p *planning) planSidecar(ctx context.Context) error {
 
 // idle: a restart of the sidecar would throw away a copy to or from this node.
 func (p *planning) idle(ctx context.Context) error {
-	daemon, err := admin.Dial(p.Config.Admin.Socket)
+	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if _, is := errors.AsType[*admin.Unreachable](err); is {
 		return nil
 	}

@@ -20,6 +20,7 @@ import (
 	"resilver/healing/layout"
 	"resilver/healing/mysqld"
 	"resilver/healing/service"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
 
@@ -37,10 +38,23 @@ type Kept struct {
 	Bytes int64  `json:"bytes"`
 }
 
+// Removal is the way back, and what is left to the operator after it.
+type Removal struct {
+	*Plan
+	Kept []Kept
+	// Options is the server's option file that install has written; empty: there is none.
+	Options string
+	// DropAccounts is a line for a shell on this node; empty: no accounts are known.
+	DropAccounts string
+	// Others are the nodes whose sidecars this one hears; none where it does not run.
+	Others  []string
+	Primary bool
+}
+
 // Remove plans the way back, in the order in which the server can always start: a
 // start guard without its program would keep it down. It refuses in the middle of a
-// rebuild, and changes nothing. Kept is what stays, for the operator to remove.
-func Remove(ctx context.Context, o RemoveOptions) (plan *Plan, kept []Kept, err error) {
+// rebuild, and changes nothing.
+func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	p := &planning{Options: Options{Machine: o.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
 	file := p.Root + bundle.Etc + bundle.ConfigFile
 	cfg, err := config.LoadFile(file)
@@ -56,10 +70,21 @@ func Remove(ctx context.Context, o RemoveOptions) (plan *Plan, kept []Kept, err 
 		p.Notes = append(p.Notes, "whether old data of rebuilds lie here is not known, look beside the datadir: "+err.Error())
 	}
 	if err := p.atRest(ctx, last.Datadir); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if err := p.leaveOpen(last); err != nil {
-		return nil, nil, err
+		return nil, err
+	}
+	r := &Removal{Plan: &p.Plan, Kept: []Kept{}, Primary: last.Role == state.RolePrimary}
+	r.Node, r.Others = p.heard(ctx)
+	if own := placeOf(last.Program.Args).own; filepath.IsAbs(own) && p.exists(own) {
+		r.Options = own
+	}
+	if flavor := last.Observation.Flavor; flavor != "" || p.exists(file) {
+		r.DropAccounts = dropAccounts(cfg, flavor)
+		if name := cfg.MySQL.User; name != config.Default().MySQL.User {
+			p.Notes = append(p.Notes, "the account "+name+"@localhost of mysql.user, which may serve others, too")
+		}
 	}
 	p.removeUnits(ctx)
 	if orders := filepath.Join(cfg.StateDir, fence.OrdersFile); p.exists(orders) { // by which a supervisor would go on closing it
@@ -75,13 +100,28 @@ func Remove(ctx context.Context, o RemoveOptions) (plan *Plan, kept []Kept, err 
 		case o.Purge:
 			p.remove(path)
 		default:
-			kept = append(kept, Kept{path, p.size(path)})
+			r.Kept = append(r.Kept, Kept{path, p.size(path)})
 		}
 	}
 	if !o.Package {
 		p.removeProgram()
 	}
-	return &p.Plan, kept, nil
+	return r, nil
+}
+
+// heard asks this node's sidecar for its name, and which others it hears.
+func (p *planning) heard(ctx context.Context) (node string, others []string) {
+	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
+	if err != nil {
+		return "", nil
+	}
+	status, _ := daemon.Status(ctx) // one that does not say hears nobody
+	for _, n := range status.Nodes {
+		if n.Name != status.Node && !(state.State{Conditions: n.Conditions}).Has(state.NoReport) {
+			others = append(others, n.Name)
+		}
+	}
+	return status.Node, others
 }
 
 // atRest refuses while there are files without which nobody would know which data

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/cmd/internal/install"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// hearing is a sidecar of db2 that hears some of the others.
+type hearing struct {
+	*daemon
+	heard string
+}
+
+func (h hearing) Status(context.Context) (admin.Status, error) {
+	s := status("", 0)
+	for i, n := range s.Nodes {
+		if n.Name != s.Node && !strings.Contains(h.heard, n.Name) {
+			s.Nodes[i].Conditions = []state.Condition{{ID: state.NoReport}}
+		}
+	}
+	return s, nil
+}
+
+// TestUninstallSpeaksOfSidecarsThatAreLeft: and on the last node of none.
+func TestUninstallSpeaksOfSidecarsThatAreLeft(t *testing.T) {
+	for _, c := range []struct{ role, heard, want string }{
+		{"replica", "db1 db3", "on db1, db3. If it is to stay, run this there: `resilver node remove db2`"},
+		{"primary", "db3", "on db3, but heals nothing"},
+		{"replica", "", ""},
+		{"primary", "", ""},
+	} {
+		root := t.TempDir()
+		for _, dir := range []string{"/run/resilver", "/var/lib/resilver"} {
+			if err := os.MkdirAll(root+dir, 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := os.Symlink(serve(t, hearing{&daemon{}, c.heard}), filepath.Join(root, "run/resilver/resilver.sock")); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(root, "var/lib/resilver/last.json"), []byte(`{"role":"`+c.role+`"}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r, err := install.Remove(t.Context(), install.RemoveOptions{Machine: install.Machine{Root: root, Run: func(context.Context, ...string) (string, error) { return "", nil }}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		(&app{Program: Program{Stdout: &out}}).afterUninstall(r)
+		if _, said, _ := strings.Cut(out.String(), "resilver still runs "); !strings.HasPrefix(said, c.want) || (said == "") != (c.want == "") {
+			t.Errorf("a %s that hears %q: %s", c.role, c.heard, &out)
+		}
+	}
+}

@@ -1,0 +1,28 @@
+package install
+
+import (
+	"strings"
+	"testing"
+
+	"resilver/config"
+)
+
+// TestDropsOnlyItsOwnAccounts: and never into the binary log. The suites of `make systemd` run it.
+func TestDropsOnlyItsOwnAccounts(t *testing.T) {
+	for _, c := range []struct{ flavor, user, client, want string }{
+		{"mysql", "resilver", "mysql", "resilver@localhost, resilver_clone@localhost"},
+		{"", "resilver", "mysql", "resilver@localhost, resilver_clone@localhost"},
+		{"mysql", "admin", "mysql", "resilver_clone@localhost"},
+		{"mariadb", "resilver", "mariadb", "resilver@localhost"},
+		{"mariadb", "root", "", ""},
+	} {
+		cfg := config.Default()
+		cfg.MySQL.User, cfg.MySQL.Replication.User, cfg.MySQL.Socket = c.user, "repl", "/run/my db.sock"
+		line := dropAccounts(cfg, c.flavor)
+		_, names, _ := strings.Cut(strings.TrimSuffix(line, "'"), "DROP USER IF EXISTS ")
+		names, _, _ = strings.Cut(names, ";")
+		if names != c.want || line != "" && !strings.HasPrefix(line, c.client+" -S '/run/my db.sock' -e 'SET sql_log_bin=0; ") {
+			t.Errorf("%q as %s: %s", c.flavor, c.user, line)
+		}
+	}
+}
