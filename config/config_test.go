@@ -85,6 +85,34 @@ http: {listen: ""}
 	}
 }
 
+// TestDottedKeysAreTheNestedOnes: also beside their section, and under settings for all nodes.
+func TestDottedKeysAreTheNestedOnes(t *testing.T) {
+	dotted, problems := load(t, minimal+`http.listen: 0.0.0.0:7375
+policy.budget.node_per_day: 7
+policy.errors.1062: wait
+policy:
+  cooldown: 3m
+  budget.cluster_per_hour: 9
+  errors: {1032: wait}
+rebuild.deadlines.start: 5m
+rebuild.deadlines: {stop: 1m}
+`)
+	nested, more := load(t, minimal+`http: {listen: "0.0.0.0:7375"}
+policy: {cooldown: 3m, budget: {node_per_day: 7, cluster_per_hour: 9}, errors: {1062: wait, 1032: wait}}
+rebuild: {deadlines: {start: 5m, stop: 1m}}
+`)
+	if problems != nil || more != nil {
+		t.Fatal(problems, more)
+	}
+	with, problems := dotted.With(map[string]string{"policy.budget.node_per_day": "1"})
+	if own := (Key{Path: "policy.budget.node_per_day", Value: "7", Line: 3}); problems != nil || !slices.Contains(with.LiveKeys(), own) {
+		t.Errorf("%v; no %+v in %+v", problems, own, with.LiveKeys())
+	}
+	if dotted.origin, nested.origin = (origin{}), (origin{}); !reflect.DeepEqual(dotted, nested) {
+		t.Errorf("got\n%+v\nwant\n%+v", dotted, nested)
+	}
+}
+
 func TestProblemsHaveTheirPlace(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"unknown key":        {minimal + "policy:\n  brokn_for: 3s\n", "f.yaml:3:3: policy.brokn_for: unknown key; did you mean policy.broken_for?"},
@@ -92,6 +120,13 @@ func TestProblemsHaveTheirPlace(t *testing.T) {
 		"unknown in flow":    {minimal + "lease: {ttl: 2m, nonsense: 1}\n", "f.yaml:2:18: lease.nonsense: unknown key; remove it"},
 		"not yet":            {minimal + "policy: {repoint: true}\n", "f.yaml:2:10: policy.repoint: unknown key; remove it"},
 		"duplicate key":      {minimal + "log:\n  level: info\n  level: warn\n", "f.yaml:4:3: log.level: the key is here a second time, it was on line 3; keep one"},
+		"dotted and nested":  {minimal + "log:\n  level: info\nlog.level: warn\n", "f.yaml:4:1: log.level: the key is here a second time, it was on line 3; keep one"},
+		"nested and dotted":  {minimal + "log.level: warn\nlog:\n  level: info\n", "f.yaml:4:3: log.level: the key is here a second time, it was on line 2; keep one"},
+		"dotted twice":       {minimal + "log.level: warn\nlog.level: info\n", "f.yaml:3:1: log.level: the key is here a second time, it was on line 2; keep one"},
+		"dotted slip":        {minimal + "policy.brokn_for: 3s\n", "f.yaml:2:1: policy.brokn_for: unknown key; did you mean policy.broken_for?"},
+		"dotted first slip":  {minimal + "polcy.mode: heal\n", "f.yaml:2:1: polcy.mode: unknown key; did you mean policy.mode?"},
+		"dotted value":       {minimal + "lease.ttl: soon\n", `f.yaml:2:12: lease.ttl: "soon": not a duration; write a duration such as 90s`},
+		"below a value":      {minimal + "state_dir.x: /a\nlog.: 1\n", "f.yaml:2:1: state_dir.x: unknown key; remove it\nf.yaml:3:1: log.: unknown key; remove it"},
 		"duplicate section":  {minimal + "log:\nlog:\n", "f.yaml:3:1: log: the key is here a second time, it was on line 2; keep one"},
 		"second document":    {minimal + "---\nlog: {}\n", "f.yaml:2:1: a second document begins here, and would be ignored; keep one document"},
 		"trailing dashes":    {minimal + "---\n", "f.yaml:2:1: a second document begins here, and would be ignored; keep one document"},

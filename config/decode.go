@@ -16,6 +16,12 @@ import (
 type decoder struct {
 	origin   *origin
 	problems Problems
+	lines    map[string]int  // of the keys that were met, by their paths
+	begun    map[string]bool // mappings, of which dotted keys may bring more
+}
+
+func newDecoder(o *origin) *decoder {
+	return &decoder{origin: o, lines: map[string]int{}, begun: map[string]bool{}}
 }
 
 func (d *decoder) bad(n *yaml.Node, path, message, cure string) {
@@ -61,7 +67,9 @@ func (d *decoder) value(n *yaml.Node, path string, v reflect.Value) {
 	case *map[string]time.Duration:
 		mapping(d, n, path, *p, -1)
 	case *map[string]string:
-		*p = map[string]string{}
+		if !d.begun[path] {
+			*p, d.begun[path] = map[string]string{}, true
+		}
 		mapping(d, n, path, *p, "")
 	default:
 		d.section(n, path, v)
@@ -74,10 +82,9 @@ func (d *decoder) entries(n *yaml.Node, path string, each func(path string, key,
 		d.wrong(n, path, "a section of keys")
 		return
 	}
-	first := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
-		switch line, seen := first[key.Value]; {
+		switch line, seen := d.lines[join(path, key.Value)]; {
 		case key.Kind != yaml.ScalarNode || key.Style&yaml.TaggedStyle != 0 || key.Anchor != "":
 			d.bad(key, path, "a key is wanted, here is "+kindOf(key), "")
 		case key.Tag == "!!merge":
@@ -85,23 +92,31 @@ func (d *decoder) entries(n *yaml.Node, path string, each func(path string, key,
 		case seen:
 			d.bad(key, join(path, key.Value), fmt.Sprintf("the key is here a second time, it was on line %d", line), "keep one")
 		default:
-			first[key.Value] = key.Line
+			d.lines[join(path, key.Value)] = key.Line
 			each(join(path, key.Value), key, value)
 		}
 	}
 }
 
-// section reads a mapping into a struct.
+// section reads a mapping into a struct. A dotted key is the nested one: messages and the manual
+// name keys so, and what they say can be pasted.
 func (d *decoder) section(n *yaml.Node, path string, v reflect.Value) {
 	d.entries(n, path, func(p string, key, value *yaml.Node) {
-		field, _, ok := fieldOf(v, key.Value)
-		if !ok {
+		name, rest, dotted := strings.Cut(key.Value, ".")
+		field, _, ok := fieldOf(v, name)
+		if !ok || dotted && (rest == "" || !isSection(field) && field.Kind() != reflect.Map) {
 			cure := "remove it"
-			if near := nearest(key.Value, v); near != "" {
-				cure = fmt.Sprintf("did you mean %s?", join(path, near))
+			if near := nearest(name, v); near != "" && !ok {
+				cure = fmt.Sprintf("did you mean %s?", join(path, near)+key.Value[len(name):])
 			}
 			d.bad(key, p, "unknown key", cure)
 			return
+		}
+		if dotted {
+			inner := *key
+			inner.Value = rest
+			delete(d.lines, p) // it is met once more, in its section
+			p, value = join(path, name), &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{&inner, value}}
 		}
 		if bySetup(p, value) {
 			if _, shared := d.origin.shared[p]; shared {

@@ -67,7 +67,7 @@ func Load(r io.Reader, name string, also ...Check) (*Config, error) {
 
 // parse reads the YAML into c; readable says that it is YAML at all.
 func (c *Config) parse(data []byte) (problems Problems, readable bool) {
-	d := decoder{origin: &c.origin}
+	d := newDecoder(&c.origin)
 	documents := yaml.NewDecoder(bytes.NewReader(data))
 	for i := 0; ; i++ {
 		var doc yaml.Node

@@ -157,7 +157,7 @@ func (c *Config) with(settings map[string]string) (*Config, Problems) {
 
 // set reads one value that was set for all nodes, and so stands in no file.
 func (c *Config) set(path, value string) Problems {
-	d := decoder{origin: &c.origin}
+	d := newDecoder(&c.origin)
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
 	into, _, ok := c.find(path)
 	if !ok {

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v4"
 	"golang.org/x/sys/unix"
 
 	"resilver/cmd/internal/bundle"
@@ -122,12 +121,10 @@ func (p *planning) setMode(mode string) error {
 }
 
 func (p *planning) chooseFailover(first bool) (err error) {
-	var named struct {
-		Policy map[string]any `yaml:"policy"`
-	}
-	_ = yaml.Unmarshal([]byte(p.text), &named) // load says what is wrong
+	var named any
+	_ = getKey(p.text, "policy.failover", &named) // load says what is wrong
 	// An empty server joins nodes for which that has been chosen.
-	if first && p.Failover == "" && named.Policy["failover"] == nil && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && (p.Server.Leads() > 0 || len(p.Server.Seen.Sources) > 0) {
+	if first && p.Failover == "" && named == nil && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && (p.Server.Leads() > 0 || len(p.Server.Seen.Sources) > 0) {
 		p.Failover, err = p.AskFailover()
 	}
 	if err != nil || p.Failover == "" {
@@ -207,18 +204,15 @@ func (p *planning) stage(name, content string) (path string, err error) {
 
 // places are where a configuration says that the nodes are.
 type places struct {
-	Join      []string `yaml:"join"`
-	Advertise string   `yaml:"advertise"`
+	Join      []string
+	Advertise string
 }
 
-func wherein(text string) (places, error) {
-	var out struct {
-		Cluster places `yaml:"cluster"`
+func wherein(text string) (out places, err error) {
+	if err = getKey(text, "cluster.join", &out.Join); err == nil {
+		err = getKey(text, "cluster.advertise", &out.Advertise)
 	}
-	if err := yaml.Unmarshal([]byte(text), &out); err != nil {
-		return places{}, fmt.Errorf("read cluster.join: %w", err)
-	}
-	return out.Cluster, nil
+	return out, err
 }
 
 // nodeHere is the node that has one of these addresses; empty where none has, as

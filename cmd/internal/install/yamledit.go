@@ -15,17 +15,17 @@ func setKey(text, path, value string) (string, error) {
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil || len(doc.Content) == 0 {
 		return text, errors.Join(errors.New("the configuration is no YAML"), err)
 	}
-	section, key, _ := strings.Cut(path, ".")
-	_, parent := keyOf(doc.Content[0], section)
-	if parent == nil {
-		return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", section, key, value), nil
-	}
-	if parent.Kind != yaml.MappingNode || len(parent.Content) == 0 {
-		return text, fmt.Errorf("set %s: %s by hand: the section has another form", path, value)
-	}
 	lines := strings.SplitAfter(text, "\n")
-	name, old := keyOf(parent, key)
+	name, old := keyAt(doc.Content[0], path)
 	if old == nil {
+		section, key, _ := strings.Cut(path, ".")
+		_, parent := keyOf(doc.Content[0], section)
+		if parent == nil {
+			return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", section, key, value), nil
+		}
+		if parent.Kind != yaml.MappingNode || len(parent.Content) == 0 {
+			return text, fmt.Errorf("set %s: %s by hand: the section has another form", path, value)
+		}
 		first := parent.Content[0]
 		return insert(lines, first.Line, first.Column, key+": "+value, parent.Style&yaml.FlowStyle != 0), nil
 	}
@@ -46,6 +46,33 @@ func insert(lines []string, line, column int, text string, flow bool) string {
 		return all[:at] + text + ", " + all[at:]
 	}
 	return all[:at] + text + "\n" + strings.Repeat(" ", column-1) + all[at:]
+}
+
+// getKey reads a key such as policy.mode from the text of a configuration; into stays as it is
+// where that has none.
+func getKey(text, path string, into any) error {
+	var doc yaml.Node
+	err := yaml.Unmarshal([]byte(text), &doc)
+	if err == nil && len(doc.Content) > 0 {
+		if _, value := keyAt(doc.Content[0], path); value != nil {
+			err = value.Decode(into)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	return nil
+}
+
+// keyAt is keyOf for a key such as policy.mode, which may be written so, or in its section.
+func keyAt(root *yaml.Node, path string) (name, value *yaml.Node) {
+	section, key, _ := strings.Cut(path, ".")
+	if _, parent := keyOf(root, section); parent != nil && parent.Kind == yaml.MappingNode {
+		if name, value = keyOf(parent, key); value != nil {
+			return name, value
+		}
+	}
+	return keyOf(root, path)
 }
 
 // keyOf is a key of a mapping and its value, nil where it has none.

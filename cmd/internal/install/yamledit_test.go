@@ -37,6 +37,8 @@ func TestSetKey(t *testing.T) {
 	for name, c := range map[string]struct{ text, path, value, want string }{
 		"a value":                 {"# mine\npolicy:\n  mode: observe # for now\nlog: {level: info}\n", "policy.mode", "heal", "# mine\npolicy:\n  mode: heal # for now\nlog: {level: info}\n"},
 		"a quoted one":            {"policy: {mode: 'observe', broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
+		"a dotted key":            {"policy: {broken_for: 5s}\npolicy.mode: observe # mine\n", "policy.mode", "heal", "policy: {broken_for: 5s}\npolicy.mode: heal # mine\n"},
+		"beside a dotted key":     {"policy.broken_for: 5s\n", "policy.mode", "heal", "policy.broken_for: 5s\npolicy:\n  mode: heal\n"},
 		"no such key":             {"policy:\n    broken_for: 5s\n", "policy.mode", "heal", "policy:\n    mode: heal\n    broken_for: 5s\n"},
 		"no such key in one line": {"policy: {broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
 		"no such section":         {"node:\n  name: db1", "policy.mode", "heal", "node:\n  name: db1\npolicy:\n  mode: heal\n"},
@@ -53,5 +55,12 @@ func TestSetKey(t *testing.T) {
 		if got, err := setKey(bad, "policy.mode", "heal"); err == nil {
 			t.Errorf("no error for %q, but %q", bad, got)
 		}
+	}
+}
+
+func TestPlacesAreFoundInBothForms(t *testing.T) {
+	got, err := wherein("cluster: {join: [a:1]}\ncluster.advertise: b\n")
+	if err != nil || len(got.Join) != 1 || got.Advertise != "b" {
+		t.Errorf("%+v, %v", got, err)
 	}
 }
