@@ -264,6 +264,7 @@ func TestCommands(t *testing.T) {
 		"resume node":         {args: "resume --node db3", asked: "resume node=db3", stdout: "db3 is not paused by itself\n"},
 		"pause":               {args: "pause --reason upgrade", asked: "pause node= reason=upgrade until=false", stdout: "every node is paused, until `resilver resume`\n"},
 		"pause node":          {args: "pause --reason upgrade --for 2h --node db3", asked: "pause node=db3 reason=upgrade until=true", stdout: "db3 is paused, until 20"},
+		"pause gives":         {args: "pause --reason disk --node db3", asked: "pause node=db3 reason=disk until=false", stdout: "does not keep db3 from giving copies to others: `node.donor: false`"},
 		"pause why":           {args: "pause", code: 2, stderr: "resilver: required flag(s) \"reason\" not set; see `resilver --help`\n"},
 		"pause backwards":     {args: "pause --reason x --for -1s", code: 2, stderr: "resilver: --for -1s is negative\n"},
 		"pause nobody":        {args: "pause --reason x --node db9", err: admin.Usage("no node is called db9"), code: 2, asked: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},

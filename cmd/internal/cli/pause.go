@@ -41,13 +41,16 @@ func (a *app) pauseCommand() *cobra.Command {
 						done += "; also " + pauseText(p)
 					}
 				}
+				if req.Node != "" {
+					done += fmt.Sprintf("; the pause does not keep %s from giving copies to others: `node.donor: false` in its configuration does", req.Node)
+				}
 				return daemon.Pause(ctx, req)
 			})
 		},
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the others (required)")
 	c.Flags().DurationVar(&length, "for", 0, "for how long, such as 2h; without it until resume")
-	c.Flags().StringVar(&req.Node, "node", "", "only this node")
+	c.Flags().StringVar(&req.Node, "node", "", "only this node; it goes on giving copies, unless it has node.donor: false")
 	_ = c.MarkFlagRequired("reason")
 	return c
 }
