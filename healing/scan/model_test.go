@@ -42,6 +42,7 @@ type model struct {
 	dark     string // a node that does not answer
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
+	anyCase  bool   // of names of tables is the same
 	holding  *watchdog.Holding
 	history  []watchdog.Record
 	set      Settings
@@ -271,4 +272,11 @@ func (h held) Release(_ context.Context, rec watchdog.Record) error {
 	defer h.m.mu.Unlock()
 	h.m.holding, h.m.history = nil, append(h.m.history, rec)
 	return nil
+}
+
+func (m *model) Variables(context.Context, ...string) (map[string]string, error) {
+	if locked(m, &m.anyCase) {
+		return map[string]string{"lower_case_table_names": "1"}, nil
+	}
+	return map[string]string{"lower_case_table_names": "0"}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"resilver/watchdog"
@@ -55,6 +56,7 @@ func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, remove
 		return &Refusal{"the primary, or this node's server, is not known yet", "`resilver status` says more"}
 	}
 	s.begin()
+	tables = s.asStored(ctx, tables)
 	r := &request{tables: tables, removes: removes, by: cmp.Or(by, "an operator"), at: state.StampOf(time.Now())}
 	s.mu.Lock()
 	s.asked, s.stopped = append(s.asked, r), false
@@ -86,6 +88,22 @@ func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, remove
 	return nil
 }
 
+// asStored are these names as the servers have them: in lower case, where they store all so and
+// take any case for it. Elsewhere another case is another table, whose rows nobody has asked about.
+func (s *Scanner) asStored(ctx context.Context, tables []watchdog.TableName) (out []watchdog.TableName) {
+	const variable = "lower_case_table_names"
+	if len(tables) == 0 {
+		return nil
+	}
+	if is, err := s.o.Server.Variables(ctx, variable); err != nil || is[variable] != "1" {
+		return tables // a server that does not answer is waited for, as without names
+	}
+	for _, t := range tables {
+		out = append(out, watchdog.TableName{Schema: strings.ToLower(t.Schema), Table: strings.ToLower(t.Table)})
+	}
+	return out
+}
+
 // Stop ends what operators have asked for; nothing is no error.
 func (s *Scanner) Stop() {
 	s.mu.Lock()
@@ -102,6 +120,11 @@ func (s *Scanner) unknown(tables []watchdog.TableName) error {
 			continue
 		}
 		why, cure := "the primary has no such table", "`resilver scan --status` lists what is left out"
+		for _, t := range s.is.Tables {
+			if strings.EqualFold(t.String(), name.String()) {
+				cure = fmt.Sprintf("did you mean %s?", t.TableName)
+			}
+		}
 		for _, o := range s.is.leftOut() {
 			if o.Table == name.String() {
 				why = o.Reason

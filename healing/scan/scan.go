@@ -39,6 +39,7 @@ type Server interface {
 	Observe(ctx context.Context) state.Observation
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	Hold(ctx context.Context, want []watchdog.Chunk) ([]watchdog.RowsDiffer, string, error)
+	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	StartApplier(ctx context.Context) error
 	LastKey(ctx context.Context, t watchdog.TableName) (watchdog.Key, error)
 	OnlyHere(ctx context.Context, there []watchdog.Chunk, write func(rows int, text string) error) error

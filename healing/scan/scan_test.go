@@ -229,3 +229,17 @@ func TestWhatIsAskedFor(t *testing.T) {
 		}
 	})
 }
+
+// TestCaseOfNames: it matters where it does to the server, and the refusal names the table then.
+func TestCaseOfNames(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		asked := []watchdog.TableName{{Schema: "S", Table: "Still"}}
+		if no, is := errors.AsType[*Refusal](s.Begin(t.Context(), asked, true, "ana")); !is || no.Cure != "did you mean "+still.String()+"?" {
+			t.Errorf("where case matters: %+v", no)
+		}
+		m.change(func(comparetest.Rows) { m.anyCase = true })
+		if err := s.Begin(t.Context(), asked, false, "ana"); err != nil {
+			t.Errorf("where it does not: %v", err)
+		}
+	})
+}
