@@ -82,17 +82,18 @@ type part struct {
 	name    string
 	set     map[string]string // for its sidecars, beside settings
 	figures func(*Options) figures
+	lines   func(*Options) []line // those of them that the page has
 	goals   func(*Options) []goal
 	run     func(*bench, context.Context) error
 }
 
 // parts are in the order in which they run.
 var parts = []part{
-	{OfCopies, copySettings, copyFigures, copyGoals, (*bench).copies},
-	{OfRepair, nil, repairFigures, repairGoals, (*bench).repairs},
-	{OfRejoin, rejoinSettings, rejoinFigures, rejoinGoals, (*bench).rejoins},
-	{OfScan, nil, scanFigures, scanGoals, (*bench).scans},
-	{OfSwitch, switchSettings, switchFigures, switchGoals, (*bench).switches},
+	{OfCopies, copySettings, copyFigures, copyLines, copyGoals, (*bench).copies},
+	{OfRepair, nil, repairFigures, repairLines, repairGoals, (*bench).repairs},
+	{OfRejoin, rejoinSettings, rejoinFigures, rejoinLines, rejoinGoals, (*bench).rejoins},
+	{OfScan, nil, scanFigures, scanLines, scanGoals, (*bench).scans},
+	{OfSwitch, switchSettings, switchFigures, switchLines, switchGoals, (*bench).switches},
 }
 
 // Parts are the names of all of them.

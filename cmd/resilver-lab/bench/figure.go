@@ -22,7 +22,7 @@ const (
 type Figure struct {
 	Name    string    `json:"name"`
 	Section string    `json:"section"`
-	Text    string    `json:"text"` // for the page
+	Text    string    `json:"text"` // for a terminal
 	Unit    string    `json:"unit"`
 	Values  []float64 `json:"values"` // in the order of the rounds
 	Median  float64   `json:"median"`

@@ -15,18 +15,12 @@ import (
 //go:embed performance.md.tmpl
 var pageText string
 
-var page = template.Must(template.New("performance.md").Funcs(template.FuncMap{
-	"tables":  tables,
-	"gb":      func(bytes float64) string { return fmt.Sprintf("%.0f GB", bytes/1e9) },
-	"mbs":     func(rate float64) string { return fmt.Sprintf("%.0f MB/s", rate/1e6) },
-	"minutes": func(s float64) string { return fmt.Sprintf("%.1f minutes", s/60) },
-	"day":     func(t time.Time) string { return t.Format(time.RFC3339) },
-}).Parse(pageText))
+var page = template.Must(template.New("performance.md").Parse(pageText))
 
 // Document writes the page of performance from the results of runs, one an
 // engine and part; they may be of different days.
 func Document(results []*Result) ([]byte, error) {
-	byPart := map[string][]*Result{}
+	byPart := map[string]topic{}
 	for _, r := range results {
 		byPart[r.part()] = append(byPart[r.part()], r)
 	}
@@ -37,84 +31,120 @@ func Document(results []*Result) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// Text is a result for a terminal.
-func (r *Result) Text() string {
-	text := fmt.Sprintf("%s, %d MB on each node, %d rounds, %.0f s\n", r.Server, r.DataMB, r.Rounds, r.Took)
-	for _, t := range tables([]*Result{r}) {
-		text += "\n" + t.Text()
+// line is a row of the page: figures that a user asks for, side by side in one cell.
+type line struct {
+	text    string
+	figures []Figure
+}
+
+func lineOf(text string, figures ...Figure) line { return line{text, figures} }
+
+// topic is the runs of one part. Its exported methods are the template's.
+type topic []*Result
+
+// First is the run whose sizes the page names.
+func (t topic) First() *Result { return t[0] }
+
+// Part is its name.
+func (t topic) Part() string { return t[0].part() }
+
+// Table has the medians of the part's lines, a column for each run.
+func (t topic) Table() (string, error) {
+	p, err := partNamed(t.Part())
+	if err != nil {
+		return "", err
 	}
-	return text
+	out := table.Table{{""}}
+	for _, r := range t {
+		out[0] = append(out[0], r.Server)
+	}
+	for _, l := range p.lines(t[0].options()) {
+		row := []string{l.text}
+		for _, r := range t {
+			row = append(row, l.cell(r.Figures))
+		}
+		out.Add(row...)
+	}
+	return out.Markdown(), nil
 }
 
-// label says in which table a row stands, and what it begins with. Name tells apart figures
-// of the same text.
-type label struct{ section, text, name string }
-
-// row is what one run has to say under a label.
-type row struct {
-	label
-	cells []string
+func (l line) cell(measured figures) string {
+	var each []string
+	for _, f := range l.figures {
+		text := table.Missing
+		if value, there := measured.medianOf(f.Name); there {
+			text = quantity(value, f.Unit)
+		}
+		each = append(each, text)
+	}
+	return strings.Join(each, " · ")
 }
 
-// goalsSection is the table of verdicts.
-const goalsSection = "Goals"
+// Missed names each goal that was not met, once for all runs.
+func (t topic) Missed() string {
+	var goals []string
+	by := map[string][]string{}
+	for _, r := range t {
+		for _, v := range r.Verdicts {
+			if v.Met {
+				continue
+			}
+			if by[v.Goal] == nil {
+				goals = append(goals, v.Goal)
+			}
+			by[v.Goal] = append(by[v.Goal], fmt.Sprintf("%s %s, wanted %s", r.Engine, v.value(), v.Want()))
+		}
+	}
+	for i, goal := range goals {
+		goals[i] += " (" + strings.Join(by[goal], "; ") + ")"
+	}
+	return strings.Join(goals, "; ")
+}
 
-// rows are a run's figures, then its verdicts.
-func (r *Result) rows() (all []row) {
+// Origin says when, of what and where the runs were; what they have in common, once.
+func (t topic) Origin() string {
+	var each []string
+	for _, r := range t {
+		m := r.Machine
+		text := fmt.Sprintf("%s, %s, %d rounds; %s, %d cores, %.0f GB", r.Time.Format(time.DateOnly), r.Resilver, r.Rounds, m.Processor, m.Cores, m.Memory/1e9)
+		if m.Load > busy*float64(m.Cores) {
+			text += fmt.Sprintf(", busy with other work (load average %.0f)", m.Load)
+		}
+		each = append(each, text)
+	}
+	return strings.Join(slices.Compact(each), ". ")
+}
+
+// busy is the load average for each core above which others must have used the machine: the
+// run before alone leaves about two.
+const busy = 3
+
+// Text is a result for a terminal: all figures with their rounds, a table for each section, then
+// the goals.
+func (r *Result) Text() string {
+	var tables []table.Table
 	for _, f := range r.Figures {
+		at := slices.IndexFunc(tables, func(t table.Table) bool { return t[0][0] == f.Section })
+		if at < 0 {
+			at, tables = len(tables), append(tables, table.Table{{f.Section, r.Server, "rounds"}})
+		}
 		var rounds []string
 		for _, v := range f.Values {
 			text, _, _ := strings.Cut(quantity(v, f.Unit), " ")
 			rounds = append(rounds, text)
 		}
-		all = append(all, row{label{f.Section, f.Text, f.Name}, []string{quantity(f.Median, f.Unit), strings.Join(rounds, " · ")}})
+		tables[at].Add(f.Text, quantity(f.Median, f.Unit), strings.Join(rounds, " · "))
 	}
-	for _, v := range r.Verdicts {
-		value := table.Missing
-		if v.Measured {
-			value = quantity(v.Value, v.Unit)
+	if len(r.Verdicts) > 0 {
+		goals := table.Table{{"Goals", r.Server, "wanted"}}
+		for _, v := range r.Verdicts {
+			goals.Add(v.Goal, v.value(), v.Want(), v.Word())
 		}
-		all = append(all, row{label{section: goalsSection, text: v.Goal}, []string{value, v.Want(), v.Word()}})
+		tables = append(tables, goals)
 	}
-	return all
-}
-
-// tables have runs side by side, a table for each section.
-func tables(runs []*Result) (out []table.Table) {
-	var order []label
-	cells := map[*Result]map[label][]string{}
-	for _, r := range runs {
-		// What no run before has goes in front of the next row that one has.
-		cells[r] = map[label][]string{}
-		at := len(order)
-		for _, row := range slices.Backward(r.rows()) {
-			cells[r][row.label] = row.cells
-			if i := slices.Index(order, row.label); i >= 0 {
-				at = i
-			} else {
-				order = slices.Insert(order, at, row.label)
-			}
-		}
+	text := fmt.Sprintf("%s, %d MB on each node, %d rounds, %.0f s\n", r.Server, r.DataMB, r.Rounds, r.Took)
+	for _, t := range tables {
+		text += "\n" + t.Text()
 	}
-	var sections []string
-	for _, l := range order {
-		columns := []string{"rounds"}
-		if l.section == goalsSection {
-			columns = []string{"wanted", ""}
-		}
-		head, line := []string{l.section}, []string{l.text}
-		for _, r := range runs {
-			head = append(append(head, r.Server), columns...)
-			own, there := cells[r][l]
-			if !there {
-				own = append([]string{table.Missing}, make([]string, len(columns))...)
-			}
-			line = append(line, own...)
-		}
-		if !slices.Contains(sections, l.section) {
-			sections, out = append(sections, l.section), append(out, table.Table{head})
-		}
-		out[slices.Index(sections, l.section)].Add(line...)
-	}
-	return out
+	return text
 }

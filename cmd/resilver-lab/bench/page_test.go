@@ -24,38 +24,33 @@ func resultOf(engine string) *Result {
 		Figures: fs.measured(), Verdicts: judge(copyGoals(nil), engine, fs)}
 }
 
-// TestDocument: the page names the machine and the command, has every figure
-// and goal of both engines, and comes out the same from the JSON of the runs.
+// TestDocument: the page names the machine and the command, has the engines side by side, and
+// comes out the same from the JSON of the runs. The terminal has every figure and goal.
 func TestDocument(t *testing.T) {
 	results := []*Result{resultOf(lab.MySQL), resultOf(lab.MariaDB)}
 	page, err := Document(results)
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, want := range []string{"| | mysql 1.2.3 | mariadb 1.2.3 |\n", " · – | ", "2147 MB of rows", "500 transactions a second",
+		"`make bench PARTS=copy` repeats it. 2026-01-02, resilver 0.4, 3 rounds; EPYC, 2 cores, 25 GB.\n"} {
+		if strings.Count(string(page), want) != 1 {
+			t.Errorf("the page does not say once: %q", want)
+		}
+	}
+	if strings.Contains(string(page), "not met") {
+		t.Errorf("all goals were met:\n%s", page)
+	}
 	for _, r := range results {
-		for _, want := range []string{"**" + r.Server + "**", "| " + r.Server + " | rounds |", "`" + r.Command + "`", "2026-01-02T03:04:05Z, 10.0 minutes", "resilver 0.4", "Linux 6", "EPYC with 2 cores",
-			"25 GB of memory", "/dev/vda, ext4", "900 MB/s", "2147 MB of rows", "500 transactions a second at the primary for 10 s", "209 MB"} {
-			if !strings.Contains(string(page), want) {
-				t.Errorf("the page does not say %q", want)
-			}
-		}
-		alone, err := Document([]*Result{r})
-		if err != nil {
-			t.Fatal(err)
-		}
+		printed := strings.Join(strings.Fields(r.Text()), " ")
 		for _, f := range r.Figures {
-			label := "| " + strings.ReplaceAll(f.Text, "|", `\|`) + " | "
-			if row := label + quantity(f.Median, f.Unit) + " |"; !strings.Contains(string(alone), row) || !strings.Contains(string(page), label) {
-				t.Errorf("the page has no row %q", row)
+			if row := f.Text + " " + quantity(f.Median, f.Unit); !strings.Contains(printed, row) {
+				t.Errorf("the text has no row %q", row)
 			}
 		}
 		for _, v := range r.Verdicts {
-			label := "| " + v.Goal + " | "
-			if row := label + quantity(v.Value, v.Unit) + " | " + v.Want() + " | met |"; !strings.Contains(string(alone), row) || !strings.Contains(string(page), label) {
-				t.Errorf("the page has no row %q", row)
-			}
-			if !strings.Contains(r.Text(), v.Goal) {
-				t.Errorf("the text does not tell the goal %q", v.Goal)
+			if row := v.Goal + " " + v.value() + " " + v.Want() + " met"; !strings.Contains(printed, row) {
+				t.Errorf("the text has no row %q", row)
 			}
 		}
 	}
@@ -81,47 +76,23 @@ func TestDocumentTellsWhatWasNotMet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, word := range []string{"| NOT met |", "| – | " + r.Verdicts[1].Want() + " | not measured |"} {
+	for _, word := range []string{"Goals not met: " + r.Verdicts[0].Goal + " (mysql ", r.Verdicts[1].Goal + " (mysql –, wanted " + r.Verdicts[1].Want() + ").\n"} {
 		if !strings.Contains(string(page), word) {
 			t.Errorf("the page does not say %q", word)
 		}
 	}
 }
 
-// TestSideBySide: engines share the rows that both have, each with its own limit, and a row of
-// one alone stands where that one has it.
-func TestSideBySide(t *testing.T) {
-	page, err := Document([]*Result{resultOf(lab.MySQL), resultOf(lab.MariaDB)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{
-		"| Copy | mysql 1.2.3 | rounds | mariadb 1.2.3 | rounds |\n",
-		"| 115.0 s | 115.0 | – | |\n| mariadb-backup \\| mbstream, on one machine | – | | 115.0 s | 115.0 |\n",
-		"| outage against a graceful restart, idle | 0.30 × | ≤ 0.5 × | met | 0.30 × | ≤ 0.3 × | met |\n",
-	} {
-		if strings.Count(string(page), want) != 1 {
-			t.Errorf("the page does not say once: %q", want)
-		}
-	}
-}
-
-// TestParts: results of both parts, and of several days, make one page, in
-// whatever order they come.
+// TestParts: results of several parts make one page, a table each, in whatever order they come.
 func TestParts(t *testing.T) {
 	page, err := Document([]*Result{repaired(lab.MySQL), resultOf(lab.MySQL), repaired(lab.MariaDB)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"## Rebuilds by a copy\n", "| Copy | mysql 1.2.3 | rounds |\n", "## Repair of single rows\n",
-		"| A table of 100 MB | mysql 1.2.3 | rounds | mariadb 1.2.3 | rounds |\n", "with 209 MB"} {
-		if strings.Count(string(page), want) != 1 {
-			t.Errorf("the page does not say once: %q", want)
+	for want, n := range map[string]int{"\n## ": 2, "| | mysql 1.2.3 |\n": 1, "| | mysql 1.2.3 | mariadb 1.2.3 |\n": 1, "100 MB · 3000 MB | 0.80 s · 1.00 s | 0.80 s · 1.00 s |\n": 1} {
+		if strings.Count(string(page), want) != n {
+			t.Errorf("the page does not say %d times %q:\n%s", n, want, page)
 		}
-	}
-	page, err = Document([]*Result{repaired(lab.MySQL)})
-	if err != nil || strings.Contains(string(page), "**The old way**") || !strings.Contains(string(page), "| 1.25 × | ≤ 1.25 × | met |") {
-		t.Errorf("a page of repair alone: %v\n%s", err, page)
 	}
 }
 

@@ -20,6 +20,8 @@ var (
 	copyDonorCPU   = Figure{Name: "copy.donor_cpu", Text: "processor of the donor's sidecar, for each GB", Unit: seconds}
 	copyReceivCPU  = Figure{Name: "copy.recipient_cpu", Text: "processor of the recipient's sidecar, for each GB", Unit: seconds}
 
+	// Ours is outage_seconds of the history: from when the old server is closed to clients until the
+	// new one replicates and lets them in. Nearly all of it is the boot of mysqld.
 	outageRestart      = Figure{Name: "outage.restart", Text: "graceful restart, idle", Unit: seconds}
 	outageOurs         = Figure{Name: "outage.resilver", Text: "rebuild by resilver, idle", Unit: seconds}
 	outageOld          = Figure{Name: "outage.old_way", Text: "rebuild the old way, idle", Unit: seconds}
@@ -43,6 +45,7 @@ var (
 	commitAlone  = Figure{Name: "commit.alone", Text: "longest commit, no copy", Unit: milliseconds}
 	commitDuring = Figure{Name: "commit.during", Text: "longest commit during a copy", Unit: milliseconds}
 
+	// These count from when the applier stopped.
 	healNoticed     = Figure{Name: "heal.noticed", Text: "fault noticed", Unit: seconds}
 	healLease       = Figure{Name: "heal.lease", Text: "lease granted, policy.broken_for being 2 s", Unit: seconds}
 	healReplicating = Figure{Name: "heal.replicating", Text: "replicating again", Unit: seconds}
@@ -57,7 +60,7 @@ var (
 // stepPrefix begins the name of the figure of a rebuild's step.
 const stepPrefix = "step."
 
-// copyFigures are an engine's figures in the order of the page.
+// copyFigures are an engine's figures in the order in which they are printed.
 func copyFigures(o *Options) (fs figures) {
 	raw, stage := []Figure{copyPlain, copyPlainAlone, copyTLS, copyTLSAlone}, copyStage
 	if o.Engine == lab.MariaDB {
@@ -81,6 +84,18 @@ func copyFigures(o *Options) (fs figures) {
 // noise is how much larger one median of a few rounds may be than another
 // that is "no larger".
 const noise = 1.10
+
+func copyLines(*Options) []line {
+	return []line{
+		lineOf("from the fault until it replicates, with `policy.broken_for: 2s`", healReplicating),
+		lineOf("the copy: resilver's · plain CLONE · `mariadb-backup` in a pipe", copyStage, copyPlain, copyPipe),
+		lineOf("the replica is away, idle · under load", outageOurs, outageOursLoad),
+		lineOf("for a graceful restart, idle · under load", outageRestart, outageRestartLoad),
+		lineOf("for a rebuild by hand, idle", outageOld),
+		lineOf("longest commit at a primary: while it gives the copy · without one", commitDuring, commitAlone),
+		lineOf("an idle sidecar: memory · of one core", idleRSS, idleCPU),
+	}
+}
 
 // copyGoals are the project's for copies and idle sidecars, for medians but where a
 // single round counts.

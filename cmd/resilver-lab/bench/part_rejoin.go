@@ -23,12 +23,21 @@ var (
 	homeCopied = Figure{Name: "home.copied", Text: "one that lacks purged logs, by a copy", Unit: seconds}
 )
 
-// rejoinFigures are in the order of the page.
+// rejoinFigures are in the order in which they are printed.
 func rejoinFigures(o *Options) (fs figures) {
 	for _, mb := range slices.Compact(o.sizes()) {
 		fs.declare(fmt.Sprintf("From its return to its replicating, with %d MB", mb), homeClean.of(mb), homeOwn.of(mb), homeCopied.of(mb))
 	}
 	return fs
+}
+
+func rejoinLines(o *Options) []line {
+	sized := func(text string, f Figure) line { return lineOf(text, f.of(o.SmallMB), f.of(o.DataMB)) }
+	return []line{
+		sized(fmt.Sprintf("it has nothing of its own, with %d MB · %d MB", o.SmallMB, o.DataMB), homeClean),
+		sized("it has 100 transactions of its own", homeOwn),
+		sized("it needs a copy", homeCopied),
+	}
 }
 
 // rejoinGoals are the project's for old primaries that come back.

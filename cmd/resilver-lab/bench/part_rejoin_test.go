@@ -16,12 +16,12 @@ func TestRejoinGoals(t *testing.T) {
 		fs.add(homeClean.of(200).Name, 4)
 		fs.add(homeOwn.of(200).Name, own)
 		fs.add(homeCopied.of(200).Name, 10)
-		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", Figures: fs, Verdicts: judge(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
+		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", SmallMB: 20, DataMB: 200, Figures: fs, Verdicts: judge(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
 		if r.Met() != met {
 			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
 		}
 		page, err := Document([]*Result{&r})
-		if err != nil || !strings.Contains(string(page), "| one that lacks purged logs, by a copy | 10.00 s | 10.00 |\n\n| Goals |") {
+		if err != nil || !strings.Contains(string(page), "| it needs a copy | – · 10.00 s |\n") || strings.Contains(string(page), "not met") == met {
 			t.Errorf("%v\n%s", err, page)
 		}
 	}

@@ -18,7 +18,8 @@ import (
 // manyRows are lost at once in the smallest table.
 const manyRows = 10_000
 
-// What is measured at each size of the table, but for the last one.
+// What is measured at each size of the table, but for the last one. From the lease to serving is
+// from started to ended of the history, for a copy too.
 var (
 	rowRepaired  = Figure{Name: "row.repaired", Text: "one lost row, from the lease to serving", Unit: seconds}
 	rowRestart   = Figure{Name: "row.restart", Text: "a graceful restart of that mysqld", Unit: seconds}
@@ -28,7 +29,7 @@ var (
 	manyRepaired = Figure{Name: "many.repaired", Text: "10,000 scattered rows, from the lease to serving", Unit: seconds}
 )
 
-// repairFigures are in the order of the page.
+// repairFigures are in the order in which they are printed.
 func repairFigures(o *Options) (fs figures) {
 	for i, mb := range o.sizes() {
 		list := []Figure{rowRepaired.of(mb), rowRestart.of(mb), rowDirty.of(mb), rowCopied.of(mb), rowCompared.of(mb)}
@@ -40,12 +41,23 @@ func repairFigures(o *Options) (fs figures) {
 	return fs
 }
 
+func repairLines(o *Options) []line {
+	sized := func(text string, f Figure) line { return lineOf(text, f.of(o.SmallMB), f.of(o.DataMB)) }
+	return []line{
+		sized(fmt.Sprintf("one lost row, in a table of %d MB · %d MB", o.SmallMB, o.DataMB), rowRepaired),
+		sized("the table compared afterwards, while it serves", rowCompared),
+		sized("a graceful restart instead", rowRestart),
+		sized("a copy instead", rowCopied),
+		sized("10,000 scattered rows", manyRepaired),
+	}
+}
+
 // repairGoals are the project's for the repair of single rows.
 func repairGoals(o *Options) []goal {
 	smallest, largest := rowRepaired.of(o.SmallMB), rowRepaired.of(o.DataMB)
 	return []goal{
 		{"one lost row of the largest table, from the lease to serving", nil, plain(largest), 1, false, seconds},
-		{"the same against one of the smallest table", nil, ratio(largest, smallest), 1.25, false, times},
+		{"one lost row of the largest table against one of the smallest", nil, ratio(largest, smallest), 1.25, false, times},
 	}
 }
 

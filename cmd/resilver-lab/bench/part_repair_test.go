@@ -16,7 +16,7 @@ func repaired(engine string) *Result {
 	}
 	fs.find(rowRepaired.of(3000).Name).Values = nil
 	fs.add(rowRepaired.of(3000).Name, 1)
-	return &Result{Part: OfRepair, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only repair", Rounds: 1,
+	return &Result{Part: OfRepair, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only repair", Rounds: 1, DataMB: o.DataMB, SmallMB: o.SmallMB,
 		Figures: fs.measured(), Verdicts: judge(repairGoals(&o), engine, fs)}
 }
 

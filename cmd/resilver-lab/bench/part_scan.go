@@ -34,7 +34,7 @@ var (
 	noScan = wayFiguresOf("none", "no comparison")
 )
 
-// scanFigures are in the order of the page.
+// scanFigures are in the order in which they are printed.
 func scanFigures(o *Options) (fs figures) {
 	ways := []wayFigures{byScan, byTool}
 	if o.Engine != lab.MariaDB {
@@ -49,11 +49,21 @@ func scanFigures(o *Options) (fs figures) {
 	return fs
 }
 
+func scanLines(*Options) []line {
+	return []line{
+		lineOf("`resilver scan` · `"+checksumProgram+"`", byScan.time, byTool.time),
+		lineOf("the same while a client writes", byScan.busy, byTool.busy),
+		lineOf("their longest statement at the primary", byScan.longest, byTool.longest),
+		lineOf("the client's commits beside them, 99th percentile", byScan.commit, byTool.commit),
+		lineOf("the same without a comparison", noScan.commit),
+	}
+}
+
 // scanGoals are the project's for comparisons of all rows.
 func scanGoals(*Options) []goal {
 	return []goal{
 		{"all rows of both replicas compared, against " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.time, byTool.time), 1, false, times},
-		{"what a client's commits take longer beside it, against the same", []string{lab.MariaDB}, longerCommits, 0.5, false, times},
+		{"what a client's commits take longer beside it, against " + checksumProgram, []string{lab.MariaDB}, longerCommits, 0.5, false, times},
 	}
 }
 
@@ -277,7 +287,8 @@ func (s *site) commitsBeside(way comparison) measure {
 	}}
 }
 
-// comparesBusy notes how long a comparison takes beside the same client.
+// comparesBusy notes how long a comparison takes beside the same client, whose changes lie all
+// over the table: many ranges change between two looks, and are read again.
 func (s *site) comparesBusy(way comparison) measure {
 	return measure{s, way.name + ", while a client writes", func(ctx context.Context) error {
 		_, err := s.timeCommits(ctx, s.addOrChange, s.timing(way.busy, way.run))

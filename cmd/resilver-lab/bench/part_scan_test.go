@@ -61,19 +61,11 @@ func TestLongerCommits(t *testing.T) {
 	}
 }
 
-// TestScanPage: the other tool and the goals are MariaDB's alone, and a page without it has none.
+// TestScanPage: the other tool is MariaDB's alone.
 func TestScanPage(t *testing.T) {
 	page, err := Document([]*Result{scanned(lab.MySQL, nil), scanned(lab.MariaDB, nil)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"## All rows compared\n", "the same | – | | | 0.50 × | ≤ 0.5 × | met |", "| " + byTool.time.Text + " | – | | 10.00 s | 10.00 |"} {
-		if !strings.Contains(string(page), want) {
-			t.Errorf("the page does not say %q:\n%s", want, page)
-		}
-	}
-	if page, err = Document([]*Result{scanned(lab.MySQL, nil)}); err != nil || strings.Contains(string(page), "| Goals |") {
-		t.Errorf("a page of MySQL alone: %v\n%s", err, page)
+	if err != nil || !strings.Contains(string(page), "`pt-table-checksum` | 10.00 s · – | 10.00 s · 10.00 s |\n") {
+		t.Errorf("%v\n%s", err, page)
 	}
 }
 

@@ -32,6 +32,16 @@ func switchFigures(*Options) (fs figures) {
 	return fs
 }
 
+func switchLines(*Options) []line {
+	both := func(text string, f Figure) line { return lineOf(text, f, f.balanced()) }
+	return []line{
+		both("`resilver switch`: at the servers · through HAProxy", switchIdle),
+		both("the same under load", switchLoaded),
+		both("a graceful restart of the primary instead, under load", restartLoaded),
+		both(deathLoaded.Text, deathLoaded),
+	}
+}
+
 func switchGoals(*Options) []goal {
 	return []goal{
 		{"a switch, at the servers", nil, plain(switchIdle), 0.5, false, seconds},
@@ -75,7 +85,7 @@ func (b *bench) switches(ctx context.Context) error {
 	})
 }
 
-// deaths come last: a restart that takes long would be failed over, too.
+// deaths are SIGKILL to mysqld and sidecar. They come last: a restart that takes long would be failed over, too.
 func (s *site) deaths(ctx context.Context, balancer string) error {
 	if err := s.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
 		return err

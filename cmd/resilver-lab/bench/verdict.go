@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"resilver/cmd/resilver-lab/table"
 )
 
 // Verdict is one goal and whether a run met it.
@@ -86,6 +88,14 @@ func (v *Verdict) Word() string {
 		return "met"
 	}
 	return "NOT met"
+}
+
+// value is what was measured, with its unit.
+func (v *Verdict) value() string {
+	if !v.Measured {
+		return table.Missing
+	}
+	return quantity(v.Value, v.Unit)
 }
 
 // Want is the limit with its sign and unit, as ≤ 25 MB.
