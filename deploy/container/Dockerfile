@@ -3,6 +3,8 @@
 #   docker build --file deploy/container/Dockerfile --build-arg BASE=mariadb:11.8 --tag database bin
 ARG BASE
 FROM ${BASE}
+# Some images end as the server's user, who must not read the secrets. The server runs as that all the same.
+USER root
 COPY resilver /usr/bin/resilver
 # So that commands in the container find the configuration, which is made at every start.
 RUN mkdir -p /etc/resilver /var/lib/resilver && ln -s /run/resilver/resilver.yaml /etc/resilver/resilver.yaml

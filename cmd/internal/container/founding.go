@@ -54,7 +54,11 @@ func (n *node) found(ctx context.Context) error {
 // then. Nobody reaches that one: its accounts are not complete.
 func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 	s := n.server
-	cmd := exec.Command(entrypoint, slices.Concat([]string{filepath.Base(s.Prefix[0])}, s.Args, s.own, []string{"--skip-networking"})...)
+	args := slices.Concat([]string{filepath.Base(s.Prefix[0])}, s.Args, s.own, []string{"--skip-networking"})
+	if s.flavor == flavorMySQL { // Percona's entrypoint stays who it is, and mysqld refuses to be root
+		args = append(args, "--user="+usualUser)
+	}
+	cmd := exec.Command(entrypoint, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = n.o.ServerEnviron, n.o.Stdout, n.o.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {

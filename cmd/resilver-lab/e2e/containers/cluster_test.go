@@ -110,7 +110,7 @@ func tag(name string) string { return fmt.Sprintf("resilver-test-%s:%d", name, o
 // packages have made a datadir, which no node must take for its own.
 func (c *cluster) build(name, system string) {
 	c.t.Helper()
-	c.write("base/Dockerfile", "FROM "+system+"\n"+c.engine.recipe)
+	c.write("base/Dockerfile", "FROM "+system+"\n"+c.engine.recipe+"USER mysql\n") // as some vendors' images end
 	entrypoint, err := os.ReadFile("entrypoint.sh")
 	if err != nil {
 		c.t.Fatal(err)
