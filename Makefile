@@ -80,16 +80,12 @@ packages: ## make deb and rpm for amd64 and arm64, in dist/; ARCHS=amd64 for tha
 	done
 	@ls -sh $(DIST)
 
-# The server's user must not read a secret, which accounts with the right FILE would then, too.
-secret = { [ -s deploy/secrets/$(1) ] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' | xargs > deploy/secrets/$(1); } && chmod 400 deploy/secrets/$(1)
-
 BASE  ?=
-IMAGE ?= resilver-database
+IMAGE ?=
 .PHONY: image
 image: docker build ## make the image of deploy/compose.yaml from a database's: BASE=mariadb:11.8
 	@[ -n '$(BASE)' ] || { echo "which database? make image BASE=mariadb:11.8, or another image that has a server" >&2; exit 2; }
-	docker build --file deploy/container/Dockerfile --build-arg BASE='$(BASE)' --tag '$(IMAGE)' bin
-	@mkdir -p -m 700 deploy/secrets && $(call secret,cluster) && $(call secret,root)
+	@sh deploy/container/image.sh '$(BASE)' '$(IMAGE)'
 
 .PHONY: lab
 lab: build ## get the database servers that tests and demo run on

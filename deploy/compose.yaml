@@ -1,5 +1,5 @@
 # Three databases that replicate, each with its sidecar: see docs/containers.md.
-#   make image BASE=mariadb:11.8       # once: the image, and the two secrets below
+#   make image BASE=mariadb:11.8       # the image; the first time also .env, and the two secrets below
 #   docker compose --file deploy/compose.yaml up --detach
 x-node: &node
   image: ${RESILVER_IMAGE:-resilver-database}
@@ -11,7 +11,7 @@ x-node: &node
   environment:
     RESILVER_CLUSTER_NAME: orders
     RESILVER_CLUSTER_JOIN: db1:7373,db2:7373,db3:7373
-    RESILVER_POLICY_FAILOVER: auto                # a replica takes a dead primary's place; writes stop where two nodes are lost
+    RESILVER_POLICY_FAILOVER:                     # as .env has it: an image from before there was this key ends on it
     RESILVER_SECRET_FILE: /run/secrets/cluster
     MYSQL_ROOT_PASSWORD_FILE: /run/secrets/root   # of the first start, as all that the image knows
 

@@ -60,7 +60,7 @@ spec:
                 matchLabels: {app: db}
       containers:
         - name: mysqld
-          image: resilver-database   # made by `make image`, and pushed to your registry
+          image: resilver-database   # made by `make image IMAGE=...`, and pushed to your registry
           env:
             - {name: RESILVER_CLUSTER_NAME, value: orders}
             - {name: RESILVER_CLUSTER_JOIN, value: "db-0:7373,db-1:7373,db-2:7373"}
