@@ -8,10 +8,12 @@ x-node: &node
   read_only: true
   tmpfs: [/run]
   secrets: [cluster, root]
+  ports: ["127.0.0.1::7376"]     # the status page, for this machine alone, at a free port: `port db1 7376` says which
   environment:
     RESILVER_CLUSTER_NAME: orders
     RESILVER_CLUSTER_JOIN: db1:7373,db2:7373,db3:7373
     RESILVER_POLICY_FAILOVER:                     # as .env has it: an image from before there was this key ends on it
+    RESILVER_PAGE_PORT: 7376
     RESILVER_SECRET_FILE: /run/secrets/cluster
     MYSQL_ROOT_PASSWORD_FILE: /run/secrets/root   # of the first start, as all that the image knows
 

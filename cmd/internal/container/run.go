@@ -57,6 +57,10 @@ func Run(ctx context.Context, o Options) error {
 	if err := n.firstPhase(); err != nil {
 		return err
 	}
+	page, err := n.listenForHost(ctx)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var beside sync.WaitGroup
 	defer beside.Wait()
@@ -64,6 +68,9 @@ func Run(ctx context.Context, o Options) error {
 	beside.Go(func() { reapOrphans(ctx) })
 	beside.Go(func() { n.runSidecar(ctx) })
 	beside.Go(func() { n.handOn(ctx) })
+	if page != nil {
+		beside.Go(func() { tunnel(ctx, page, n.cfg.HTTP.Listen, gateways) })
+	}
 	if err := n.firstStart(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // it was told to end

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -35,6 +36,7 @@ func live(t *testing.T, engine string) {
 	c.sql("db1", "CREATE DATABASE IF NOT EXISTS shop", "CREATE TABLE "+table+" (id INT PRIMARY KEY AUTO_INCREMENT, n INT)",
 		"INSERT INTO "+table+" (n) VALUES (1), (2), (3), (4), (5)")
 	c.equal("db1")
+	c.showsItsPage("db1")
 	c.leavesNoOrphans("db1")
 	c.hidesPasswords("db1")
 	c.sparesTheServer("db1")
@@ -190,6 +192,24 @@ func kill(t *testing.T, pid string) {
 	}
 	if err != nil {
 		t.Fatalf("kill process %s: %v", pid, err)
+	}
+}
+
+// showsItsPage opens it from the host, where it is published on loopback alone.
+func (c *cluster) showsItsPage(node string) {
+	c.t.Helper()
+	address := c.docker("port", c.container(node), "7376")
+	req, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+address+"/status.json", nil)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusOK || !strings.HasPrefix(address, "127.0.0.1:") {
+		c.t.Errorf("the page of %s at %s: %s", node, address, resp.Status)
 	}
 }
 
