@@ -34,6 +34,13 @@ services:
     <<: *node
     hostname: db3
     volumes: [{<<: *data, source: db3}, db3-state:/var/lib/resilver, /tmp]
+  # primary:3306 is whichever node takes writes. It runs where it is named: `up --detach primary`.
+  primary:
+    profiles: [primary]
+    image: ${HAPROXY_IMAGE:-haproxy:lts}
+    command: [haproxy, -f, /etc/primary.cfg]
+    restart: unless-stopped
+    volumes: ["./container/haproxy.cfg:/etc/primary.cfg:ro"]
 
 volumes: {db1: , db1-state: , db2: , db2-state: , db3: , db3-state: }
 
