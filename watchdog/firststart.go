@@ -21,6 +21,10 @@ type FirstStart struct {
 // but their user knows when they are complete.
 const DataArrived = "data were put into its datadir while it waited: once they are complete, restart this container"
 
+// ByFirstStart has asked for the copy by which a new container becomes a replica. Its trigger is
+// an operator's, as its guards are.
+const ByFirstStart = "its container's first start"
+
 // FirstStartOf decides that for this node. New data are made only where there cannot be any:
 // the group never had a primary, and all its members, and all that a join list names, are
 // there and say that they have none either. Unheard are those of the list that are not. The
@@ -34,6 +38,7 @@ func FirstStartOf(v state.View, l LeaseState, unheard []string, fresh time.Durat
 		return FirstStart{state.RoleUnknown, fmt.Sprintf(format, args...)}
 	}
 	lacks := func(name string) bool { n := v.Nodes[name]; return n.Fresh(fresh) && n.NoData }
+	starts := func(name string) bool { n := v.Nodes[name]; return n.Told().Has(state.Starting) }
 	silent := silentOf(v, l, fresh)
 	switch has := v.Which(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
 	case len(leaders) > 1:
@@ -42,6 +47,8 @@ func FirstStartOf(v state.View, l LeaseState, unheard []string, fresh time.Durat
 		return wait("no node has data any more: restore a backup into one volume, or remove the volumes of state_dir, too, to begin anew")
 	case v.Primary != nil:
 		return wait("the primary was %s: start it, or make a replica the primary (`SET GLOBAL read_only=OFF` there); nothing is made anew", v.Primary.Node)
+	case len(has) == 1 && starts(has[0]):
+		return wait("%s starts for the first time, and is not the primary yet", has[0])
 	case len(has) > 0:
 		return wait("%s may have the data, and is not the primary yet; where it does not become that, `resilver status` there says why", strings.Join(has, ", "))
 	case len(silent)+len(unheard) > 0:
@@ -87,7 +94,7 @@ func AdoptionOf(v state.View, l LeaseState, unheard []string, fresh time.Duratio
 }
 
 // noGroup lasts where a node that is left belongs to a group whose majority is lost.
-const noGroup = "the sidecars are about to form their group; where most nodes of an older one lost their state_dir or are gone for good, this does not end by itself: " +
+const noGroup = "the sidecars are about to form their group, which takes some seconds. It lasts only where most nodes of an older one lost their state_dir or are gone for good: " +
 	"stop these, name them all in `resilver node remove NODE... --majority-lost` on a node that has its own still, and start those that are left"
 
 // silentOf are the nodes that say nothing now, those among them that were never heard but are

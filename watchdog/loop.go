@@ -107,6 +107,8 @@ type LoopOptions struct {
 	RowsProven func() state.Stamp
 	// NoData says that there is no server's data here yet; it may be nil.
 	NoData func() bool
+	// First is what a container's first start does now, as state.Looks has it; it may be nil.
+	First func() state.Condition
 	// Close closes the server to writers, and ends the sessions of those who could write; it
 	// is bounded. One that a statement has opened stays open, unless opened says that it was so
 	// before. It is called where a condition Closes.
@@ -246,6 +248,9 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 	if l.o.Duties != nil {
 		in.Duties = l.o.Duties()
 	}
+	if l.o.First != nil {
+		in.First = l.o.First()
+	}
 	switch wiped := l.o.Healer.Wiped(); {
 	case obs.Reachable && obs.OfflineMode:
 		in.LeftClosed = l.o.Healer.LeftClosed(obs.Datadir)
@@ -296,7 +301,7 @@ func (l *Loop) logChange(before state.State) {
 	if s.Chief().ID == before.Chief().ID && s.Fault().ID == before.Fault().ID {
 		return
 	}
-	if !s.Replicates() {
+	if !s.Replicates() && !s.Has(state.NoData) && !s.Has(state.Starting) {
 		level = slog.LevelWarn
 	}
 	l.o.Logger.Log(context.Background(), level, "diagnosis", "class", s.Cause().Class, "reason", s.Cause().Reason, "detail", s.Say().Detail, "was", before.Cause().Class, "since", s.Since.String())

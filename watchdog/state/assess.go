@@ -21,6 +21,8 @@ type Looks struct {
 	LeftClosed string
 	// Empty is why a server that does not answer has no data: NoData or WipedFirst; else it has no id.
 	Empty Condition
+	// First is Starting while the first start of a container is under way; else it has no id.
+	First Condition
 	// Booted is when this machine was started, or the container that it is; zero: not known.
 	Booted time.Time
 	Limits
@@ -134,6 +136,8 @@ func (in *Looks) found(role Role) (is []Condition) {
 		is = append(is, Condition{ID: LeftClosed, Object: in.LeftClosed})
 	case !in.Own.Reachable && in.Empty.ID != "":
 		is = append(is, in.Empty)
+	case in.First.ID != "" && (!in.Own.Reachable || !in.Own.Writable() && len(in.Own.Sources) == 0):
+		is = append(is, in.First)
 	}
 	return is
 }

@@ -291,6 +291,7 @@ var (
 	DownForDisk  = is("down-for-disk", unsaid, ClassUnreachable, byClass, everything, nil, ended, "mysqld is down for a disk", "")
 	NoData       = is("no-data", unsaid, noClass, byClass, everything, nil, explains, "it has no data yet", "`resilver status` there says what it waits for")
 	WaitsToStart = is("waits-to-start", unsaid, noClass, byClass, everything, nil, explains, "it does not start its server yet[: {object}]", "")
+	Starting     = is("starting", unsaid, noClass, byClass, everything, nil, explains, "this is its first start[: {object}]", "wait; where it lasts for minutes, its container's log says why")
 	WipedFirst   = is("wiped", same, noClass, byClass, everything, nil, 0, "no data here[ since {at}][: wiped by {by}][ (rebuild {object})]", "")
 
 	// Two servers accept writes: nothing may hide that.

@@ -15,6 +15,8 @@ type Writes struct {
 	Node   string `json:"node" tell:"always,all"`   // that takes them; empty: none does
 	Reason string `json:"reason" tell:"always,all"` // why none does, or why there may be another one, too; empty: all is well
 	Cure   string `json:"cure" tell:"always,all"`
+	// Starting says that none does because the cluster is new.
+	Starting bool `json:"starting,omitempty"`
 }
 
 // WritesOf finds the node that load balancers send writes to.
@@ -71,6 +73,8 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 			Cure: "`SET GLOBAL read_only=ON` on all but the primary"}
 	case v.Primary == nil && len(open) == 0 && len(closed) == 1:
 		return Writes{Reason: "no node is known to be the primary; " + closed[0] + " is followed, but read-only", Cure: "`resilver open` on " + closed[0]}
+	case v.Primary == nil && v.isNew(fresh):
+		return Writes{Reason: "the cluster is new, and has no primary yet", Starting: true}
 	case v.Primary == nil:
 		return Writes{Reason: "no node is known to be the primary", Cure: "`resilver plan` on a replica says what is in doubt"}
 	}
@@ -102,6 +106,15 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 		w.Cure = back + ", or " + w.Cure
 	}
 	return w
+}
+
+// isNew says that nodes are heard, and all of these are in their first start.
+func (v View) isNew(fresh time.Duration) bool {
+	heard := v.Which(func(_ string, n NodeView) bool { return n.Fresh(fresh) })
+	return len(heard) > 0 && !slices.ContainsFunc(heard, func(name string) bool {
+		n := v.Nodes[name]
+		return !n.NoData && !n.Told().Has(Starting)
+	})
 }
 
 // aboutToOpen is what the recorded primary's sidecar waits for, where that is to open it.

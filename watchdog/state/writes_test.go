@@ -78,3 +78,28 @@ func TestNoFormerPrimaryIsToBeOpened(t *testing.T) {
 		}
 	}
 }
+
+// TestNewClusterIsStarting: that alone is no alarm, and no other cluster is taken for one.
+func TestNewClusterIsStarting(t *testing.T) {
+	for name, c := range map[string]struct {
+		happens func(v *View)
+		want    bool
+	}{
+		"none has data": {func(*View) {}, true},
+		"one makes the first": {func(v *View) {
+			change(*v, "db1", func(n *NodeView) { n.NoData, n.Conditions = false, []Condition{{ID: Starting}} })
+		}, true},
+		"one has data, is down": {func(v *View) { change(*v, "db1", func(n *NodeView) { n.NoData = false }) }, false},
+		"there was a primary":   {func(v *View) { v.Primary = agreed().Primary }, false},
+	} {
+		v := agreed()
+		v.Primary = nil
+		for node := range v.Nodes {
+			change(v, node, func(n *NodeView) { n.NoData, n.Reachable, n.Writable = true, false, false })
+		}
+		c.happens(&v)
+		if w := WritesOf(v, Group{Quorum: true}, time.Minute); w.Starting != c.want || w.Reason == "" {
+			t.Errorf("%s: %+v", name, w)
+		}
+	}
+}

@@ -65,7 +65,7 @@ func historyText(w io.Writer, records []watchdog.Record) {
 	}
 	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "OUTAGE", "ERROR"}}
 	for _, r := range records {
-		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, orDash(r.Trigger), outcomeText(r), causeText(r.Cause), orDash(r.Donor),
+		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), causeText(r.Cause), orDash(r.Donor),
 			orDash(r.Method), size.Text(r.Bytes), totalText(r), secondsOrDash(r.OutageSeconds), r.Error})
 		if f := r.Failover; f != nil && !f.Lossless {
 			rows[len(rows)-1][len(rows[0])-1] = f.Kept
@@ -81,7 +81,7 @@ func recordText(w io.Writer, r watchdog.Record) {
 	}
 	rows := [][]string{
 		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {"error", orDash(r.Error)},
-		{"cause", cause}, {"trigger", orDash(r.Trigger)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
+		{"cause", cause}, {"trigger", triggerText(r)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
 		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
 		{"total", totalText(r)}, {"outage", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
 	}
@@ -128,6 +128,13 @@ func recordText(w io.Writer, r watchdog.Record) {
 		say(w, "\n")
 		guardsText(w, r.Guards)
 	}
+}
+
+func triggerText(r watchdog.Record) string {
+	if r.By == watchdog.ByFirstStart {
+		return "first-start"
+	}
+	return orDash(r.Trigger)
 }
 
 func outcomeText(r watchdog.Record) string {

@@ -106,8 +106,11 @@ func statusText(w io.Writer, s admin.Status) {
 	say(w, "cluster %s, seen by %s at %s, leader %s\n\n", s.Cluster, s.Node, stampText(s.Time), orDash(s.Leader))
 	if to := s.Writes; to != nil && to.Reason != "" {
 		what := "NO NODE TAKES WRITES"
-		if to.Node != "" {
+		switch {
+		case to.Node != "":
 			what = "writes go to " + to.Node
+		case to.Starting:
+			what = "starting"
 		}
 		say(w, "%s: %s\n\n", what, withCure(to.Reason, to.Cure))
 	}
@@ -173,6 +176,9 @@ func nodeText(n admin.NodeStatus) string {
 		default:
 			return "from " + p.Donor + ": " + text
 		}
+	}
+	if is := (state.State{Conditions: n.Conditions}); is.Has(state.NoData) || is.Has(state.Starting) {
+		return "first start, see below"
 	}
 	if n.Detail != "" && n.Reason != "" {
 		return string(n.Reason) + ", see below"

@@ -102,7 +102,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	if !decision.WouldAct {
 		return admin.RebuildAnswer{}, admin.Refuse(watchdog.Failing(decision.Guards))
 	}
-	order.Trigger, order.By, order.Into = r.Trigger, r.By, into
+	order.Trigger, order.By, order.Into = r.Trigger, d.asker(r), into
 	if decision.Rung == state.RungFollow {
 		return admin.RebuildAnswer{Donor: order.Primary, Method: string(state.RungFollow)}, d.loop.Follow(ctx, order)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -69,9 +70,15 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	}
 	out.Report = s.report(facts)
 	found := checkup.Judge(facts)
+	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
+	if early { // of a server that is not there yet nothing is to be mended; the way to the others may be
+		found = slices.DeleteFunc(found, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
+		found = append(found, admin.Finding{ID: "server", Verdict: admin.Warn, Text: "this is the node's first start, and its server is not checked before it runs",
+			Cure: "ask again then; `resilver status` says how far it is"})
+	}
 	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
 	found = append(found, s.secret.findingsNow(ctx)...)
-	out.OK, out.Findings = found.OK(), found
+	out.OK, out.Findings = found.OK() && !early, found
 	return out
 }
 

@@ -62,3 +62,24 @@ func (d *daemon) firstStart(view state.View, group watchdog.LeaseState) watchdog
 	}
 	return watchdog.FirstStart{}
 }
+
+// starting is what a first start does once it is known whose data the node gets.
+func (s *Sidecar) starting() state.Condition {
+	switch phase, _ := boot.FirstStart(s.cfg.StateDir); {
+	case phase == boot.PhaseFounds:
+		return state.Condition{ID: state.Starting, Object: "it makes the cluster's first data"}
+	case phase.Leads():
+		return state.Condition{ID: state.Starting, Object: "it becomes the primary"}
+	case phase == boot.PhaseJoins:
+		return state.Condition{ID: state.Starting, Object: "it becomes a replica, by a copy"}
+	}
+	return state.Condition{}
+}
+
+// asker is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
+func (d *daemon) asker(r admin.RebuildRequest) string {
+	if phase, _ := boot.FirstStart(d.cfg.StateDir); phase == boot.PhaseJoins && r.Provision && r.From+r.Method == "" && len(r.Override) == 0 {
+		return watchdog.ByFirstStart
+	}
+	return r.By
+}

@@ -70,8 +70,10 @@ const taken = s => s.writes ?? { node: s.nodes.find(n => n.role === "primary")?.
 function judge(s) {
   const names = nodes => nodes.map(n => n.name).join(", ");
   const healing = ["rebuilding", "catching-up"];
-  const unwell = s.nodes.filter(n => n.health !== "healthy" && !healing.includes(n.health));
   const healed = s.nodes.filter(n => healing.includes(n.health));
+  const starting = s.nodes.filter(n => !healed.includes(n) && n.conditions?.some(c => c.id === "starting"));
+  const unwell = s.nodes.filter(n => n.health !== "healthy" && !healed.includes(n) && !starting.includes(n));
+  if (taken(s).starting) return ["busy", `Starting: ${taken(s).reason}.`];
   if (!taken(s).node) return ["bad", `No node takes writes: ${taken(s).reason}.`];
   if (s.breaker.open) return ["bad", "The breaker is open: nothing is rebuilt until an operator has looked."];
   if (!s.quorum) return ["bad", "No quorum of sidecars: nothing can be rebuilt."];
@@ -79,8 +81,9 @@ function judge(s) {
   if (unwell.length) bad.push(`${names(unwell)}: ${unwell.length > 1 ? "not well" : unwell[0].health}.`);
   if (s.unheard.length) bad.push(`Never heard: ${s.unheard.join(", ")}.`);
   const busy = healed.length ? [`${names(healed)} is being healed.`] : [];
+  if (starting.length) busy.push(`First start of ${names(starting)}.`);
   if (bad.length) return ["bad", [...bad, ...busy].join(" ")];
-  if (busy.length) return ["busy", busy[0]];
+  if (busy.length) return ["busy", busy.join(" ")];
   const flawed = s.nodes.filter(n => n.reason);
   if (flawed.length) return ["busy", `All nodes are healthy, but see ${flawed.map(n => `${n.name} (${n.reason})`).join(", ")}.`];
   return ["good", s.nodes.length > 1 ? `All ${s.nodes.length} nodes are healthy.` : `${names(s.nodes)} is healthy.`];
@@ -90,7 +93,7 @@ function judge(s) {
 // ends that, and since when.
 function notices(s) {
   const out = [], writes = taken(s);
-  if (!writes.node || writes.reason && s.writes) out.push([writes.node ? `Writes go to ${writes.node}` : "No node takes writes", writes.reason, writes.cure]);
+  if (!writes.node || writes.reason && s.writes) out.push([writes.node ? `Writes go to ${writes.node}` : writes.starting ? "Starting" : "No node takes writes", writes.reason, writes.cure]);
   if (s.breaker.open) out.push(["Breaker open", s.breaker.reason, s.breaker.cure, s.breaker.since]);
   if (s.cut_off_since) out.push([`${s.node} is cut off`, `not reached: ${s.unreached.join(", ") || "the leader"}. The others are shown as they were last heard.`, null, s.cut_off_since]);
   for (const p of s.pauses) out.push(["Paused", `${p.node ?? "the cluster"}, by ${p.by}: ${p.reason}`, p.cure]);
