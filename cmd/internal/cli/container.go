@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"syscall"
@@ -29,8 +30,8 @@ func (a *app) container(ctx context.Context, command []string, stop time.Duratio
 	if err != nil {
 		return fmt.Errorf("find this program's own file: %w", err)
 	}
-	quiet := *a // a refusal is logged once, and not printed each time
-	quiet.output = "json"
+	quiet := *a // a refusal is logged once, and the sidecar logs the steps
+	quiet.output, quiet.Stderr = "json", io.Discard
 	return container.Run(ctx, container.Options{
 		Environ: a.Environ, ServerEnviron: mysqldEnviron(a.Environ), Command: command, Program: program,
 		Stdout: fileOf(a.Stdout), Stderr: fileOf(a.Stderr), StopTimeout: stop, Logger: a.logger(config.Default().Log), Join: quiet.join,

@@ -199,6 +199,12 @@ func (n *node) join(ctx context.Context) {
 		return
 	}
 	for said := ""; !n.follows(ctx); {
+		if status, err := n.status(ctx); err == nil && !mayAsk(status) {
+			if retry.Wait(ctx, askPace) != nil {
+				return
+			}
+			continue
+		}
 		err := n.o.Join(ctx, n.cfg.Admin.Socket)
 		if err == nil {
 			break
@@ -213,6 +219,14 @@ func (n *node) join(ctx context.Context) {
 	if err := boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseNone); err != nil {
 		n.o.Logger.Warn("the end of the first start is not noted", "error", err)
 	}
+}
+
+// mayAsk says that the node's server answers, and no other node is being copied. Every new cluster
+// waits for both, and each refusal would be a warning in its log.
+func mayAsk(status admin.Status) bool {
+	return status.Lease == nil && slices.ContainsFunc(status.Nodes, func(s admin.NodeStatus) bool {
+		return s.Name == status.Node && s.Health != state.HealthUnreachable
+	})
 }
 
 // follows says that the server has got its part: an earlier process of this container, or an

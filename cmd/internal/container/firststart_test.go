@@ -9,6 +9,8 @@ import (
 	"resilver/config"
 	"resilver/healing/boot"
 	"resilver/healing/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
 
@@ -67,6 +69,20 @@ func TestFirstStartGoesOn(t *testing.T) {
 		}
 		if phase, err := n.phase(); strings.Contains(optionsAt(phase, flavorMySQL), "read_only") == c.opens || err != nil {
 			t.Errorf("%s: starts open to writers: %t, %v", name, !c.opens, err)
+		}
+	}
+}
+
+// TestFirstCopyWaitsItsTurn: what every new cluster goes through is not logged as refused.
+func TestFirstCopyWaitsItsTurn(t *testing.T) {
+	for _, c := range []struct {
+		own   state.Health
+		lease *watchdog.Holding
+		want  bool
+	}{{state.HealthUnreachable, nil, false}, {state.HealthUnknown, &watchdog.Holding{}, false}, {state.HealthUnknown, nil, true}} {
+		nodes := []admin.NodeStatus{{Name: "db1", Health: state.HealthHealthy}, {Name: "db2", Health: c.own}}
+		if got := mayAsk(admin.Status{Node: "db2", Lease: c.lease, Nodes: nodes}); got != c.want {
+			t.Errorf("%s, with the lease %v: %t", c.own, c.lease, got)
 		}
 	}
 }
