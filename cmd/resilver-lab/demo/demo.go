@@ -1,6 +1,6 @@
 // Package demo is what `make demo` shows: a lab whose replicas break and heal, told
 // as it happens. demo.go runs and prints it; story.go makes milestones of what a
-// sidecar says. It only watches: all healing is the sidecars' own.
+// sidecar says. All healing is the sidecars' own; only the switch is asked for.
 package demo
 
 import (
@@ -36,6 +36,9 @@ type Options struct {
 // machine it would be over before one could see it.
 const watchableRate = "64MiB"
 
+// watchableWait is how long a fault lasts before it is healed.
+const watchableWait = "5s"
+
 // healDeadline bounds each rebuild of the demonstration.
 const healDeadline = 3 * time.Minute
 
@@ -58,7 +61,7 @@ type act struct {
 }
 
 // Run shows a cluster that heals itself: three nodes under steady writes,
-// two faults one after the other, and the proof that nothing was lost. Its
+// two faults one after the other, another primary, and the proof that nothing was lost. Its
 // error is nil only if all of that is true. It leaves nothing behind.
 func Run(ctx context.Context, o Options) (err error) {
 	d := &demo{Options: o, start: time.Now()}
@@ -77,7 +80,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	defer func() { err = errors.Join(err, release()) }()
 	d.heading("Three real " + title + " servers on this machine, a sidecar beside each")
 	d.cluster, err = lab.Up(ctx, lab.Options{Dir: dir, Engine: d.Engine, Server: d.Server, Binary: o.Binary, DataMB: d.DataMB, Out: indented{o.Out},
-		Set: map[string]string{"donor.max_rate": watchableRate}})
+		Set: map[string]string{"donor.max_rate": watchableRate, "policy.broken_for": watchableWait}})
 	if err != nil {
 		return err
 	}
@@ -86,15 +89,15 @@ func Run(ctx context.Context, o Options) (err error) {
 }
 
 func (d *demo) run(ctx context.Context) (err error) {
-	d.say("db1 is the primary, db2 and db3 its replicas, each with %d MB of data", d.DataMB)
-	load, err := d.cluster.StartLoad(ctx, d.Rate)
+	d.say("db1 is the primary, db2 and db3 its replicas, each with %d MB of rows", d.DataMB)
+	load, err := d.cluster.StartClient(ctx, d.Rate, d.cluster.Addresses()...)
 	if err != nil {
 		return err
 	}
 	defer func() { _, stopErr := load.Stop(); err = errors.Join(err, stopErr) }()
-	d.say("a client writes %d rows a second to db1 from now on, and remembers each one that was acknowledged", d.Rate)
+	d.say("a client writes %d rows a second to the primary from now on, and remembers each one that was acknowledged", d.Rate)
 
-	d.say("a donor gives its copy at %s/s at most here, so that one can watch", watchableRate)
+	d.say("so that one can watch, a fault is healed after %s here (by default after a minute), and copies are slowed to %s/s", watchableWait, watchableRate)
 	d.say("in a browser on this machine: http://%s/", d.cluster.Node(1).HTTPAddress())
 
 	d.heading("db2 loses a row behind replication's back")
@@ -105,12 +108,16 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.act(ctx, d.cluster.Node(3), "purged"); err != nil {
 		return err
 	}
+	d.heading("An operator makes db2 the primary, while the client writes")
+	if err := d.switchTo(ctx, d.cluster.Node(2), load); err != nil {
+		return err
+	}
 	d.heading("Was anything lost?")
 	result, err := load.Stop()
 	if err != nil {
 		return err
 	}
-	d.say("%d rows were acknowledged, %d refused", result.Acknowledged, result.Refused)
+	d.say("%d rows were acknowledged to the client", result.Acknowledged)
 	return d.conclude(ctx)
 }
 
@@ -148,6 +155,34 @@ func (d *demo) act(ctx context.Context, n *lab.Node, fault string) error {
 	return d.cluster.WaitAgreed(ctx, time.Minute)
 }
 
+// switchTo runs `resilver switch`, and shows that the client's rows go to the new primary.
+func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) error {
+	if _, err := client.Rested(ctx, time.Minute); err != nil { // from here on
+		return err
+	}
+	begin, before := time.Now(), client.Progress()
+	d.tell(begin, "asked", "resilver switch "+n.Name)
+	var s watchdog.Switched
+	if err := n.Ask(ctx, &s, "switch", n.Name); err != nil {
+		return err
+	}
+	d.tell(begin, "switched", s.To+" is the primary now, in the place of "+s.From)
+	rested, err := client.Rested(ctx, time.Minute)
+	if err != nil {
+		return err
+	}
+	if primary, err := d.cluster.Primary(ctx); err != nil || primary != n {
+		return errors.Join(errors.New(n.Name+" is not the one node that takes writes"), err)
+	}
+	d.tell(begin, "writing", fmt.Sprintf("the client writes to %s now, after a pause of %.2f s; tries that got an error: %d",
+		n.Name, rested.Seconds(), client.Progress().Refused-before.Refused))
+	if err := d.cluster.WaitAgreed(ctx, time.Minute); err != nil {
+		return err
+	}
+	d.tell(begin, "following", "the other two replicate from "+n.Name)
+	return nil
+}
+
 // look asks the sidecar of a node for what the story needs next; what it
 // cannot answer now is left out.
 func look(ctx context.Context, n *lab.Node, since time.Time, told milestone) snapshot {
@@ -155,7 +190,7 @@ func look(ctx context.Context, n *lab.Node, since time.Time, told milestone) sna
 	if status, err := n.Status(ctx); err == nil {
 		snap.self, snap.lease = lab.NodeIn(&status, n.Name), status.Lease
 	}
-	if told < confirmed {
+	if told < noticed { // a plan that would act takes seconds, by which the next lines would be late
 		if plan, err := n.Plan(ctx); err == nil {
 			snap.plan = &plan
 		}
@@ -179,20 +214,20 @@ func (d *demo) conclude(ctx context.Context) error {
 	if !result.OK() {
 		return errors.New("the nodes are not equal")
 	}
-	d.say("No operator stepped in. It took %.0f s in all.", time.Since(d.start).Seconds())
+	d.say("No operator had a hand in these two heals. It took %.0f s in all.", time.Since(d.start).Seconds())
 	return nil
 }
 
 func (d *demo) table() string {
-	heals := table.Table{{"NODE", "FAULT", "DETECTED", "COPIED", "FROM", "OUTAGE", "TOTAL"}}
+	heals := table.Table{{"NODE", "FAULT", "DETECTED", "HEALED BY", "FROM", "OUTAGE", "TOTAL"}}
 	for _, a := range d.acts {
 		outage := "-"
 		if a.record.OutageSeconds != nil {
 			outage = fmt.Sprintf("%.1f s", *a.record.OutageSeconds)
 		}
-		what, step, from := fmt.Sprintf("%.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
+		what, step, from := fmt.Sprintf("a copy of %.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
 		if isRepair(&a.record) {
-			what, step, from = watchdog.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
+			what, step, from = "a repair of "+watchdog.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
 		}
 		heals.Add(a.node, a.fault, fmt.Sprintf("after %.1f s", a.noticedAfter.Seconds()), fmt.Sprintf("%s in %.1f s", what, lab.StepSeconds(&a.record, step)),
 			from, outage, fmt.Sprintf("%.1f s", a.healedAfter.Seconds()))

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -103,26 +104,23 @@ var behind = map[state.Step]milestone{
 func (s *story) words(m milestone, snap snapshot) string {
 	switch m {
 	case noticed:
-		if snap.plan == nil {
+		if snap.plan == nil || !snap.plan.Diagnosis.Class.Curable() { // it went by between two looks
 			return s.node + " is broken"
 		}
 		d := snap.plan.Diagnosis
-		return fmt.Sprintf("%s is %s (%s): %s", s.node, d.Class, d.Reason, shorten(preamble.ReplaceAllString(d.Detail, ""), 96))
-	case confirmed:
-		if snap.plan != nil && snap.plan.Repairs {
-			return "it stays broken, rows of it can be repaired, and no guard objects"
-		}
-		return "it stays broken, nothing but a new copy cures it, and no guard objects"
+		return fmt.Sprintf("%s is broken (%s): %s", s.node, d.Reason, shorten(preamble.ReplaceAllString(d.Detail, ""), 96))
+	case confirmed: // by which cure is not settled yet: a repair may turn into a copy
+		return "it stays broken, and no guard objects to healing it"
 	case leased:
-		text := "the cluster allows one rebuild at a time: " + s.node + " has the right"
-		if snap.lease != nil {
-			text += fmt.Sprintf(" (token %d), %s is reserved as the donor", snap.lease.Token, snap.lease.Donor)
-		}
-		return text
+		return "the sidecars let one node heal at a time: it is " + s.node + "'s turn"
 	case repaired:
-		return "the rows that differ are those of " + snap.record.Repaired.From + " again; nothing was copied"
+		return "the rows that differed are as on " + snap.record.Repaired.From + " again; no copy was needed"
 	case copying:
-		return "a copy is made beside the live data, which stays as it is"
+		from := "a healthy node"
+		if snap.self != nil && snap.self.Rebuild != nil {
+			from = cmp.Or(snap.self.Rebuild.Donor, from)
+		}
+		return "a copy from " + from + " is made beside the live data, which stays as it is"
 	case rehearsed:
 		return "the copy booted privately, and holds the transactions it should"
 	case swapped:
@@ -147,7 +145,7 @@ func bar(p *state.Progress) string {
 	const width = 24
 	share := min(1, float64(p.Bytes)/float64(p.BytesTotal))
 	full := int(share * width)
-	text := fmt.Sprintf("[%s%s] %3.0f%%  %.0f of %.0f MB", strings.Repeat("#", full), strings.Repeat(".", width-full),
+	text := fmt.Sprintf("[%s%s] %3.0f%%  %.0f of about %.0f MB", strings.Repeat("#", full), strings.Repeat(".", width-full),
 		share*100, megabytes(p.Bytes), megabytes(p.BytesTotal))
 	if p.Rate > 0 {
 		text += fmt.Sprintf("  %.0f MB/s", p.Rate/1e6)
@@ -164,5 +162,5 @@ func shorten(text string, n int) string {
 	if len(text) <= n {
 		return text
 	}
-	return strings.TrimSpace(text[:n]) + "..."
+	return text[:max(0, strings.LastIndexByte(text[:n], ' '))] + " ..."
 }

@@ -69,7 +69,7 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 
 func TestStoryComesToThePoint(t *testing.T) {
 	lines := newStory("db2").tell(time.Unix(0, 0), snapshot{plan: broken(false)})
-	if want := "db2 is divergent (row-missing): Can't find record in 'faults'"; lines[0].text != want {
+	if want := "db2 is broken (row-missing): Can't find record in 'faults'"; lines[0].text != want {
 		t.Errorf("told %q, want %q", lines[0].text, want)
 	}
 }
@@ -84,11 +84,24 @@ func TestBarDrawsOnlyARealCopy(t *testing.T) {
 		{&state.Progress{Step: state.StepStage, Bytes: 3, BytesTotal: 4}, ""},
 		{&state.Progress{Step: state.StepRehearse, Bytes: 3e8, BytesTotal: 4e8}, ""},
 		{&state.Progress{Step: state.StepStage, Bytes: 1e8, BytesTotal: 4e8, Rate: 5e7, ETASeconds: &left},
-			"[######..................]  25%  100 of 400 MB  50 MB/s  2 s left"},
-		{&state.Progress{Step: state.StepStage, Bytes: 5e8, BytesTotal: 4e8}, "[########################] 100%  500 of 400 MB"},
+			"[######..................]  25%  100 of about 400 MB  50 MB/s  2 s left"},
+		{&state.Progress{Step: state.StepStage, Bytes: 5e8, BytesTotal: 4e8}, "[########################] 100%  500 of about 400 MB"},
 	} {
 		if got := bar(tt.progress); got != tt.want {
 			t.Errorf("bar(%+v) = %q, want %q", tt.progress, got, tt.want)
+		}
+	}
+}
+
+// TestNoCureIsNamedBeforeItIsKnown: whatever was seen or missed on the way, the story of a repair
+// names no copy and no donor, nor a diagnosis from after it.
+func TestNoCureIsNamedBeforeItIsKnown(t *testing.T) {
+	lease := &watchdog.Holding{Holder: "db2", Donor: "db3"}
+	for _, plan := range []*admin.Plan{nil, broken(false), broken(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
+		for _, l := range newStory("db2").tell(time.Unix(0, 0), snapshot{plan: plan, lease: lease}) {
+			if strings.Contains(l.text, "copy") || strings.Contains(l.text, "db3") || strings.Contains(l.text, "healthy") {
+				t.Errorf("by the plan %+v it told %q", plan, l.text)
+			}
 		}
 	}
 }

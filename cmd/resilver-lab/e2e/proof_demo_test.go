@@ -14,7 +14,7 @@ import (
 )
 
 // TestDemo is `resilver-lab demo`, run by an ordinary user, on MySQL at the
-// size that `make demo` has: both replicas heal, nothing is missing, and the
+// size that `make demo` has: both replicas heal, the primary is switched, nothing is missing, and the
 // exit code says so. Interrupted at its start, or in the middle of a copy, it leaves
 // nothing behind and fails; and it fails where a row was changed on one node.
 func TestDemo(t *testing.T) { onEngines(t, demo) }
@@ -42,8 +42,8 @@ func demo(t *testing.T, engine string) {
 		_, text, _ = strings.Cut(text, " replicating ")
 	}
 	text = d.text()
-	for _, want := range []string{`(?m)^NODE +FAULT +DETECTED +COPIED +FROM +OUTAGE +TOTAL$`, `(?m)^db2 +row-missing +after .* rows? in .* s$`,
-		`(?m)^db3 +purged +after .* MB in .* s$`, `equal`, `It took \d+ s in all`, `cleaned up`} {
+	for _, want := range []string{`(?m)^NODE +FAULT +DETECTED +HEALED BY +FROM +OUTAGE +TOTAL$`, `(?m)^db2 +row-missing +after .* rows? in .* s$`,
+		`(?m)^db3 +purged +after .* MB in .* s$`, `(?s)resilver switch db2.* switched .* the client writes to db2 now.*Was anything lost`, `equal`, `It took \d+ s in all`, `cleaned up`} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("it does not say %s", want)
 		}
@@ -83,7 +83,7 @@ func oneRowChanged(t *testing.T, engine string) {
 	if code := d.end(t); code != 1 {
 		t.Errorf("with a row that differs: exit code %d, want 1", code)
 	}
-	if text := d.text(); !strings.Contains(text, "differs from db1 in table `lab`.`bulk`") || !strings.Contains(text, "the nodes are not equal") {
+	if text := d.text(); !strings.Contains(text, "db1 differs from db2 in table `lab`.`bulk`") || !strings.Contains(text, "the nodes are not equal") {
 		t.Error("it does not say which table differs")
 	}
 	d.leftNothing(t)
