@@ -63,7 +63,11 @@ func (a *app) afterUninstall(r *install.Removal) {
 	if len(r.Kept) > 0 {
 		a.printf("\nthese stay, until you do not need them:\n")
 		for _, k := range r.Kept {
-			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), size.Text(k.Bytes))
+			what := size.Text(k.Bytes)
+			if k.Keys {
+				what += ", with keys of the cluster"
+			}
+			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), what)
 		}
 	}
 	for _, note := range r.Notes {

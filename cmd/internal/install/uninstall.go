@@ -36,7 +36,12 @@ type RemoveOptions struct {
 type Kept struct {
 	Path  string `json:"path"`
 	Bytes int64  `json:"bytes"`
+	Keys  bool   `json:"keys"` // it holds keys or passwords of resilver's
 }
+
+// placesFile tells a purge of the package, which comes when the program is gone, where the state
+// is, in its first line, and the old data, in the others. deploy/packages/removed.sh reads it.
+const placesFile = bundle.Etc + "uninstalled"
 
 // Removal is the way back, and what is left to the operator after it.
 type Removal struct {
@@ -94,19 +99,37 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 		}
 	}
 	// The largest first: whoever ends it in the middle can find the rest.
-	for _, path := range append(oldData(last, cfg.Rebuild.StagingDir), cfg.StateDir, bundle.Etc) {
+	old := oldData(last, cfg.Rebuild.StagingDir)
+	for i, path := range slices.Concat(old, []string{cfg.StateDir, bundle.Etc}) {
 		switch {
 		case !p.exists(path):
 		case o.Purge:
 			p.remove(path)
 		default:
-			r.Kept = append(r.Kept, Kept{path, p.size(path)})
+			r.Kept = append(r.Kept, Kept{path, p.size(path), i >= len(old)})
 		}
 	}
-	if !o.Package {
+	switch {
+	case !o.Package:
 		p.removeProgram()
+	case !o.Purge && p.exists(bundle.Etc):
+		p.notePlaces(append([]string{cfg.StateDir}, old...))
 	}
 	return r, nil
+}
+
+// notePlaces writes placesFile. A full disk must not keep the package from being removed.
+func (p *planning) notePlaces(paths []string) {
+	text := ""
+	for _, path := range paths {
+		text += quote.Line(path) + "\n"
+	}
+	p.change("note in "+placesFile+" what stays", func(context.Context) error {
+		if err := p.write(file{placesFile, 0o644, text}); err != nil {
+			p.Notes = append(p.Notes, "a purge will know only the usual state_dir: "+err.Error())
+		}
+		return nil
+	})
 }
 
 // heard asks this node's sidecar for its name, and which others it hears.

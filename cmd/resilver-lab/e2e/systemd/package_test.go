@@ -93,7 +93,7 @@ func removed(m *machine) {
 		m.t.Errorf("removed in the middle of a rebuild: %s", out)
 	}
 	m.sh("ls " + strings.Join(packaged, " "))
-	m.sh("rm /var/lib/resilver/journal.json; dpkg --purge resilver")
+	m.sh("rm /var/lib/resilver/journal.json; dpkg --remove resilver")
 	for _, path := range packaged {
 		if _, code := m.try("ls " + path); code == 0 {
 			m.t.Errorf("%s is still there", path)
@@ -104,6 +104,10 @@ func removed(m *machine) {
 	}
 	m.sh("ls /etc/resilver/resilver.yaml /var/lib/resilver && systemctl restart " + unit)
 	m.answers()
+	m.sh("dpkg --purge resilver")
+	if left := m.sh("find /etc/resilver " + stateDir + " 2>/dev/null || true"); left != "" {
+		m.t.Errorf("a purge leaves %s", left)
+	}
 }
 
 // rpmHolds looks into a package that this system cannot install.
