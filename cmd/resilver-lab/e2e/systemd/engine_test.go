@@ -21,6 +21,8 @@ type engine struct {
 	bulk []string
 	// position is where the primary is, and reached waits until a replica is there.
 	position, reached string
+	// own changes with each transaction that a server has of its own.
+	own string
 }
 
 var (
@@ -32,6 +34,7 @@ var (
 		byPosition: "STOP SLAVE; CHANGE MASTER TO MASTER_USE_GTID=no; START SLAVE",
 		bulk:       []string{"INSERT INTO app.bulk SELECT seq, RANDOM_BYTES(1000) FROM app.seq_1_to_40000"},
 		position:   "SELECT @@gtid_binlog_pos", reached: "SELECT MASTER_GTID_WAIT(?, 60)",
+		own: "SELECT REGEXP_SUBSTR(@@gtid_binlog_state, CONCAT('-', @@server_id, '-[0-9]+'))",
 	}
 	mysql = engine{
 		unit: "mysql.service", client: "mysql", admin: "mysqladmin",
@@ -43,6 +46,7 @@ var (
 		bulk: []string{"SET SESSION cte_max_recursion_depth=50000",
 			"INSERT INTO app.bulk WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 40000) SELECT n, RANDOM_BYTES(1000) FROM s"},
 		position: "SELECT @@gtid_executed", reached: "SELECT WAIT_FOR_EXECUTED_GTID_SET(?, 60)",
+		own: "SELECT REGEXP_SUBSTR(@@gtid_executed, CONCAT(@@server_uuid, '[^,]*'))",
 	}
 )
 

@@ -29,7 +29,6 @@ func mysql80(f *fleet, l *load) {
 			n.sh("systemctl restart resilver")
 		}
 	}
-	m.sql("SET GLOBAL super_read_only=OFF; SET sql_log_bin=0; DROP USER resilver@localhost, resilver_clone@localhost; SET GLOBAL super_read_only=ON")
 	out := m.sh("cd /root && /usr/local/bin/resilver install db2.bundle --mode heal --restart")
 	if !strings.Contains(out, "not proven yet on MySQL 8.0") {
 		f.t.Errorf("install says nothing of a drill: %s", out)

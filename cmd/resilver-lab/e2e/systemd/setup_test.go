@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -352,6 +353,7 @@ func (f *fleet) uninstall(l *load, command string) {
 	if got := m.show(m.engine.unit, "MainPID"); got != pid {
 		f.t.Errorf("the server is process %s, it was %s", got, pid)
 	}
+	f.dropsAccounts(m, out)
 	f.equal(l)
 	m.sh("systemctl restart " + m.engine.unit)
 	m.answers()
@@ -359,5 +361,18 @@ func (f *fleet) uninstall(l *load, command string) {
 	m.sh("! grep 'already exists' /var/log/mysql/error.log 2>/dev/null") // of a plugin that is loaded twice
 	if out := m.sh("systemctl list-units 'resilver*' --no-legend; ls /etc/systemd/system/*.d/resilver.conf /etc/systemd/system/resilver* 2>/dev/null || true"); out != "" {
 		f.t.Errorf("left behind: %s", out)
+	}
+}
+
+// dropsAccounts runs the line that uninstall has printed, twice: resilver's accounts go and no
+// others, the replica stays closed, and has no transaction of its own.
+func (f *fleet) dropsAccounts(m *machine, printed string) {
+	f.t.Helper()
+	line := regexp.MustCompile(`(?m)^  ` + m.engine.client + ` .*$`).FindString(printed)
+	rest := "SELECT user, host FROM mysql.user WHERE user NOT LIKE 'resilver%' ORDER BY 1, 2; SHOW GLOBAL VARIABLES LIKE '%read_only'; " + m.engine.own
+	before := m.sql(rest)
+	m.sh(line + "\n" + line)
+	if left, after := m.sql("SELECT user FROM mysql.user WHERE user LIKE 'resilver%'"), m.sql(rest); left != "" || after != before {
+		f.t.Errorf("%q leaves %q; the server had\n%s\nand has\n%s", line, left, before, after)
 	}
 }
