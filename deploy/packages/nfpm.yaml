@@ -27,6 +27,7 @@ contents:
   - {src: deploy/prometheus/resilver.rules.yml, dst: /usr/share/doc/resilver/prometheus/resilver.rules.yml, file_info: {mode: 0644}}
   - {src: deploy/prometheus/scrape.example.yml, dst: /usr/share/doc/resilver/prometheus/scrape.example.yml, file_info: {mode: 0644}}
   - {src: deploy/grafana/resilver.json, dst: /usr/share/doc/resilver/grafana/resilver.json, file_info: {mode: 0644}}
+  - {src: deploy/haproxy/haproxy.cfg, dst: /usr/share/doc/resilver/haproxy/haproxy.cfg, file_info: {mode: 0644}}
   - {src: deploy/apparmor/resilver, dst: /usr/share/doc/resilver/apparmor/resilver, file_info: {mode: 0644}}
   - {src: deploy/systemd/resilver.service.d/scattered.conf, dst: /usr/share/doc/resilver/resilver.service.d/scattered.conf, file_info: {mode: 0644}}
 
