@@ -209,6 +209,9 @@ func (n *node) join(ctx context.Context) {
 		if err == nil {
 			break
 		}
+		if status, _ := n.status(ctx); status.Lease != nil && status.Lease.Holder != status.Node {
+			continue // another new node has asked in the same moment
+		}
 		if ctx.Err() == nil && quote.News(&said, err.Error()) {
 			n.o.Logger.Warn("this server is empty, and not a replica yet", "error", err, "cure", "`resilver plan --provision` here says what ends that; it is tried again")
 		}
