@@ -19,6 +19,5 @@
 //     it is the newest, prunenewest.go.
 //
 // After a crash Healer.Resume goes on by package healing/journal. The other
-// packages below this one are what the steps work with; docs/architecture.md has a
-// line for each.
+// packages below this one are what the steps work with.
 package healing

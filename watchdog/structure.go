@@ -81,6 +81,7 @@ func (s Structure) Settled(later Structure) Structure {
 // beyond that is its own affair, as are columns after those that s has. Servers of
 // different release series word the same definition differently, so there only a
 // lack counts.
+// A table that was altered there before the primary's cannot be told from one that is wrong, and counts.
 func (s Structure) Missing(there Structure) []string {
 	alike := s.Flavor == there.Flavor && s.VersionNumber/100 == there.VersionNumber/100
 	var out []string

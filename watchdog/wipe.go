@@ -40,6 +40,7 @@ func (in Input) granted() []string {
 
 // wipesFirst guards the one kind of rebuild that may leave this node without
 // data. It cannot be overridden, and what is not known fails it.
+// It does not ask whether old data and copy would both fit: the operator's word is enough.
 func (g *guards) wipesFirst(cs []Candidate) {
 	if !g.in.WipeFirst {
 		return

@@ -262,6 +262,7 @@ func (n *Node) hear(ctx context.Context, s raft.Server) said {
 // askOthers is done by the leader, before it grants anything, and again after the time
 // that it returns. A majority that was given up for lost must not go on when it comes back:
 // the new group says so.
+// A leader of a release before 9dedbcf does not ask, and has to be kept from starting there.
 func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
 	term := inst.leads.Load()
 	all := n.survey(ctx, inst, false)

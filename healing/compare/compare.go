@@ -98,6 +98,7 @@ func (c *Comparison) Compared() watchdog.Compared {
 }
 
 // Tables lists what can be compared.
+// The list is the primary's: a table that only this server has is not looked at.
 func (c *Comparison) Tables(ctx context.Context) ([]watchdog.TableSize, error) {
 	all, err := c.ask(ctx, watchdog.ChecksumOrder{Tables: true})
 	if err != nil {

@@ -105,6 +105,7 @@ func Moved(was, now map[string]string) string {
 
 // Fixed refuses a server that has elsewhere what must lie in its datadir, or a
 // system tablespace that cannot be told.
+// MariaDB does not tell its master_info_file, so one that lies elsewhere is not noticed.
 func Fixed(live string, paths map[string]string) error {
 	const info, list = "relay_log_info_file", "innodb_data_file_path"
 	if !sameDir(inside(live, filepath.Dir(paths[info])), live) {

@@ -17,6 +17,7 @@ import (
 
 // WipedNote is what the next rebuild of a node without data goes by: what its
 // server was. It counts only while that very placeholder is in the datadir's place.
+// Where state_dir is lost, too, only the marker is left, and an operator has to make the replica anew.
 type WipedNote struct {
 	watchdog.Wiped
 	Placeholder datadir.Ref `json:"husk"` // at the path of the datadir

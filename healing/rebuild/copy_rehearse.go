@@ -270,6 +270,7 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 }
 
 // compare has the scanner hold the copy against the primary, and fails where they differ.
+// Nobody can read the primary as of the copy's moment, so the copy replicates to each of its snapshots.
 func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
 	source, err := r.source()
 	if err != nil {

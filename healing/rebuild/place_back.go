@@ -130,6 +130,7 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 // closeAsBefore closes an old server again that only a statement had closed, as a former
 // primary, and that has started by its option files. One that a statement has opened since
 // then stays open.
+// Where its manager cannot start it closed, it takes writes from its start until this is done.
 func (r *Rebuild) closeAsBefore(ctx context.Context) {
 	const precision = 2 * time.Second // of what a server says of its start
 	was, now := r.j.Closed, r.o.Server.Observe(ctx)

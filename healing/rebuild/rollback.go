@@ -62,6 +62,8 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 // startOld boots the old server, and wants it to be what it was: by its
 // identity, closed to writers, with all that it had executed. Then it is opened
 // as far as the one before it was open, and replicates as it did.
+// Its start is the only test: a rehearsal, without its binary log, could lose what crash recovery finds
+// there. Killed without innodb_flush_log_at_trx_commit=1 it may lack rows that its GTIDs name, unnoticed.
 func (r *Rebuild) startOld(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err

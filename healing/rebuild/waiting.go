@@ -86,6 +86,8 @@ const tellPatience = 3 * time.Second
 
 // Tell has the group know that the copy waits, where its job could not say so: else its lease would
 // stay, or it would get no other.
+// A leader of an earlier release knows of no wait: it gives the charge back and makes it anew, so that
+// a budget may hold the copy, and history does not learn why one was given up.
 func (r *Rebuild) Tell(ctx context.Context) error {
 	known, there := r.known()
 	if !there || known.Untouched || !r.o.Leases.State().Quorum {

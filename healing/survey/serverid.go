@@ -13,6 +13,7 @@ import (
 
 // nextID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
 // rebuild.preserve gives it that file.
+// An init_file that sets the id is not read.
 func (g *gathering) nextID() {
 	switch {
 	case !g.known():

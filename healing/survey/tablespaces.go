@@ -21,6 +21,8 @@ func (g *gathering) ownScattered() ([]string, error) {
 
 // scatteredThere asks whether the tablespaces of every node that a copy could
 // come from can be put at their paths here.
+// What a node tells of them may be minutes old. A copy with one in a directory that was not known is
+// thrown away, and the next one has it.
 func (g *gathering) scatteredThere() {
 	if g.root == "" {
 		return // place has said why

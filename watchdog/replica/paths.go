@@ -34,6 +34,8 @@ func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
 //   - MariaDB without relay_log says nothing of its relay logs: they lie in the
 //     datadir, named after the pid file as far as its first dot.
 //   - MySQL shows a relative pid_file as it was given.
+//
+// MariaDB does not tell a relay_log_index that is set without relay_log: it is taken to be the usual one.
 func FillPaths(paths map[string]string) {
 	datadir, pidFile := paths["datadir"], paths["pid_file"]
 	if base, known := paths["relay_log_basename"]; known && base == "" && pidFile != "" {

@@ -16,6 +16,7 @@ const structureLimit = 100 * time.Second
 // Structure reads what was made by SQL in user schemas, and how it is
 // defined. Needs the rights of Objects. It takes long where there are many
 // tables.
+// Not read, and so never compared: how views are defined, partitions, table options, and accounts.
 func (s *Server) Structure(ctx context.Context) (watchdog.Structure, error) {
 	const what = "read the structure"
 	return in(ctx, s, func(ss *session) (watchdog.Structure, error) {

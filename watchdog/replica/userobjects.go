@@ -10,6 +10,7 @@ import (
 // UserObjects lists what users have made on this server: all that was made by SQL
 // but what an initialised server has, and accounts of these names at localhost.
 // Tables that the server's own schemas have beyond its own are among it.
+// Not noticed are rows in its own tables, as time zones and foreign servers, and routines in schema sys.
 func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, error) {
 	all, err := s.Objects(ctx)
 	if err != nil {

@@ -28,6 +28,7 @@ const (
 // the one that runs. Nothing restarts a sidecar for it, as that would end a copy
 // from or to its node: the sidecar itself ends in a quiet moment, and systemd
 // starts the new program.
+// `resilver supervise` runs on as the program that it was: its mysqld would end with it.
 type newProgram struct {
 	path   string      // of the program that runs
 	runs   os.FileInfo // its file
