@@ -310,6 +310,45 @@ func TestOpenWithoutAMajority(t *testing.T) {
 	})
 }
 
+// TestMostAreLostForGood: once an operator has removed them, one that is left takes over, though
+// no majority of the lease's members will ever answer; and not before.
+func TestMostAreLostForGood(t *testing.T) {
+	for _, nodes := range []int{3, 5, 7} {
+		inLeased(t, setting{nodes: nodes}, func(w *world) {
+			lost, left := w.nodes[:nodes/2+1], w.nodes[nodes-1].name
+			w.with(func() {
+				for _, n := range lost {
+					n.dies(time.Hour)
+				}
+			})
+			order := watchdog.SwitchOrder{By: "ann"}
+			if next, _ := w.opened(nil, time.Minute); next != "" {
+				t.Fatalf("of %d, %s is opened without a majority", nodes, next)
+			}
+			if _, err := w.keeperOf(left).FailOver(w.life, order); err == nil {
+				t.Fatalf("of %d, a minority is let take over", nodes)
+			}
+			w.with(func() {
+				for _, n := range lost {
+					n.removed = true
+				}
+			})
+			if _, err := w.keeperOf(left).FailOver(w.life, order); err != nil {
+				t.Errorf("of %d: %v", nodes, err)
+			}
+			time.Sleep(time.Minute)
+			if next, _ := w.opened(nil, time.Second); next == "" {
+				t.Errorf("of %d, none stays open", nodes)
+			}
+			w.with(func() {
+				if leased := w.record.Lease != nil; leased != (len(w.members()) >= leastMembers) {
+					w.fail("%v are left, and the lease is %+v", w.members(), w.record.Lease)
+				}
+			})
+		})
+	}
+}
+
 // blows are what befalls a node for a while.
 func blows(w *world, n *node, d time.Duration) []mishap {
 	of := func(what string, do func()) mishap {

@@ -219,15 +219,23 @@ func (k *Keeper) examine(ctx context.Context, obs *state.Observation) state.Cond
 	return e.against
 }
 
+// mostRemoved says that an operator has taken so many of a lease's members out of the group, as
+// lost for good, that nobody can get it any more. A group that is not known has removed none.
+func mostRemoved(members, group []string) bool {
+	left := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !slices.Contains(group, name) })
+	return len(group) > 0 && len(left) <= len(members)/2
+}
+
 // armFor comes before a server is opened. One that cannot keep to the record's lease is opened without
 // it, and so the record may be another afterwards.
 func (k *Keeper) armFor(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (*state.PrimaryRecord, error) {
 	if r.Leased() == nil {
 		return r, nil
 	}
-	against, err := k.arm(ctx, r, r.Lease, obs)
-	if against.ID == "" {
-		return r, err
+	if !mostRemoved(r.Lease.Members, k.o.Group.State().Members) {
+		if against, err := k.arm(ctx, r, r.Lease, obs); against.ID == "" {
+			return r, err
+		}
 	}
 	if now := k.o.Server.Observe(ctx); !now.Reachable { // then it is to be failed over
 		return r, errors.New("mysqld does not answer: " + now.Err)

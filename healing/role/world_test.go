@@ -65,6 +65,7 @@ type node struct {
 	stays                      error
 	filters                    string
 
+	removed bool      // from the group, by an operator
 	sidecar *sidecar  // nil: it does not run
 	cut     time.Time // until when it reaches nobody
 	known   *state.PrimaryRecord
@@ -284,8 +285,10 @@ func (n *node) reaches() bool {
 	return n.sidecar != nil && time.Now().After(n.cut) && !n.severed.lasts() && !n.stands(false)
 }
 
+func (w *world) members() []string { return w.which(func(n *node) bool { return !n.removed }) }
+
 func (n *node) inTouch() bool {
-	return n.reaches() && len(n.w.which((*node).reaches)) > len(n.w.nodes)/2 && !n.w.nodes[0].election.lasts()
+	return n.reaches() && len(n.w.which((*node).reaches)) > len(n.w.members())/2 && !n.w.nodes[0].election.lasts()
 }
 
 func (n *node) view() state.View {
@@ -565,7 +568,7 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 
 func (g group) State() (s watchdog.LeaseState) {
 	g.w.with(func() {
-		s = watchdog.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.which(func(*node) bool { return true })}
+		s = watchdog.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
 	})
 	return s
 }
