@@ -88,7 +88,7 @@ func Decide(in Input, now time.Time) Decision {
 	}
 	if in.Facts != nil {
 		d.Method, d.Bytes, d.Weighed, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
-		d.Unlogged = in.unloggedAt(ownRole.Primary)
+		d.Unlogged, d.Own = in.unloggedAt(ownRole.Primary), in.Facts.own()
 		d.Already = in.already() && len(systemic(in, now)) > 0
 		if d.Repairs, d.Copies = in.repairs(); d.Copies != "" {
 			d.Warnings = append(d.Warnings, "all data are copied, for single rows that are not repaired: "+d.Copies)

@@ -52,6 +52,7 @@ type Decision struct {
 	Method   string
 	Repairs  bool            // single rows are repaired first, and maybe nothing is copied
 	Already  bool            // they are as the primary has them by now, and no others may be touched: other replicas stand alike
+	Own      bool            // this node has transactions that the primary lacks
 	Rewinds  bool            // nothing is copied: what only this node has is taken back, and it follows the primary
 	Copies   string          // why a fault of single rows costs a copy all the same; empty for others
 	Bytes    int64           // estimate of the copy, 0: unknown

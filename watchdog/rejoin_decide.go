@@ -17,9 +17,12 @@ type Rejoining struct {
 // mildly says that a copy is made only where nothing less does.
 func (w Wish) mildly() bool { return w.Rejoin && (!w.Manual || w.Archive) }
 
+// own says that this node has transactions that the primary lacks, with data or without.
+func (f *Facts) own() bool { return f.Errant.Text != "" || f.Strays.GTIDs != "" }
+
 // wayBack is how this node comes to follow the primary: it simply does, or it is rebuilt.
 func (in Input) wayBack() state.Rung {
-	if f := in.Facts; f != nil && f.Errant.Open() == "" && (f.Errant.Text != "" || f.Strays.GTIDs != "" || f.Rejoin.Lacks.Text != "" || f.Rejoin.Crash.Text != "") {
+	if f := in.Facts; f != nil && f.Errant.Open() == "" && (f.own() || f.Rejoin.Lacks.Text != "" || f.Rejoin.Crash.Text != "") {
 		return state.RungRebuild
 	}
 	return state.RungFollow
@@ -38,7 +41,7 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 		return false, fmt.Sprintf("%s has purged logs that this node lacks: %s", in.ownRole().Primary, j.Lacks.Text)
 	case j.Crash.Text != "":
 		return false, j.Crash.Text
-	case f.Errant.Text == "" && f.Strays.GTIDs == "":
+	case !f.own():
 		return false, ""
 	case j.Crash.Open() != "":
 		return false, j.Crash.Open()

@@ -93,6 +93,9 @@ func TestTheMildestWayBack(t *testing.T) {
 		if refused := strings.TrimSpace(guardIDs(Failing(d.Guards))); d.Rung != c.rung || d.Rewinds != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
 			t.Errorf("%s: %s, rewinds %t, acts %t, refused by %q", name, d.Rung, d.Rewinds, d.WouldAct, refused)
 		}
+		if own := in.Facts != nil && in.Facts.Errant.Text+in.Facts.Strays.GTIDs != ""; d.Own != own { // by which a replica of the primary may rejoin
+			t.Errorf("%s: transactions of its own: %t", name, d.Own)
+		}
 		for _, g := range Failing(d.Guards) {
 			if g.ID == "not-primary" && !strings.Contains(g.Cure, "`SET GLOBAL read_only=ON`") {
 				t.Errorf("%s: what ends it is %q", name, g.Cure)

@@ -25,7 +25,12 @@ func (a *app) planCommand() *cobra.Command {
 					route += "?" + asked
 				}
 			}
-			return show(a, c, route, func(p admin.Plan) { planText(a.Stdout, p, all) })
+			return show(a, c, route, func(p admin.Plan) {
+				if wipe {
+					p.Warnings = append(p.Warnings, "the old data are removed first: the replica is away for the whole copy, and there is nothing to go back to")
+				}
+				planText(a.Stdout, p, all)
+			})
 		},
 	}
 	c.Flags().BoolVar(&all, "all", false, "show guards and donors also where there is nothing to do")

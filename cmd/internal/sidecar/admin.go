@@ -32,23 +32,34 @@ func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
 func (d *daemon) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error) {
 	decision, _ := d.loop.Weigh(ctx, watchdog.Wish{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
 		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin})
-	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, d.estimate(decision)), nil
+	if w.Rejoin && d.homeAt(decision) != "" {
+		return d.Plan(ctx, admin.PlanWish{})
+	}
+	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, estimate(d.leases.State().History, decision.Bytes, w.WipeFirst)), nil
 }
 
-// estimate goes by what this cluster has seen last: the copy by a rebuild that
-// healed or a drill that passed, the outage by a rebuild.
-func (d *daemon) estimate(decision watchdog.Decision) admin.Estimate {
+// estimate goes by what this cluster has seen last: the copy by a rebuild that healed or a
+// drill that passed, the outage by a rebuild that did not wipe first. One that does is away
+// for as long as it copies, too.
+func estimate(history []watchdog.Record, bytes int64, wipes bool) admin.Estimate {
 	var e admin.Estimate
-	if decision.Bytes > 0 {
-		e.Bytes = &decision.Bytes
+	if bytes > 0 {
+		e.Bytes = &bytes
 	}
-	for _, r := range d.leases.State().History {
-		if r.Outcome == watchdog.Healed && e.OutageSeconds == nil {
+	for _, r := range history {
+		wiped := slices.ContainsFunc(r.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepWipe })
+		if r.Outcome == watchdog.Healed && !wiped && e.OutageSeconds == nil {
 			e.OutageSeconds = r.OutageSeconds
 		}
 		if (r.Outcome == watchdog.Healed || r.Outcome == watchdog.Passed) && e.CopySeconds == nil && e.Bytes != nil {
 			e.CopySeconds = copySeconds(r, *e.Bytes)
 		}
+	}
+	switch {
+	case wipes && e.CopySeconds != nil && e.OutageSeconds != nil:
+		e.OutageSeconds = new(*e.CopySeconds + *e.OutageSeconds)
+	case wipes:
+		e.OutageSeconds = e.CopySeconds
 	}
 	return e
 }
@@ -86,9 +97,6 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	if wrong := watchdog.WrongDonor(d.gossip.View(), r.From); wrong != "" {
 		return admin.RebuildAnswer{}, admin.Usage("--from %s", wrong)
 	}
-	if err := d.strayed(); r.Rejoin && err != nil {
-		return admin.RebuildAnswer{}, err
-	}
 	into, err := d.into(r)
 	if err != nil {
 		return admin.RebuildAnswer{}, err
@@ -99,6 +107,9 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 		wish.Method = ""
 	}
 	decision, order := d.loop.Weigh(ctx, wish)
+	if primary := d.homeAt(decision); r.Rejoin && primary != "" {
+		return admin.RebuildAnswer{}, admin.Usage("this node replicates from %s, the primary: `resilver plan` says what is wrong where it is not healthy", primary)
+	}
 	if !decision.WouldAct {
 		return admin.RebuildAnswer{}, admin.Refuse(watchdog.Failing(decision.Guards))
 	}
@@ -120,14 +131,17 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	return answer, nil
 }
 
-// strayed refuses to have a node rejoin that follows the primary.
-func (d *daemon) strayed() error {
+// homeAt is the primary, where this node follows that and has nothing of its own, so that it
+// need not rejoin; else empty. The decision has just looked for such transactions, which the
+// node's state knows only from the next census on.
+func (d *daemon) homeAt(decision watchdog.Decision) string {
 	obs, is, view := d.seen(), d.loop.State(), d.gossip.View()
 	src, s := obs.Source(), state.RoleOf(view, d.cfg.Node.Name, d.fresh())
-	if is.Turn.Follows == "" && !is.Has(state.OwnTransactions) && !is.Has(state.Errant) && src != nil && s.Role == state.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
-		return admin.Usage("this node replicates from %s, the primary: `resilver plan` says what is wrong where it is not healthy", s.Primary)
+	own := decision.Own || is.Has(state.OwnTransactions) || is.Has(state.Errant)
+	if is.Turn.Follows == "" && !own && src != nil && s.Role == state.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
+		return s.Primary
 	}
-	return nil
+	return ""
 }
 
 // into is where a backup is left: a directory that backup.dirs allows.
