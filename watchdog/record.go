@@ -33,6 +33,9 @@ func NewID(now time.Time) string {
 // WayOn says where more is told of a rebuild that came to nothing.
 func (r *Record) WayOn() string { return "`resilver history " + quote.Shell(r.ID) + "` has its steps" }
 
+// CopiesNothing says that rows were repaired or taken back instead: its donor was only reserved.
+func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodRewind }
+
 // StepTime is how long a step took.
 type StepTime struct {
 	Name    state.Step `json:"name" tell:"all"`

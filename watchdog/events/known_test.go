@@ -187,6 +187,24 @@ func TestHealedIsToldByTheHistory(t *testing.T) {
 	}
 }
 
+// TestFirstStartIsNoFault: a new container's server is not down, nor well again afterwards.
+func TestFirstStartIsNoFault(t *testing.T) {
+	n := &night{Seen: cluster(), now: begin0}
+	for _, id := range []state.ID{state.NoData, state.Starting} {
+		n.change("db2", func(v *state.NodeView) {
+			ailing(state.Condition{ID: state.ServerDown})(v)
+			v.Conditions = append(v.Conditions, state.Condition{ID: id})
+		})
+		n.pass(10 * time.Second)
+	}
+	n.View.Nodes["db2"] = cluster().View.Nodes["db2"]
+	n.pass(time.Minute)
+	got := slices.DeleteFunc(n.lines(), func(line string) bool { return !strings.Contains(line, " db2 ") })
+	if len(got) != 2 || !strings.HasPrefix(got[0], "0s db2 first seen: starting: it has no data yet") || got[1] != "20s db2 healthy, after 20s" {
+		t.Errorf("%q", got)
+	}
+}
+
 // TestRowsThatDiffer: a healthy node whose rows are not the primary's is told of, though some of
 // them were repaired a moment ago; that it is well again is told where no repair says so.
 func TestRowsThatDiffer(t *testing.T) {

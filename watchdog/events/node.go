@@ -14,6 +14,8 @@ import (
 const (
 	healthy = string(state.HealthHealthy)
 	silent  = "silent"
+	// starting is a container without a server yet, which is not down for that.
+	starting = "starting"
 )
 
 // node tells what has become of a node.
@@ -71,7 +73,12 @@ func factOf(n *state.NodeView) fact {
 		}
 		return f
 	}
-	for _, c := range (state.State{Conditions: n.Conditions}).Spoken() {
+	is := state.State{Conditions: n.Conditions}
+	if is.Has(state.NoData) || is.Has(state.Starting) {
+		f.is, f.reason = starting, ""
+		return f
+	}
+	for _, c := range is.Spoken() {
 		f.outline += outline(c.ID + " ")
 	}
 	for _, c := range n.Outlook {
@@ -112,6 +119,8 @@ func (c *change) text() string {
 		return words + ", and steady for " + state.Took(calm)
 	case well && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
 		return "its rows are the primary's again, after " + since
+	case well && c.was.Is == starting:
+		return "healthy, after " + since
 	case well:
 		return "healthy again, after " + since
 	case c.was.Is == c.now.is && c.was.Reason == c.now.reason:

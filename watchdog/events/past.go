@@ -64,10 +64,15 @@ func begin(r watchdog.Record) watchdog.Event {
 		return event(r, r.Started, fmt.Sprintf("rows are not the primary's: they are repaired, as they are at %s (token %d)", r.Donor, r.Token))
 	}
 	text, by := what(r)+" begins", r.Trigger
-	if r.Cause.Reason != "" && r.Rebuilds() && !r.Rollback() {
+	if r.Joins {
+		text = "is made a replica"
+	} else if r.Cause.Reason != "" && r.Rebuilds() && !r.Rollback() {
 		text += " for " + string(r.Cause.Reason)
 	}
-	if r.Donor != "" {
+	switch {
+	case r.CopiesNothing():
+		text += fmt.Sprintf(": by %s, without a copy, token %d", r.Method, r.Token)
+	case r.Donor != "":
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)
 	}
 	if r.Trigger != state.TriggerAuto {
@@ -96,6 +101,8 @@ func end(r watchdog.Record) watchdog.Event {
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
 		}
+	case r.Outcome == watchdog.Healed && r.Joins:
+		text = "is a replica now, after " + in
 	case r.Outcome == watchdog.Healed:
 		text = "healed in " + in + away
 		if r.Method == watchdog.MethodRepair {

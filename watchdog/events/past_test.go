@@ -84,6 +84,19 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// TestOtherThanCopiesThatHeal: a donor that gave nothing is not named, and an empty server had no fault.
+func TestOtherThanCopiesThatHeal(t *testing.T) {
+	r := watchdog.Record{Node: "db2", Trigger: state.TriggerManual, By: "ann", Cause: state.Cause{Reason: "errant"}, Donor: "db3",
+		Method: watchdog.MethodRewind, Token: 52, Started: at(1), Ended: at(9), Outcome: watchdog.Healed}
+	if got := begin(r).Text; got != "rebuild begins for errant: by rewind, without a copy, token 52 (by ann)" {
+		t.Error(got)
+	}
+	r.Method, r.Joins = "clone", true
+	if got := begin(r).Text + "; " + end(r).Text; got != "is made a replica: from db3 by clone, token 52 (by ann); is a replica now, after 8s" {
+		t.Error(got)
+	}
+}
+
 func TestTook(t *testing.T) {
 	for d, want := range map[time.Duration]string{-time.Second: "0s", 0: "0s", 1250 * time.Millisecond: "1.2s", 5 * time.Second: "5s", 48*time.Second + 400*time.Millisecond: "48s",
 		59*time.Second + 900*time.Millisecond: "1m", 10 * time.Minute: "10m", 192 * time.Second: "3m12s", time.Hour: "1h", 125 * time.Minute: "2h05m", 50 * time.Hour: "50h"} {

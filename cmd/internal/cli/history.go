@@ -63,9 +63,13 @@ func historyText(w io.Writer, records []watchdog.Record) {
 		say(w, "nothing was rebuilt yet\n")
 		return
 	}
-	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "OUTAGE", "ERROR"}}
+	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "OUTAGE", "REMARK"}}
 	for _, r := range records {
-		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), causeText(r.Cause), orDash(r.Donor),
+		cause := causeText(r.Cause)
+		if r.Joins {
+			cause = "empty"
+		}
+		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), cause, orDash(r.Donor),
 			orDash(r.Method), size.Text(r.Bytes), totalText(r), secondsOrDash(r.OutageSeconds), r.Error})
 		if f := r.Failover; f != nil && !f.Lossless {
 			rows[len(rows)-1][len(rows[0])-1] = f.Kept
@@ -79,8 +83,12 @@ func recordText(w io.Writer, r watchdog.Record) {
 	if chief := r.Cause.State().Chief(); r.Cause.Reason != "" {
 		cause += ": " + chief.Words()
 	}
+	remark := "error"
+	if r.Rollback() && r.Outcome == watchdog.RolledBack { // as was asked for: the field says where the data are
+		remark = "remark"
+	}
 	rows := [][]string{
-		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {"error", orDash(r.Error)},
+		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {remark, orDash(r.Error)},
 		{"cause", cause}, {"trigger", triggerText(r)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
 		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
 		{"total", totalText(r)}, {"outage", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
@@ -131,8 +139,8 @@ func recordText(w io.Writer, r watchdog.Record) {
 }
 
 func triggerText(r watchdog.Record) string {
-	if r.By == watchdog.ByFirstStart {
-		return "first-start"
+	if r.Joins { // by an operator or a container's first start
+		return "provision"
 	}
 	return orDash(r.Trigger)
 }

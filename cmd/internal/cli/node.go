@@ -88,7 +88,7 @@ func removedText(dir, cluster string, nodes []string) string {
 		said = left
 	}
 	if len(cures) > 0 {
-		return text + said + "later bundles leave it out after this, where the authority's directory is: " + strings.Join(cures, ", ")
+		return text + said + "to make no more bundles for what was removed, run where the authority's directory is: " + strings.Join(cures, ", ")
 	}
 	return text + said
 }

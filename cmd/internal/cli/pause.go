@@ -71,7 +71,7 @@ func (a *app) resumeCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			done := "the cluster is not paused"
 			if req.Node != "" {
-				done = req.Node + " is not paused by itself"
+				done = req.Node + " has no pause of its own"
 			}
 			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 				before, _ := daemon.Status(ctx) // for the words alone

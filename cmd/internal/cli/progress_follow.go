@@ -173,5 +173,9 @@ func (f *follower) finished(r watchdog.Record) {
 		say(f.out, "%s in %s, %s: %s\n", r.Outcome, totalText(r), end, r.Error)
 		return
 	}
-	say(f.out, "%s: %s from %s in %s, %s\n", outcomeText(r), size.Text(r.Bytes), orDash(r.Donor), totalText(r), end)
+	what := size.Text(r.Bytes) + " from " + orDash(r.Donor)
+	if r.CopiesNothing() {
+		what = "without a copy"
+	}
+	say(f.out, "%s: %s in %s, %s\n", outcomeText(r), what, totalText(r), end)
 }

@@ -36,7 +36,9 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 	if len(not) > 0 {
 		proven = append(proven, "not "+strings.Join(not, ", "))
 	}
-	say(w, "rows last proven equal to the primary's: %s\n", strings.Join(proven, ", "))
+	if len(proven) > 0 { // none is known to be a replica while the primary is away
+		say(w, "rows last proven equal to the primary's: %s\n", strings.Join(proven, ", "))
+	}
 	if here != nil {
 		rowsHere(w, here.Name, here.Rows)
 	}

@@ -36,7 +36,7 @@ func live(t *testing.T, engine string) {
 	c.sql("db1", "CREATE DATABASE IF NOT EXISTS shop", "CREATE TABLE "+table+" (id INT PRIMARY KEY AUTO_INCREMENT, n INT)",
 		"INSERT INTO "+table+" (n) VALUES (1), (2), (3), (4), (5)")
 	c.equal("db1")
-	c.says("db1", "history", "first-start")
+	c.says("db1", "history", "provision")
 	c.showsItsPage("db1")
 	c.leavesNoOrphans("db1")
 	c.hidesPasswords("db1")
