@@ -17,7 +17,8 @@ import (
 const raftLogPause = 30 * time.Second
 
 // raftLog writes to slog what raft logs. Raft's info and below go to debug: its
-// elections are not the operator's events, the node logs those itself.
+// elections are not the operator's events, the node logs those itself. Its warnings
+// are information: each new group begins with some, and being cut off is told by the node.
 type raftLog struct {
 	log *slog.Logger
 
@@ -50,13 +51,16 @@ func (l *raftLog) first(key string) bool {
 // Accept implements hclog.SinkAdapter.
 func (l *raftLog) Accept(name string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
-	if level >= hclog.Warn {
+	switch {
+	case level > hclog.Warn:
 		to = slog.LevelWarn
+	case level == hclog.Warn:
+		to = slog.LevelInfo
 	}
 	if level < hclog.Debug || !l.log.Enabled(context.Background(), to) {
 		return
 	}
-	if to == slog.LevelWarn && !l.first(msg+peerOf(args)) {
+	if to > slog.LevelDebug && !l.first(msg+peerOf(args)) {
 		return
 	}
 	attrs := []any{"from", name}
