@@ -233,7 +233,7 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 		cmd := exec.Command(filepath.Join(bin, "mbstream"), "-x", "-C", t.TempDir())
 		cmd.Stdin = bytes.NewReader(bytes.Join(raw, nil))
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("mbstream refuses %s after all, see docs/traps.md: %v %s", name, err, out)
+			t.Errorf("mbstream refuses %s after all, see trap R22: %v %s", name, err, out)
 		}
 	}
 }
