@@ -19,5 +19,6 @@
 //     it is the newest, prunenewest.go.
 //
 // After a crash Healer.Resume goes on by package healing/journal. The other
-// packages below this one are what the steps work with.
+// packages below this one are what the steps work with; docs/architecture.md has a
+// line for each.
 package healing

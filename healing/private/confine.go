@@ -51,7 +51,7 @@ func CheckScratch(version int) error {
 	}
 	return fmt.Errorf("CLONE of this series may write tablespaces at the donor's paths, among the live server's files, and %w: "+
 		"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and let the sidecar's unit or container call landlock_*; "+
-		"or, from Linux 5.12 on, run the sidecar with CAP_SYS_ADMIN and mount namespaces (under systemd: the drop-in resilver.service.d/scattered.conf, see docs/copy.md); or put xtrabackup into rebuild.methods", ErrUnconfined)
+		"or, from Linux 5.12 on, run the sidecar with CAP_SYS_ADMIN and mount namespaces (under systemd: the drop-in resilver.service.d/scattered.conf, see docs/service.md); or put xtrabackup into rebuild.methods", ErrUnconfined)
 }
 
 // ErrUnconfined is the error of CheckScratch.

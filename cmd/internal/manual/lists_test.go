@@ -125,3 +125,22 @@ func flagsText(b *strings.Builder, flags *pflag.FlagSet) {
 		fmt.Fprintf(b, "- `%s`: %s\n", text, says)
 	})
 }
+
+// metric is a metric's name in the code, with its help and its labels behind it.
+var metric = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: )?"([^"]+)"((?:, "\w+")*)(?:[^"]*?\[\]string\{("[^}]*)\})?`)
+
+// metricsText has each metric with its help. It is read from the code, as a scrape lacks
+// those that have no value.
+func metricsText(t *testing.T) string {
+	source := sourceOf(t, "cmd/internal/sidecar", "*metrics.go") + sourceOf(t, "gossip", "metrics.go") + sourceOf(t, "gossip/lease", "metrics.go")
+	var rows []string
+	for _, m := range metric.FindAllStringSubmatch(source, -1) {
+		labels := strings.ReplaceAll(strings.TrimPrefix(m[3]+m[4], ", "), `"`, "")
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], labels, m[2]))
+	}
+	if named := strings.Count(source, `"resilver_`); named != len(rows) {
+		t.Errorf("the code names %d metrics, of which %d were read", named, len(rows))
+	}
+	slices.Sort(rows)
+	return "| metric | labels | |\n|---|---|---|\n" + strings.Join(rows, "")
+}

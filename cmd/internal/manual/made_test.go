@@ -27,6 +27,7 @@ var made = []struct {
 	{"docs/guards.md", "uses", fitText},
 	{"docs/guards.md", "other conditions", othersText},
 	{"docs/commands.md", "commands", commandsText},
+	{"docs/reference.md", "metrics", metricsText},
 }
 
 // TestMadeFromTheCode: what the pages say is what the code has.

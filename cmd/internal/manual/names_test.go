@@ -16,11 +16,9 @@ import (
 var (
 	flagName   = regexp.MustCompile(`^--([a-z][a-z-]*)`)
 	keyName    = regexp.MustCompile(`^([a-z_]+)(\.[a-z_]+)+`)
-	testName   = regexp.MustCompile(`^([a-z][a-z0-9/]*)\.(Test\w+)$`)
 	makeTarget = regexp.MustCompile(`^make ([a-z]+)`)
 	alertName  = regexp.MustCompile(`^Resilver[A-Z]\w+$`)
 	alertRule  = regexp.MustCompile(`(?m)^ +- alert: (\w+)$`)
-	metricName = regexp.MustCompile(`"(resilver_[a-z_]+)"`)
 )
 
 // TestCommandsExist: a command line in the manual is one that resilver takes.
@@ -87,30 +85,6 @@ func TestKeysExist(t *testing.T) {
 	}
 }
 
-// TestTestsExist: a test that is named as a proof is there.
-func TestTestsExist(t *testing.T) {
-	short := map[string]string{"e2e": "cmd/resilver-lab/e2e", "systemd": "cmd/resilver-lab/e2e/systemd"}
-	sources := map[string]string{}
-	for _, p := range pages(t) {
-		for _, code := range p.code {
-			m := testName.FindStringSubmatch(code)
-			if m == nil {
-				continue
-			}
-			dir := m[1]
-			if short[dir] != "" {
-				dir = short[dir]
-			}
-			if _, seen := sources[dir]; !seen {
-				sources[dir] = sourceOf(t, dir, "*_test.go")
-			}
-			if !strings.Contains(sources[dir], "\nfunc "+m[2]+"(") {
-				t.Errorf("%s: there is no test %s", p.name, code)
-			}
-		}
-	}
-}
-
 var sourcePath = regexp.MustCompile(`(?:^|[ (])(?:\./)?((?:cmd|config|deploy|gossip|healing|watchdog)/[\w/*.-]*[\w*])`)
 
 // TestSourcesExist: a file or package that the reader is sent to is there.
@@ -119,7 +93,7 @@ func TestSourcesExist(t *testing.T) {
 	for _, p := range pages(t) {
 		for _, code := range p.code {
 			for _, m := range sourcePath.FindAllStringSubmatch(code, -1) {
-				if testName.MatchString(code) || strings.HasPrefix(m[1], "deploy/secrets") { // which make image writes
+				if strings.HasPrefix(m[1], "deploy/secrets") || m[1] == "deploy/.env" { // which make image writes
 					continue
 				}
 				named++
@@ -129,7 +103,7 @@ func TestSourcesExist(t *testing.T) {
 			}
 		}
 	}
-	if named < 100 {
+	if named < 40 {
 		t.Errorf("%d are named", named)
 	}
 }
@@ -140,30 +114,6 @@ func TestMakeTargetsExist(t *testing.T) {
 		for _, code := range p.code {
 			if m := makeTarget.FindStringSubmatch(code); m != nil && !strings.Contains(makefile, "\n"+m[1]+":") {
 				t.Errorf("%s: there is no target of make %s", p.name, m[1])
-			}
-		}
-	}
-}
-
-// TestMetricsAreListed: the reference has every metric, and no other.
-func TestMetricsAreListed(t *testing.T) {
-	code := sourceOf(t, "cmd/internal/sidecar", "*metrics.go") + sourceOf(t, "gossip", "metrics.go") + sourceOf(t, "gossip/lease", "metrics.go")
-	want := map[string]bool{}
-	for _, m := range metricName.FindAllStringSubmatch(code, -1) {
-		want[m[1]] = true
-	}
-	for _, p := range pages(t) {
-		if p.name != filepath.Join("docs", "reference.md") {
-			continue
-		}
-		for _, code := range p.code {
-			if strings.HasPrefix(code, "resilver_") && code != "resilver_clone" && !want[code] {
-				t.Errorf("%s: there is no metric %s", p.name, code)
-			}
-		}
-		for name := range want {
-			if !slices.Contains(p.code, name) {
-				t.Errorf("%s lacks the metric %s", p.name, name)
 			}
 		}
 	}

@@ -1,9 +1,11 @@
 package manual
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -12,6 +14,7 @@ import (
 type page struct {
 	name   string // from the root of the repository
 	lines  int
+	words  int      // written by hand, as wc counts them
 	blocks []string // paragraphs, items of lists and cells of tables
 	code   []string // code spans, and the lines of code blocks
 	links  []string
@@ -22,6 +25,7 @@ var (
 	codeSpan = regexp.MustCompile("`([^`\n]+)`")
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	notSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
+	list     = regexp.MustCompile(`(?s)<!-- [a-z ]+: written by make docs -->.*?<!-- end of [a-z ]+ -->`)
 	newBlock = regexp.MustCompile(`^\s*(- |\d+\. |#|\|)`)
 )
 
@@ -48,7 +52,7 @@ func pages(t *testing.T) []page {
 }
 
 func read(name, text string) page {
-	p := page{name: name, heads: map[string]bool{}}
+	p := page{name: name, words: len(strings.Fields(list.ReplaceAllString(text, ""))), heads: map[string]bool{}}
 	var block []string
 	end := func() {
 		p.blocks = append(p.blocks, strings.Join(block, " "))
@@ -107,6 +111,49 @@ func TestPagesAreShort(t *testing.T) {
 	}
 }
 
+// TestManualIsShort: who adds to the manual makes room for it.
+func TestManualIsShort(t *testing.T) {
+	words := 0
+	for _, p := range pages(t) {
+		if !slices.Contains([]string{"docs/performance.md", "docs/reliability.md"}, p.name) { // which resilver-lab writes
+			words += p.words
+		}
+	}
+	t.Logf("%d words are written by hand", words)
+	if words > 20_000 {
+		t.Error("at most 20,000 are wanted")
+	}
+}
+
+// released are the places that messages and files of released versions name.
+var released = []string{
+	"docs/configuration.md", "docs/containers.md#kubernetes", "docs/errant.md", "docs/errors.md", "docs/files.md", "docs/guards.md",
+	"docs/install.md", "docs/limits.md", "docs/modes.md#a-dead-server", "docs/modes.md#an-empty-server", "docs/modes.md#rollback",
+	"docs/operate.md#alerts", "docs/service.md",
+}
+
+var place = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9-]+)?`)
+
+// placesInCode are those that today's code and files for users name.
+func placesInCode(t *testing.T) []string {
+	t.Helper()
+	var out []string
+	for _, dir := range []string{"cmd", "config", "deploy", "gossip", "healing", "watchdog"} {
+		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.Type().IsRegular() || filepath.Ext(path) == "" { // as the secrets of make image
+				return err
+			}
+			text, err := os.ReadFile(path)
+			out = append(out, place.FindAllString(string(text), -1)...)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return out
+}
+
 // TestLinksLeadSomewhere: to a file of the repository, and to a heading in it.
 func TestLinksLeadSomewhere(t *testing.T) {
 	heads := map[string]map[string]bool{}
@@ -114,7 +161,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	for _, p := range all {
 		heads[p.name] = p.heads
 	}
-	for _, p := range all {
+	for _, p := range append(all, page{name: "a message", links: append(placesInCode(t), released...)}) {
 		for _, to := range p.links {
 			if strings.Contains(to, "://") {
 				continue

@@ -21,7 +21,7 @@ func newScanMetrics(gauge func(name, help string, names ...string) *prometheus.G
 		proven:     gauge("resilver_scan_proven_timestamp_seconds", "Since when all rows of this replica are known to be the primary's; absent where they are not."),
 		overdue:    gauge("resilver_scan_overdue", "1 where a table was not compared with the primary's for longer than scan.every."),
 		rows:       gauge("resilver_scan_rows_differ", "Rows that are known not to be the primary's, by how they differ.", "kind"),
-		unrepaired: gauge("resilver_scan_tables_unrepaired", "Tables with such rows that are not repaired by themselves."),
+		unrepaired: gauge("resilver_scan_tables_unrepaired", "Tables with rows that are not the primary's, and are not repaired by themselves."),
 		leftOut:    gauge("resilver_scan_tables_left_out", "Tables that are not compared."),
 	}
 }

@@ -81,7 +81,7 @@ func (l line) cell(measured figures) string {
 }
 
 // Missed names each goal that was not met, once for all runs.
-func (t topic) Missed() string {
+func (t topic) Missed() []string {
 	var goals []string
 	by := map[string][]string{}
 	for _, r := range t {
@@ -98,7 +98,7 @@ func (t topic) Missed() string {
 	for i, goal := range goals {
 		goals[i] += " (" + strings.Join(by[goal], "; ") + ")"
 	}
-	return strings.Join(goals, "; ")
+	return goals
 }
 
 // Origin says when, of what and where the runs were; what they have in common, once.

@@ -76,7 +76,7 @@ func TestDocumentTellsWhatWasNotMet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, word := range []string{"Goals not met: " + r.Verdicts[0].Goal + " (mysql ", r.Verdicts[1].Goal + " (mysql –, wanted " + r.Verdicts[1].Want() + ").\n"} {
+	for _, word := range []string{"Goals not met:\n- " + r.Verdicts[0].Goal + " (mysql ", r.Verdicts[1].Goal + " (mysql –, wanted " + r.Verdicts[1].Want() + ")\n"} {
 		if !strings.Contains(string(page), word) {
 			t.Errorf("the page does not say %q", word)
 		}
