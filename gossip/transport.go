@@ -13,7 +13,7 @@ import (
 
 // Memberlist reads a stream to its end before it tries a key on it. All streams together,
 // which last for its TCPTimeout at most, may have brought as much as one exchange of
-// maxReports would.
+// maxReports would. Without a gossip key anybody is a member, and this bounds no memory.
 const (
 	maxStreams     = 128
 	maxStreamBytes = 1 << 20

@@ -148,6 +148,7 @@ func (g *guards) errant() {
 
 // local: objects made on this node alone are not in the copy. They are listed,
 // and no obstacle: the old datadir keeps them.
+// One that the primary has dropped since the replica broke looks the same, so that a refusal would often be wrong.
 func (g *guards) local() {
 	const id = "local-objects"
 	f := g.in.Facts

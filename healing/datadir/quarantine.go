@@ -116,6 +116,7 @@ func shelve(old Ref, shelf *asuser.Dir, id string) error {
 
 // Quarantined lists the labelled old datadirs, newest first. A label whose
 // directory is missing or another one is left out.
+// A directory without a label is thus never pruned, and no rollback goes there.
 func (p Place) Quarantined() ([]Kept, error) {
 	kept, _, err := p.labelled()
 	return kept, err

@@ -461,6 +461,7 @@ func (h *Holder) watch(ctx context.Context, o *Orders) {
 }
 
 // Close has the server take no writes any more, or kills it before the lease ends.
+// So one that lets no session in, as where all its connections are taken, may be killed though it is well.
 func (h *Holder) Close(ctx context.Context, why string) {
 	h.closing <- struct{}{}
 	defer func() { <-h.closing }()

@@ -37,6 +37,7 @@ func OptionFiles(ctx context.Context, p Program) ([]string, error) {
 
 // ReadOnly says whether a server with these options comes up closed to
 // ordinary writers.
+// MariaDB 12's read_only=NO_LOCK counts as open.
 func ReadOnly(options []string) bool {
 	has := Given(options)
 	return has["read_only"] == "ON" || has["super_read_only"] == "ON"

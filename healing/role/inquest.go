@@ -264,6 +264,7 @@ func (q *inquest) awaited() bool {
 // acknowledged: a commit is on the primary and on as many replicas as it has waited for. So one of any
 // nodes but that many has it, unless it was only in relay logs, which a restart may cost. What was committed
 // before the last look is known by name.
+// Replicas outside the cluster are not asked: what only such a one has acknowledged is lost unnoticed.
 func (q *inquest) acknowledged() (seen, why, cure string) {
 	if !q.awaited() {
 		return "semi-sync was off", "", ""

@@ -25,6 +25,7 @@ func (t Told) same(o Told) bool {
 
 // Program runs the node's own when its server begins to take writes as the primary, and when the
 // group holds another for that afterwards. Nothing waits for it.
+// The programs of two nodes run in no order: the new primary's may come before the old one's.
 type Program struct {
 	// Exec runs it once, within its time.
 	Exec func(ctx context.Context, t Told) error

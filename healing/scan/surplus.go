@@ -32,6 +32,7 @@ type Keeping struct {
 // before a rebuild copies over them; nil where there are none. Of a server that does not answer
 // they are those that were written down when they were found. What cannot be read is said, and
 // holds up no heal.
+// Those of tables that are not compared, as by verify.exclude, stay in the old datadir alone.
 func (s *Scanner) Keep(ctx context.Context, o Keeping) (*watchdog.OnlyHere, error) {
 	var differ []difference
 	s.mu.Lock()

@@ -53,6 +53,8 @@ type Sets interface {
 // restored from a backup, it lost its last second in a crash, or a replica that
 // lagged took its place. Replication may go on without an error then, past
 // transactions that have the numbers of others.
+//
+// Not noticed is a primary that writes as much as it has lost before the next look, in the same logs.
 type Witness struct {
 	o Options
 

@@ -29,6 +29,7 @@ var errNoTable = errors.New("there is no such table")
 // ComparableTables lists the tables of user schemas that can be compared,
 // with about how many bytes each holds, and those that cannot. Needs SELECT and
 // REFERENCES on *.*.
+// Views, sequences and schema mysql, with its accounts, are in neither list: their rows are never compared.
 func (s *Server) ComparableTables(ctx context.Context) (tables []watchdog.TableSize, out []watchdog.LeftOut, err error) {
 	rows, err := in(ctx, s, func(ss *session) (answer, error) {
 		if err := ss.mayCompare(ctx); err != nil {

@@ -106,6 +106,7 @@ func (ss *session) layoutOf(ctx context.Context, t watchdog.TableName, hash stri
 	sum := sha256.Sum256([]byte(strings.Join(shape, "\n")))
 	l.shape = hex.EncodeToString(sum[:8])
 	// Twice: the sum of two rows would often stay the same where they have exchanged a value.
+	// A changed row keeps its 32 bits once in four billion times.
 	l.hashed = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(fast, ", ") + ")))"
 	if hash == "" {
 		l.hashed = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(slow, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"

@@ -148,7 +148,7 @@ func next(applied, received gtids) string {
 }
 
 // mariadbFilterLine is all that keeps a part of the source's data out, in one
-// line. Replicate_Rewrite_DB is not there before 10.11.
+// line. Replicate_Rewrite_DB is not there before 10.11: such a replica seems unfiltered.
 func mariadbFilterLine(r *row) string {
 	if _, ok := r.cells["Replicate_Rewrite_DB"]; ok {
 		return filterLine(r, append([]string{"Replicate_Rewrite_DB"}, idColumns...)...)

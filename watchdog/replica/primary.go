@@ -226,6 +226,7 @@ const (
 )
 
 // waitsBy are the settings of the source's side that say what an acknowledged commit is worth.
+// With wait_point AFTER_COMMIT, MariaDB's default, others may read a row that a failover then loses.
 var waitsBy = []string{"timeout", "wait_for_replica_count", "wait_no_replica", "wait_point"}
 
 var oldNames = strings.NewReplacer("master", "source", "slave", "replica")

@@ -65,6 +65,7 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 	}
 	seen := map[string]bool{}
 	for k, key := range st.unique {
+		// No index finds a row by such a key: five million short rows take a second, and copyLimit bounds it.
 		if key.hashed && !all {
 			continue
 		}

@@ -202,6 +202,7 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 }
 
 // follow starts the receiver once, and lets it run ahead.
+// MySQL 8.0 applies by a single thread under UNTIL SQL_AFTER_GTIDS, which takes longer behind a busy source.
 func (d mySQL) follow(channel, position string) []statement {
 	return []statement{
 		{"start the receiver", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},

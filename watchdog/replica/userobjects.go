@@ -30,6 +30,7 @@ func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, 
 }
 
 // systemTables are the tables in the server's own schemas that are not its own.
+// Its own are known by a list: one that a later version brings counts as a user's, and refuses --provision.
 func (ss *session) systemTables(ctx context.Context) ([]Object, error) {
 	const what = "list tables of the server's own schemas"
 	rows, err := ss.queryWithin(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES

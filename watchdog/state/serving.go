@@ -89,6 +89,7 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 
 // NotCandidate says why nobody should make this replica the primary, whatever the others
 // need; empty: they may, though its data may have a Flaw.
+// Once the primary is dead all replicas fall behind by the clock: who asks then has to name a wide limit.
 func (s *Serving) NotCandidate(limit time.Duration) string {
 	if no := s.NotReplica(limit); no != "" {
 		return no

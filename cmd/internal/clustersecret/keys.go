@@ -58,6 +58,7 @@ func materialOf(text string) material {
 }
 
 // parse reads the secrets of a file, the oldest first. A single one is taken as it is.
+// A release from before newMark takes all lines for one other secret: all nodes must be updated first.
 func parse(text string) (out []material) {
 	var all []string
 	for i, part := range strings.Split(text, newMark) {

@@ -23,6 +23,7 @@ const entrypointVariable = "RESILVER_ENTRYPOINT"
 
 // entrypointOf is the program of the image that makes a first datadir, with the accounts and
 // data that its variables ask for; empty where it has none.
+// It is run as root, and must read its _FILE variables before it becomes another user: they are root's alone.
 func entrypointOf(environ lookup) string {
 	if path := environ(entrypointVariable); path != "" {
 		return strings.TrimSuffix(path, "none")
@@ -52,6 +53,7 @@ func (n *node) found(ctx context.Context) error {
 
 // runEntrypoint has the image make the data, and ends the server that its entrypoint becomes
 // then. Nobody reaches that one: its accounts are not complete.
+// It is run at no later start, so that what it would do then, as for MARIADB_AUTO_UPGRADE, is not done.
 func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 	s := n.server
 	args := slices.Concat([]string{filepath.Base(s.Prefix[0])}, s.Args, s.own, []string{"--skip-networking"})

@@ -17,6 +17,7 @@ func isPassword(variable string) bool {
 }
 
 // withoutPasswords is the environment of a server that others reach.
+// What `docker exec` runs has them all the same, also as the server's user.
 func withoutPasswords(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), isPassword)
 }

@@ -20,6 +20,7 @@ const keysDir = runDir + "/keys"
 const secretVariable = "RESILVER_SECRET" //nolint:gosec // the name of a variable
 
 // orFile is a variable, or what the file holds that its _FILE names, as mounted secrets have it.
+// Docker mounts a file and not its name: one that an editor has replaced is not seen until the next start.
 func orFile(environ lookup, name string) (string, error) {
 	file := environ(name + "_FILE")
 	if file == "" {

@@ -166,6 +166,7 @@ func (p *planning) atRest(ctx context.Context, live string) error {
 
 // leaveOpen takes the line out of our option file by which a primary starts closed: nobody would
 // open it any more.
+// A line in another file stays, and has the primary come up closed at each start.
 func (p *planning) leaveOpen(last mysqld.Last) error {
 	own := placeOf(last.Program.Args).own
 	if !last.Observation.Writable() && last.Role != state.RolePrimary {

@@ -78,6 +78,7 @@ func (s *Sidecar) unheard() (out []string) {
 
 // RemoveNode takes a node that is gone out of the cluster, and has the gossip key change,
 // which it knows.
+// Force is for a stolen key, whose thief looks alive. Passwords of MySQL that lay there are not changed.
 func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by string) error {
 	if err := peer.CheckName("node", r.Node); err != nil {
 		return admin.Usage("%s", err)

@@ -9,6 +9,7 @@ import (
 // What an event of rows may ask of the server: this was its statement's last event, and
 // foreign keys are not looked at. MySQL from 9.6 on says in it that foreign keys changed rows
 // above the storage engine, so that the log has these, too.
+// It does not with innodb_native_foreign_keys, and MariaDB never does.
 const (
 	lastOfStatement = 1
 	noForeignKeys   = 2
