@@ -84,7 +84,7 @@ func (o *OnlyHere) String() string {
 type Record struct {
 	ID            string      `json:"id" tell:"all"`
 	Node          string      `json:"node" tell:"all"`
-	Trigger       string      `json:"trigger" tell:"all"` // auto | manual | drill | backup | rollback
+	Trigger       string      `json:"trigger" tell:"all"` // auto | manual | drill | backup | rollback | scan | failover
 	By            string      `json:"by" tell:"always,all"`
 	Cause         state.Cause `json:"cause" tell:"all"`
 	Donor         string      `json:"donor" tell:"always,all"`
@@ -95,7 +95,7 @@ type Record struct {
 	Outcome       Result      `json:"outcome" tell:"always,all"`
 	Error         string      `json:"error" tell:"always,history"`
 	Bytes         int64       `json:"bytes"`
-	OutageSeconds *float64    `json:"outage_seconds"`
+	OutageSeconds *float64    `json:"outage_seconds"` // for which its clients were shut out
 	Steps         []StepTime  `json:"steps" tell:"always,all"`
 	Guards        []Guard     `json:"guards" tell:"always,all"`
 	// Joins says that an empty server was made a replica, which is no attempt at healing.

@@ -4,6 +4,7 @@
 //
 // What a command shows is a struct in the file of its name (status.go, plan.go), filled for
 // cmd/internal/sidecar, and printed by cmd/internal/cli; what commands ask for is in daemon.go.
+// History, events, scan and switch show the types of package watchdog as they are: Record, Event, Scan, Switched.
 // wire.go writes them, and leaves out what not everybody may read.
 //
 // The caller's uid, which the kernel vouches for, decides what may be read and

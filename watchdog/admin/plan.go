@@ -22,7 +22,8 @@ type Plan struct {
 	Warnings []string `json:"warnings" tell:"always"`
 }
 
-// Estimate is what a rebuild is expected to take; nil is unknown.
+// Estimate is what a rebuild is expected to take; nil is unknown. The copy goes by the cluster's
+// last rebuild that healed or drill that passed, the outage by the last that healed.
 type Estimate struct {
 	Bytes         *int64   `json:"bytes"`
 	CopySeconds   *float64 `json:"copy_seconds"`

@@ -25,7 +25,8 @@ type Status struct {
 	Pauses  []watchdog.Pause `json:"pauses" tell:"always,all"`
 	Breaker watchdog.Breaker `json:"breaker" tell:"all"`
 	Quorum  bool             `json:"quorum"` // without it nothing can be rebuilt
-	// Unheard are the addresses of cluster.join that no sidecar was ever heard from.
+	// Unheard are the gossip addresses of nodes that were not heard since this sidecar started;
+	// until the cluster has formed, those of cluster.join.
 	Unheard []string `json:"unheard" tell:"always,all"`
 	// CutOffSince is since when no leader, or no other node, answers this one; null
 	// while it is in touch. Reached and Unreached are the others then.
@@ -35,7 +36,8 @@ type Status struct {
 	// LeaseUnknownSince is when the last lease that was heard of must have expired,
 	// where no leader says what came after it.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
-	// Refused is why the others let this node in no more; null while they do.
+	// Refused is why the others let this node in no more, as after its removal, or why its log is of
+	// no use; null while they do.
 	Refused string `json:"refused" tell:"always"`
 	// Awaited are the nodes whose sidecars do not know the rules of this release yet.
 	Awaited []string `json:"awaited" tell:"always"`
@@ -48,7 +50,8 @@ type Status struct {
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
 	FirstStart *watchdog.FirstStart `json:"first_start"`
-	// Secret is what is amiss with the secret of a cluster of containers, or under way.
+	// Secret is what is amiss with the secret of a cluster of containers, or under way; a finding
+	// that fails says that this node's is not the group's.
 	Secret []Finding `json:"secret" tell:"always"`
 }
 
@@ -60,17 +63,19 @@ type NodeStatus struct {
 	Source  string       `json:"source" tell:"always,all"` // the node that it replicates from, or the address of one that is none of the cluster
 	Health  state.Health `json:"health" tell:"all"`
 	Reason  state.ID     `json:"reason" tell:"always,all"`
-	// Sentences say in one line what its Conditions and its Outlook are.
+	// Sentences say in one line what its Conditions and its Outlook are. Of a node of an earlier
+	// release they may be all that is told.
 	state.Sentences
 	Conditions   []state.Condition `json:"conditions" tell:"always,all"` // the gravest first
-	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what becomes of it
-	LagSeconds   *float64          `json:"lag_seconds"`
+	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what becomes of it; its cure comes first
+	LagSeconds   *float64          `json:"lag_seconds"`                  // how old its data are; null: not known
 	GTIDExecuted string            `json:"gtid_executed" tell:"always,all"`
 	Version      string            `json:"version" tell:"always,all"`
 	DonorState   DonorState        `json:"donor_state" tell:"all"`
 	Rebuild      *state.Progress   `json:"rebuild" tell:"all"`
 	Drill        *DrillStatus      `json:"drill" tell:"all"` // the last that passed or failed
-	// RowsProven is since when all rows of a replica are known to be the primary's.
+	// RowsProven is since when all rows of a replica are known to be the primary's, but for those of
+	// tables that are left out; null: they are not.
 	RowsProven state.Stamp `json:"rows_proven"`
 	Rows       *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
 }
@@ -190,7 +195,8 @@ func leaseStateOf(l watchdog.LeaseState) Lease {
 	}
 }
 
-// HistoryOf are records as history shows them.
+// HistoryOf are records as history shows them. Steps and guards of a rebuild under way are known on
+// its own node alone. Cures without a copy have no donor, and those of a silent sidecar are missing.
 func HistoryOf(records []watchdog.Record) []watchdog.Record {
 	out := append([]watchdog.Record{}, records...)
 	for i := range out {
