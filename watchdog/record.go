@@ -99,7 +99,7 @@ type Record struct {
 	Steps         []StepTime  `json:"steps" tell:"always,all"`
 	Guards        []Guard     `json:"guards" tell:"always,all"`
 	// Joins says that an empty server was made a replica, which is no attempt at healing.
-	Joins bool `json:"joins,omitempty" tell:"-"`
+	Joins bool `json:"joins,omitempty"`
 	// Expired says that its lease has, and its holder has not told since how it went.
 	Expired bool `json:"expired,omitempty" tell:"-"`
 	// Backup is the directory that a backup was left in.
