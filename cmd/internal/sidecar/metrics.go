@@ -72,7 +72,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		purged:   gauge("resilver_logs_purged_seconds", "Time left until the primary's binary logs that this replica needs are purged; absent where nothing threatens them."),
 		drills: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_drills_total", Help: "Drills and backups of this node, by what asked for them and how they ended.",
 			ConstLabels: labels}, []string{"trigger", "outcome"}),
-		rebuilds: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_rebuilds_total", Help: "Rebuilds of this node by outcome.", ConstLabels: labels}, []string{"outcome"}),
+		rebuilds: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_rebuilds_total", Help: "Rebuilds of this node by outcome, without rollbacks.", ConstLabels: labels}, []string{"outcome"}),
 		steps: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "resilver_step_duration_seconds", Help: "How long each step of a rebuild took.",
 			ConstLabels: labels, Buckets: []float64{.01, .1, 1, 10, 60, 600, 3600, 21600}}, []string{"step"}),
 	}
