@@ -120,7 +120,7 @@ var guardTable = []guardRow{
 		cure:   "let another replica acknowledge, lower the number at the primary, or turn semi-sync off there for the time of the rebuild"},
 	{id: "disk-space", want: "room for the copy", ofCopy: true, asked: first,
 		passes: "there is [room for the copy](install.md#how-much-disk), or [rows are repaired](scan.md) first",
-		cure:   "free some: `du` tells what the old datadirs of [files.md](files.md) hold"},
+		cure:   "free some: `du` tells what the old datadirs of [files.md](files.md) hold; a disk without room for two takes [`resilver rebuild --wipe-first`](modes.md#no-room-for-two)"},
 	{id: "memory", want: "room for a private mysqld", overridable: true, ofCopy: true, asked: first,
 		passes: "the [limit of memory](containers.md#memory) has room for the private mysqld that tries out the copy",
 		cure:   "raise the limit, or lower the live server's `innodb_buffer_pool_size`"},
