@@ -108,13 +108,10 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	return w
 }
 
-// isNew says that nodes are heard, and all of these are in their first start.
+// isNew says that all nodes are heard, and in their first start. One that is not may have data.
 func (v View) isNew(fresh time.Duration) bool {
-	heard := v.Which(func(_ string, n NodeView) bool { return n.Fresh(fresh) })
-	return len(heard) > 0 && !slices.ContainsFunc(heard, func(name string) bool {
-		n := v.Nodes[name]
-		return !n.NoData && !n.Told().Has(Starting)
-	})
+	old := v.Which(func(_ string, n NodeView) bool { return !n.Fresh(fresh) || !n.NoData && !n.Told().Has(Starting) })
+	return len(v.Nodes) > 0 && len(old) == 0
 }
 
 // aboutToOpen is what the recorded primary's sidecar waits for, where that is to open it.

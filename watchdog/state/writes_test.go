@@ -90,6 +90,7 @@ func TestNewClusterIsStarting(t *testing.T) {
 			change(*v, "db1", func(n *NodeView) { n.NoData, n.Conditions = false, []Condition{{ID: Starting}} })
 		}, true},
 		"one has data, is down": {func(v *View) { change(*v, "db1", func(n *NodeView) { n.NoData = false }) }, false},
+		"one is silent":         {func(v *View) { change(*v, "db1", func(n *NodeView) { n.Alive = false }) }, false},
 		"there was a primary":   {func(v *View) { v.Primary = agreed().Primary }, false},
 	} {
 		v := agreed()

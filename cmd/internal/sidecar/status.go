@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"resilver/healing/boot"
@@ -42,6 +43,9 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	w := state.WritesOf(view, group.Group(view.Self), d.fresh())
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.NotPrimary() != "" { // which knows more of its own server
 		w = state.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
+	}
+	if unheard := d.unheard(); w.Starting && len(unheard) > 0 { // it may be an old cluster, of which only emptied nodes are up
+		w = state.Writes{Reason: "no node that is heard has data, and " + strings.Join(unheard, ", ") + " may have", Cure: "start these, or mend the network"}
 	}
 	if l := group.Primary.Leased(); l != nil {
 		out.FailoverSeconds = new(l.After.Seconds())
