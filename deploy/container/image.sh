@@ -22,7 +22,7 @@ if [ ! -e deploy/secrets ] && [ ! -e deploy/.env ]; then
 		END
 		echo "this clone's project is called $name, by deploy/.env"
 		if docker volume inspect deploy_db1 >/dev/null 2>&1; then
-			echo "it has volumes of its own; to go on with deploy_db1 and the others of an earlier clone, remove that file, and bring that clone's deploy/secrets"
+			echo "it has volumes of its own; to go on with deploy_db1 and the others of an earlier clone, remove that file, bring that clone's deploy/secrets, and run make image again"
 		fi
 	fi
 fi
