@@ -17,28 +17,24 @@ for other in /usr/bin/resilver /usr/local/bin/resilver /etc/systemd/system/resil
 	fi
 done
 
-# `resilver uninstall --package` has noted state_dir, and below it where old data lie.
-places=$(cat "$etc/uninstalled" 2>/dev/null) || places=/var/lib/resilver
-state=$DPKG_ROOT$(printf '%s\n' "$places" | head -n 1)
-
-# Only the sidecar's own files: backups or old data may have been put there, too.
-if [ "$state" != "$DPKG_ROOT" ] && [ -d "$state" ]; then
-	rm -rf "$state/raft"
-	(cd "$state" && find . -maxdepth 1 ! -type d \( -name '*.json' -o -name 'events.log*' \
-		-o -name gossip.key -o -name attach.secret -o -name mysql.password -o -name fence.lease \
-		-o -name journal.reserve -o -name starts-closed.env -o -name supervise.sock -o -name lock \) -delete)
-	rmdir "$state" 2>/dev/null || true
-	echo "resilver: removed the state and its keys in $state"
+# `resilver uninstall --package` has noted what is resilver's own: its directories may hold anything.
+if ! left=$(cat "$etc/uninstalled" 2>/dev/null); then
+	[ ! -d "$etc" ] || echo "resilver: $etc and state_dir stay, with their keys: it is not known what else they hold"
+	exit 0
 fi
-if [ -L "$etc" ]; then
-	echo "resilver: configuration and keys stay where the link $etc leads"
-elif [ -d "$etc" ]; then
-	rm -rf --one-file-system "$etc" || [ -z "$(ls -A "$etc")" ] # a mount point stays, empty
-	echo "resilver: removed $etc, with its keys and passwords"
-fi
-
-printf '%s\n' "$places" | while IFS= read -r path; do
-	if [ -n "$path" ] && [ -d "$DPKG_ROOT$path" ]; then
-		echo "resilver: $path stays: a purge removes no data, old datadirs or archives"
-	fi
+rm "$etc/uninstalled"
+printf '%s\n' "$left" | while IFS= read -r line; do
+	path=$DPKG_ROOT${line#* }
+	[ -e "$path" ] || [ -L "$path" ] || continue
+	case $line in
+	"own /"?*) rm -rf --one-file-system "$path" ;;
+	"dir /"*)
+		if rmdir "$path" 2>/dev/null; then
+			echo "resilver: removed ${line#* }, with its keys"
+		else
+			echo "resilver: removed its own files and keys in ${line#* }; the rest stays"
+		fi
+		;;
+	"data /"*) echo "resilver: ${line#* } stays: a purge removes no data, old datadirs or archives" ;;
+	esac
 done

@@ -32,17 +32,6 @@ type RemoveOptions struct {
 	Purge   bool // configuration, state and the old data of rebuilds, too
 }
 
-// Kept is a directory that stays.
-type Kept struct {
-	Path  string `json:"path"`
-	Bytes int64  `json:"bytes"`
-	Keys  bool   `json:"keys"` // it holds keys or passwords of resilver's
-}
-
-// placesFile tells a purge of the package, which comes when the program is gone, where the state
-// is, in its first line, and the old data, in the others. deploy/packages/removed.sh reads it.
-const placesFile = bundle.Etc + "uninstalled"
-
 // Removal is the way back, and what is left to the operator after it.
 type Removal struct {
 	*Plan
@@ -80,7 +69,7 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	if err := p.leaveOpen(last); err != nil {
 		return nil, err
 	}
-	r := &Removal{Plan: &p.Plan, Kept: []Kept{}, Primary: last.Role == state.RolePrimary}
+	r := &Removal{Plan: &p.Plan, Primary: last.Role == state.RolePrimary}
 	r.Node, r.Others = p.heard(ctx)
 	if own := placeOf(last.Program.Args).own; filepath.IsAbs(own) && p.exists(own) {
 		r.Options = own
@@ -98,38 +87,15 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 			p.remove(service.ClosedPath(cfg.StateDir))
 		}
 	}
-	// The largest first: whoever ends it in the middle can find the rest.
-	old := oldData(last, cfg.Rebuild.StagingDir)
-	for i, path := range slices.Concat(old, []string{cfg.StateDir, bundle.Etc}) {
-		switch {
-		case !p.exists(path):
-		case o.Purge:
-			p.remove(path)
-		default:
-			r.Kept = append(r.Kept, Kept{path, p.size(path), i >= len(old)})
-		}
-	}
+	left := p.leftovers(oldData(last, cfg.Rebuild.StagingDir))
+	r.Kept = p.clear(left, o.Purge)
 	switch {
 	case !o.Package:
 		p.removeProgram()
 	case !o.Purge && p.exists(bundle.Etc):
-		p.notePlaces(append([]string{cfg.StateDir}, old...))
+		p.noteLeftovers(left)
 	}
 	return r, nil
-}
-
-// notePlaces writes placesFile. A full disk must not keep the package from being removed.
-func (p *planning) notePlaces(paths []string) {
-	text := ""
-	for _, path := range paths {
-		text += quote.Line(path) + "\n"
-	}
-	p.change("note in "+placesFile+" what stays", func(context.Context) error {
-		if err := p.write(file{placesFile, 0o644, text}); err != nil {
-			p.Notes = append(p.Notes, "a purge will know only the usual state_dir: "+err.Error())
-		}
-		return nil
-	})
 }
 
 // heard asks this node's sidecar for its name, and which others it hears.
@@ -244,17 +210,6 @@ func (p *planning) remove(path string) {
 		}
 		return nil
 	})
-}
-
-// size is what a directory takes; what cannot be measured counts as nothing, and is
-// named all the same.
-func (p *planning) size(path string) int64 {
-	ref, err := datadir.RefOf(p.Root + filepath.Clean(path))
-	if err != nil {
-		return 0
-	}
-	bytes, _ := datadir.Bytes(ref)
-	return bytes
 }
 
 // oldData is where the old data of rebuilds lie: beside the datadir, and beside what

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -14,13 +15,15 @@ import (
 // nothing does before a purge, or where resilver has come back without the package.
 func TestPurgeOfThePackage(t *testing.T) {
 	const state = "/srv/it's $the state"
-	keys := []string{"/etc/resilver/db2.key", "/etc/resilver/mysql.password", state + "/gossip.key", state + "/attach.secret", state + "/raft/removed.json"}
+	keys := []string{"/etc/resilver/db2.key", "/etc/resilver/mysql.password", state + "/gossip.key", state + "/attach.secret", state + "/raft/node-id"}
 	for name, c := range map[string]struct {
 		word, also string
 		purged     bool
 	}{
 		"purge":                {"purge", "", true},
 		"backups in state_dir": {"purge", state + "/backups/1/manifest.json", true},
+		"others' files there":  {"purge", state + "/export.json", true},
+		"an authority in etc":  {"purge", "/etc/resilver/orders.ca/ca.key", true},
 		"remove":               {"remove", "", false},
 		"upgrade":              {"upgrade", "", false},
 		"rpm":                  {"0", "", false},
@@ -51,14 +54,14 @@ func TestPurgeOfThePackage(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, k := range r.Kept {
-				if k.Keys == (k.Path == live+".resilver") {
-					t.Errorf("of keys it says %+v", k)
+				if k.Keys == (k.Path == live+".resilver") || c.also != "" && strings.HasPrefix(c.also, k.Path) {
+					t.Errorf("it offers to remove %+v", k)
 				}
 			}
 			script := exec.CommandContext(t.Context(), "sh", filepath.Join("..", "..", "..", "deploy", "packages", "removed.sh"), c.word) //nolint:gosec // of this repository
 			script.Env = append(os.Environ(), "DPKG_ROOT="+m.Root)
 			out, err := script.CombinedOutput()
-			if err != nil || c.purged && (!strings.Contains(string(out), live+".resilver stays") || m.exists(state) != (c.also != "")) {
+			if err != nil || c.purged && (!strings.Contains(string(out), live+".resilver stays") || m.exists(state) != strings.HasPrefix(c.also, state)) {
 				t.Errorf("%v: %s", err, out)
 			}
 			for _, path := range keys {
@@ -72,5 +75,54 @@ func TestPurgeOfThePackage(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestPurgeRemovesOnlyItsOwn: state_dir holds the live datadir and backups, too, and staging_dir somebody's files.
+func TestPurgeRemovesOnlyItsOwn(t *testing.T) {
+	m := Machine{Root: t.TempDir(), Run: func(context.Context, ...string) (string, error) { return "", nil }}
+	top := t.TempDir()
+	live := top + "/mysql" // which is looked at where it is
+	stay := []string{live + "/ibdata1", top + "/backups/1/manifest.json", top + "/raft/t.ibd", top + "/export.json", top + "/room/notes", "/etc/resilver/ca.key"}
+	own := []string{top + "/room/old/1/ibdata1", top + "/room/template-9.7.4/ibdata1", top + "/gossip.key", top + "/.attach.secret17", "/etc/resilver/db2.key"}
+	err := errors.Join(os.MkdirAll(live+"/mysql", 0o700), m.write(file{"/etc/resilver/point-dns", 0o755, "x"}),
+		m.write(file{"/etc/resilver/resilver.yaml", 0o644, "cluster: {name: c, join: [\"db1:7373\"]}\nstate_dir: " + top + "\nrebuild: {staging_dir: " + top + "/room}\n"}),
+		m.write(file{top + "/last.json", 0o600, `{"datadir":"` + live + `"}`}))
+	for _, path := range slices.Concat(stay, own) {
+		err = errors.Join(err, m.write(file{path, 0o600, "x"}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := Remove(t.Context(), RemoveOptions{Machine: m, Purge: true})
+	if err == nil {
+		err = r.Do(t.Context(), func(string) {})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range slices.Concat(stay, own, []string{"/etc/resilver/point-dns"}) {
+		if m.exists(path) == slices.Contains(own, path) {
+			t.Errorf("%s is there: %t", path, m.exists(path))
+		}
+	}
+}
+
+// TestStateFilesAreTheManuals: one that is not known would stay, maybe with a key in it.
+func TestStateFilesAreTheManuals(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/files.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(page), "\n| files | what |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	var listed []string
+	for i, name := range strings.Split(table, "`") {
+		if i%2 == 1 && name != "raft/" {
+			listed = append(listed, filepath.Base(name))
+		}
+	}
+	if slices.Sort(listed); !slices.Equal(listed, stateFiles) {
+		t.Errorf("the manual has\n%v\nand a purge knows\n%v", listed, stateFiles)
 	}
 }
