@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // inGroup runs a test with a formed group of nodes in virtual time.
@@ -325,6 +326,27 @@ func TestYieldLeadership(t *testing.T) {
 		}
 		if now := g.leader(); now != b {
 			t.Errorf("%s leads, want still %s", now, b)
+		}
+	})
+}
+
+// TestLeadershipIsNotHandedToAndFro: a recipient and a primary with a lease both want to be rid of it.
+func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		inst, done := g.node(g.leader()).instance()
+		defer done()
+		servers := inst.servers()
+		primary, recipient, third := nameOf(servers[0].ID), nameOf(servers[1].ID), nameOf(servers[2].ID)
+		group := watchdog.LeaseState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &watchdog.Holding{Holder: recipient}}
+		for _, want := range [][]string{{primary, third, recipient}, {third, recipient}} {
+			var got []string
+			for _, s := range successors(servers, group) {
+				got = append(got, nameOf(s.ID))
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("with the lease %v: %v, want %v", group.Primary.Lease, got, want)
+			}
+			group.Primary.Lease = &state.WriteLease{}
 		}
 	})
 }

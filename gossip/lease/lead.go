@@ -157,7 +157,7 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 
 // nextLeader is a healthy voter that has caught up by its own word.
 func (n *Node) nextLeader(ctx context.Context, inst *instance) (raft.Server, bool) {
-	for _, s := range inst.servers() {
+	for _, s := range successors(inst.servers(), n.State()) {
 		if s.Suffrage != raft.Voter || s.ID == n.id {
 			continue
 		}
@@ -168,6 +168,22 @@ func (n *Node) nextLeader(ctx context.Context, inst *instance) (raft.Server, boo
 		}
 	}
 	return raft.Server{}, false
+}
+
+// successors leaves out a primary with a lease, which would hand leadership straight back, and
+// puts a node that is being rebuilt last.
+func successors(servers []raft.Server, group watchdog.LeaseState) []raft.Server {
+	var first, last []raft.Server
+	for _, s := range servers {
+		switch name := nameOf(s.ID); {
+		case group.Primary.Leased() != nil && name == group.Primary.Node:
+		case group.Lease != nil && name == group.Lease.Holder:
+			last = append(last, s)
+		default:
+			first = append(first, s)
+		}
+	}
+	return append(first, last...)
 }
 
 // awaitLeader waits until another node leads.
