@@ -77,7 +77,7 @@ func (g *guards) onlyHere() {
 		guard.Reason += "; " + f.Strays.Waits
 		guard.Cure = cmp.Or(f.Strays.WayOut, guard.Cure)
 	case g.in.Rejoin:
-		guard.Cure = fmt.Sprintf("`resilver rejoin` keeps them in an archive, takes them back here, and has this node follow %s; `policy.errant: archive` does that by itself", g.ownRole.Primary)
+		guard.Cure = fmt.Sprintf("`resilver rejoin` saves them in an archive for you to replay, undoes them here, and has this node follow %s; `policy.errant: archive` does that by itself", g.ownRole.Primary)
 	case g.in.Rollback:
 		guard.Cure = "replay them at the primary under their own GTIDs (MySQL), or `resilver rebuild`; see docs/errant.md"
 	}

@@ -112,7 +112,7 @@ const (
 	byHand         = copies + "; or mend the data by hand, then `START REPLICA[ {channel}]`"
 	refetched      = "where the source still has all that is in the relay logs, `STOP REPLICA[ {channel}]; <RESET REPLICA|CHANGE MASTER[ {channel}] TO MASTER_USE_GTID=slave_pos>; START REPLICA[ {channel}]` fetches them anew"
 	rejoins        = "`resilver rejoin` there has it follow {node}, and keeps what only it has in an archive"
-	archives       = "replay them at the primary; or `resilver rejoin` there, which keeps them in an archive and takes them back (docs/errant.md)"
+	archives       = "replay them at the primary; or `resilver rejoin` there, which saves them in an archive and undoes them there (docs/errant.md)"
 	closes         = "`SET GLOBAL <super_|>read_only=ON` closes it; with `policy.former_primary: close` its sidecar does"
 	scanWay        = "[{way}; ]`resilver scan --status` there says more"
 	makesRoom      = "remove what is not needed there, or make the file system larger: mysqld goes on by itself within a minute; where it is down, start it"

@@ -110,7 +110,7 @@ func verdictText(p admin.Plan) string {
 	case p.Rung == state.RungFollow:
 		text = "would have this node follow the primary"
 	case p.Rewinds:
-		text = "would archive what only this node has, take it back here, and follow the primary"
+		text = "would archive what only this node has, undo it here, and follow the primary"
 	case p.Rung == state.RungRebuild:
 		if p.Repairs {
 			text = "would repair the rows that differ, and only if that fails rebuild"
