@@ -145,14 +145,25 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	n.mu.Lock()
-	n.yielded = yielding{term, time.Now()}
-	n.mu.Unlock()
+	if !n.firstTransfer(term) { // another caller was quicker
+		return n.awaitLeader(ctx, inst)
+	}
 	n.log.Info("leadership handed over", "to", to.ID)
 	if err := inst.await(ctx, inst.raft.LeadershipTransferToServer(to.ID, to.Address)); err != nil {
 		return fmt.Errorf("yield leadership to %s: %w", nameOf(to.ID), err)
 	}
 	return n.awaitLeader(ctx, inst)
+}
+
+// firstTransfer takes the one transfer of a term, and says whether that was still to be had.
+func (n *Node) firstTransfer(term uint64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.yielded.term == term {
+		return false
+	}
+	n.yielded = yielding{term, time.Now()}
+	return true
 }
 
 // nextLeader is a healthy voter that has caught up by its own word.

@@ -466,7 +466,7 @@ func (g *group) handOver(from, to string) {
 	}
 	inst, done := leader.instance()
 	defer done()
-	if inst != nil {
+	if inst != nil && inst.raft.State() == raft.Leader && leader.firstTransfer(inst.raft.CurrentTerm()) {
 		_ = inst.await(g.t.Context(), inst.raft.LeadershipTransferToServer(next.id, addressOf(next.id, peerAddress(to))))
 	}
 }
