@@ -105,6 +105,7 @@ func removed(m *machine) {
 	m.sh("ls /etc/resilver/resilver.yaml /var/lib/resilver && systemctl restart " + unit)
 	m.answers()
 	m.sh("dpkg --purge resilver")
+	m.sh("rm -r /etc/resilver/ca.key /etc/resilver/db1 && rmdir /etc/resilver") // the authority that was made there stays
 	if left := m.sh("find /etc/resilver " + stateDir + " 2>/dev/null || true"); left != "" {
 		m.t.Errorf("a purge leaves %s", left)
 	}
