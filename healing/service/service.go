@@ -59,6 +59,10 @@ type Status struct {
 	// Closes says that the manager starts mysqld closed to writers while the file at
 	// ClosedPath is there.
 	Closes bool `json:"closes,omitempty"`
+	// Renames says that a supervisor's start guard reads journals that have a list of renames.
+	Renames bool `json:"renames,omitempty"`
+	// Outdated says that it does not: once this sidecar has ended mysqld, it would start none.
+	Outdated bool `json:"-"`
 	// GaveUp says that mysqld died and its manager will not start it again by
 	// itself. A supervisor never gives up.
 	GaveUp bool `json:"gave_up"`

@@ -100,6 +100,7 @@ func (s Supervised) exchange(ctx context.Context, method, op string, in any) (St
 	if err := json.Unmarshal(data, &st); err != nil {
 		return Status{}, fmt.Errorf("read the supervisor's answer: %w", err)
 	}
+	st.Outdated = !st.Renames
 	return st, nil
 }
 

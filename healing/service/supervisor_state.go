@@ -71,7 +71,7 @@ func (s *Supervisor) countDeath(lived time.Duration) time.Duration {
 
 func (s *Supervisor) status() Status {
 	left := s.want == wantDown
-	st := Status{Managed: "supervise", Held: s.want == wantHeld, Left: &left, Closes: s.o.ClosedFile != "" && takesOptions(s.o.Command), Refused: s.refused, Deaths: s.deaths, LastExit: s.lastExit, Log: fileBehind(s.o.Stderr)}
+	st := Status{Managed: "supervise", Renames: true, Held: s.want == wantHeld, Left: &left, Closes: s.o.ClosedFile != "" && takesOptions(s.o.Command), Refused: s.refused, Deaths: s.deaths, LastExit: s.lastExit, Log: fileBehind(s.o.Stderr)}
 	if s.child != nil {
 		st.Running, st.PID = true, s.child.pid
 		if time.Since(s.child.started) >= s.quick {

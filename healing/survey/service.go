@@ -89,6 +89,10 @@ func (g *gathering) service() {
 		g.f.Service = watchdog.AnswerOf("the manager of mysqld does not answer (is it run by `resilver supervise`, or is mysql.service right?): "+err.Error(), nil)
 		return
 	}
+	if status.Outdated {
+		g.f.Service = watchdog.AnswerOf("`resilver supervise` is of an earlier release, and could not start mysqld after a rebuild by this one: restart it, and mysqld with it", nil)
+		return
+	}
 	if why, err := g.s.AtWork(g.ctx); err != nil || why != "" {
 		g.f.Service = watchdog.AnswerOf(why, err)
 		return

@@ -42,6 +42,21 @@ func update(t *testing.T, n *lab.Node, program string) {
 	must(t, n.StartSidecar())
 }
 
+// renewSupervisor: one of an earlier release cannot read the journal, and would start no server
+// after the swap. So no rebuild begins until it is restarted.
+func renewSupervisor(t *testing.T, n *lab.Node) {
+	t.Helper()
+	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to refuse", func(ctx context.Context) (bool, string) {
+		out, said, code, err := n.Resilver(ctx, "rebuild")
+		if err == nil && code == 0 {
+			t.Fatal("a rebuild has begun under the earlier supervisor")
+		}
+		return strings.Contains(said, "`resilver supervise` is of an earlier release"), out + said
+	}))
+	must(t, n.StopServer(t.Context()))
+	must(t, n.StartServer(t.Context()))
+}
+
 // statusSays waits until a node's own program prints that.
 func statusSays(t *testing.T, n *lab.Node, want string) {
 	t.Helper()
@@ -151,6 +166,7 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 		rebuild(db2, db3, func() { update(t, db1, binary) })
 		rebuild(db3, db1, func() { update(t, db2, binary) })
 		statusSays(t, db2, "wait for db3: start or update")
+		renewSupervisor(t, db2)
 		rebuild(db2, db3, func() { update(t, db1, before) })
 		statusSays(t, db2, "wait for db1, db3")
 		rebuild(db3, db2, func() { update(t, db1, binary) })
@@ -181,6 +197,7 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 			t.Error("not copied from the one donor that is left")
 		}
 		update(t, db3, binary)
+		renewSupervisor(t, db3)
 		rebuild(db3, db2, func() {})
 
 		if a := allHave(t, c, nil); len(a.History) != 7 || len(a.Lease.Pauses) != 1 || a.Lease.Breaker.Open {

@@ -148,7 +148,7 @@ func (n *Node) Set(keys map[string]string) error {
 // started next, such as RESILVER_FAILPOINT=swap.
 func (n *Node) Env(env ...string) { n.env = env }
 
-// Install has another resilver run the node's commands, and its sidecar when that is started next.
+// Install has another resilver run the node's commands, and its sidecar and supervisor when these are started next.
 func (n *Node) Install(program string) { n.program = program }
 
 func (n *Node) resilver() string { return cmp.Or(n.program, n.cluster.setup.Resilver) }

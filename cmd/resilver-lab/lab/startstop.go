@@ -82,7 +82,7 @@ func (n *Node) launchServer(ctx context.Context, ended func()) error {
 	if err := n.end(ctx, Mysqld, endGrace); err != nil {
 		return err
 	}
-	argv := append([]string{c.setup.Resilver, "supervise", "--config", n.Config, "--"}, mysqld...)
+	argv := append([]string{n.resilver(), "supervise", "--config", n.Config, "--"}, mysqld...)
 	return launch(n.inside(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), ended)
 }
 
