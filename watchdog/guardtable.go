@@ -105,7 +105,7 @@ var guardTable = []guardRow{
 		cure:   "convert the tables"},
 	{id: "service", want: "a manager that can stop and start mysqld", ofCopy: true, asked: first | BeforeClosing,
 		passes: "[mysqld's manager](service.md) answers, will keep it down in the swap, and no operator is at work on it",
-		cure:   "finish that work, or run `resilver install`, which puts the start guard in its place"},
+		cure:   "finish that work, restart a `resilver supervise` of an earlier release, or run `resilver install`, which puts the start guard in its place"},
 	{id: "server-id", want: "one that stays, and is no other server's", overridable: true, ofCopy: true, asked: first | BeforeClosing,
 		passes: "the server will come up with a `server_id` that no other node has; on MariaDB with the one that it has now",
 		cure:   "write its `server_id` into its option file: `SET GLOBAL` ends with the process"},
