@@ -255,37 +255,6 @@ func (q *inquest) candidate() (seen, why, cure string) {
 	return "none", "no replica fits (" + strings.Join(reasons, "; ") + ")", "start " + q.record.Node + ", or mend a replica; or promote one by hand (docs/failover.md), and `resilver accept --role-only NODE`"
 }
 
-// awaited says that the primary's commits waited for replicas when it was last heard of.
-func (q *inquest) awaited() bool {
-	last := q.last()
-	return q.record.Lease.SemiSync != nil && (last == nil || last.Awaits)
-}
-
-// acknowledged: a commit is on the primary and on as many replicas as it has waited for. So one of any
-// nodes but that many has it, unless it was only in relay logs, which a restart may cost. What was committed
-// before the last look is known by name.
-// Replicas outside the cluster are not asked: what only such a one has acknowledged is lost unnoticed.
-func (q *inquest) acknowledged() (seen, why, cure string) {
-	if !q.awaited() {
-		return "semi-sync was off", "", ""
-	}
-	const lose = "`resilver switch --lose` goes on without"
-	last := q.last()
-	missing := slices.DeleteFunc(slices.Clone(q.members), func(name string) bool {
-		return name == q.record.Node || last != nil && slices.ContainsFunc(q.replicas, func(r *replica) bool {
-			return r.name == name && r.Observation.At.Sub(r.Observation.StartedAt) > last.Ago+last.Before+time.Second
-		})
-	})
-	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)
-	switch {
-	case len(missing) >= q.record.Lease.Wants():
-		return seen, "what it has acknowledged may be only there and on " + strings.Join(missing, ", ") + ", whose server does not answer or was restarted", "start " + q.record.Node + ", or that node; " + lose
-	case q.lacks != "":
-		return seen, "transactions would be lost that may have been acknowledged: " + state.Short(q.lacks) + "; " + q.stuck, "start " + q.record.Node + ", or mend that; " + lose
-	}
-	return seen, "", ""
-}
-
 // sets counts GTID sets.
 type sets interface {
 	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
@@ -427,28 +396,6 @@ func (q *inquest) choose(fullest []*replica) *replica {
 		return append([]int{r.Observation.VersionNumber / 100}, rank...)
 	}
 	return slices.MinFunc(fit, func(a, b *replica) int { return slices.Compare(rank(a), rank(b)) })
-}
-
-// failover is what is told of it.
-func (q *inquest) failover() *state.Failover {
-	f := &state.Failover{Cause: state.NoReport, Died: state.StampOf(time.Now().Add(-q.silent())), Lacks: state.Short(q.lacks)}
-	if began := q.record.FailedOver(); began != nil && q.record.Stage() == state.StageEnding { // its server may have been killed since
-		f.Cause, f.Died = began.Cause, began.Died
-	} else if q.old != nil {
-		f.Cause = state.ServerDown
-		if q.old.Observation.Trouble == state.TroubleHung {
-			f.Cause = state.NoAnswer
-		}
-	}
-	left := q.old == nil && q.count(func(t *watchdog.Testimony) bool { return t.Signs.Left }) > 0
-	if n := q.view.Nodes[q.record.Node]; left || n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
-		f.Cause = state.ShutDown
-	}
-	if _, why, _ := q.acknowledged(); why == "" && q.awaited() {
-		last := q.last()
-		f.Lossless = q.record.Lease.Holds(last.Stuck + max(0, last.Ago-q.silent()))
-	}
-	return f
 }
 
 // switchOf is the record of the failover at a stage.

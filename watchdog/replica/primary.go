@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -134,62 +133,6 @@ func (r resigned) Release(ctx context.Context) {
 	r.ss.drop()
 }
 
-// Fence closes a primary whose lease ends, whatever is in the way, and tells no client that a commit is
-// done which no replica has. After an error it may be open, and without semi-sync: it has to be killed.
-func (s *Server) Fence(ctx context.Context) error {
-	closer, err := s.session(ctx)
-	if err != nil {
-		return err
-	}
-	closed := make(chan error, 1)
-	go func() {
-		defer closer.drop()
-		closed <- closer.exec(ctx, closeLimit, "close the primary", "SET GLOBAL "+closer.version.words().closes+" = ON")
-	}()
-	return s.with(ctx, func(ss *session) error {
-		for {
-			select {
-			case err := <-closed:
-				return errors.Join(err, ss.endClients(ctx))
-			case <-time.After(followPause / 5):
-			}
-			if err := ss.clearTheWay(ctx, closer.id); err != nil {
-				return err
-			}
-		}
-	})
-}
-
-// clearTheWay ends what the session that closes the server waits for. Writers that come later wait
-// behind that one, so none is left to hear it when MySQL lets go of commits that wait for a replica, which
-// KILL does not make it do.
-func (ss *session) clearTheWay(ctx context.Context, closer uint64) error {
-	waits, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.words().sessions+" WHERE ID = ? AND COMMAND = 'Query'", closer)
-	if err != nil || len(waits) == 0 {
-		return err
-	}
-	if err := ss.endClients(ctx); err != nil || ss.version.flavor == flavorMariaDB {
-		return err
-	}
-	v, err := ss.semiSync(ctx)
-	if err == nil {
-		_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
-	}
-	return err
-}
-
-// Greets says that the server speaks to a new connection, as it does beside a lock or a full disk.
-func (s *Server) Greets(ctx context.Context) bool {
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", s.o.Socket)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = conn.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	_, err = conn.Read(make([]byte, 1))
-	return err == nil
-}
-
 // StopReceiver leaves the appliers running, and so the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
@@ -216,87 +159,6 @@ func (s *Server) OpenToWriters(ctx context.Context, semiSync map[string]string, 
 			return err
 		}
 		return ss.exec(ctx, closeLimit, "end read_only", "SET GLOBAL read_only = OFF")
-	})
-}
-
-// The sides of semi-sync, by the names that MySQL has for their variables since 8.0.26.
-const (
-	sourceSide  = "rpl_semi_sync_source_"
-	replicaSide = "rpl_semi_sync_replica_"
-)
-
-// waitsBy are the settings of the source's side that say what an acknowledged commit is worth.
-// With wait_point AFTER_COMMIT, MariaDB's default, others may read a row that a failover then loses.
-var waitsBy = []string{"timeout", "wait_for_replica_count", "wait_no_replica", "wait_point"}
-
-var oldNames = strings.NewReplacer("master", "source", "slave", "replica")
-
-func todaysName(variable string) string { return oldNames.Replace(strings.ToLower(variable)) }
-
-// semiSync are the variables that the server has, by today's names.
-type semiSync map[string]Setting
-
-func (ss *session) semiSync(ctx context.Context) (semiSync, error) {
-	rows, err := ss.query(ctx, "read semi-sync", `SHOW GLOBAL VARIABLES LIKE 'rpl\\_semi\\_sync\\_%'`)
-	out := semiSync{}
-	for _, r := range rows {
-		out[todaysName(r.text("Variable_name"))] = Setting{r.text("Variable_name"), r.text("Value")}
-	}
-	return out, errors.Join(err, rows.err())
-}
-
-// set gives a variable a value, where the server has it with another.
-func (v semiSync) set(ctx context.Context, ss *session, name, value string) (changed bool, err error) {
-	is, has := v[name]
-	if !has || is.Value == value {
-		return false, nil
-	}
-	return true, ss.set(ctx, Setting{is.Name, value})
-}
-
-func (ss *session) semiSyncDuties(ctx context.Context, d *watchdog.Duties) error {
-	v, err := ss.semiSync(ctx)
-	d.Awaits, d.Acknowledges = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
-	if d.Acknowledging = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
-		return err
-	}
-	d.SemiSync = map[string]string{}
-	for _, name := range waitsBy {
-		if is, has := v[sourceSide+name]; has {
-			d.SemiSync[name] = is.Value
-		}
-	}
-	return err
-}
-
-func (ss *session) awaitAcknowledgements(ctx context.Context, settings map[string]string) error {
-	v, err := ss.semiSync(ctx)
-	for _, name := range waitsBy {
-		if value, given := settings[name]; given && err == nil {
-			_, err = v.set(ctx, ss, sourceSide+name, value)
-		}
-	}
-	if err == nil {
-		_, err = v.set(ctx, ss, sourceSide+"enabled", "ON")
-	}
-	return err
-}
-
-// Acknowledge turns the source's side of a closed server off, for which its applier would wait, and
-// the replica's on, which counts from the receiver's next start: anew says that it was off.
-func (s *Server) Acknowledge(ctx context.Context) (anew bool, err error) {
-	return in(ctx, s, func(ss *session) (bool, error) {
-		v, err := ss.semiSync(ctx)
-		if err == nil { // else clients whose commits wait would be told that a replica has them
-			err = ss.mustBeReplica(ctx)
-		}
-		if err == nil {
-			_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
-		}
-		if err != nil {
-			return false, err
-		}
-		return v.set(ctx, ss, replicaSide+"enabled", "ON")
 	})
 }
 
