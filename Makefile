@@ -258,6 +258,15 @@ failovers: disks networks clients lab ## fail the primary over amid kills, cuts,
 		> >(tee .lab/failovers.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|writes rested|check: ') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/failovers.log:"; awk '$(said)' .lab/failovers.log; exit 1; }
 
+CASES ?=
+.PHONY: incidents
+incidents: disks networks lab ## run failures under 16 clients, and check what they were told; CASES='L1|L3' for those alone, ENGINES=mariadb for that one, COUNT=10 to repeat
+	@mkdir -p .lab
+	@echo "TestIncidents  (all of its output goes to .lab/incidents.log)"
+	@go test -tags proof -timeout 0 -parallel 2 -count=$(or $(COUNT),1) -v -run '^TestIncidents$$/($(CASES))/$(ENGINES)' ./cmd/resilver-lab/e2e \
+		> >(tee .lab/incidents.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|no tests to run|rows acknowledged') 2>&1 || { \
+		sleep 1; echo "=== what failed, from .lab/incidents.log:"; awk '$(said)' .lab/incidents.log; exit 1; }
+
 # Other cells at another revision, and the same ones again at the same.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
 CELLS   ?=

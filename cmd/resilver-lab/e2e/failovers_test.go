@@ -53,11 +53,24 @@ func (k failingOver) String() string {
 	return fmt.Sprintf("%s-%d-%s", k.engine, k.nodes, map[bool]string{true: "semi-sync", false: "asynchronous"}[k.semiSync])
 }
 
+// newFailing returns one without a cluster yet.
+func newFailing(t *testing.T, semiSync bool) *failing {
+	return &failing{t: t, semiSync: semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]watchdog.Record{}}
+}
+
+// unattendedPolicy lets a cluster recover without an operator, however often it fails.
+func unattendedPolicy() map[string]string {
+	return map[string]string{
+		"policy.open_primary": "auto", "policy.former_primary": "close",
+		"policy.errant": "archive", "policy.errant_confirm": "2s",
+		"policy.cooldown": "0s", "policy.budget.node_per_day": "1000", "policy.budget.cluster_per_hour": "1000",
+	}
+}
+
 func upToFail(t *testing.T, k failingOver) *failing {
 	t.Helper()
-	f, ctx, is := &failing{t: t, semiSync: k.semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]watchdog.Record{}}, t.Context(), semiSyncs[k.engine]
-	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: map[string]string{"policy.open_primary": "auto", "policy.former_primary": "close",
-		"policy.errant": "archive", "policy.errant_confirm": "2s", "policy.cooldown": "0s", "policy.budget.node_per_day": "1000", "policy.budget.cluster_per_hour": "1000"}}
+	f, ctx, is := newFailing(t, k.semiSync), t.Context(), semiSyncs[k.engine]
+	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: unattendedPolicy()}
 	if k.semiSync {
 		o.Mysqld = is.lines
 	}
@@ -108,9 +121,14 @@ func (f *failing) neverTwo(ctx context.Context) {
 }
 
 // whole waits until all nodes are healthy below one primary, and notes what the history has.
-func (f *failing) whole() (primary *lab.Node) {
+func (f *failing) whole() *lab.Node {
 	f.t.Helper()
-	must(f.t, lab.Poll(f.t.Context(), 5*time.Minute, 500*time.Millisecond, "a whole cluster", func(ctx context.Context) (bool, string) {
+	return f.wholeWithin(5 * time.Minute)
+}
+
+func (f *failing) wholeWithin(limit time.Duration) (primary *lab.Node) {
+	f.t.Helper()
+	must(f.t, lab.Poll(f.t.Context(), limit, 500*time.Millisecond, "a whole cluster", func(ctx context.Context) (bool, string) {
 		var err error
 		if primary, err = f.Primary(ctx); err != nil {
 			return false, err.Error()

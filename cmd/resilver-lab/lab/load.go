@@ -87,24 +87,38 @@ func (c *Cluster) Write(ctx context.Context, rate int, statement string) {
 // clientAccount may write the lab's tables, and nothing more.
 const clientAccount = "lab_client"
 
+func (c *Cluster) createClientAccount(ctx context.Context) (password string, err error) {
+	password, err = c.password(replPassword)
+	if err != nil {
+		return "", err
+	}
+	primary, err := c.Primary(ctx)
+	if err != nil {
+		return "", err
+	}
+	return password, primary.SQL(ctx,
+		fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s'", clientAccount, password),
+		"GRANT SELECT, INSERT, UPDATE ON lab.* TO "+clientAccount)
+}
+
+// clientConfig connects with that account from the clients' network.
+func (c *Cluster) clientConfig(password string) *mysql.Config {
+	conf := mysql.NewConfig()
+	conf.User, conf.Passwd = clientAccount, password
+	conf.Net, conf.Timeout, conf.DialFunc = "tcp", time.Second, c.dial
+	conf.Logger = &mysql.NopLogger{}
+	return conf
+}
+
 // StartClient is StartLoad by an ordinary client: it knows nothing of roles, and tries these addresses,
 // a balancer's or those of the servers, in turn until one takes its writes.
 func (c *Cluster) StartClient(ctx context.Context, rate int, addresses ...string) (*Load, error) {
-	password, err := c.password(replPassword)
-	if err != nil {
-		return nil, err
-	}
-	primary, err := c.Primary(ctx)
-	if err == nil {
-		err = primary.SQL(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s'", clientAccount, password), "GRANT SELECT, INSERT, UPDATE ON lab.* TO "+clientAccount)
-	}
+	password, err := c.createClientAccount(ctx)
 	if err != nil {
 		return nil, err
 	}
 	turn := 0
-	conf := mysql.NewConfig()
-	conf.User, conf.Passwd, conf.Net, conf.Timeout, conf.Logger = clientAccount, password, "tcp", time.Second, &mysql.NopLogger{}
-	conf.DialFunc = c.dial
+	conf := c.clientConfig(password)
 	_ = conf.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
 		next.Addr, turn = addresses[turn%len(addresses)], turn+1
 		return nil

@@ -1,0 +1,279 @@
+//go:build proof
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+var incidentBinary = flag.String("incidents.binary", "", "run the incidents against this resilver, such as an earlier release")
+
+// incident is one row of `make incidents`: a three-node cluster with policy.failover: auto, db1 as
+// its primary and clients that write throughout.
+type incident struct {
+	name    string
+	engines []string // nil: both
+
+	semiSync bool              // as docs/failover.md prescribes; otherwise the engine's own defaults
+	mysqld   []string          // further lines of every option file, which override those
+	policy   map[string]string // further keys of the sidecars' configuration
+	ownDisks bool              // the power of each node can be cut
+	clients  int               // 0: defaultClients
+
+	before func(*incidentRun) // what was already wrong; may be nil
+	event  func(*incidentRun) // what happens
+	want   outcome
+	after  func(*incidentRun) // further checks once commits have resumed, before anything is restored; may be nil
+}
+
+// outcome is what the clients and the operator must see.
+type outcome struct {
+	newPrimary bool // commits resume on another node than db1
+
+	// Either commits resume automatically, with at most this much write downtime, or they stay down
+	// and `status` names this command, which brings them back.
+	downtime time.Duration
+	command  string
+
+	mayLose    bool // acknowledged rows may be missing, if resilver reports the loss
+	twoWriters bool // the case cannot be prevented from having two writable servers
+}
+
+const (
+	defaultClients = 16
+	// failoverDowntime is policy.failover_after with room for a busy machine.
+	failoverDowntime = 20 * time.Second
+	// recoveryLimit bounds the way back to a healthy cluster, which may include full rebuilds.
+	recoveryLimit = 3 * time.Minute
+)
+
+// TestIncidents is `make incidents`. Cases are selected as TestIncidents/NAME/ENGINE.
+func TestIncidents(t *testing.T) {
+	for _, c := range slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents) {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			for _, engine := range lab.Engines() {
+				if c.engines == nil || slices.Contains(c.engines, engine) {
+					t.Run(engine, func(t *testing.T) { c.run(t, engine) })
+				}
+			}
+		})
+	}
+}
+
+// incidentRun is an incident on one engine.
+type incidentRun struct {
+	*failing
+	ctx           context.Context //nolint:containedctx // the test's
+	db1, db2, db3 *lab.Node
+	clients       *lab.Clients
+	began         time.Time // of the event
+}
+
+func (c incident) run(t *testing.T, engine string) {
+	r := c.start(t, engine)
+	if c.before != nil {
+		c.before(r)
+	}
+
+	r.began = time.Now()
+	c.event(r)
+	if c.want.command != "" {
+		r.followAdvice(c.want.command)
+	}
+	writer := r.awaitCommits(c.want.newPrimary)
+	downtime := r.clients.Commits().LongestGap(r.began)
+	if c.want.command == "" && downtime > c.want.downtime {
+		t.Errorf("the write downtime was %s, want at most %s", downtime, c.want.downtime)
+	}
+	if !c.want.mayLose { // rows that come back later were missing to a client all the same
+		r.checkRows(writer, c.want)
+	}
+	if c.after != nil {
+		c.after(r)
+	}
+
+	must(t, r.Mend(r.ctx))
+	r.restart()
+	primary := r.wholeWithin(recoveryLimit)
+	r.clients.Stop()
+
+	missing := r.checkRows(primary, c.want)
+	if err := r.clients.Commits().OneWriter(); err != nil && !c.want.twoWriters {
+		t.Error(err)
+	}
+	equal(t, r.Cluster)
+	t.Logf("%s: %d rows acknowledged, %d missing, write downtime %.1f s", t.Name(), len(r.clients.Commits()), missing, downtime.Seconds())
+}
+
+// start returns a healthy cluster whose clients are writing.
+func (c incident) start(t *testing.T, engine string) *incidentRun {
+	policy := unattendedPolicy()
+	policy["policy.failover"] = "auto"
+	policy["repair.max_rows"] = "1000"
+	maps.Copy(policy, c.policy)
+
+	r := &incidentRun{failing: newFailing(t, c.semiSync), ctx: t.Context()}
+	r.Cluster = upWith(t, lab.Options{Engine: engine, Binary: *incidentBinary, Hosts: true, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
+	r.db1, r.db2, r.db3 = r.Node(1), r.Node(2), r.Node(3)
+	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
+
+	if c.ownDisks {
+		must(t, r.Stop(r.ctx))
+		for _, n := range r.Nodes {
+			must(t, n.OwnDisk(r.ctx, 4<<10))
+		}
+		must(t, r.Start(r.ctx))
+	}
+	r.whole()
+	if c.semiSync {
+		must(t, r.db1.SQL(r.ctx, "SET GLOBAL "+semiSyncs[engine].source+"_enabled=ON"))
+	}
+	if policy["policy.failover"] == "auto" {
+		r.awaitLease(r.db1)
+	}
+
+	clients, err := r.StartClients(r.ctx, cmp.Or(c.clients, defaultClients))
+	must(t, err)
+	r.clients = clients
+	t.Cleanup(clients.Stop)
+	r.awaitCommits(false)
+	r.pause(3 * time.Second) // the lease takes up the semi-sync settings
+	return r
+}
+
+// serverOptions are the lines that every option file ends with.
+func (c incident) serverOptions(engine string) []string {
+	var lines []string
+	switch {
+	case c.semiSync && engine == lab.MySQL:
+		lines = []string{"plugin_load_add=semisync_source.so;semisync_replica.so", "loose_rpl_semi_sync_replica_enabled=ON", "loose_rpl_semi_sync_source_timeout=36000000"}
+	case c.semiSync:
+		lines = []string{"rpl_semi_sync_slave_enabled=ON", "rpl_semi_sync_master_wait_point=AFTER_SYNC", "rpl_semi_sync_master_timeout=36000000"}
+	case engine == lab.MariaDB:
+		lines = []string{"sync_binlog=0"} // its default, which the lab otherwise overrides
+	}
+	return append(lines, c.mysqld...)
+}
+
+func (r *incidentRun) pause(d time.Duration) {
+	r.t.Helper()
+	must(r.t, lab.Pause(r.ctx, d))
+}
+
+// sql runs statements as root.
+func (r *incidentRun) sql(n *lab.Node, statements ...string) {
+	r.t.Helper()
+	must(r.t, n.SQL(r.ctx, statements...))
+}
+
+// command runs resilver on a node, requires success, and returns the output.
+func (r *incidentRun) command(n *lab.Node, args ...string) string {
+	r.t.Helper()
+	code, out := resilver(r.t, n, args...)
+	if code != 0 {
+		r.t.Fatalf("resilver %s on %s: exit code %d: %s", strings.Join(args, " "), n.Name, code, out)
+	}
+	return out
+}
+
+// awaitLease waits until the node is the primary and would be failed over.
+func (r *incidentRun) awaitLease(primary *lab.Node) {
+	r.t.Helper()
+	must(r.t, lab.WaitFor(r.ctx, time.Minute, "the primary's lease", func(ctx context.Context) (bool, string) {
+		status, err := primary.Status(ctx)
+		return err == nil && status.FailoverSeconds != nil && status.Writes.Node == primary.Name, fmt.Sprintf("%+v, %v", status.Writes, err)
+	}))
+}
+
+// awaitCommits waits for a commit that is sent from now on, and returns the node that acknowledged it.
+func (r *incidentRun) awaitCommits(newPrimary bool) *lab.Node {
+	r.t.Helper()
+	var last lab.Commit
+	since := time.Now()
+	must(r.t, lab.WaitFor(r.ctx, 2*time.Minute, "commits to resume", func(ctx context.Context) (bool, string) {
+		if commits := r.clients.Commits(); len(commits) > 0 {
+			last = commits[len(commits)-1]
+		}
+		if last.Sent.After(since) && (!newPrimary || last.Node != r.db1.Name) {
+			return true, ""
+		}
+		return false, fmt.Sprintf("the last commit is %+v; status says %+v", last, r.writesStatus(ctx))
+	}))
+	n, err := r.Named(last.Node)
+	must(r.t, err)
+	return n
+}
+
+// advice is why no node takes writes, and how to fix it.
+type advice struct{ reason, fix string }
+
+// writesStatus is the first line of `status` on db2.
+func (r *incidentRun) writesStatus(ctx context.Context) advice {
+	status, err := r.db2.Status(ctx)
+	if err != nil {
+		return advice{reason: err.Error()}
+	}
+	return advice{status.Writes.Reason, status.Writes.Cure}
+}
+
+// followAdvice waits until `status` names the command, checks that writes stay down without it, and
+// runs it on the node that the advice names, or else on db2.
+func (r *incidentRun) followAdvice(command string) {
+	r.t.Helper()
+	var said advice
+	must(r.t, lab.WaitFor(r.ctx, time.Minute, "status to name "+command, func(ctx context.Context) (bool, string) {
+		said = r.writesStatus(ctx)
+		return said.reason != "" && strings.Contains(said.fix, "`"+command+"`"), fmt.Sprintf("%+v", said)
+	}))
+	r.t.Logf("status says: %s -> %s", said.reason, said.fix)
+
+	before := len(r.clients.Commits())
+	r.pause(5 * time.Second)
+	if len(r.clients.Commits()) > before {
+		r.t.Fatalf("commits resumed without %s", command)
+	}
+
+	on := r.db2
+	for _, n := range r.Nodes {
+		if strings.Contains(said.fix, "`"+command+"` on "+n.Name) {
+			on = n
+		}
+	}
+	r.t.Log(r.command(on, strings.Fields(command)[1:]...))
+}
+
+// checkRows looks for every acknowledged row on the primary, and returns how many are missing.
+func (r *incidentRun) checkRows(primary *lab.Node, want outcome) int {
+	r.t.Helper()
+	missing, err := r.clients.Commits().MissingOn(r.ctx, primary)
+	must(r.t, err)
+	switch {
+	case len(missing) == 0:
+	case !want.mayLose:
+		r.t.Fatalf("%s lacks %d acknowledged rows, the first is %+v", primary.Name, len(missing), missing[0])
+	case !r.lossReported(primary):
+		r.t.Fatalf("%s lacks %d acknowledged rows, and resilver reported no loss", primary.Name, len(missing))
+	}
+	return len(missing)
+}
+
+// lossReported says that the history has a failover that was not lossless.
+func (r *incidentRun) lossReported(*lab.Node) bool {
+	for _, record := range r.told {
+		if !record.Failover.Lossless {
+			return true
+		}
+	}
+	return false
+}

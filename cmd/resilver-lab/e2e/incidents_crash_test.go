@@ -1,0 +1,6 @@
+//go:build proof
+
+package e2e
+
+// crashIncidents are about servers that crash and come back.
+var crashIncidents = []incident{}

@@ -1,0 +1,34 @@
+package lab
+
+import (
+	"testing"
+	"time"
+)
+
+func commitAt(node string, session uint64, sent, acknowledged int64) Commit {
+	return Commit{Node: node, Session: session, Sent: time.UnixMilli(sent), Acknowledged: time.UnixMilli(acknowledged)}
+}
+
+func TestOneWriter(t *testing.T) {
+	for name, c := range map[string]struct {
+		commits Commits
+		overlap bool
+	}{
+		"a failover":                 {Commits{commitAt("db1", 1, 0, 5), commitAt("db1", 1, 10, 15), commitAt("db2", 2, 9000, 9005)}, false},
+		"there and back":             {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 100, 105), commitAt("db1", 3, 200, 205)}, false},
+		"a client that noticed late": {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 50, 55), commitAt("db1", 1, 10, 90)}, false},
+		"interleaved":                {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 10, 15), commitAt("db1", 1, 20, 25)}, true},
+		"an OK after the failover":   {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 9000, 9005), commitAt("db1", 1, 10, 12000)}, true},
+	} {
+		if err := c.commits.OneWriter(); (err != nil) != c.overlap {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestLongestGap(t *testing.T) {
+	commits := Commits{commitAt("db1", 1, 0, 0), commitAt("db1", 1, 0, 900), commitAt("db1", 1, 0, 1000), commitAt("db2", 2, 0, 1500)}
+	if gap := commits.LongestGap(time.UnixMilli(950)); gap != 500*time.Millisecond {
+		t.Errorf("the longest gap is %s", gap)
+	}
+}
