@@ -216,3 +216,41 @@ func valuesOf(v any, names []string, out map[string]string) {
 		valuesOf(inner, names, out)
 	}
 }
+
+// RemovePersistedWritable removes read_only=OFF and super_read_only=OFF from mysqld-auto.cnf, as
+// RESET PERSIST would, and returns their names. mysqld must not be running: it would write them back.
+func RemovePersistedWritable(datadir Ref) (removed []string, err error) {
+	var invalid error
+	err = EditFile(datadir, "mysqld-auto.cnf", func(data []byte) []byte {
+		var all any
+		decoder := json.NewDecoder(bytes.NewReader(data))
+		decoder.UseNumber() // timestamps must stay integers
+		if invalid = decoder.Decode(&all); invalid != nil {
+			return data
+		}
+		if removed = removeWritable(all); len(removed) == 0 {
+			return data
+		}
+		edited, err := json.Marshal(all)
+		if invalid = err; err != nil {
+			return data
+		}
+		return edited
+	})
+	slices.Sort(removed)
+	return removed, errors.Join(err, invalid)
+}
+
+// removeWritable searches every level, as valuesOf does.
+func removeWritable(v any) (removed []string) {
+	object, _ := v.(map[string]any)
+	for name, inner := range object {
+		if set, _ := inner.(map[string]any); slices.Contains(closing, name) && set["Value"] != "ON" {
+			delete(object, name)
+			removed = append(removed, name)
+			continue
+		}
+		removed = append(removed, removeWritable(inner)...)
+	}
+	return removed
+}

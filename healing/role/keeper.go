@@ -50,6 +50,7 @@ type Server interface {
 	StopReceiver(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error
+	ResetPersistedWritable(ctx context.Context) ([]string, error)
 	Reconnect(ctx context.Context) error
 	StartApplier(ctx context.Context) error
 }

@@ -23,7 +23,7 @@ const (
 	leastMembers = 3
 	// dutiesPace is how often the primary looks at what the next one would have to take over.
 	dutiesPace = 5 * time.Second
-	// examinePace is how often a server is examined that cannot keep to a lease.
+	// examinePace is how often the sidecar checks again whether mysqld would start read-only.
 	examinePace = 30 * time.Second
 	// againAfter is how long a failover that has not ended whole holds the next one back.
 	againAfter = 10 * time.Minute
@@ -196,7 +196,9 @@ func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.Write
 // examine finds the server's process, and that the next one starts closed.
 func (k *Keeper) examine(ctx context.Context, obs *state.Observation) state.Condition {
 	e := &k.examined
+	k.resetPersisted(ctx, obs)
 	if state.SameStart(e.started, obs.StartedAt) && (e.against.ID == "" && !k.o.Holder.Gone(e.process) || e.against.ID != "" && time.Since(e.at) < examinePace) {
+		k.recheckNextStart(ctx, obs)
 		return e.against
 	}
 	process, err := k.o.Manager.Process(ctx, *obs)
@@ -214,9 +216,46 @@ func (k *Keeper) examine(ctx context.Context, obs *state.Observation) state.Cond
 		e.against = unleased("its server's process, or how it starts next, is not known", "`resilver doctor` there names the cause")
 		e.against.Quoted, e.at = state.Short(err.Error()), time.Time{} // it may have died just now
 	case !closes:
-		e.against = unleased("after its next start it would accept writes beside the new primary", startClosed)
+		e.against = startsWritable()
 	}
 	return e.against
+}
+
+func startsWritable() state.Condition {
+	return unleased("after its next start it would accept writes beside the new primary", startClosed)
+}
+
+// resetPersisted undoes SET PERSIST read_only=OFF on a MySQL primary that holds the lease: after a
+// failover it would start writable beside the new primary. The start guard does the same for a
+// setting that was persisted too late for this.
+func (k *Keeper) resetPersisted(ctx context.Context, obs *state.Observation) {
+	if obs.Flavor != "mysql" || k.o.Holder.Armed() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	reset, err := k.o.Server.ResetPersistedWritable(ctx)
+	if len(reset) > 0 {
+		k.o.Logger.Warn("ran RESET PERSIST: with automatic failover the primary must start read-only", "variables", reset)
+	}
+	if err != nil { // recheckNextStart gives up the lease if such a setting stays
+		k.o.Logger.Debug("cannot reset a persisted read_only=OFF", "error", err)
+	}
+}
+
+// recheckNextStart notices option files that have changed since mysqld started. A check that fails
+// does not cost the lease, and none delays making the server writable.
+func (k *Keeper) recheckNextStart(ctx context.Context, obs *state.Observation) {
+	e := &k.examined
+	if e.against.ID != "" || !obs.Writable() || time.Since(e.at) < examinePace {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	defer cancel()
+	readOnly, err := k.o.Manager.MayStartClosed(ctx, *obs)
+	if e.at = time.Now(); err == nil && !readOnly {
+		e.against = startsWritable()
+	}
 }
 
 // mostRemoved says that an operator has taken so many of a lease's members out of the group, as

@@ -81,6 +81,27 @@ func (ss *session) persisted(ctx context.Context) (map[string]string, error) {
 	return out, rows.err()
 }
 
+// ResetPersistedWritable undoes SET PERSIST read_only=OFF and super_read_only=OFF for the next
+// start, and returns the variables that it has reset. The running values stay. For MySQL only.
+func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
+	return in(ctx, s, func(ss *session) (reset []string, err error) {
+		all, err := ss.persisted(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range []string{"read_only", "super_read_only"} {
+			if value, set := all[name]; !set || value == "ON" {
+				continue
+			}
+			if err := ss.exec(ctx, closeLimit, "reset persisted "+name, "RESET PERSIST IF EXISTS "+name); err != nil {
+				return reset, err
+			}
+			reset = append(reset, name)
+		}
+		return reset, nil
+	})
+}
+
 // OpenForClients lets clients in again and puts mysqld-auto.cnf back to what
 // it said before PersistClosed. super_read_only is on afterwards, whatever was
 // persisted; wasOffline leaves offline_mode as it is. On MariaDB there is nothing

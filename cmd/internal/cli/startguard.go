@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"strings"
 
@@ -55,13 +56,24 @@ func (a *app) startGuardCommand() *cobra.Command {
 			if err != nil {
 				return a.guardBlind(file, datadir, err)
 			}
-			return a.answerStart(boot.StartGuard(stateDir, datadir), doubt)
+			return a.answerStart(prepareStart(stateDir, datadir, a.guardLogger()), doubt)
 		},
 	}
 	c.Flags().StringVar(&datadir, "datadir", "", "the datadir to look for a marker in, where the state directory does not know it")
 	configFlag(c, &file)
 	return c
 }
+
+// prepareStart asks the start guard, and then makes sure that a server which has to start read-only does.
+func prepareStart(stateDir, datadir string, log *slog.Logger) error {
+	if err := boot.StartGuard(stateDir, datadir); err != nil {
+		return err
+	}
+	return boot.EnsureReadOnlyStart(stateDir, datadir, log)
+}
+
+// guardLogger writes to the journal of mysqld's unit.
+func (a *app) guardLogger() *slog.Logger { return slog.New(slog.NewTextHandler(a.Stderr, nil)) }
 
 // guardCommand is the command that mysqld's unit asks before a start.
 const guardCommand = "start-guard"
@@ -89,6 +101,11 @@ func (a *app) guardBlind(file, datadir string, broken error) error {
 	}
 	if err := boot.StartGuardBlind(dirs, datadir); err != nil {
 		return a.answerStart(errors.Join(broken, err), nil)
+	}
+	for _, dir := range dirs {
+		if err := boot.EnsureReadOnlyStart(dir, datadir, a.guardLogger()); err != nil {
+			return a.answerStart(errors.Join(broken, err), nil)
+		}
 	}
 	a.complain(broken)
 	say(a.Stderr, "resilver: WARNING: mysqld may start, because nothing says that a rebuild is under way; but the sidecar does not run until this configuration is corrected\n")

@@ -16,7 +16,6 @@ import (
 
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
-	"resilver/healing/boot"
 	"resilver/healing/private"
 	"resilver/healing/service"
 )
@@ -87,12 +86,14 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		a.logger(log).Warn("no --user for mysqld: a killed supervisor would leave it running")
 	}
 	s, err := service.NewSupervisor(service.SupervisorOptions{
-		Command:     command,
-		Credential:  as,
-		Env:         mysqldEnviron(a.Environ),
-		Socket:      sidecar.SuperviseSocket(stateDir),
-		ClosedFile:  service.ClosedPath(stateDir),
-		Guard:       func(context.Context) error { return boot.StartGuard(stateDir, private.Given(command)["datadir"]) },
+		Command:    command,
+		Credential: as,
+		Env:        mysqldEnviron(a.Environ),
+		Socket:     sidecar.SuperviseSocket(stateDir),
+		ClosedFile: service.ClosedPath(stateDir),
+		Guard: func(context.Context) error {
+			return prepareStart(stateDir, private.Given(command)["datadir"], a.logger(log))
+		},
 		Stdout:      fileOf(a.Stdout),
 		Stderr:      fileOf(a.Stderr),
 		StopTimeout: stop,

@@ -122,6 +122,9 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 			if err := boot.StartGuard(n.cfg.StateDir, n.server.datadir); err != nil {
 				return err
 			}
+			if err := boot.EnsureReadOnlyStart(n.cfg.StateDir, n.server.datadir, n.o.Logger); err != nil {
+				return err
+			}
 			return n.beforeStart(ctx)
 		},
 		Stdin:  func() string { return n.script },

@@ -1,0 +1,5 @@
+package role
+
+import "context"
+
+func (s *sidecar) ResetPersistedWritable(context.Context) ([]string, error) { return nil, nil }
