@@ -64,7 +64,7 @@ func prospect(s state.State, d Decision, brokenFor time.Duration, node string) s
 		return state.Condition{ID: state.RepairAtPrimary, Node: node}
 	case s.Replicates(), s.WasPrimary(), s.Has(state.NotLookedAt), s.Chief().ID == state.HistoryLost:
 		return state.Condition{}
-	case primary:
+	case primary, s.Role == state.RolePrimary && s.Has(state.NoSource):
 		return state.Condition{ID: atPrimary(s)}
 	case d.Rung == state.RungRebuild:
 		return rebuilt(s, d, brokenFor)
@@ -83,6 +83,8 @@ func prospect(s state.State, d Decision, brokenFor time.Duration, node string) s
 func atPrimary(s state.State) state.ID {
 	switch {
 	case s.MachineWay() != "", s.Chief().Is(state.Unanswered) && !s.Is(state.Dead):
+		return state.NeverRebuilt
+	case s.Has(state.NoSource) && s.Explained(): // resilver keeps it read-only, and that condition has the fix
 		return state.NeverRebuilt
 	case s.Has(state.NoSource):
 		return state.PrimaryClosed

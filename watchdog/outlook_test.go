@@ -46,7 +46,7 @@ func TestOutlook(t *testing.T) {
 			dies(in, state.Observation{Reachable: true})
 		}, "mysqld does not answer: connection refused; this is the primary, which is never rebuilt -> mend it, or make another node the primary first"},
 		{"a primary that hangs", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoAnswer) }, "…never rebuilt -> its error log and `SHOW PROCESSLIST`…"},
-		{"a closed primary", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoSource) }, "…this is the primary, which is never rebuilt -> `SET GLOBAL read_only=OFF` there…"},
+		{"a closed primary", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoSource) }, "…this is the primary, which is never rebuilt -> `resilver open` there…"},
 		{"a half-repaired primary", func(in *Input) {
 			in.View.Self, in.State = "db1", inState(state.HalfRepaired)
 			in.State.Role = state.RolePrimary

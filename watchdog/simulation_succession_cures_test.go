@@ -170,7 +170,7 @@ func (s *succession) run(command string, n *heirServer) (did bool, instead strin
 		return false, ""
 	case strings.HasSuffix(command, "read_only=ON"):
 		n.open, n.opened = false, false
-	case strings.HasSuffix(command, "read_only=OFF"):
+	case strings.HasSuffix(command, "read_only=OFF"), command == "resilver open":
 		n.open, n.opened = true, true
 	case strings.HasPrefix(command, "STOP REPLICA"), strings.HasPrefix(command, "RESET REPLICA ALL"):
 		n.source = ""

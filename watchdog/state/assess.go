@@ -127,6 +127,9 @@ func (in *Looks) found(role Role) (is []Condition) {
 		}
 	}
 	for _, d := range in.Duties {
+		if d.ID == Fenced && in.Own.Writable() { // the fence has not taken effect yet, or is over
+			continue
+		}
 		if in.Own.Reachable || !d.Is(explains) {
 			is = append(is, d)
 		}

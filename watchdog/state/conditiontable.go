@@ -118,6 +118,7 @@ const (
 	makesRoom      = "remove what is not needed there, or make the file system larger: mysqld goes on by itself within a minute; where it is down, start it"
 	guardsWay      = "{way}[ (and {n} more, see `resilver plan` there)]"
 	noSourceWay    = "`resilver rejoin` makes it a replica of the primary; a new primary `SET GLOBAL read_only=OFF`; an empty server `resilver rebuild --provision`"
+	fencedWay      = "restore the network or start the unreachable sidecars, and resilver makes it writable again or rejoins it as a replica; only if the quorum is lost for good and no other node was promoted, `resilver open --no-majority` there"
 	unsupportedWay = "what it says names the way: an upgrade, or another setting"
 )
 
@@ -155,7 +156,7 @@ var (
 	Rival       = is("rival", unsaid, noClass, byClass, beside, nil, between, "it accepts writes and follows nobody, but the primary is {node}", "`SET GLOBAL read_only=ON` there[, or `resilver accept --role-only {object}` if it is to be the primary]")
 	JustBack    = is("just-back", unsaid, noClass, byClass, Write, nil, unsure, "mysqld has just come back, and a statement has opened {node}, which may be the primary now", "")
 	Unconfirmed = is("unconfirmed", unsaid, noClass, byClass, Write, nil, unsure|Passes, "mysqld was started, and no majority of the sidecars has said since that it is still the primary", "")
-	ReadOnly    = is("read-only", unsaid, noClass, byClass, Write, nil, 0, "the primary, but read-only", "`SET GLOBAL read_only=OFF` there")
+	ReadOnly    = is("read-only", unsaid, noClass, byClass, Write, nil, 0, "the primary, but read-only", "`resilver open` there")
 	Removed     = is("removed", unsaid, noClass, byClass, Write, nil, 0, "this node was removed from the cluster", "")
 
 	// What is left to do for its role.
@@ -169,7 +170,7 @@ var (
 	// Of failovers.
 	NoCandidate   = is("no-candidate", unsaid, noClass, byClass, Lead, nil, 0, "it is not to become the primary (node.candidate)", "")
 	Unleased      = is("unleased", same, noClass, byClass, 0, nil, lacking, "it would not be failed over, though policy.failover is auto: {object}", "{way}")
-	Fenced        = is("fenced", unsaid, noClass, byClass, Write, nil, explains|Passes, "it was closed, as no majority of the sidecars has renewed its lease, and is opened once one does", "start the sidecars that are silent, or mend the network; where no majority will come and no other node was promoted, `resilver open --no-majority` there")
+	Fenced        = is("fenced", unsaid, noClass, byClass, Write, nil, explains|Passes, "it is fenced: resilver keeps it read-only because no quorum of sidecars has renewed its lease, and another node may be the primary by now", fencedWay)
 	FailingOver   = is("failing-over", unsaid, noClass, byClass, 0, nil, explains|Passes, "the primary[ {source}] is dead, and is being failed over[ to {node}]", "[it is tried again; where that does not help, do the rest by hand, and end it by `resilver accept --role-only {object}`]")
 	NotFailedOver = is("not-failed-over", unsaid, noClass, byClass, 0, nil, explains, "the primary[ {source}] is dead, and is not failed over: {object}", "{way}")
 
@@ -331,7 +332,7 @@ var (
 	// Of a primary, present or former.
 	NeverRebuilt    = next("never-rebuilt", 0, isPrimary, "")
 	PrimaryAils     = next("primary-ails", 0, isPrimary, "mend it, or make another node the primary first")
-	PrimaryClosed   = next("primary-closed", 0, isPrimary, "`SET GLOBAL read_only=OFF` there, or make another node the primary")
+	PrimaryClosed   = next("primary-closed", 0, isPrimary, "`resilver open` there, or make another node the primary")
 	RepairAtPrimary = next("repair-at-primary", 0, "{node} was made the primary in the middle of an older release's repair, and may lack rows", "copy the rows that it lacks from a node that has them, with `SET SESSION sql_log_bin=0`, then `resilver accept {node}`")
 	BeingClosed     = next("being-closed", 0, "it is being closed to writers", "")
 	ClosingWaits    = next("closing-waits", 0, "it is being closed to writers; that has to wait", "")

@@ -123,6 +123,9 @@ func (s State) Spoken() []Condition {
 	return spoken
 }
 
+// Explained says that a condition such as Fenced is reported in place of the reason.
+func (s State) Explained() bool { return s.Is(explains) }
+
 // Sentences are what is said of a node that is not well, in one line and its cure.
 type Sentences struct {
 	// Detail is what went wrong, and what becomes of it. It may quote a server, and so a row.

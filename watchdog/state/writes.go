@@ -17,6 +17,9 @@ type Writes struct {
 	Cure   string `json:"cure" tell:"always,all"`
 	// Starting says that none does because the cluster is new.
 	Starting bool `json:"starting,omitempty"`
+	// Isolated says that this node was the primary and has lost the quorum. It takes no writes, and
+	// cannot know whether another node does.
+	Isolated bool `json:"isolated,omitempty"`
 }
 
 // WritesOf finds the node that load balancers send writes to.
@@ -24,6 +27,10 @@ func WritesOf(v View, l Group, fresh time.Duration) Writes {
 	takes := v.Which(func(name string, n NodeView) bool {
 		return (n.Fresh(fresh) && n.Writable || v.Primary.Names(n) && n.Unseen(fresh)) && RoleOf(v, name, fresh).Role == RolePrimary
 	})
+	if len(takes) == 0 && v.isolatedPrimary(l, fresh) {
+		return Writes{Isolated: true, Cure: Condition{ID: Fenced}.Cure(),
+			Reason: v.Self + " is fenced and cut off from the quorum of sidecars; another node may be the primary by now, so check the status on the other nodes"}
+	}
 	if len(takes) == 0 {
 		return v.noWrites(l.Former, fresh)
 	}
@@ -43,6 +50,16 @@ func WritesOf(v View, l Group, fresh time.Duration) Writes {
 		w.Cure = v.ClosingBeside(n, fresh)
 	}
 	return w
+}
+
+// isolatedPrimary says that this node is the primary by its own copy of the record, and cannot renew
+// its lease. The fence acts several seconds before Raft and gossip notice a partition.
+func (v View) isolatedPrimary(l Group, fresh time.Duration) bool {
+	if v.Primary.Leased() == nil || v.Primary.Node != v.Self {
+		return false
+	}
+	self := v.Nodes[v.Self]
+	return !l.Quorum || self.Told().Has(Fenced) && v.whyNoFailover(fresh).ID == ""
 }
 
 // ClosingBeside is what ends it that a node accepts writes beside the primary.
@@ -88,7 +105,7 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	back := v.back(fresh)
 	closed = slices.DeleteFunc(closed, func(name string) bool { return back != "" && slices.Contains(former, v.Nodes[name].ServerUUID) })
 	switch {
-	case len(closed) == 1:
+	case len(closed) == 1 && v.Primary.Lease == nil: // with a lease, a promotion by SQL does not change the record
 		w.Reason += fmt.Sprintf("; %s is followed, but read-only", closed[0])
 		w.Cure, back = "`SET GLOBAL read_only=OFF` on "+closed[0], ""
 	case len(open) == 1:
@@ -139,7 +156,7 @@ func (v View) back(fresh time.Duration) string {
 	case !n.Fresh(fresh), !n.Reachable:
 		return "start " + n.Node
 	case n.Channels == 0:
-		return "`SET GLOBAL read_only=OFF` on " + n.Node
+		return "`resilver open` on " + n.Node // unlike SQL, it checks that no other node was promoted
 	}
 	return ""
 }

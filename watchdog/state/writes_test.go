@@ -19,7 +19,7 @@ func TestWritesOf(t *testing.T) {
 		"its watchdog is refused":   {func(v View) { silence(v, "db1", OwnAccount, time.Hour) }, false, "db1", "", ""},
 		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 accepts writes, too, and db3 follows it", "resilver accept --role-only db2"},
 		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is not heard", "promote a replica"},
-		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "SET GLOBAL read_only=OFF"},
+		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "`resilver open` on db1"},
 		"an old one boots first": {func(v View) { lose(v, "db1"); comesBack(v, "db2") }, false, "",
 			"db1 is not heard; db2 accepts writes, but has done so since its start", "resilver accept --role-only db2"},
 		"promoted, and nobody follows":   {func(v View) { lose(v, "db1"); promote(v, "db2") }, false, "", "no replica follows it", "resilver accept --role-only db2"},
@@ -37,7 +37,7 @@ func TestWritesOf(t *testing.T) {
 		"promoted beside a closed primary, and nobody follows": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Writable = false })
 			promote(v, "db2")
-		}, false, "", "no replica follows it", "`SET GLOBAL read_only=OFF` on db1, or `resilver accept --role-only db2`"},
+		}, false, "", "no replica follows it", "`resilver open` on db1, or `resilver accept --role-only db2`"},
 		"promoted beside the primary":                {func(v View) { promote(v, "db2") }, false, "db1", "db2 accepts writes, too, and no replica follows it", "read_only=ON` there, or `resilver accept --role-only db2`"},
 		"an old one comes back":                      {func(v View) { comesBack(v, "db2") }, false, "db1", "db2 accepts writes, too", "SET GLOBAL read_only=ON"},
 		"the primary was removed":                    {func(v View) { delete(v.Nodes, "db1") }, false, "", "db1 was removed", "promote a replica"},
@@ -101,6 +101,26 @@ func TestNewClusterIsStarting(t *testing.T) {
 		c.happens(&v)
 		if w := WritesOf(v, Group{Quorum: true}, time.Minute); w.Starting != c.want || w.Reason == "" {
 			t.Errorf("%s: %+v", name, w)
+		}
+	}
+}
+
+// TestIsolatedPrimary: a fenced primary does not claim that no node takes writes, and never advises SQL.
+func TestIsolatedPrimary(t *testing.T) {
+	for name, c := range map[string]struct {
+		conditions       []Condition
+		quorum, isolated bool
+	}{
+		"fenced before Raft notices the partition": {[]Condition{{ID: Fenced}}, true, true},
+		"restarted without a quorum":               {[]Condition{{ID: NoSource}}, false, true},
+		"set read-only by an operator":             {[]Condition{{ID: NoSource}}, true, false},
+	} {
+		v := agreed()
+		v.Self, v.Primary.Lease = "db1", &WriteLease{After: 10 * time.Second}
+		change(v, "db1", func(n *NodeView) { n.Writable, n.Conditions = false, c.conditions })
+		got := WritesOf(v, Group{Quorum: c.quorum}, time.Minute)
+		if got.Isolated != c.isolated || strings.Contains(got.Reason, "another node may be the primary") != c.isolated || strings.Contains(got.Cure, "read_only") {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }

@@ -109,6 +109,8 @@ func statusText(w io.Writer, s admin.Status) {
 		switch {
 		case to.Node != "":
 			what = "writes go to " + to.Node
+		case to.Isolated:
+			what = "THIS NODE TAKES NO WRITES"
 		case to.Starting:
 			what = "starting"
 		}

@@ -48,6 +48,10 @@ func (s *Sidecar) buildRole() error {
 // duties are the conditions of this node's role.
 func (s *Sidecar) duties() []state.Condition {
 	out := append(s.role.Conditions(), s.onRole.Conditions()...)
+	// The keeper reports the fence only when it is its turn, which may be after a wait for the quorum.
+	if r := s.leases.Primary(); r.Leased() != nil && r.Node == s.cfg.Node.Name && !r.Switching() && s.holder.Fenced() && !(state.State{Conditions: out}).Explained() {
+		out = append(out, state.Condition{ID: state.Fenced})
+	}
 	if s.cfg.Node.Candidate == config.CandidateNever {
 		out = append(out, state.Condition{ID: state.NoCandidate})
 	}

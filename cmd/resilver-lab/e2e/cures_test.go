@@ -326,7 +326,7 @@ func curesOfData(p patient) {
 func curesOfRoles(p patient) {
 	db1, db2, db3 := p.c.Node(1), p.c.Node(2), p.c.Node(3)
 	p.on(db1).sql("SET GLOBAL read_only=ON")
-	p.on(db1).cure(state.PrimaryClosed, "SET")
+	p.on(db1).cure(state.PrimaryClosed, "resilver open")
 
 	p.sql("STOP REPLICA", "RESET REPLICA ALL")
 	p.both(state.NoSource, state.Unattached, "resilver rejoin")

@@ -96,7 +96,7 @@ func failoverNight(t *testing.T, engine string) {
 		t.Error(said)
 	}
 	says(db3, 0, "failover", "history")
-	statusSays(t, db2, "no majority of the sidecars has renewed its lease")
+	statusSays(t, db2, "no quorum of sidecars has renewed its lease")
 	must(t, f.Mend(ctx))
 
 	// A switch hands the lease on.
