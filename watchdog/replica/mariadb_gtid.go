@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 
@@ -104,16 +103,14 @@ func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated gti
 	return purged.String(), nil
 }
 
-// head asks again where the log was purged between two statements.
+// head is the position before the oldest binary log, which BINLOG_GTID_POS selects for an empty name.
+// SHOW BINARY LOGS would hang behind commits that wait for a semi-sync ACK. The query is repeated
+// because the log may be purged while the server opens it.
 func (mariaDB) head(ctx context.Context, ss *session) (gtids, error) {
 	const what = "read the position before the first binary log"
 	for range 3 {
-		rows, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
-		if err != nil || len(rows) == 0 {
-			return nil, err
-		}
-		r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos", rows[0].text("Log_name"))
-		if err = errors.Join(err, rows.err()); err != nil {
+		r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS('', 4) AS pos")
+		if err != nil {
 			return nil, err
 		}
 		if !r.null("pos") {

@@ -140,7 +140,7 @@ func sourceOf(t *testing.T, s *Server) state.SourceStatus {
 func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 	p := mariaPair(t)
 	p.healthy(t)
-	all := []string{"BINLOG ADMIN", "SLAVE MONITOR", "BINLOG MONITOR", "REPLICATION MASTER ADMIN"}
+	all := []string{"BINLOG ADMIN", "SLAVE MONITOR", "REPLICATION MASTER ADMIN"}
 	for i := range all {
 		name := fmt.Sprintf("poor%d@localhost", i)
 		p.source.must(t, "CREATE USER "+name+" IDENTIFIED BY 'x'")
@@ -157,7 +157,7 @@ func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 			t.Errorf("without %s: reachable %v, trouble %q, %s", right, obs.Reachable, obs.Trouble, obs.Err)
 		}
 	}
-	p.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost, poor3@localhost")
+	p.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
 	s := open(t, Options{Socket: p.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	if obs := s.Observe(t.Context()); obs.Trouble != state.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
 		t.Errorf("no account: %q, %s", obs.Trouble, obs.Err)

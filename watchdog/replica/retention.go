@@ -43,7 +43,7 @@ func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.
 	if !rule.any() {
 		return until, 0, nil
 	}
-	logs, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
+	logs, err := ss.queryBinlog(ctx, "list binary logs", "SHOW BINARY LOGS")
 	if err != nil {
 		return until, 0, err
 	}

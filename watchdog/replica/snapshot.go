@@ -99,10 +99,11 @@ func (mariaDB) reached(ctx context.Context, ss *session) (string, error) {
 // empty where it does not. BINLOG_GTID_POS reads all of the log before the place.
 func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error) {
 	ends := func() (bool, error) {
-		r, err := ss.one(ctx, "read the end of the binary log", ss.version.logStatus())
-		if err != nil {
+		rows, err := ss.queryBinlog(ctx, "read the end of the binary log", ss.version.logStatus())
+		if err != nil || len(rows) == 0 {
 			return false, err
 		}
+		r := rows[0]
 		return r.text("File") == file && r.text("Position") == at, r.err()
 	}
 	if there, err := ends(); err != nil || !there {

@@ -50,7 +50,7 @@ func (s *Server) Structure(ctx context.Context) (watchdog.Structure, error) {
 			return out, err
 		}
 		out.ServerID = uint32(id.unsigned("id"))
-		status, err := ss.query(ctx, what, ss.version.logStatus())
+		status, err := ss.queryBinlog(ctx, what, ss.version.logStatus())
 		if err != nil {
 			return out, err
 		}
