@@ -25,6 +25,10 @@ func (d mariaDB) shut(ctx context.Context, ss *session, before Openness) error {
 	if err := d.stillReadOnly(ctx, ss); err != nil {
 		return err
 	}
+	// Accounts that bypass read_only can still have commits waiting for an ACK.
+	if err := ss.commitsFlow(ctx); err != nil {
+		return err
+	}
 	return ss.endClients(ctx)
 }
 
