@@ -73,7 +73,19 @@ type Renewal struct {
 	// since the asker was started.
 	Silent time.Duration `json:"silent"`
 	Last   *LastSeen     `json:"last,omitempty"`
+	// Shutdown is empty unless the server is known to be shutting down, or to have shut down.
+	Shutdown Shutdown `json:"shutdown,omitempty"`
 }
+
+// Shutdown is how a writable primary was shut down.
+type Shutdown string
+
+const (
+	// ShutdownDrained means that its clients were disconnected first.
+	ShutdownDrained Shutdown = "drained"
+	// ShutdownUndrained means that clients may have received an OK for commits that no replica has.
+	ShutdownUndrained Shutdown = "undrained"
+)
 
 // LastSeen is what a primary was a while ago.
 type LastSeen struct {
@@ -101,6 +113,8 @@ type Signs struct {
 	// Greeted is the age of the last answer that the server gave without a renewal; nil: none since one.
 	Greeted *time.Duration `json:"greeted,omitempty"`
 	Last    *LastSeen      `json:"last,omitempty"`
+	// Shutdown is that of the last renewal.
+	Shutdown Shutdown `json:"shutdown,omitempty"`
 }
 
 // Testimony is what a node says when the primary is silent.

@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -138,6 +139,36 @@ func (f Files) Write(standby bool, s Slot) error {
 	binary.BigEndian.PutUint32(b, sum(b[4:]))
 	_, err = file.WriteAt(b, offset(standby))
 	return errors.Join(err, file.Close())
+}
+
+// drainedOffset is where the slots file names the process whose clients were disconnected for a shutdown.
+const drainedOffset = 2 * slotSize
+
+func drainedMark(p service.Identity) []byte {
+	return binary.BigEndian.AppendUint32(nil, sum(fmt.Appendf(nil, "%d %d", p.PID, p.Ticks)))
+}
+
+// MarkDrained records that the clients of a server were disconnected before its shutdown.
+func (f Files) MarkDrained(p service.Identity) error {
+	file, err := f.slots(os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt(drainedMark(p), drainedOffset)
+	return errors.Join(err, file.Close())
+}
+
+// Drained reports whether MarkDrained was last called for this process.
+func (f Files) Drained(p service.Identity) bool {
+	file, err := f.slots(os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = file.Close() }()
+	want := drainedMark(p)
+	got := make([]byte, len(want))
+	_, err = file.ReadAt(got, drainedOffset)
+	return err == nil && bytes.Equal(got, want)
 }
 
 // ErrTaken means that another process stands by already.

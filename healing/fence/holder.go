@@ -11,6 +11,7 @@
 //
 // Where to look:
 //   - holder.go: renewing, closing and killing at the primary.
+//   - shutdown.go: when a server that is shutting down counts as fenced.
 //   - witness.go: the promises, and what is known of the primary, at the other nodes.
 //   - sights.go: what the primary tells of its transactions.
 //   - files.go: what the two processes share.
@@ -74,7 +75,7 @@ type Node interface {
 	Knock(ctx context.Context, address string) error
 }
 
-// Options are what a Holder needs; all are required.
+// Options are what a Holder needs; all but Drained are required.
 type Options struct {
 	Standby bool // it is not the sidecar
 	Node    Node
@@ -82,6 +83,8 @@ type Options struct {
 	Clock   func() time.Duration // retry.SinceBoot
 	Closed  func()               // is told that the server was
 	Logger  *slog.Logger
+	// Drained reports whether the clients of a process were disconnected before its shutdown: Files.Drained.
+	Drained func(service.Identity) bool
 }
 
 // Holder keeps the lease in one process.
@@ -98,6 +101,7 @@ type Holder struct {
 	own, other Slot
 	alive      time.Duration // when the server last answered
 	sights     sights
+	shutdown   shutdown
 }
 
 // NewHolder goes on with what an earlier process has left.
@@ -139,7 +143,7 @@ func (h *Holder) Arm(ctx context.Context, o Orders) error {
 	}
 	if was == nil {
 		h.mu.Lock()
-		h.sights = sights{} // of a time as the primary that is over
+		h.sights, h.shutdown = sights{}, shutdown{} // of a time as the primary that is over
 		h.mu.Unlock()
 		h.look(ctx, &o)
 		if err := h.renew(ctx, &o, true); err != nil {
@@ -323,19 +327,30 @@ func (h *Holder) look(ctx context.Context, o *Orders) {
 	stop()
 	at := h.o.Clock() - time.Since(obs.At)
 	lives, shut := obs.Trouble != state.TroubleDown, obs.Reachable && !obs.Writable()
+	stopping := false
 	switch {
 	case obs.Trouble == state.TroubleHung:
 		lives = h.o.Node.Greets(ctx)
 	case !lives && h.o.Node.Gone(o.Process):
 		shut = true
-	case !lives: // it may only have lost its socket; and one that is shutting down is let finish
+	case !lives: // it may only have lost its socket, or be shutting down
 		err := h.o.Node.Knock(ctx, o.Member(o.Node).SQL)
-		lives, shut = err == nil, errors.Is(err, syscall.ECONNREFUSED)
+		lives, stopping = err == nil, errors.Is(err, syscall.ECONNREFUSED)
 	case h.o.Standby && shut && (!obs.Shut || h.Fenced()): // only a sidecar would open it
 		lives = false
 	}
+	drained := (!obs.Reachable || obs.OfflineMode) && h.o.Drained != nil && h.o.Drained(o.Process)
+	mayBeOpen, renewed := h.MayBeOpen(), h.both().Until-o.TTL
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if obs.Reachable {
+		h.shutdown = shutdown{}
+	}
+	if h.shutdown.drained = drained; stopping && mayBeOpen {
+		shut = h.shutdown.observe(at, renewed, o.beat(), &h.sights)
+	} else if stopping {
+		shut = true
+	}
 	if lives {
 		h.alive = h.o.Clock()
 	}
@@ -382,7 +397,8 @@ func (h *Holder) renewal(o *Orders, open bool) (r watchdog.Renewal, attached []s
 	if now-h.sights.last.at < 2*o.beat() {
 		attached = h.sights.last.Attached
 	}
-	return watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Leaves: h.leaves.Load(), Silent: now - h.alive, Last: h.sights.told(now)}, attached
+	return watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Leaves: h.leaves.Load(), Silent: now - h.alive, Last: h.sights.told(now),
+		Shutdown: h.shutdown.told()}, attached
 }
 
 // renew asks all others, and returns once the lease is longer.
@@ -452,6 +468,13 @@ func (h *Holder) allAbsent(ctx context.Context, o *Orders, absent []error) bool 
 
 // watch closes the server in time.
 func (h *Holder) watch(ctx context.Context, o *Orders) {
+	h.mu.Lock()
+	urgent := h.shutdown.urgent
+	h.shutdown.urgent = false
+	h.mu.Unlock()
+	if urgent {
+		h.Close(ctx, "mysqld is shutting down while commits wait for a semi-sync acknowledgement")
+	}
 	if h.left() > o.closeAt() {
 		return
 	}
@@ -505,7 +528,7 @@ func (h *Holder) kill(o *Orders, why string, unclosed error) {
 		return
 	}
 	err := h.o.Node.Kill(o.Process)
-	h.o.Logger.Error("killed the primary, as it could not be closed to writers in time; it starts closed", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
+	h.o.Logger.Error("killed the primary because it could not be set read-only safely before its lease ended; it restarts read-only", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
 }
 
 // errands are goroutines that Run waits for. Others may close the server or renew its lease while Run

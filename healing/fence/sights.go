@@ -40,6 +40,9 @@ func (s *sights) add(now sight) {
 	}
 }
 
+// stalled reports whether commits waited at the last probe, and none was acknowledged since the one before.
+func (s *sights) stalled() bool { return s.last.at > s.flowed }
+
 // told is nil before the first.
 func (s *sights) told(now time.Duration) *watchdog.LastSeen {
 	if !s.last.Reachable {

@@ -26,6 +26,7 @@ type Witness struct {
 	left     time.Time
 	last     *watchdog.LastSeen
 	lastAt   time.Time
+	shutdown watchdog.Shutdown
 }
 
 // NewWitness is to be called once the sidecar's port is open.
@@ -57,7 +58,7 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 		w.promised = until
 	}
 	w.about(node)
-	w.renewed, w.greeted = now, time.Time{}
+	w.renewed, w.greeted, w.shutdown = now, time.Time{}, q.Shutdown
 	if q.Leaves {
 		w.left = now
 	}
@@ -73,7 +74,7 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 // about begins anew for another primary.
 func (w *Witness) about(node string) {
 	if now := time.Now(); node != w.of {
-		w.left = time.Time{}
+		w.left, w.shutdown = time.Time{}, ""
 		w.of, w.alive, w.renewed, w.greeted, w.last, w.lastAt = node, now, now, time.Time{}, nil, time.Time{}
 	}
 }
@@ -91,7 +92,7 @@ func (w *Witness) Signs() (s watchdog.Signs, epoch uint64) {
 	w.about(r.Node)
 	s.Promised = max(0, time.Until(w.promised), withDrift(r.Lease.TTL())-time.Since(w.started))
 	s.Silent, s.Unrenewed = time.Since(w.alive), time.Since(w.renewed)
-	s.Left = w.alive.Sub(w.left) < shutdownTakes
+	s.Left, s.Shutdown = w.alive.Sub(w.left) < shutdownTakes, w.shutdown
 	if !w.greeted.IsZero() {
 		s.Greeted = new(time.Since(w.greeted))
 	}

@@ -58,9 +58,19 @@ func (q *inquest) failover() *state.Failover {
 	if n := q.view.Nodes[q.record.Node]; left || n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
 		f.Cause = state.ShutDown
 	}
-	if _, why, _ := q.acknowledged(); why == "" && q.awaited() {
+	if q.reported(watchdog.ShutdownDrained) || q.reported(watchdog.ShutdownUndrained) {
+		f.Cause = state.ShutDown
+	}
+	// A shutdown sends an OK for commits that still wait, unless the clients were disconnected first.
+	undrained := f.Cause == state.ShutDown && !q.reported(watchdog.ShutdownDrained)
+	if _, why, _ := q.acknowledged(); why == "" && q.awaited() && !undrained && !q.record.Lease.ExposesWaitingCommits() {
 		last := q.last()
 		f.Lossless = q.record.Lease.Holds(last.Stuck + max(0, last.Ago-q.silent()))
 	}
 	return f
+}
+
+// reported says that the primary has told at least one node of such a shutdown.
+func (q *inquest) reported(how watchdog.Shutdown) bool {
+	return q.count(func(t *watchdog.Testimony) bool { return t.Signs.Shutdown == how }) > 0
 }

@@ -23,7 +23,10 @@ type SupervisorOptions struct {
 	Guard func(context.Context) error
 	// Stdin is called after Guard for what mysqld can read once, also as /dev/stdin, and
 	// nobody after it. It must fit into a pipe. nil: nothing.
-	Stdin       func() string
+	Stdin func() string
+	// BeforeStop is called before mysqld is shut down because the supervisor ends. It must
+	// return within a few seconds, and may be nil.
+	BeforeStop  func()
 	Stdout      *os.File // of mysqld; nil: nowhere
 	Stderr      *os.File
 	StopTimeout time.Duration // how long mysqld may take to shut down before it is killed, when the supervisor ends

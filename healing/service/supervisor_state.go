@@ -154,6 +154,9 @@ func (s *Supervisor) shutdown() error {
 	if s.child == nil {
 		return nil
 	}
+	if s.o.BeforeStop != nil {
+		s.o.BeforeStop()
+	}
 	s.o.Logger.Info("shutting mysqld down", "pid", s.child.pid)
 	if err := s.child.end(Shutdown); err != nil {
 		return fmt.Errorf("supervise: %w", err)

@@ -33,6 +33,10 @@ func (l *WriteLease) Holds(waited time.Duration) bool {
 	return ms > float64((l.TTL()+waited).Milliseconds()) && l.SemiSync["wait_no_replica"] != "OFF"
 }
 
+// ExposesWaitingCommits says that other sessions see a commit before a replica has it. A client that
+// retries an idempotent write then receives an OK at once, for a row that a failover can lose.
+func (l *WriteLease) ExposesWaitingCommits() bool { return l.SemiSync["wait_point"] == "AFTER_COMMIT" }
+
 // Leased is the record's lease, nil without one or without a record.
 func (p *PrimaryRecord) Leased() *WriteLease {
 	if p == nil {
@@ -81,6 +85,8 @@ func (f *Failover) Death(node string) string {
 // Kept says what became of the old primary's last transactions.
 func (f *Failover) Kept(node string) string {
 	switch {
+	case f.Lossless && f.Cause == NoReport: // the other nodes cannot know what was done there
+		return "nothing that was acknowledged is lost, unless mysqld on " + node + " was shut down or its sessions were killed while it was unreachable"
 	case f.Lossless:
 		return "nothing that was acknowledged is lost"
 	case f.Lacks != "":

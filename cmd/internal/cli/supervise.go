@@ -94,6 +94,7 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		Guard: func(context.Context) error {
 			return prepareStart(stateDir, private.Given(command)["datadir"], a.logger(log))
 		},
+		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(log)) },
 		Stdout:      fileOf(a.Stdout),
 		Stderr:      fileOf(a.Stderr),
 		StopTimeout: stop,
@@ -111,6 +112,7 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 
 func (a *app) fenceCommand() *cobra.Command {
 	var file string
+	var beforeStop bool
 	c := &cobra.Command{
 		Use: "fence", GroupID: "daemon", Args: cobra.NoArgs,
 		Short: "stand by for the sidecar: keep the primary's lease, or close the primary, where that is dead or frozen",
@@ -122,12 +124,17 @@ It does nothing until the sidecar has taken the lease.`,
 			if err != nil {
 				return err
 			}
+			if beforeStop {
+				sidecar.BeforeStop(stateDir, a.logger(log))
+				return nil
+			}
 			ctx, done := untilReplaced(c.Context(), neverBusy{}, file, a.logger(log))
 			defer done()
 			return sidecar.StandBy(ctx, stateDir, a.logger(log))
 		},
 	}
 	configFlag(c, &file)
+	c.Flags().BoolVar(&beforeStop, "before-stop", false, "prepare a semi-sync primary for its shutdown and exit; run it only right before mysqld is stopped")
 	return c
 }
 

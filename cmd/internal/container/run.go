@@ -83,15 +83,8 @@ func Run(ctx context.Context, o Options) error {
 	}
 	beside.Go(func() { n.join(ctx) })
 	beside.Go(func() { n.keepOptions(ctx) })
-	serves, shut := context.WithCancel(context.WithoutCancel(ctx))
-	defer shut()
-	beside.Go(func() {
-		<-ctx.Done()
-		n.sendAway()
-		shut()
-	})
 	defer sidecar.StandByBeside(ctx, n.cfg.StateDir, o.Logger)()
-	return s.Run(serves)
+	return s.Run(ctx)
 }
 
 // sendAwayLimit is little of what docker gives a container to stop.
@@ -126,6 +119,10 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 				return err
 			}
 			return n.beforeStart(ctx)
+		},
+		BeforeStop: func() {
+			sidecar.BeforeStop(n.cfg.StateDir, n.o.Logger)
+			n.sendAway()
 		},
 		Stdin:  func() string { return n.script },
 		Stdout: n.o.Stdout, Stderr: n.o.Stderr, StopTimeout: n.o.StopTimeout, Logger: n.o.Logger,

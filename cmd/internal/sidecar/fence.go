@@ -52,7 +52,8 @@ func (s *Sidecar) buildFence() error {
 	if m.Service.Kind == config.ServiceSystemd {
 		access.Unit = m.Service.Unit
 	}
-	s.holder = fence.NewHolder(fence.Options{Node: fenced{s.server, s.port.Client(), s.seen}, Shared: fence.Files{Dir: s.cfg.StateDir, Access: access},
+	files := fence.Files{Dir: s.cfg.StateDir, Access: access}
+	s.holder = fence.NewHolder(fence.Options{Node: fenced{s.server, s.port.Client(), s.seen}, Shared: files, Drained: files.Drained,
 		Clock: retry.SinceBoot, Closed: func() { s.loop.Look() }, Logger: s.o.Logger})
 	s.promises = fence.NewWitness(s.leases.Primary)
 	return nil
@@ -139,22 +140,12 @@ func standBy(ctx context.Context, files fence.Files, a fence.Access, log *slog.L
 	if err != nil {
 		return err
 	}
-	o := replica.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
-		password, _ := secretOf(a.PasswordFile) // a server that refuses it is killed instead of closed
-		return []secret.Secret{password}
-	}}
-	if a.Unit != "" {
-		unit, err := service.NewSystemd(service.SystemdOptions{Unit: a.Unit, HoldFile: service.HoldPath(files.Dir), Logger: log})
-		if err != nil {
-			return err
-		}
-		o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, unit) }
-	}
-	server, err := replica.Open(o)
+	server, err := openByAccess(files, a, log)
 	if err != nil {
 		return err
 	}
-	holder := fence.NewHolder(fence.Options{Standby: true, Node: fenced{Server: server, Client: peers}, Shared: files, Clock: retry.SinceBoot, Closed: func() {}, Logger: log})
+	holder := fence.NewHolder(fence.Options{Standby: true, Node: fenced{Server: server, Client: peers}, Shared: files, Drained: files.Drained,
+		Clock: retry.SinceBoot, Closed: func() {}, Logger: log})
 	ended := make(chan error, 1)
 	go func() { ended <- holder.Run(ctx) }()
 	for same := true; same && retry.Wait(ctx, retry.Beat(time.Second)) == nil; {
@@ -163,4 +154,64 @@ func standBy(ctx context.Context, files fence.Files, a fence.Access, log *slog.L
 	}
 	cancel()
 	return errors.Join(<-ended, server.Disconnect())
+}
+
+// openByAccess reaches the server as the sidecar has recorded it with the lease.
+func openByAccess(files fence.Files, a fence.Access, log *slog.Logger) (*replica.Server, error) {
+	o := replica.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
+		password, _ := secretOf(a.PasswordFile) // a server that refuses it is killed instead of closed
+		return []secret.Secret{password}
+	}}
+	if a.Unit != "" {
+		unit, err := service.NewSystemd(service.SystemdOptions{Unit: a.Unit, HoldFile: service.HoldPath(files.Dir), Logger: log})
+		if err != nil {
+			return nil, err
+		}
+		o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, unit) }
+	}
+	return replica.Open(o)
+}
+
+// beforeStopLimit is the longest that BeforeStop delays a stop.
+const beforeStopLimit = 3 * time.Second
+
+// BeforeStop keeps the shutdown of a semi-sync primary from sending an OK for commits that no replica
+// has. It does nothing on a node that holds no lease. It only logs failures: the stop goes on regardless.
+func BeforeStop(stateDir string, log *slog.Logger) {
+	ctx, cancel := context.WithTimeout(context.Background(), beforeStopLimit)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- beforeStop(ctx, fence.Files{Dir: stateDir}, log) }() // its disk may hang
+	var err error
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		log.Warn("could not disconnect clients before stopping mysqld; commits that wait for a replica may be acknowledged", "error", err)
+	}
+}
+
+func beforeStop(ctx context.Context, files fence.Files, log *slog.Logger) error {
+	orders, err := files.Orders()
+	access, given := files.Given()
+	if orders == nil || !given || orders.Process.Gone() {
+		return err
+	}
+	server, err := openByAccess(files, access, log)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = server.Disconnect() }()
+	drained, err := server.PrepareShutdown(ctx)
+	switch {
+	case errors.Is(err, replica.ErrCommitsWait):
+		log.Warn("killing mysqld because a shutdown would acknowledge commits that no replica has", "pid", orders.Process.PID)
+		return orders.Process.Kill()
+	case drained:
+		log.Info("set offline_mode and disconnected clients before stopping mysqld")
+		return files.MarkDrained(orders.Process)
+	}
+	return err
 }

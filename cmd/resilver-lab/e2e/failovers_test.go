@@ -84,7 +84,7 @@ func upToFail(t *testing.T, k failingOver) *failing {
 	must(t, f.Start(ctx))
 	f.whole()
 	if k.semiSync {
-		must(t, db1.SQL(ctx, "SET GLOBAL "+is.source+"_timeout=3600000", "SET GLOBAL "+is.source+"_enabled=ON"))
+		must(t, db1.SQL(ctx, "SET GLOBAL "+is.source+"_timeout=3600000", "SET GLOBAL "+is.source+"_wait_point=AFTER_SYNC", "SET GLOBAL "+is.source+"_enabled=ON"))
 	}
 	if code, said := resilver(t, db1, "config", "set", "policy.failover=auto"); code != 0 {
 		t.Fatal(said)
