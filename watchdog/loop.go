@@ -112,7 +112,11 @@ type LoopOptions struct {
 	// Close closes the server to writers, and ends the sessions of those who could write; it
 	// is bounded. One that a statement has opened stays open, unless opened says that it was so
 	// before. It is called where a condition Closes.
-	Close  func(ctx context.Context, opened bool) error
+	Close func(ctx context.Context, opened bool) error
+	// SetReplicaReadOnly sets a writable replica read-only, if the recorded primary itself answers
+	// that it is writable and still agrees at the last moment. It reports whether it did, and may be nil.
+	SetReplicaReadOnly func(ctx context.Context, primary *state.PrimaryRecord, still func() bool) (bool, error)
+
 	Logger *slog.Logger
 }
 
@@ -143,6 +147,7 @@ type Loop struct {
 	purged        state.Stamp // when the primary's logs that this node needs are purged
 	waiting       time.Time   // since when a donor has to be waited for; zero: none has
 	former        former
+	protecting    bool            // an attempt to set a writable replica read-only is under way
 	upstream      state.Condition // a fault whose cause is upstream, by all that servers say,
 	asked         time.Time       // and when they said so
 }
@@ -209,6 +214,7 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	l.o.Cluster.Publish(l.Report())
 	l.confirm(ctx, attempts)
 	l.closeFormer(ctx, attempts)
+	l.protectReplica(ctx, attempts)
 	d := l.decideCheaply(now)
 	if l.o.Observed != nil {
 		l.mu.Lock()

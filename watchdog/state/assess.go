@@ -102,6 +102,7 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 		s = s.With(Condition{ID: SourceLeft, Source: left.Address()}.at(&in.Own))
 	}
 	s = s.With(in.found(s.Role)...).With(m.station(&in, s.Role, now)...)
+	s = s.With(in.writableReplica(s)...)
 
 	if m.catchingUp = m.catchingUp && !s.InTime(); m.catchingUp && (s.Replicates() || s.class() == ClassUnknown) {
 		s = s.With(Condition{ID: CatchingUp})

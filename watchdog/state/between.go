@@ -33,6 +33,17 @@ func (m *Memory) station(in *Looks, role Role, now time.Time) []Condition {
 	return []Condition{c}
 }
 
+// writableReplica finds a server that has a source and accepts writes, although the record names
+// another node. It leaves out a server that is about to be recorded as the primary, and a former
+// primary, which has its own condition.
+func (in *Looks) writableReplica(s State) []Condition {
+	r, obs := in.View.Primary, &in.Own
+	if r == nil || r.Node == in.View.Self || r.Switching() || !obs.Writable() || len(obs.Sources) == 0 || obs.GroupMember || s.Has(Heir) || s.Is(Closes) {
+		return nil
+	}
+	return []Condition{Condition{ID: WritableReplica, Node: r.Node}.at(obs)}
+}
+
 // astray is the condition of a server that somebody may have left so on purpose.
 func (v View) astray(obs *Observation, fresh time.Duration) Condition {
 	if !v.PrimaryServes(fresh) || v.Primary.Node == v.Self {

@@ -174,6 +174,9 @@ var (
 	FailingOver   = is("failing-over", unsaid, noClass, byClass, 0, nil, explains|Passes, "the primary[ {source}] is dead, and is being failed over[ to {node}]", "[it is tried again; where that does not help, do the rest by hand, and end it by `resilver accept --role-only {object}`]")
 	NotFailedOver = is("not-failed-over", unsaid, noClass, byClass, 0, nil, explains, "the primary[ {source}] is dead, and is not failed over: {object}", "{way}")
 
+	// Clients can write to a replica. What they have written is a condition of its own.
+	WritableReplica = is("writable-replica", same, noClass, HealthBroken, 0, nil, lacking, "it is a replica, but it is writable; the primary is {node}", "`SET GLOBAL <super_|>read_only=ON` there; if you are promoting it, `resilver switch` does that safely")
+
 	// Both threads run, or there is none to run.
 	OtherSource  = is("other-source", same, noClass, byClass, Rely|Lead, nil, between, "it replicates from {source}, but the primary is {node}", rejoins)
 	Behind       = is("lag", same, ClassLagging, byClass, Count, nil, late|Passes|lacking, "{lag} behind[, allowed are {limit}][; its source {source} is {span} behind itself]", "")

@@ -259,7 +259,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Duties:     s.duties,
 		RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,
-		First: s.starting,
+		First: s.starting, SetReplicaReadOnly: s.setReplicaReadOnly,
 	})
 	return err
 }

@@ -29,7 +29,8 @@ var notCuredInTheLab = map[string][]state.ID{
 	"TestSwitch runs it, or the command is that of a rival":                         {state.Unopened, state.KeptClosed, state.Fenced},
 	"the command is a guard's, and TestPrimaryDies runs one":                        {state.Unleased, state.NotFailedOver},
 	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.CopyWaits},
-	"the command needs a value":                                                     {state.ServerFull},
+	"TestIncidents runs it":     {state.WritableReplica},
+	"the command needs a value": {state.ServerFull},
 }
 
 // commands are what can be run of a cure; settings stand between backquotes, too.

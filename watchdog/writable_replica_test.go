@@ -1,0 +1,58 @@
+package watchdog
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/state"
+)
+
+func TestWritableReplicaIsSetReadOnly(t *testing.T) {
+	for name, c := range map[string]struct {
+		but            func(f *formerLoop, p *Policy)
+		reported, sets bool
+	}{
+		"beside a leased primary": {func(*formerLoop, *Policy) {}, true, true},
+		"no lease":                {func(f *formerLoop, _ *Policy) { f.lease.Primary.Lease = nil }, true, false},
+		"paused":                  {func(f *formerLoop, _ *Policy) { f.lease.Pauses = []Pause{{}} }, true, false},
+		"observe mode":            {func(_ *formerLoop, p *Policy) { p.Mode = config.ModeObserve }, true, false},
+		"no quorum confirms":      {func(f *formerLoop, _ *Policy) { f.confirm = ErrNoQuorum }, true, false},
+		"the primary is read-only": {func(f *formerLoop, _ *Policy) {
+			n := f.view.Nodes[f.lease.Primary.Node]
+			n.Writable = false
+			f.view.Nodes[n.Node] = n
+		}, true, false},
+		"no source":    {func(f *formerLoop, _ *Policy) { f.obs.Sources = nil }, false, false},
+		"a switchover": {func(f *formerLoop, _ *Policy) { f.lease.Primary.Switch = &state.Switch{Stage: state.StageClosing} }, false, false},
+	} {
+		f := &formerLoop{}
+		f.view, f.lease, f.obs = returned()
+		f.view.Primary = f.lease.Primary
+		f.lease.Primary.Lease = &state.WriteLease{After: 10 * time.Second}
+		running := state.ThreadStatus{Running: state.ThreadRunning}
+		f.obs.Opened, f.obs.Sources = true, []state.SourceStatus{{UUID: f.lease.Primary.Server, Receiver: running, Applier: running}}
+		var p Policy
+		c.but(f, &p)
+		l, set := f.loop(p), false
+		l.o.SetReplicaReadOnly = func(_ context.Context, _ *state.PrimaryRecord, still func() bool) (bool, error) {
+			set = still()
+			return set, nil
+		}
+		var attempts sync.WaitGroup
+		l.assess(f.obs, nil, now)
+		l.protectReplica(t.Context(), &attempts)
+		attempts.Wait()
+		if s := l.State(); s.Has(state.WritableReplica) != c.reported || c.reported && s.Health() == state.HealthHealthy || set != c.sets {
+			t.Errorf("%s: set read-only: %t, in state %+v", name, set, s)
+		}
+		for form := range l.Report().Forms(true) { // as an older release gets it
+			if form.Told().Has(state.WritableReplica) {
+				t.Errorf("%s: an older peer is sent a condition that it does not know", name)
+			}
+			break
+		}
+	}
+}
