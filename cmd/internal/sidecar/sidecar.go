@@ -206,7 +206,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	drills := watchdog.Drills{Schedule: drillsOf(s.now), By: "policy.drill", Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.Drills{Schedule: config.Night(s.cfg.Node.Name), By: "resilver", Wanted: s.loop.WantsProof, Waits: time.Hour, Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run,
+		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

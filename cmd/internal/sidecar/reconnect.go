@@ -1,0 +1,22 @@
+package sidecar
+
+import (
+	"context"
+
+	"resilver/healing/threads"
+	"resilver/watchdog/state"
+)
+
+// reconnect restarts this replica's receiver as soon as a restarted primary answers.
+func (s *Sidecar) reconnect(ctx context.Context) error {
+	r := &threads.Reconnector{Curer: s.curer, Seen: s.seen, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
+		Primary: func() *state.PrimaryRecord {
+			group, progress := s.leases.State(), s.healer.Progress()
+			busy := s.scanner.Holds() || progress != nil && !progress.Drill()
+			if busy || s.policy().Observes() || group.PausedOn(s.cfg.Node.Name) || group.Primary == nil || group.Primary.Node == s.cfg.Node.Name {
+				return nil
+			}
+			return group.Primary
+		}}
+	return r.Run(ctx)
+}
