@@ -3,7 +3,9 @@ package replica
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
+	"time"
 
 	"resilver/watchdog"
 )
@@ -58,10 +60,58 @@ func (ss *session) semiSyncDuties(ctx context.Context, d *watchdog.Duties) error
 	return err
 }
 
+// isSafer reports whether a server's own value of a setting in waitsBy protects acknowledged
+// commits better than the value that comes with the primary role.
+func isSafer(name, own, inherited string) bool {
+	switch name {
+	case "wait_point":
+		return strings.EqualFold(own, "AFTER_SYNC")
+	case "wait_no_replica":
+		return isYes(own)
+	}
+	a, errOwn := strconv.ParseUint(own, 10, 64)
+	b, errInherited := strconv.ParseUint(inherited, 10, 64)
+	return errOwn == nil && errInherited == nil && a > b
+}
+
+// replicaCountWait is how long a new primary waits for enough replicas to keep its own, larger
+// wait_for_replica_count. The wait adds to the write downtime.
+const replicaCountWait = 2 * time.Second
+
+// replicasConnect reports whether count semi-sync replicas are connected within replicaCountWait.
+func (ss *session) replicasConnect(ctx context.Context, count string) (bool, error) {
+	want, err := strconv.Atoi(count)
+	if err != nil {
+		return false, err
+	}
+	for deadline := time.Now().Add(replicaCountWait); ; time.Sleep(20 * time.Millisecond) {
+		rows, err := ss.query(ctx, "count semi-sync replicas", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%\\_clients'`)
+		connected := 0
+		for _, r := range rows {
+			connected = r.int("Value")
+		}
+		if err = errors.Join(err, rows.err()); err != nil || connected >= want || time.Now().After(deadline) {
+			return connected >= want, err
+		}
+	}
+}
+
+// awaitAcknowledgements enables the source side of semi-sync. Each setting gets the safer of the
+// server's own value and the given one. The exception is a larger wait_for_replica_count that the
+// connected replicas cannot meet: it would block every commit, so the given count is used.
 func (ss *session) awaitAcknowledgements(ctx context.Context, settings map[string]string) error {
 	v, err := ss.semiSync(ctx)
 	for _, name := range waitsBy {
-		if value, given := settings[name]; given && err == nil {
+		value, given := settings[name]
+		if !given || err != nil {
+			continue
+		}
+		own := v[sourceSide+name].Value
+		keep := isSafer(name, own, value)
+		if keep && name == "wait_for_replica_count" {
+			keep, err = ss.replicasConnect(ctx, own)
+		}
+		if !keep && err == nil {
 			_, err = v.set(ctx, ss, sourceSide+name, value)
 		}
 	}
