@@ -6,4 +6,7 @@ package watchdog
 type Origin struct {
 	GTID string `json:"gtid"`
 	At   int64  `json:"at"`
+	// Digest identifies the transaction's content. It is set only if At is too coarse to rule out
+	// a reset of the binary logs; older releases never set it.
+	Digest string `json:"digest,omitempty"`
 }

@@ -3,6 +3,8 @@ package binlog
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"math"
 	"slices"
@@ -27,6 +29,37 @@ func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	by := func(gtid string) bool { of, _ := parted(gtid); return of == source }
 	later := func(o rowlog.Origin) bool { _, n := parted(o.GTID); return n > number }
 	return l.back(ctx, by, later, func(is string) bool { return is == gtid })
+}
+
+// BeganAt reports that the oldest log was created at the given time, in microseconds. MariaDB
+// logs whole seconds, so a transaction with that time may share both its GTID and its time with
+// one from just before a RESET MASTER.
+func (l Logs) BeganAt(at int64) bool {
+	files, err := l.files()
+	if err != nil || len(files) == 0 {
+		return false
+	}
+	name, err := begun(files[0])
+	if err != nil {
+		return false
+	}
+	header, err := hex.DecodeString(name[strings.LastIndex(name, "@")+1:])
+	return err == nil && len(header) >= 4 && int64(binary.LittleEndian.Uint32(header))*1e6 == at
+}
+
+// Digest is the rowlog.InsertDigest of a transaction, empty if the logs do not have it.
+func (l Logs) Digest(ctx context.Context, gtid string) (string, error) {
+	files, err := l.files()
+	if err != nil {
+		return "", fmt.Errorf("list logs: %w", err)
+	}
+	for _, path := range files {
+		digest, found, err := rowlog.InsertDigest(path, gtid)
+		if err = cmp.Or(err, ctx.Err()); err != nil || found {
+			return digest, err
+		}
+	}
+	return "", nil
 }
 
 // back goes from the newest log to the first that does not begin with a server's

@@ -169,7 +169,7 @@ func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
 		return false, err
 	}
 	there, err := o.Origin(ctx, node, gtid)
-	return err == nil && there == watchdog.Origin(here), err
+	return err == nil && there.GTID == here.GTID && there.At == here.At, err
 }
 
 // keepOwn completes what the numbers tell now by what they told before, and keeps all of it.

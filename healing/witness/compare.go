@@ -39,9 +39,11 @@ func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Obser
 		pace = askPace
 	}
 	switch {
-	case was == now:
+	case was == now && own.Executed == w.is.Own && log == w.is.OwnLog:
 		return nil, true, nil
-	case !again && time.Since(w.paced) < pace:
+	case was == now: // the primary is idle, but this node was rebuilt or is catching up
+		return nil, true, w.remember(now, own, log)
+	case !again && !w.ownOutdated(own, log) && time.Since(w.paced) < pace:
 		return nil, false, nil
 	}
 	w.paced = time.Now()
@@ -55,6 +57,13 @@ func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Obser
 		}
 	}
 	return w.ask(ctx, was, now, own, log, again)
+}
+
+// ownOutdated reports that the remembered GTID set of this node is missing, or may describe the
+// data from before a rebuild. Until it is refreshed, holds cannot recognize a reset of the
+// primary's logs, so the refresh does not wait for the next regular comparison.
+func (w *Witness) ownOutdated(own state.Observation, log string) bool {
+	return own.Executed != "" && (w.is.Own == "" || w.is.OwnLog != log || own.StartedAt.Sub(w.ownStarted).Abs() > time.Second)
 }
 
 // ask has the primary itself confirm what its report says.
@@ -100,7 +109,7 @@ func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation
 
 // remember takes in what the primary has now.
 func (w *Witness) remember(now sight, own state.Observation, log string) error {
-	w.since = time.Time{}
+	w.since, w.ownStarted = time.Time{}, own.StartedAt
 	return w.change(func(t *testimony) { t.Primary, t.Own, t.OwnLog = now, own.Executed, log })
 }
 

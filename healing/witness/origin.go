@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"resilver/healing/binlog"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/replica/rowlog"
 	"resilver/watchdog/state"
 )
 
@@ -58,6 +60,9 @@ func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysql
 // errNoneYet: a primary whose logs were just reset has given no number again so far.
 var errNoneYet = errors.New("the primary's logs have no transaction of its own yet")
 
+// errNothingToCompare is the normal case right after a rebuild. The comparison is repeated later.
+var errNothingToCompare = errors.New("this node's binary logs have no transaction of the primary yet")
+
 // sameOrigin says that a transaction that both have was made at one time.
 func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.Last) (bool, error) {
 	logs, src := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false), last.Observation.Source()
@@ -66,7 +71,7 @@ func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.
 	}
 	own, err := logs.First(ctx, func(gtid string) bool { return state.NewestOf(gtid, n.ServerUUID) != "" })
 	if err != nil || own.GTID == "" {
-		return err == nil, err
+		return false, cmp.Or(err, errNothingToCompare)
 	}
 	theirs, err := w.o.Origin(ctx, n.Node, own.GTID)
 	if err == nil && theirs.GTID == "" {
@@ -75,7 +80,15 @@ func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.
 	if err == nil && theirs.GTID != own.GTID { // they go back less far
 		own, err = logs.Origin(ctx, theirs.GTID)
 	}
-	return own.GTID != theirs.GTID || own.At == theirs.At, err
+	if err != nil || own.GTID != theirs.GTID {
+		return true, err
+	}
+	if own.At != theirs.At || theirs.Digest == "" {
+		return own.At == theirs.At, nil
+	}
+	// The timestamps are equal, but the primary's logs began in that same second.
+	digest, err := logs.Digest(ctx, own.GTID)
+	return !rowlog.DigestsDiffer(digest, theirs.Digest), err
 }
 
 func givenAgain(primary string) string {

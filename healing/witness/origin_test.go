@@ -35,7 +35,7 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		lost  bool
 		again bool // it is asked for again
 	}{
-		"the same":                  {watchdog.Origin(own), nil, false, false},
+		"the same":                  {watchdog.Origin{GTID: own.GTID, At: own.At}, nil, false, false},
 		"another of that name":      {watchdog.Origin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
 		"it goes back less far":     {watchdog.Origin{GTID: "0-1-999999", At: 1}, nil, false, false},
 		"it has none yet":           {watchdog.Origin{}, nil, false, true},

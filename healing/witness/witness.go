@@ -67,6 +67,8 @@ type Witness struct {
 	saved time.Time // when it was written down last
 	since time.Time // when a difference to a new primary was first seen
 
+	ownStarted time.Time // the start of the mysqld process from which is.Own was read
+
 	// See otherHistory: what was asked for last, whether that is settled, else when it is
 	// asked for next, and the pause after that.
 	asked  proof

@@ -77,8 +77,13 @@ func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (watchdog.Origin,
 	if err != nil {
 		return watchdog.Origin{}, err
 	}
-	found, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Origin(ctx, gtid)
-	return watchdog.Origin(found), err
+	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
+	found, err := logs.Origin(ctx, gtid)
+	out := watchdog.Origin{GTID: found.GTID, At: found.At}
+	if err == nil && logs.BeganAt(found.At) {
+		out.Digest, err = logs.Digest(ctx, found.GTID)
+	}
+	return out, err
 }
 
 func forGuests(obs state.Observation) watchdog.PeerState {

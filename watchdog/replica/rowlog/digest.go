@@ -1,0 +1,36 @@
+package rowlog
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+)
+
+// InsertDigest identifies the first inserted rows of a MariaDB transaction, as "layout:hash". The
+// digest is empty if the transaction has no uncompressed insert. Other events are not used, because
+// a replica may log them differently from its source. found reports whether the log has the GTID.
+func InsertDigest(path, gtid string) (digest string, found bool, err error) {
+	err = readFile(path, 0, func(e event) error {
+		const columnsAt, maxColumns = 8, 250 // after the table id and flags; more columns take a longer count
+		switch {
+		case e.kind == MariaDBGTIDEvent && !found:
+			found = gtidOf(e) == gtid
+			return nil
+		case !found:
+			return nil
+		case e.kind == writeRowsV1 && len(e.body) > columnsAt && e.body[columnsAt] <= maxColumns:
+			rowsAt := min(len(e.body), columnsAt+1+(int(e.body[columnsAt])+7)/8)
+			digest = fmt.Sprintf("%x/%d:%x", e.body[columnsAt:rowsAt], len(e.body), sha256.Sum256(e.body[rowsAt:]))
+		}
+		return errDone
+	}, MariaDBGTIDEvent, writeRowsV1)
+	return digest, found, err
+}
+
+// DigestsDiffer reports that two results of InsertDigest belong to different transactions. Digests
+// with different layouts prove nothing: the servers may differ in binlog_row_image or event size.
+func DigestsDiffer(a, b string) bool {
+	layoutA, hashA, _ := strings.Cut(a, ":")
+	layoutB, hashB, _ := strings.Cut(b, ":")
+	return layoutA == layoutB && hashA != hashB
+}
