@@ -353,7 +353,7 @@ func (f *facts) steps() []string {
 	}
 	add(len(own.Events) > 0, "disable the events on %s (%d)", f.self, len(own.Events))
 	add(true, "close %s to writers, and end the sessions of its clients", f.self)
-	add(len(own.Privileged) > 0, "hold back %s for %s: read_only does not keep these accounts from writing to %s afterwards", strings.Join(own.Privileged, ", "), linger, f.self)
+	add(len(own.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, linger)
 	add(true, "wait until %s has all of it, and record it as the primary; until then every failure opens %s again", f.next, f.self)
 	add(true, "have %s follow %s", strings.Join(f.following(), ", "), f.next)
 	add(own.SemiSync != nil, "turn semi-sync's source side off on %s and on on %s, and wait for replicas that acknowledge", f.self, f.next)
@@ -362,5 +362,10 @@ func (f *facts) steps() []string {
 	for _, node := range f.nodes {
 		add(f.standings[node].err != nil, "%s does not answer, and follows once it is back", node)
 	}
+	add(len(own.Privileged) > 0, WarningPrefix+"read_only does not stop these connected accounts: %s. If they reconnect to %s after the switchover, their writes succeed there and never reach %s. Fix: run `%s` on the primary, then reconnect these clients.",
+		strings.Join(own.Privileged, ", "), f.self, f.next, watchdog.RevokeReadOnlyBypass(own.Privileged))
 	return steps
 }
+
+// WarningPrefix marks an entry of Switched.Steps that is a warning for the operator.
+const WarningPrefix = "WARNING: "

@@ -19,19 +19,10 @@ func (s *Server) Duties(ctx context.Context) (watchdog.Duties, error) {
 		if err = errors.Join(ss.semiSyncDuties(ctx, &d), ss.eventDuties(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
 			return d, err
 		}
-		rows, err := ss.query(ctx, "list clients that read_only lets write", privileged)
-		for _, r := range rows {
-			d.Privileged = append(d.Privileged, r.text("user"))
-		}
-		return d, errors.Join(err, rows.err())
+		d.Privileged, err = ss.readOnlyBypassers(ctx)
+		return d, err
 	})
 }
-
-// privileged are the accounts of MariaDB's clients from elsewhere that may get past read_only. Which
-// role a session has taken cannot be told.
-const privileged = `SELECT DISTINCT USER AS user FROM information_schema.PROCESSLIST ` + clients + ` AND HOST LIKE '%:%' AND (
-	USER IN (SELECT User FROM mysql.roles_mapping) OR EXISTS (SELECT 1 FROM information_schema.USER_PRIVILEGES
-		WHERE PRIVILEGE_TYPE IN ('READ_ONLY ADMIN', 'SUPER') AND LOCATE(CONCAT(QUOTE(USER), '@'), GRANTEE) = 1))`
 
 // Position is all that the server has committed, as Await takes it.
 func (s *Server) Position(ctx context.Context) (string, error) {

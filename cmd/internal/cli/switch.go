@@ -53,6 +53,14 @@ without semi-sync what that had not sent is missing then.`,
 }
 
 func (a *app) switchText(s watchdog.Switched, plan bool) {
+	var steps, warnings []string
+	for _, step := range s.Steps {
+		if strings.HasPrefix(step, role.WarningPrefix) {
+			warnings = append(warnings, step)
+		} else {
+			steps = append(steps, step)
+		}
+	}
 	switch {
 	case s.From != "" && s.From == s.To:
 		a.printf("%s is the primary already\n", s.To)
@@ -66,7 +74,7 @@ func (a *app) switchText(s watchdog.Switched, plan bool) {
 		a.printf("no switch would be made: %s\n", refusing(s.Guards))
 	default:
 		a.printf("%s would become the primary, in the place of %s:\n", s.To, s.From)
-		for i, step := range s.Steps {
+		for i, step := range steps {
 			a.printf("  %d. %s\n", i+1, step)
 		}
 	}
@@ -75,6 +83,9 @@ func (a *app) switchText(s watchdog.Switched, plan bool) {
 	}
 	for _, left := range s.Left {
 		a.printf("%s\n", left)
+	}
+	for _, warning := range warnings {
+		a.printf("%s\n", warning)
 	}
 	if plan {
 		a.printf("\n")

@@ -1,0 +1,47 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"resilver/watchdog"
+)
+
+// remoteUsers are the user names of the clients that are connected over TCP. The process list does
+// not show which of several accounts with one name a client uses, so all of them count.
+const remoteUsers = `SELECT USER FROM information_schema.PROCESSLIST ` + clients + ` AND HOST LIKE '%:%'`
+
+const directBypassers = `SELECT DISTINCT GRANTEE AS account, '' AS role FROM information_schema.USER_PRIVILEGES
+	JOIN (` + remoteUsers + `) AS connected ON LOCATE(CONCAT(QUOTE(USER), '@'), GRANTEE) = 1
+	WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN'`
+
+// roleBypassers follows every role that an account may activate, including nested roles and PUBLIC.
+// USER_PRIVILEGES omits roles, so their privilege bits are read: bit 33 is READ_ONLY ADMIN, and bit
+// 15 is SUPER, which implies it for a role that was last changed before MariaDB 10.11.
+const roleBypassers = `WITH RECURSIVE
+	accounts AS (SELECT User, Host FROM mysql.global_priv WHERE Host <> '' AND BINARY User IN (SELECT BINARY USER FROM (` + remoteUsers + `) AS connected)),
+	granted AS (
+		SELECT a.User, a.Host, m.Role FROM accounts a JOIN mysql.roles_mapping m ON m.User = a.User AND m.Host = a.Host
+		UNION SELECT User, Host, 'PUBLIC' FROM accounts
+		UNION SELECT g.User, g.Host, m.Role FROM granted g JOIN mysql.roles_mapping m ON m.User = g.Role AND m.Host = '')
+	SELECT CONCAT(QUOTE(g.User), '@', QUOTE(g.Host)) AS account, IF(g.Role = 'PUBLIC', 'PUBLIC', QUOTE(g.Role)) AS role
+	FROM granted g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
+	WHERE CAST(JSON_VALUE(p.Priv, '$.access') AS UNSIGNED) & (1 << 33 | IF(COALESCE(JSON_VALUE(p.Priv, '$.version_id'), 0) < 101100, 1 << 15, 0))`
+
+// readOnlyBypassers lists the connected MariaDB accounts that can write despite read_only, in the
+// form of watchdog.PrivilegedAccount.
+func (ss *session) readOnlyBypassers(ctx context.Context) ([]string, error) {
+	var accounts []string
+	for _, query := range []string{directBypassers, roleBypassers} {
+		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
+		for _, r := range rows {
+			accounts = append(accounts, watchdog.PrivilegedAccount(r.text("account"), r.text("role")))
+		}
+		if err = errors.Join(err, rows.err()); err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(accounts)
+	return accounts, nil
+}
