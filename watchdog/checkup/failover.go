@@ -10,6 +10,7 @@ import (
 // Failover is what is known of a node's part in one.
 type Failover struct {
 	Auto     bool              // policy.failover
+	Primary  string            // the recorded primary; empty: there is no record
 	Lease    *state.WriteLease // of the primary, on record
 	Unleased state.Condition   // what that says where it has none
 	StandsBy bool              // a process does for this node's sidecar
@@ -17,8 +18,9 @@ type Failover struct {
 	Grant    string            // without which events are not moved to this node
 }
 
-// failover says what becomes of a dead primary, and what of its last writes.
-func (f *Findings) failover(is Failover) {
+// failover says what becomes of a dead primary, and what of its last writes. durable is the result of
+// the durability checks.
+func (f *Findings) failover(is Failover, durable bool) {
 	const id = "failover"
 	switch l := is.Lease; {
 	case !is.Auto && len(is.Marks) > 0:
@@ -36,8 +38,10 @@ func (f *Findings) failover(is Failover) {
 	case !l.Holds(0):
 		f.Warn(id, fmt.Sprintf("semi-sync stops waiting for replicas before the primary's lease of %s ends: a failover may lose acknowledged writes", state.Took(l.TTL())),
 			fmt.Sprintf("on the primary set semi-sync's time-out above %d ms, and leave its wait_no_replica on", l.TTL()/time.Millisecond))
+	case !durable:
+		f.Pass(id, "resilver fails over %s after the primary fails; acknowledged writes may be lost, see the semi-sync and durability warnings", state.Took(l.After))
 	default:
-		f.Pass(id, "a dead primary is failed over after %s, with all that it has acknowledged", state.Took(l.After))
+		f.Pass(id, "resilver fails over %s after the primary fails, and no acknowledged write is lost", state.Took(l.After))
 	}
 	if is.Auto && !is.StandsBy {
 		f.Warn("fence", "no process stands by for this sidecar: as the primary this node is not failed over", state.StartsFence)

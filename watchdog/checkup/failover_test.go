@@ -31,10 +31,10 @@ func TestFailover(t *testing.T) {
 		{Failover{Auto: true}, admin.Warn, "no process stands by"},
 		{leased(""), watchdog.Pass, "without semi-sync"},
 		{leased("7000"), admin.Warn, "may lose acknowledged writes"},
-		{leased("10000"), watchdog.Pass, "all that it has acknowledged"},
+		{leased("10000"), watchdog.Pass, "no acknowledged write is lost"},
 	} {
 		var f Findings
-		f.failover(c.is)
+		f.failover(c.is, true)
 		if curable(t, c.says, f); f[len(f)-1].Verdict != c.verdict || !strings.Contains(f[len(f)-1].Text, c.says) {
 			t.Errorf("%+v: %+v", c.is, f)
 		}

@@ -39,6 +39,7 @@ type Facts struct {
 	Bytes     int64            // of the copy
 	MaxBytes  int64            // policy.max_bytes; 0: no limit
 	Failover  Failover
+	Live      map[string]Live // by node, of those that answered
 	Peers     []Peer
 	Ignored   []Ignored
 	Files     []admin.NodeConfig // of all nodes, where something is ignored
@@ -75,7 +76,8 @@ func Judge(facts Facts) Findings {
 			settings[p.Node] = p.Said.Settings
 		}
 	}
-	f.failover(facts.Failover)
+	f.failover(facts.Failover, f.durability(facts, settings))
+	f.privileged(facts)
 	f.logins(facts)
 	f.settings(settings)
 	for _, setting := range facts.Ignored {

@@ -76,6 +76,9 @@ func SettingNames() []string {
 	for _, s := range identities {
 		out = append(out, s.name)
 	}
+	for _, r := range requirements {
+		out = append(out, r.names...)
+	}
 	return out
 }
 

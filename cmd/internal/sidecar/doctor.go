@@ -59,6 +59,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	}
 	facts.Failover = s.askFailover(ctx)
 	all.Wait()
+	facts.Live = s.askLiveStates(ctx, facts.Peers)
 	if logins { // after the rest, which takes all sessions in the server
 		s.tryLogins(ctx, facts.Peers)
 	}
@@ -118,7 +119,7 @@ func (s *Sidecar) askServer(ctx context.Context, facts *checkup.Facts) {
 			facts.Compares, _ = s.server.MissingRights(ctx, true, false)
 		}
 	}
-	if facts.Settings, err = s.server.Variables(ctx, checkup.SettingNames()...); err != nil {
+	if facts.Settings, err = s.checkupSettings(ctx); err != nil {
 		s.o.Logger.Debug("the server's variables are not known", "error", err)
 	}
 	if facts.Server.Reachable && s.cfg.Node.Donor {
@@ -148,6 +149,7 @@ func (s *Sidecar) askFailover(ctx context.Context) checkup.Failover {
 	is := checkup.Failover{Auto: s.now().Policy.Failover == config.FailoverAuto, Lease: r.Leased(), StandsBy: s.holder.StandsBy()}
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]
+		is.Primary = r.Node
 		is.Unleased = primary.Told().Get(state.Unleased)
 	}
 	is.Marks, _ = s.server.ToolMarks(ctx)

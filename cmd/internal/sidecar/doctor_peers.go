@@ -21,7 +21,7 @@ func (s *Sidecar) peerCheckup(ctx context.Context, caller string) (watchdog.Chec
 			out.Ways = s.ways(ctx, m)
 		}
 	}
-	settings, err := s.server.Variables(ctx, checkup.SettingNames()...)
+	settings, err := s.checkupSettings(ctx)
 	if err != nil {
 		out.Err = err.Error()
 	}

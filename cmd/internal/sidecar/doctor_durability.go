@@ -1,0 +1,56 @@
+package sidecar
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/checkup"
+)
+
+// checkupSettings reads the server settings that doctor checks.
+func (s *Sidecar) checkupSettings(ctx context.Context) (map[string]string, error) {
+	settings, err := s.server.Variables(ctx, checkup.SettingNames()...)
+	if err != nil {
+		return settings, err
+	}
+	role, err := s.server.InitRplRole(ctx)
+	if role != "" {
+		settings[checkup.InitRplRole] = role
+	}
+	return settings, err
+}
+
+// liveStateLimit bounds the question for a node's live state.
+const liveStateLimit = 5 * time.Second
+
+// askLiveStates asks every node for its semi-sync state and its privileged clients. Nodes that do
+// not answer are left out.
+func (s *Sidecar) askLiveStates(ctx context.Context, peers []checkup.Peer) map[string]checkup.Live {
+	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
+	defer cancel()
+	parties := map[string]watchdog.Party{s.cfg.Node.Name: s.role}
+	for _, p := range peers {
+		if p.Said != nil && p.Said.Err == "" {
+			parties[p.Node] = s.port.Client().Party(p.Node)
+		}
+	}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	states := map[string]checkup.Live{}
+	for node, party := range parties {
+		all.Go(func() {
+			standing, err := party.Standing(ctx, node) // naming the node itself as the next primary avoids a test login
+			if err != nil {
+				s.o.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			states[node] = checkup.Live{SemiSync: standing.Observation.SemiSync, Privileged: standing.Duties.Privileged}
+		})
+	}
+	all.Wait()
+	return states
+}
