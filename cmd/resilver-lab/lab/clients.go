@@ -16,7 +16,7 @@ import (
 
 const (
 	// clientPause separates a client's commits, so that the clients leave the servers some CPU.
-	clientPause = 25 * time.Millisecond
+	clientPause = 100 * time.Millisecond
 	// clientRetryPause comes before a client tries the next node.
 	clientRetryPause = 100 * time.Millisecond
 	// clientCommitTimeout outlasts a failover: a client that gives up early cannot see a false OK.
