@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -217,7 +218,28 @@ func (n *Node) PowerCut(ctx context.Context) error {
 	if err := n.diskReleased(ctx); err != nil {
 		return err
 	}
-	return n.mountDisk(ctx)
+	if err := n.mountDisk(ctx); err != nil {
+		return err
+	}
+	return n.changeBootID()
+}
+
+// changeBootID has the sidecar see a reboot. All nodes share the kernel, whose boot id stays, so the
+// one that the sidecar has stored is changed instead.
+func (n *Node) changeBootID() error {
+	path := filepath.Join(n.StateDir(), "crash.json")
+	stored, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, bytes.ReplaceAll(stored, bytes.TrimSpace(boot), []byte("before-the-power-cut")), 0o600)
 }
 
 // diskReleased waits until no process has the disk mounted. A private server of
