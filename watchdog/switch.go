@@ -126,6 +126,8 @@ type Testimony struct {
 	Duties Duties `json:"duties"`
 	// Closed is said by that primary: its server takes no writes, and none is let open it.
 	Closed bool `json:"closed"`
+	// Earlier is what the primary had executed well before it was last heard of; empty if unknown.
+	Earlier string `json:"earlier,omitempty"`
 }
 
 // Party is a node's sidecar, as the one that makes a switch asks it.

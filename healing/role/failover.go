@@ -34,6 +34,9 @@ func (k *Keeper) watch(ctx context.Context) {
 	for pace := time.Second; retry.Wait(ctx, retry.Beat(pace)) == nil; {
 		r := k.record()
 		signs, _ := k.o.Witness.Signs()
+		if r != nil {
+			k.history.add(r.Server, signs.Last, time.Now())
+		}
 		if pace = time.Second; r.Leased() == nil || r.Node == k.o.Node || signs.Silent < r.Lease.TTL() && r.Stage() != state.StageEnding {
 			if r.Leased() != nil && signs.Silent > r.Lease.TTL()/2 {
 				pace = watchPace
@@ -198,6 +201,9 @@ func (k *Keeper) round(ctx context.Context, q *inquest, passed map[string]string
 func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) {
 	t.Signs, t.Epoch = k.o.Witness.Signs()
 	t.Closed = k.o.Holder.Armed() != nil && !k.o.Holder.MayBeOpen()
+	if r := k.record(); r != nil {
+		t.Earlier = k.history.earlier(r.Server)
+	}
 	ctx, cancel := context.WithTimeout(ctx, testifyLimit/2)
 	if r := k.record(); r != nil && r.Node == k.o.Node { // whose server may hang
 		cancel()

@@ -33,6 +33,7 @@ type inquest struct {
 	applied  bool   // it has executed all that it is going to get
 	lacks    string // what it is known not to get,
 	stuck    string // and where that is
+	stale    string // the part of that which the primary had well before it failed
 }
 
 // replica is a server that may have got something from the dead one.
@@ -67,11 +68,12 @@ func (q *inquest) verdict() watchdog.Switched {
 		{"rival", "no other server was promoted", q.rival},
 		{"candidate", "a whole replica", q.candidate},
 		{"acknowledged", "all that was acknowledged is there, or semi-sync was off", q.acknowledged},
+		{"current", "it lacks no more than the primary's last moments", q.current},
 	} {
 		g := watchdog.Guard{ID: c.id, Want: c.want, Overridable: c.id == guardFenced, Verdict: watchdog.Pass}
 		switch g.Value, g.Reason, g.Cure = c.judge(); {
 		case g.Reason == "":
-		case g.Overridable && slices.Contains(q.order.Override, c.id), c.id == "acknowledged" && q.order.Lose:
+		case g.Overridable && slices.Contains(q.order.Override, c.id), (c.id == "acknowledged" || c.id == "current") && q.order.Lose:
 			g.Reason, g.Cure = "overridden: "+g.Reason, ""
 		default:
 			g.Verdict = watchdog.Fail
@@ -317,6 +319,7 @@ func (q *inquest) compare(ctx context.Context, by sets) error {
 		}
 	}
 	q.findLoss(c, fullest[0])
+	q.findStale(c, fullest[0])
 	return c.err
 }
 
@@ -358,6 +361,8 @@ func (q *inquest) weigh(c *counter, name string, t *watchdog.Testimony) *replica
 	case len(obs.Sources) > 1:
 		r.keeps = "it has several sources"
 	}
+	// A replica that crashed is still better than no primary: it ranks last.
+	s.Conditions = slices.DeleteFunc(s.Conditions, func(c state.Condition) bool { return c.ID == state.CrashUnverified })
 	against := s.AgainstTakingOver()
 	p, paused := q.pause(name)
 	switch {
@@ -379,8 +384,7 @@ func (q *inquest) weigh(c *counter, name string, t *watchdog.Testimony) *replica
 	return r
 }
 
-// choose takes the one that was named. Else it prefers one that the others can follow, that is not far
-// behind, is where the clients are, and has all.
+// choose takes the one that was named, or else the best.
 func (q *inquest) choose(fullest []*replica) *replica {
 	fit := slices.DeleteFunc(slices.Clone(q.replicas), func(r *replica) bool {
 		return r.unfit != "" || q.order.To != "" && r.name != q.order.To
@@ -388,12 +392,18 @@ func (q *inquest) choose(fullest []*replica) *replica {
 	if len(fit) == 0 || len(fullest) == 0 && (q.order.To == "" || !q.order.Lose) {
 		return nil
 	}
+	return q.best(fit, fullest)
+}
+
+// best prefers, in this order, a replica that has not crashed, that the others can replicate from,
+// that is not far behind, that is in the primary's zone, and that has received everything.
+func (q *inquest) best(fit, fullest []*replica) *replica {
 	rank := func(r *replica) (rank []int) {
 		lag := r.Report.LagSeconds
 		for _, against := range []bool{lag != nil && *lag > q.maxLag.Seconds(), r.Report.Zone != q.view.Nodes[q.record.Node].Zone, !slices.Contains(fullest, r)} {
 			rank = append(rank, map[bool]int{true: 1}[against])
 		}
-		return append([]int{r.Observation.VersionNumber / 100}, rank...)
+		return append([]int{map[bool]int{true: 1}[unverified(r.Testimony)], r.Observation.VersionNumber / 100}, rank...)
 	}
 	return slices.MinFunc(fit, func(a, b *replica) int { return slices.Compare(rank(a), rank(b)) })
 }

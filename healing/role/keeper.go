@@ -11,6 +11,7 @@
 //   - plan.go: the guards of a switch; switch.go: its steps at the old primary.
 //   - lease.go: the terms on which a primary is failed over.
 //   - inquest.go: the guards of a failover, and who takes over; failover.go: its steps, at any replica.
+//   - restart.go: the check of a restarted primary; stale.go: replicas that stopped receiving long ago.
 //   - program.go: node.on_role.
 package role
 
@@ -105,6 +106,8 @@ type Options struct {
 	Holder    *fence.Holder
 	Witness   *fence.Witness
 	FailsOver func(context.Context) (after time.Duration, unless state.Condition)
+	// Unverified is state.CrashUnverified if the observed server has crashed and may lack rows.
+	Unverified func(context.Context, state.Observation) (state.Condition, error)
 	// Leaving says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.
 	Leaving func() bool
 	// Addresses are those of the sidecars that are alive.
@@ -143,6 +146,8 @@ type Note struct {
 	Retired uint64 `json:"retired,omitempty"`
 	// Leased is a lease that was given up, until the server is seen open: it is opened as under that.
 	Leased *state.WriteLease `json:"leased,omitempty"`
+	// HandsOver is the epoch of the record on which this node, as a restarted primary, last proposed a successor.
+	HandsOver uint64 `json:"hands_over,omitempty"`
 	// Acknowledges is the start of mysqld since which it does as the last switch wants.
 	Acknowledges state.Stamp `json:"acknowledges,omitzero"`
 }
@@ -166,6 +171,10 @@ type Keeper struct {
 	told  atomic.Pointer[Note] // for who has no turn
 	holds atomic.Bool
 	waits atomic.Pointer[state.Condition]
+
+	writable state.Observation // the last one in which the server took writes
+	checked  checkedStart
+	history  primaryHistory
 
 	examined examined
 	unleased atomic.Pointer[state.Condition] // why this primary would not be failed over
@@ -242,7 +251,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case ctx.Err() == nil && quote.News(&said, err.Error()):
 			k.o.Logger.Warn("this server is not in its role yet", "error", err)
 		}
-		if errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
+		_, held := errors.AsType[heldBack](err)
+		if held || errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
 			continue
 		}
 		pause := failedPause
@@ -270,6 +280,9 @@ func (k *Keeper) inTurn(ctx context.Context, do func(context.Context) error) err
 func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
 	if obs.At.Before(k.acted) {
 		return nil
+	}
+	if obs.Writable() {
+		k.writable = obs
 	}
 	k.remember(k.record(), &obs)
 	unleased := k.keepLease(ctx, &obs)
@@ -415,7 +428,10 @@ func receivesFrom(server string, obs *state.Observation) bool {
 func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 	var c state.Condition
 	rival, kept := errors.AsType[rivalError](err)
+	hold, held := errors.AsType[heldBack](err)
 	switch {
+	case held:
+		c, err = hold.Condition, nil
 	case kept:
 		c, err = state.Condition{ID: state.KeptClosed, Node: string(rival)}, nil
 	case t == reopen && k.o.Holder.Fenced():
@@ -480,7 +496,11 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	case t == takeOver:
 		opened, err = k.takeOver(ctx, r, &obs, prompted)
 	case t == reopen:
-		if err = k.unrivalled(ctx); err == nil {
+		err = k.unrivalled(ctx)
+		if err == nil {
+			err = k.checkRestart(ctx, r, &obs)
+		}
+		if err == nil {
 			err = k.reopen(ctx, r, &obs)
 		}
 	case t == withdraw:

@@ -35,6 +35,11 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 			return opened, err
 		}
 	}
+	if s.GivenUp != "" { // it stays the primary, and may have crashed meanwhile
+		if err := k.checkRestart(ctx, r, obs); err != nil {
+			return opened, err
+		}
+	}
 	if opened, err = k.open(ctx, r, obs); err == nil {
 		err = k.o.Server.RunEvents(ctx, s.Events, true)
 	}
@@ -141,22 +146,28 @@ func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.
 			return err
 		}
 	}
-	var semiSync map[string]string
 	n := k.note
-	if lease := cmp.Or(r.Leased(), n.Leased); lease != nil { // closing may have turned it off
-		semiSync = lease.SemiSync
-	} else if r.Stage() != "" && !n.Async {
-		semiSync = r.Switch.SemiSync
-	}
 	if !obs.Writable() && !obs.Shut {
 		n.Reopened = state.StampOf(obs.StartedAt)
 		k.keep(n)
 	}
-	if err := k.openServer(ctx, semiSync); err != nil {
+	if err := k.openServer(ctx, k.semiSyncOf(r)); err != nil {
 		return err
 	}
 	k.o.Confirmed(obs.StartedAt)
 	k.o.Logger.Info("opened the primary to writers")
+	return nil
+}
+
+// semiSyncOf returns the semi-sync settings that the recorded primary had before it was fenced or
+// restarted, either of which may have turned them off; nil if it had none.
+func (k *Keeper) semiSyncOf(r *state.PrimaryRecord) map[string]string {
+	if lease := cmp.Or(r.Leased(), k.note.Leased); lease != nil {
+		return lease.SemiSync
+	}
+	if r.Stage() != "" && !k.note.Async {
+		return r.Switch.SemiSync
+	}
 	return nil
 }
 
@@ -226,7 +237,10 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 		if err := k.unrivalled(ctx); err != nil {
 			return no("%v", err)
 		}
-		var err error
+		err := k.refuseIfBehind(ctx, r, &obs)
+		if err != nil {
+			return err
+		}
 		if unconfirmed == nil {
 			r, err = k.armFor(ctx, r, &obs)
 		}

@@ -41,6 +41,10 @@ func (k *Keeper) Switch(ctx context.Context, o watchdog.SwitchOrder) (out watchd
 		if r == nil || r.Node != k.o.Node || r.Epoch != o.Epoch {
 			return watchdog.ErrChanged
 		}
+		if restarted, handled, err := k.switchRestarted(ctx, r, o); handled {
+			out = restarted
+			return err
+		}
 		var f *facts
 		if f, out = k.plan(ctx, r, o); o.Plan || len(watchdog.Failing(out.Guards)) > 0 {
 			return nil
@@ -163,7 +167,9 @@ func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) er
 	}
 	is := "is open again"
 	k.opens()
-	if err := k.openServer(ctx, r.Switch.SemiSync); err != nil {
+	if now := k.o.Server.Observe(ctx); now.Reachable && !state.SameStart(now.StartedAt, k.writable.StartedAt) {
+		is = "was restarted, and is made writable once it has been checked"
+	} else if err := k.openServer(ctx, r.Switch.SemiSync); err != nil {
 		is = fmt.Sprintf("is opened again once it can be (%v)", err)
 	} else if err := k.o.Server.RunEvents(ctx, r.Switch.Events, true); err != nil {
 		k.o.Logger.Warn("events do not run again yet", "error", err)

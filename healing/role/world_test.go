@@ -247,6 +247,10 @@ func (n *node) startSidecar() {
 	s.witness = fence.NewWitness(group{s}.Primary)
 	s.keeper = New(Options{
 		Holder: holder, Witness: s.witness, FailsOver: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
+		Unverified: func(context.Context, state.Observation) (c state.Condition, err error) {
+			n.w.with(func() { c = state.State{Conditions: n.conditions}.Get(state.CrashUnverified) })
+			return c, nil
+		},
 		Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
 		Node: n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
 		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },

@@ -22,6 +22,8 @@ type examined struct {
 	why   string      // the rows could not be read
 	again state.Stamp // when one of them was repaired before
 	set   Settings
+	// disputed says that the primary has crashed, and may be the one whose rows are wrong.
+	disputed bool
 }
 
 // part is a range that differs.
@@ -87,7 +89,7 @@ func (s *Scanner) settled(ctx context.Context, primary string, c *compare.Compar
 		}
 		d.Ranges = compare.Walks(found)
 	}
-	e := examined{set: s.o.Settings()}
+	e := examined{set: s.o.Settings(), disputed: s.o.AfterCrash().PrimaryUnverified}
 	if err := s.read(ctx, c, &d, &e); err != nil {
 		return &d, err
 	}
@@ -205,6 +207,8 @@ func (e *examined) alike() (why, cure string) {
 func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
 	mine := e.sum(false)
 	switch {
+	case e.disputed:
+		return "the primary crashed and may be the one that lost rows", "`resilver status` names the commands that decide whose rows are kept", true
 	case d.removes != "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && !e.over(d): // whatever others have
 		return "", "", false
 	case d.removes == "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && e.dark == "":

@@ -26,6 +26,8 @@ type request struct {
 	listed  bool // left is known
 	begun   bool
 	left    map[watchdog.TableName]bool
+	// afterCrash says that resilver made it, for the tables that were not compared since at.
+	afterCrash bool
 }
 
 // take looks up what there is to do.
@@ -35,7 +37,7 @@ func (r *request) take(is *stored) {
 	}
 	r.listed, r.left = true, map[watchdog.TableName]bool{}
 	for _, t := range is.Tables {
-		if r.names(t.TableName) {
+		if r.names(t.TableName) && (!r.afterCrash || t.Proven.Before(r.at.Time)) {
 			r.left[t.TableName], t.After = true, nil
 		}
 	}

@@ -63,6 +63,8 @@ type Options struct {
 	Ask func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
 	// State asks a node for its present state.
 	State func(ctx context.Context, node string) (watchdog.PeerState, error)
+	// AfterCrash is what crashes ask of the comparison now; it may be nil.
+	AfterCrash func() AfterCrash
 	// Failpoint is called at named points of a repair, for crash tests; it may be nil.
 	Failpoint func(point string)
 	Logger    *slog.Logger
@@ -90,6 +92,9 @@ type Scanner struct {
 	heard   time.Time // when the primary's tables were last listed
 	holds   atomic.Bool
 	wake    chan struct{} // an operator waits
+
+	crash      AfterCrash // as it was last taken up,
+	crashAsked time.Time  // and when a comparison was last requested for it
 }
 
 // progress is that of the tables which are being compared.
@@ -108,6 +113,9 @@ func New(o Options) (*Scanner, error) {
 	}
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
+	}
+	if o.AfterCrash == nil {
+		o.AfterCrash = func() AfterCrash { return AfterCrash{} }
 	}
 	is, err := load(o.StateDir)
 	if err != nil {
@@ -177,7 +185,9 @@ func (s *Scanner) look(ctx context.Context) error {
 	if err := s.repaired(ctx); err != nil {
 		return err
 	}
-	if s.begin(); !s.wanted() {
+	s.begin()
+	s.requestAfterCrash()
+	if !s.wanted() {
 		return nil
 	}
 	if err := s.conclude(ctx); err != nil {

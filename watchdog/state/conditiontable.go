@@ -177,6 +177,10 @@ var (
 	// Clients can write to a replica. What they have written is a condition of its own.
 	WritableReplica = is("writable-replica", same, noClass, HealthBroken, 0, nil, lacking, "it is a replica, but it is writable; the primary is {node}", "`SET GLOBAL <super_|>read_only=ON` there; if you are promoting it, `resilver switch` does that safely")
 
+	// Of a restarted primary that stays read-only.
+	CrashCheck    = is("crash-check", unsaid, noClass, byClass, Write, nil, explains|Passes, "mysqld was restarted and may have lost transactions[: {object}]", "")
+	PrimaryBehind = is("primary-behind", unsaid, noClass, byClass, Write, nil, explains, "mysqld was restarted and lacks transactions that were replicated[ to {object}]", "{way}")
+
 	// Both threads run, or there is none to run.
 	OtherSource  = is("other-source", same, noClass, byClass, Rely|Lead, nil, between, "it replicates from {source}, but the primary is {node}", rejoins)
 	Behind       = is("lag", same, ClassLagging, byClass, Count, nil, late|Passes|lacking, "{lag} behind[, allowed are {limit}][; its source {source} is {span} behind itself]", "")
@@ -197,6 +201,10 @@ var (
 	RowsDiffer      = is("rows-differ", same, noClass, byClass, Give|Rely|Prefer, nil, OfData|Differs, "it has rows that are not the primary's", scanWay)
 	ObjectsMissing  = is("objects-missing", same, noClass, HealthBroken, Count|Give|Rely|Prefer, nil, OfData|lacking, "it lacks tables, indexes or routines of the primary[ {node}]", "`resilver rebuild` brings it back; what holds no rows, as an index or a routine, can be made there with SET sql_log_bin = 0 (verify.primary_only, where that is on purpose)")
 	Recovering      = is("recovering", same, ClassUnknown, byClass, Count|Rely, nil, unsure|Passes, "threads run again; it is not proven yet that the fault is over", passes)
+
+	// After a crash that the durability settings may have made lose rows: see healing/recovery.
+	CrashUnverified   = is("crash-unverified", same, noClass, byClass, Give|Rely|Prefer, nil, ofServer|Passes, "mysqld crashed[ with {object}] and may lack rows; its tables are being compared with another node's", "")
+	CrashPossibleLoss = is("crash-possible-loss", same, noClass, byClass, 0, nil, 0, "POSSIBLE DATA LOSS: mysqld crashed[ with {object}] and may have lost writes that it acknowledged shortly before", "check the application's last writes, then run `resilver accept {node}` to clear this warning")
 
 	// A thread stands still. What forbids a copy comes after what calls for one.
 	ReceiverStopped    = is("receiver-stopped", same, ClassStopped, byClass, faulty, nil, seenAt, "receiver is stopped without an error", startsAgain)
@@ -243,6 +251,10 @@ var (
 	Ahead             = is("ahead", same, ClassUnknown, byClass, faulty, nil, seenAt, "it has transactions that its source lacks", "`resilver rejoin` where this node has transactions of its own; else the source lost some: see docs/errant.md")
 	Resource          = is("resource", same, ClassResource, byClass, faulty, byRestart, seenAt|OfFiles, "its server has run out of room or memory", "free some room")
 	Ownership         = is("ownership", same, ClassConfiguration, byClass, faulty, byRestart, seenAt, "mysqld may not use its own files", "give the files back to mysqld's user: `chown -R mysql: {path}`, then `START REPLICA[ {channel}]`")
+
+	// A crash explains the faults above, and decides whose data are replaced.
+	CrashDamaged = is("crash-damaged", same, ClassDivergent, byClass, Read|beside|Prefer, byCopy, OfData|NeedsCopy, "mysqld crashed[ with {object}], and its data no longer match the primary's", copies)
+	CrashDispute = is("crash-dispute", same, noClass, byClass, Rely, nil, holds, "its data differ from those of the primary {node}, which crashed and may be the one that lost rows; nothing is repaired or rebuilt here", "to keep this node's data, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}`")
 
 	// These say which cure that fault has.
 	SetToWait    = is("set-to-wait", unsaid, noClass, byClass, 0, []Rung{RungWait}, shown, "policy.errors has error {errno} wait for an operator", "")

@@ -76,6 +76,8 @@ func (f *Failover) Death(node string) string {
 		return node + " was shut down (`resilver switch` beforehand saves the wait)"
 	case NoReport:
 		return node + " went silent with its sidecar: its machine is down or cut off"
+	case PrimaryBehind:
+		return "mysqld on " + node + " crashed and may have lacked rows after its restart"
 	case NoAnswer:
 		return "the server of " + node + " hung"
 	}

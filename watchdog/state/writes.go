@@ -135,7 +135,7 @@ func (v View) isNew(fresh time.Duration) bool {
 func (v View) aboutToOpen(fresh time.Duration) Writes {
 	n := v.Nodes[v.Primary.Node]
 	told := n.Told()
-	if c := cmp.Or(told.Get(KeptClosed), told.Get(Fenced), told.Get(Unopened)); c.ID != "" && n.Fresh(fresh) {
+	if c := cmp.Or(told.Get(PrimaryBehind), told.Get(CrashCheck), told.Get(KeptClosed), told.Get(Fenced), told.Get(Unopened)); c.ID != "" && n.Fresh(fresh) {
 		return Writes{Reason: "the primary " + n.Node + " is read-only: " + c.Words(), Cure: c.Cure()}
 	}
 	if reported := v.Primary.Stage() == "" || !n.Fresh(fresh) || n.Epoch >= v.Primary.Epoch; reported && !v.Primary.Switching() {

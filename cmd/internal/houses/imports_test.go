@@ -54,6 +54,7 @@ var may = map[string][]string{
 	"healing/layout":    {"watchdog", "healing/datadir", "healing/place", "healing/service"},
 	"healing/census":    {"watchdog", "watchdog/replica", "healing/gtids"},
 	"healing/retention": {"watchdog"},
+	"healing/recovery":  {"watchdog", "healing/mysqld"},
 	"healing/witness": {"watchdog", "healing/binlog", "healing/datadir", "healing/gtids", "healing/mysqld",
 		"healing/service", "healing/statedir"},
 	"healing/threads":  {"watchdog", "watchdog/replica", "healing/statedir"},

@@ -240,6 +240,7 @@ func (s *Sidecar) buildGossip() error {
 func (s *Sidecar) buildKeeper() (err error) {
 	s.known, err = mysqld.NewKeeper(mysqld.KeeperOptions{StateDir: s.cfg.StateDir, Server: mysqld.Live{Server: s.server}, Machine: mysqld.Host{Listener: s.server.Listener},
 		Socket: s.cfg.MySQL.Socket, Pause: s.fresh(), Logger: s.o.Logger})
+	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.Live{Server: s.server}, s.known, s.o.Logger)
 	return err
 }
 
@@ -249,7 +250,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Node: s.cfg.Node.Name, Zone: s.cfg.Node.Zone, MayDonate: s.cfg.Node.Donor,
 		Interval: s.cfg.Probe.Interval, Timeout: s.cfg.Probe.Timeout, Policy: s.policy,
 		Limits: s.limits,
-		Prober: mysqld.NewProber(s.instance), Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
+		Prober: crashProber{mysqld.NewProber(s.instance), s}, Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
 		Curer: s.curer, Cured: recall[watchdog.Cures](s, keptCures), KeepCures: func(c watchdog.Cures) { s.keep(keptCures, c) },
 		Confirmed: recall[state.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, state.StampOf(started)) },
 		Proven: s.instance.Proven,

@@ -2,9 +2,11 @@ package sidecar
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"resilver/healing/census"
+	"resilver/healing/recovery"
 	"resilver/healing/witness"
 	"resilver/watchdog/state"
 )
@@ -35,7 +37,12 @@ func (s *Sidecar) buildDoubts() (err error) {
 
 // doubts are why this node's data are not the primary's.
 func (s *Sidecar) doubts() []state.Condition {
-	return append(s.incomplete(), found(s.strays.Doubt())...)
+	doubts := append(s.incomplete(), found(s.strays.Doubt())...)
+	if crash, _ := s.crashes.Crash(); recovery.CrashedPrimary(s.gossip.View()).ID != "" && (crash.Data == "" || crash.Verified) {
+		// A difference does not count against this node then: see state.CrashDispute.
+		doubts = slices.DeleteFunc(doubts, func(c state.Condition) bool { return c.Is(state.Differs) })
+	}
+	return doubts
 }
 
 // incomplete are why they may lack something that the primary has.

@@ -33,9 +33,15 @@ func (s *Sidecar) buildRole() error {
 	s.role = role.New(role.Options{
 		Node: s.cfg.Node.Name, Server: s.server, Manager: &s.instance, Follower: s.curer, Group: s.leases, Peers: s.port.Client(), View: s.gossip.View,
 		Self: func(ctx context.Context) watchdog.PeerState {
-			return watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx)}
+			self := watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx)}
+			// The report may be from before a restart that this observation shows.
+			if c, _ := s.unverified(ctx, self.Observation); c.ID != "" && !self.Report.Told().Has(c.ID) {
+				self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(c).Conditions
+			}
+			return self
 		},
-		Opens: func() bool { return s.now().Policy.OpenPrimary == config.OpenAuto }, MaxLag: func() time.Duration { return s.now().Verify.MaxLag },
+		Unverified: s.unverified,
+		Opens:      func() bool { return s.now().Policy.OpenPrimary == config.OpenAuto }, MaxLag: func() time.Duration { return s.now().Verify.MaxLag },
 		Holder: s.holder, Witness: s.promises, FailsOver: s.failsOver, Addresses: s.peerAddresses,
 		Leaving: func() bool { p := s.healer.Progress(); return p != nil && p.Leaving() },
 		Look:    look, Confirmed: func(started time.Time) { s.loop.Confirmed(started) },
@@ -47,7 +53,7 @@ func (s *Sidecar) buildRole() error {
 
 // duties are the conditions of this node's role.
 func (s *Sidecar) duties() []state.Condition {
-	out := append(s.role.Conditions(), s.onRole.Conditions()...)
+	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.crashConditions())
 	// The keeper reports the fence only when it is its turn, which may be after a wait for the quorum.
 	if r := s.leases.Primary(); r.Leased() != nil && r.Node == s.cfg.Node.Name && !r.Switching() && s.holder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})

@@ -15,7 +15,7 @@ func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
 		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, Data: s.witness.Data, Idle: func() bool { return s.healer.Running() == nil },
 		Datadir: s.datadir, Staging: s.cfg.Rebuild.StagingDir,
-		Seen: s.seen, Fresh: s.fresh(), Cluster: s.gossip, Leases: s.leases, Server: s.server, Ask: s.port.Client().Checksums, State: s.port.Client().State, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
+		Seen: s.seen, Fresh: s.fresh(), Cluster: s.gossip, Leases: s.leases, Server: s.server, Ask: s.port.Client().Checksums, State: s.port.Client().State, AfterCrash: s.afterCrash, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
 	})
 	return err
 }

@@ -3,7 +3,7 @@
 // It decides about no cure, and knows no mechanics.
 //
 // Where to look:
-//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go, role.go, fence.go: those of healing.
+//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go, role.go, fence.go, crash.go: those of healing.
 //   - settings.go: the configuration in force, whose policy the watchdog gets whole;
 //     settings_cluster.go: what `resilver config` shows and sets for all nodes.
 //   - admin.go answers the admin socket, with status.go, history.go, nodes.go and doctor.go for
@@ -84,6 +84,7 @@ type Sidecar struct {
 	gossip      *gossip.Gossip
 	leases      *lease.Node
 	known       *mysqld.Keeper
+	crashes     *mysqld.CrashDetector
 	healer      *healing.Healer
 	curer       *threads.Curer
 	completed   func(replica.SourceConfig) replica.SourceConfig // with the account of mysql.replication, where a server has none stored
@@ -118,6 +119,8 @@ type Sidecar struct {
 	resumed     atomic.Bool // what an earlier process left is taken up
 
 	follower func(context.Context, state.Observation, state.View) func(*watchdog.PeerState) watchdog.Login
+
+	primaryCrash primaryCrash
 
 	teardowns []teardown
 }

@@ -29,8 +29,8 @@ var notCuredInTheLab = map[string][]state.ID{
 	"TestSwitch runs it, or the command is that of a rival":                         {state.Unopened, state.KeptClosed, state.Fenced},
 	"the command is a guard's, and TestPrimaryDies runs one":                        {state.Unleased, state.NotFailedOver},
 	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.CopyWaits},
-	"TestIncidents runs it":     {state.WritableReplica},
-	"the command needs a value": {state.ServerFull},
+	"TestIncidents runs it, or the command is a plain rebuild":                      {state.WritableReplica, state.PrimaryBehind, state.CrashPossibleLoss, state.CrashDispute, state.CrashDamaged},
+	"the command needs a value":                                                     {state.ServerFull},
 }
 
 // commands are what can be run of a cure; settings stand between backquotes, too.

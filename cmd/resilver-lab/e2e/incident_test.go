@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
 )
 
 var incidentBinary = flag.String("incidents.binary", "", "run the incidents against this resilver, such as an earlier release")
@@ -105,6 +106,7 @@ func (c incident) run(t *testing.T, engine string) {
 
 	must(t, r.Mend(r.ctx))
 	r.restart()
+	r.awaitVerified()
 	primary := r.wholeWithin(recoveryLimit)
 	r.clients.Stop()
 
@@ -196,6 +198,23 @@ func (r *incidentRun) awaitLease(primary *lab.Node) {
 	}))
 }
 
+// awaitVerified waits until every server that crashed has been compared, and repaired if necessary.
+func (r *incidentRun) awaitVerified() {
+	r.t.Helper()
+	must(r.t, lab.Poll(r.ctx, recoveryLimit, time.Second, "crashed servers to be verified", func(ctx context.Context) (bool, string) {
+		for _, n := range r.Nodes {
+			self, err := n.Self(ctx)
+			if err != nil {
+				return false, err.Error()
+			}
+			if s := (state.State{Conditions: self.Conditions}); s.Has(state.CrashUnverified) || s.Is(state.Unanswered) || s.Has(state.NotLookedAt) {
+				return false, statusText(ctx, r.Cluster)
+			}
+		}
+		return true, ""
+	}))
+}
+
 // awaitCommits waits for a commit that is sent from now on, and returns the node that acknowledged it.
 func (r *incidentRun) awaitCommits(newPrimary bool) *lab.Node {
 	r.t.Helper()
@@ -268,8 +287,14 @@ func (r *incidentRun) checkRows(primary *lab.Node, want outcome) int {
 	return len(missing)
 }
 
-// lossReported says that the history has a failover that was not lossless.
-func (r *incidentRun) lossReported(*lab.Node) bool {
+// lossReported says that the primary warns of a possible loss, or that the history has a failover
+// that was not lossless.
+func (r *incidentRun) lossReported(primary *lab.Node) bool {
+	self, err := primary.Self(r.ctx)
+	must(r.t, err)
+	if (state.State{Conditions: self.Conditions}).Has(state.CrashPossibleLoss) {
+		return true
+	}
 	for _, record := range r.told {
 		if !record.Failover.Lossless {
 			return true

@@ -2,5 +2,183 @@
 
 package e2e
 
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
+)
+
+var (
+	// noFlushing loses up to a second of commits from the tables when mysqld is killed.
+	noFlushing = []string{"innodb_flush_log_at_trx_commit=0", "sync_binlog=0"}
+	noFailover = map[string]string{"policy.failover": "never"}
+	// slowFailover lets the primary come back before it is failed over, however busy the machine is.
+	slowFailover = map[string]string{"policy.failover_after": "1m"}
+)
+
+// restartDowntime is a crash recovery and the check that follows it, on a busy machine.
+const restartDowntime = 40 * time.Second
+
 // crashIncidents are about servers that crash and come back.
-var crashIncidents = []incident{}
+var crashIncidents = []incident{
+	{
+		name:     "L3-primary-killed-unflushed",
+		semiSync: true,
+		mysqld:   noFlushing,
+		policy:   slowFailover,
+		event:    primaryIsKilled,
+		want:     outcome{newPrimary: true, downtime: restartDowntime},
+	},
+	{
+		name:     "L3-primary-power-cut",
+		semiSync: true,
+		mysqld:   []string{"sync_binlog=0"},
+		policy:   slowFailover,
+		ownDisks: true,
+		event:    func(r *incidentRun) { r.powerCut(r.db1) },
+		want:     outcome{newPrimary: true, downtime: restartDowntime},
+	},
+	{
+		name:     "L3-primary-power-cut-no-failover",
+		semiSync: true,
+		mysqld:   []string{"sync_binlog=0"},
+		policy:   noFailover,
+		ownDisks: true,
+		before:   func(r *incidentRun) { r.stopReceiving(r.db3) }, // so that db2 has the most
+		event: func(r *incidentRun) {
+			r.powerCut(r.db1)
+			r.awaitCondition(r.db1, state.PrimaryBehind)
+			if code, out := resilver(r.t, r.db1, "open"); code == 0 {
+				r.t.Fatalf("resilver open discards what db2 has received: %s", out)
+			}
+			r.sql(r.db3, "START REPLICA IO_THREAD")
+		},
+		want: outcome{newPrimary: true, command: "resilver switch db2"},
+	},
+	{
+		name:     "L3-primary-truncates-its-log",
+		engines:  []string{lab.MariaDB},
+		semiSync: true,
+		mysqld:   []string{"init_rpl_role=SLAVE"},
+		policy:   slowFailover,
+		event:    primaryIsKilled,
+		want:     outcome{downtime: restartDowntime},
+	},
+	{
+		name:    "L3-doubt-no-failover",
+		engines: []string{lab.MySQL},
+		mysqld:  noFlushing,
+		policy:  noFailover,
+		event:   primaryIsKilled,
+		want:    outcome{downtime: restartDowntime, mayLose: true},
+		after:   soundReplicaKeepsItsRows,
+	},
+	{
+		name:     "L3-all-power-cut-defaults",
+		ownDisks: true,
+		event:    func(r *incidentRun) { r.powerCut(r.Nodes...) },
+		want:     outcome{downtime: 2 * restartDowntime, mayLose: true},
+	},
+	{
+		name:   "L3-harmless-crash",
+		policy: slowFailover,
+		event:  primaryIsKilled,
+		want:   outcome{downtime: restartDowntime},
+		after: func(r *incidentRun) {
+			self, err := r.db1.Self(r.ctx)
+			must(r.t, err)
+			if self.Role != state.RolePrimary || (state.State{Conditions: self.Conditions}).Has(state.CrashUnverified) {
+				r.t.Errorf("a harmless crash has changed something: %+v", self)
+			}
+		},
+	},
+	{
+		name:   "L4-crashed-replica-switchover",
+		mysqld: noFlushing,
+		before: func(r *incidentRun) { r.crashAndRestart(r.db3) },
+		event: func(r *incidentRun) {
+			must(r.t, lab.Poll(r.ctx, recoveryLimit, time.Second, "the switchover to db3", func(context.Context) (bool, string) {
+				code, out := resilver(r.t, r.db2, "switch", "db3")
+				return code == 0, out
+			}))
+		},
+		want: outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+	{
+		name:     "L4-crashed-replica-failover",
+		semiSync: true,
+		mysqld:   noFlushing,
+		before: func(r *incidentRun) {
+			r.command(r.db1, "pause", "--node", "db2", "--reason", "its repair must not come first")
+			r.crashAndRestart(r.db2)
+			r.pause(5 * time.Second)
+		},
+		event: func(r *incidentRun) {
+			primaryDies(r)
+			r.command(r.db3, "resume", "--node", "db2")
+		},
+		want: outcome{newPrimary: true, downtime: restartDowntime},
+	},
+}
+
+// primaryIsKilled leaves the restart to mysqld's supervisor.
+func primaryIsKilled(r *incidentRun) { must(r.t, r.db1.Kill(r.ctx, lab.Mysqld)) }
+
+func (r *incidentRun) crashAndRestart(n *lab.Node) {
+	must(r.t, n.Kill(r.ctx, lab.Mysqld))
+	must(r.t, lab.WaitFor(r.ctx, time.Minute, n.Name+" to restart", func(ctx context.Context) (bool, string) {
+		return n.SQL(ctx, "DO 1") == nil, "it does not answer"
+	}))
+}
+
+func (r *incidentRun) stopReceiving(n *lab.Node) {
+	r.sql(n, "STOP REPLICA IO_THREAD")
+	r.pause(time.Second)
+}
+
+// powerCut takes the power from these nodes at once, and boots them again.
+func (r *incidentRun) powerCut(nodes ...*lab.Node) {
+	for _, step := range []func(*lab.Node) error{
+		func(n *lab.Node) error { return n.PowerCut(r.ctx) },
+		func(n *lab.Node) error { return n.StartSidecar() },
+		func(n *lab.Node) error { return n.StartServer(r.ctx) },
+	} {
+		errs := make([]error, len(nodes))
+		var all sync.WaitGroup
+		for i, n := range nodes {
+			all.Go(func() { errs[i] = step(n) })
+		}
+		all.Wait()
+		for _, err := range errs {
+			must(r.t, err)
+		}
+	}
+}
+
+// awaitCondition waits until a node reports the condition itself.
+func (r *incidentRun) awaitCondition(n *lab.Node, id state.ID) {
+	r.t.Helper()
+	must(r.t, lab.WaitFor(r.ctx, 90*time.Second, n.Name+" to report "+string(id), func(ctx context.Context) (bool, string) {
+		self, err := n.Self(ctx)
+		return err == nil && state.State{Conditions: self.Conditions}.Has(id), statusText(ctx, r.Cluster)
+	}))
+}
+
+// soundReplicaKeepsItsRows: the crashed primary serves with a warning, the rows that it lost stay on
+// the replicas, and the command in `status` brings them back.
+func soundReplicaKeepsItsRows(r *incidentRun) {
+	r.awaitCondition(r.db1, state.CrashPossibleLoss)
+	r.awaitCondition(r.db2, state.CrashDispute)
+
+	self, err := r.db2.Self(r.ctx)
+	must(r.t, err)
+	if !strings.Contains(self.Cure, "`resilver switch db2`") {
+		r.t.Fatalf("db2 says %+v", self.Sentences)
+	}
+	r.command(r.db2, "switch", "db2")
+	r.checkRows(r.db2, outcome{})
+}

@@ -2,6 +2,8 @@
 
 package e2e
 
+import "time"
+
 // failoverIncidents are the failures of a primary whose replicas are healthy, or stale.
 var failoverIncidents = []incident{
 	{
@@ -18,6 +20,25 @@ var failoverIncidents = []incident{
 	{
 		name:  "primary-isolated-defaults",
 		event: primaryIsIsolated,
+		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
+	},
+	{
+		name: "L6-stale-replicas",
+		before: func(r *incidentRun) {
+			r.sql(r.db2, "STOP REPLICA IO_THREAD")
+			r.sql(r.db3, "STOP REPLICA IO_THREAD")
+			r.pause(20 * time.Second)
+		},
+		event: primaryDies,
+		want:  outcome{newPrimary: true, command: "resilver switch --lose", mayLose: true},
+	},
+	{
+		name: "L6-one-stale-replica",
+		before: func(r *incidentRun) {
+			r.sql(r.db2, "STOP REPLICA IO_THREAD")
+			r.pause(15 * time.Second)
+		},
+		event: primaryDies,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
 	},
 }

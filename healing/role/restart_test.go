@@ -1,0 +1,184 @@
+package role
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// crashAndForget restarts a server without its last transactions, which the replicas have.
+func (n *node) crashAndForget(down time.Duration) {
+	n.killServer(down)
+	n.rows = n.rows.without(rows{{n.name, n.w.written - 5, n.w.written}})
+}
+
+// crashUnverified restarts a server that has every GTID and may lack rows.
+func (n *node) crashUnverified(down time.Duration) {
+	n.killServer(down)
+	n.conditions = []state.Condition{{ID: state.CrashUnverified}}
+}
+
+// withoutFailover runs a test in a world with policy.failover: never.
+func withoutFailover(t *testing.T, test func(w *world)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, setting{opens: true, semiSync: true})
+		time.Sleep(5 * time.Second)
+		test(w)
+	})
+}
+
+// The world fails any test in which a server is writable without an acknowledged row.
+func TestRestartedPrimaryThatIsBehindHandsOver(t *testing.T) {
+	for down := time.Second; down <= 12*time.Second; down += 500 * time.Millisecond { // before, during and after a failover
+		inLeased(t, setting{semiSync: true}, func(w *world) {
+			w.with(func() { w.nodes[0].crashAndForget(down) })
+			if next, took := w.opened(w.nodes[0], time.Minute); next == "" || took > after+5*time.Second {
+				t.Errorf("down for %s: %q is writable after %s", down, next, took)
+			}
+			w.settles()
+		})
+	}
+}
+
+// TestHandOverAmidLostMessages: a proposal that is lost, unanswered or late never leaves two servers writable.
+func TestHandOverAmidLostMessages(t *testing.T) {
+	for _, m := range []mishap{{name: "lost", lost: true}, {name: "unanswered", unanswered: true}, {name: "late", late: true}} {
+		for step := range 40 {
+			inLeased(t, setting{semiSync: true}, func(w *world) {
+				db1, steps := w.nodes[0], 0
+				w.with(func() {
+					db1.crashUnverified(2 * time.Second)
+					w.trouble = func(n *node) mishap {
+						if n != db1 || db1.down {
+							return mishap{}
+						}
+						if steps++; steps != step {
+							return mishap{}
+						}
+						db1.conditions = nil // so that it would rather open itself next
+						return m
+					}
+				})
+				time.Sleep(after)
+				w.settles()
+			})
+		}
+	}
+}
+
+func TestPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
+	withoutFailover(t, func(w *world) {
+		w.with(func() { w.nodes[0].crashAndForget(2 * time.Second) })
+		if next, _ := w.opened(nil, 2*time.Minute); next != "" {
+			t.Fatalf("%s is writable", next)
+		}
+
+		keeper := w.keeperOf("db1")
+		behind := state.State{Conditions: keeper.Conditions()}.Get(state.PrimaryBehind)
+		if !strings.Contains(behind.Cure(), "`resilver switch db2`") {
+			t.Errorf("db1 says %v", keeper.Conditions())
+		}
+		if keeper.Open(w.life, false) == nil {
+			t.Error("resilver open discards transactions")
+		}
+
+		w.with(func() { w.nodes[0].runsEvent = false }) // MySQL runs none while it is read-only
+		if out, err := w.switches(watchdog.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
+			t.Errorf("switch: %+v, %v", out, err)
+		}
+		if next, _ := w.opened(nil, time.Second); next != "db2" {
+			t.Errorf("%q is writable", next)
+		}
+	})
+}
+
+func TestDoubtAfterACrash(t *testing.T) {
+	for name, c := range map[string]struct {
+		happens func(w *world)
+		primary string
+		within  time.Duration
+	}{
+		"a sound replica takes over": {func(*world) {}, "db2", 5 * time.Second},
+		"not one that crashed too":   {func(w *world) { w.nodes[1].crashUnverified(time.Second) }, "db3", 5 * time.Second},
+		"all crashed": {func(w *world) {
+			w.nodes[1].crashUnverified(time.Second)
+			w.nodes[2].crashUnverified(time.Second)
+		}, "db1", 5 * time.Second},
+		"a sound one comes late": {func(w *world) {
+			w.nodes[1].crashUnverified(time.Second)
+			w.nodes[2].killServer(15 * time.Second)
+		}, "db3", 20 * time.Second},
+		"one never comes": {func(w *world) {
+			w.nodes[1].crashUnverified(time.Second)
+			w.nodes[2].killServer(time.Hour)
+		}, "db1", restartWait + 5*time.Second},
+		"a pause": {func(w *world) { w.pauses = []watchdog.Pause{{By: "ann"}} }, "db1", 5 * time.Second},
+	} {
+		inLeased(t, setting{}, func(w *world) {
+			w.with(func() { w.nodes[0].crashUnverified(2 * time.Second); c.happens(w) })
+			if next, _ := w.opened(nil, c.within); next != c.primary {
+				t.Errorf("%s: %q is writable", name, next)
+			}
+		})
+	}
+}
+
+func TestDoubtWithoutFailoverKeepsThePrimary(t *testing.T) {
+	withoutFailover(t, func(w *world) {
+		w.with(func() { w.nodes[0].crashUnverified(2 * time.Second) })
+		if next, _ := w.opened(nil, 5*time.Second); next != "db1" {
+			t.Errorf("%q is writable", next)
+		}
+	})
+}
+
+func TestErrantReplicaDoesNotHoldARestartBack(t *testing.T) {
+	withoutFailover(t, func(w *world) {
+		w.with(func() {
+			w.nodes[2].rows = w.nodes[2].rows.with(rows{{"db3", 1 << 20, 1 << 20}})
+			w.nodes[0].killServer(2 * time.Second)
+		})
+		if next, _ := w.opened(nil, 5*time.Second); next != "db1" {
+			t.Errorf("%q is writable", next)
+		}
+	})
+}
+
+func TestFailoverPrefersAReplicaThatHasNotCrashed(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		w.with(func() {
+			w.nodes[1].conditions = []state.Condition{{ID: state.CrashUnverified}}
+			w.nodes[0].dies(time.Hour)
+		})
+		if next, _ := w.opened(nil, time.Minute); next != "db3" {
+			t.Errorf("%q is writable", next)
+		}
+	})
+}
+
+func TestStaleReplicasNeedAnOperator(t *testing.T) {
+	for stale, waits := range map[time.Duration]bool{3 * time.Second: false, 20 * time.Second: true} {
+		inLeased(t, setting{}, func(w *world) {
+			time.Sleep(staleAfter)
+			w.with(func() { w.nodes[1].deaf, w.nodes[2].deaf = true, true })
+			time.Sleep(stale)
+			w.with(func() { w.nodes[0].dies(time.Hour) })
+
+			if next, _ := w.opened(nil, time.Minute); (next == "") != waits {
+				t.Fatalf("stale for %s: %q is writable", stale, next)
+			}
+			if !waits {
+				return
+			}
+			out, err := w.keeperOf("db2").FailOver(w.life, watchdog.SwitchOrder{By: "ann", Lose: true})
+			if err != nil || out.RestedSeconds == nil || out.Failover.Lacks == "" {
+				t.Errorf("switch --lose: %+v, %v", out, err)
+			}
+		})
+	}
+}

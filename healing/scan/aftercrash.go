@@ -1,0 +1,71 @@
+package scan
+
+import (
+	"slices"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// AfterCrash is what a crash of this node's server, or of the primary's, asks of the comparison.
+type AfterCrash struct {
+	// Since is when the crash became known here; zero if there is none. Every table has to be
+	// compared after that, whatever scan.every is.
+	Since time.Time
+	// PrimaryUnverified says that the primary may be the one that lacks rows: nothing is repaired from it.
+	PrimaryUnverified bool
+}
+
+// crashRetry is the pause before tables are tried again that could not be compared after a crash.
+const crashRetry = time.Minute
+
+// requestAfterCrash has all tables compared that were not compared since a crash.
+func (s *Scanner) requestAfterCrash() {
+	crash := s.o.AfterCrash()
+	if s.off() != "" {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.crash.PrimaryUnverified && !crash.PrimaryUnverified { // what was held back can be repaired now
+		for _, d := range s.is.Differ {
+			d.Looked = state.Stamp{}
+		}
+	}
+	known := crash.Since.Equal(s.crash.Since)
+	s.crash = crash
+
+	pending := slices.ContainsFunc(s.asked, func(r *request) bool { return r.afterCrash })
+	if crash.Since.IsZero() || known && (pending || time.Since(s.crashAsked) < crashRetry) {
+		return
+	}
+	s.crashAsked = time.Now()
+	s.asked = append(s.asked, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
+	for key := range s.is.Mended { // a row that the crash has lost again has no writer of its own
+		delete(s.is.Mended, key)
+	}
+}
+
+// Equal returns when the comparison began that found all rows equal; zero if there was none.
+func (s *Scanner) Equal() time.Time {
+	if proven := s.Proven(); !proven.IsZero() {
+		return proven.Time
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	comparable := slices.ContainsFunc(s.is.Tables, func(t *table) bool { return t.Left == "" })
+	if comparable || len(s.is.Differ) > 0 {
+		return time.Time{}
+	}
+	return s.heard // the primary has listed nothing that could differ
+}
+
+// Unrepairable says that rows were found to differ which a repair in place will not set right.
+func (s *Scanner) Unrepairable() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.is.Data == s.o.Data() && slices.ContainsFunc(s.is.Differ, func(d *difference) bool {
+		return !d.Looked.IsZero() && d.Why != "" && !d.Soon
+	})
+}
