@@ -254,7 +254,7 @@ var (
 
 	// A crash explains the faults above, and decides whose data are replaced.
 	CrashDamaged = is("crash-damaged", same, ClassDivergent, byClass, Read|beside|Prefer, byCopy, OfData|NeedsCopy, "mysqld crashed[ with {object}], and its data no longer match the primary's", copies)
-	CrashDispute = is("crash-dispute", same, noClass, byClass, Rely, nil, holds, "its data differ from those of the primary {node}, which crashed and may be the one that lost rows; nothing is repaired or rebuilt here", "to keep this node's data, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}`")
+	CrashDispute = is("crash-dispute", same, noClass, byClass, 0, nil, holds, "its data differ from those of the primary {node}, which crashed and may be the one that lost rows; nothing is repaired or rebuilt here", "to keep this node's data, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}`")
 
 	// These say which cure that fault has.
 	SetToWait    = is("set-to-wait", unsaid, noClass, byClass, 0, []Rung{RungWait}, shown, "policy.errors has error {errno} wait for an operator", "")

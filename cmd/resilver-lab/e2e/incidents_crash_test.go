@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"database/sql"
 	"strings"
 	"sync"
 	"time"
@@ -69,13 +70,34 @@ var crashIncidents = []incident{
 		want:     outcome{downtime: restartDowntime},
 	},
 	{
-		name:    "L3-doubt-no-failover",
-		engines: []string{lab.MySQL},
-		mysqld:  noFlushing,
-		policy:  noFailover,
-		event:   primaryIsKilled,
-		want:    outcome{downtime: restartDowntime, mayLose: true},
-		after:   soundReplicaKeepsItsRows,
+		name:   "L3-doubt-no-failover",
+		mysqld: append([]string{"innodb_flush_log_at_timeout=30"}, noFlushing...), // so that rows are surely lost
+		policy: noFailover,
+		event:  primaryIsKilled,
+		want:   outcome{downtime: restartDowntime, mayLose: true},
+		after:  soundReplicaKeepsItsRows,
+	},
+	{
+		name:   "L3-doubt-without-a-loss",
+		mysqld: noFlushing,
+		policy: noFailover,
+		event: func(r *incidentRun) {
+			must(r.t, r.db1.Session(r.ctx, func(ctx context.Context, conn *sql.Conn) error {
+				_, err := conn.ExecContext(ctx, "FLUSH TABLES WITH READ LOCK")
+				r.pause(3 * time.Second) // InnoDB writes its log once a second
+				primaryIsKilled(r)
+				return err
+			}))
+		},
+		want: outcome{downtime: restartDowntime},
+		after: func(r *incidentRun) {
+			r.awaitVerified()
+			self, err := r.db1.Self(r.ctx)
+			must(r.t, err)
+			if self.Role != state.RolePrimary || self.Reason != "" {
+				r.t.Errorf("a replica has confirmed the primary's rows, and it says %+v", self)
+			}
+		},
 	},
 	{
 		name:     "L3-all-power-cut-defaults",
