@@ -63,7 +63,7 @@ func (q *inquest) failover() *state.Failover {
 	}
 	// A shutdown sends an OK for commits that still wait, unless the clients were disconnected first.
 	undrained := f.Cause == state.ShutDown && !q.reported(watchdog.ShutdownDrained)
-	if _, why, _ := q.acknowledged(); why == "" && q.awaited() && !undrained && !q.record.Lease.ExposesWaitingCommits() {
+	if _, why, _ := q.acknowledged(); why == "" && q.awaited() && !undrained && !q.nextUnverified() && !q.record.Lease.ExposesWaitingCommits() {
 		last := q.last()
 		f.Lossless = q.record.Lease.Holds(last.Stuck + max(0, last.Ago-q.silent()))
 	}

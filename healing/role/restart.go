@@ -73,7 +73,7 @@ func (k *Keeper) compareRestart(ctx context.Context, r *state.PrimaryRecord, obs
 	c := &counter{sets: k.o.Server, ctx: ctx}
 	rs := &restart{inquest: q, own: obs, crashed: crash.ID != ""}
 	if seen := k.writable; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
-		rs.awaitedBefore = seen.SemiSync.On && !seen.SemiSync.Lapsed && terms.Lease.Holds(restartWait)
+		rs.awaitedBefore = seen.SemiSync.On && !seen.SemiSync.Lapsed && terms.Lease.Holds(restartWait) && !terms.Lease.ExposesWaitingCommits()
 		rs.downFor = time.Since(seen.At)
 	}
 	rs.findAhead(c)
