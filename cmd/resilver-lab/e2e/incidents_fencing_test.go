@@ -2,5 +2,108 @@
 
 package e2e
 
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
+)
+
 // fencingIncidents are about a primary that is fenced or shut down while commits wait for a replica.
-var fencingIncidents = []incident{}
+var fencingIncidents = []incident{
+	{
+		name:     "L1-isolated-with-waiting-commits",
+		semiSync: true,
+		clients:  32,
+		event:    primaryIsIsolated,
+		want:     outcome{newPrimary: true, downtime: failoverDowntime},
+		after:    func(r *incidentRun) { r.wantLossless(true); r.clients.Stop() },
+	},
+	{
+		name:     "L2-isolated-then-sigterm",
+		semiSync: true,
+		event:    isolateThenTerminate(lab.Mysqld),
+		want:     outcome{newPrimary: true, downtime: failoverDowntime},
+		after:    startOldPrimary,
+	},
+	{
+		name:     "L2-isolated-then-service-stop",
+		semiSync: true,
+		event:    isolateThenTerminate(lab.Supervisor),
+		want:     outcome{newPrimary: true, downtime: failoverDowntime},
+		after:    startOldPrimary,
+	},
+	{
+		name:     "L2-sigterm-is-not-reported-lossless",
+		semiSync: true,
+		event:    func(r *incidentRun) { must(r.t, r.db1.Signal(lab.Mysqld, syscall.SIGTERM)) },
+		want:     outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
+		after:    func(r *incidentRun) { r.wantLossless(false); startOldPrimary(r) },
+	},
+	{
+		name:     "L2-service-stop-is-lossless",
+		engines:  []string{lab.MySQL},
+		semiSync: true,
+		event:    func(r *incidentRun) { must(r.t, r.db1.Signal(lab.Supervisor, syscall.SIGTERM)) },
+		want:     outcome{newPrimary: true, downtime: failoverDowntime},
+		after:    func(r *incidentRun) { r.wantLossless(true); startOldPrimary(r) },
+	},
+	{
+		name:     "W1-replica-attaches-while-commits-wait",
+		engines:  []string{lab.MariaDB},
+		semiSync: true,
+		event:    replicasDetachAndReturn,
+		want:     outcome{downtime: time.Minute},
+	},
+}
+
+// isolateThenTerminate sends SIGTERM to a program on the primary once its commits are waiting.
+func isolateThenTerminate(p lab.Program) func(*incidentRun) {
+	return func(r *incidentRun) {
+		primaryIsIsolated(r)
+		r.pause(time.Second)
+		must(r.t, r.db1.Signal(p, syscall.SIGTERM))
+	}
+}
+
+// startOldPrimary waits for the shutdown on db1 to finish, and starts its server again. It stops the
+// clients, since on a small machine db1 would not catch up with them.
+func startOldPrimary(r *incidentRun) {
+	r.clients.Stop()
+	must(r.t, r.db1.StopServer(r.ctx))
+	must(r.t, r.db1.StartServer(r.ctx))
+}
+
+// replicasDetachAndReturn leaves commits waiting for several probes, during which the primary must stay reachable.
+func replicasDetachAndReturn(r *incidentRun) {
+	r.sql(r.db2, "STOP REPLICA IO_THREAD")
+	r.sql(r.db3, "STOP REPLICA IO_THREAD")
+	r.pause(10 * time.Second)
+	self, err := r.db1.Self(r.ctx)
+	must(r.t, err)
+	if (state.State{Conditions: self.Conditions}).Has(state.NoAnswer) {
+		r.t.Fatalf("the primary counts as unreachable while commits wait: %+v", self)
+	}
+	r.sql(r.db2, "START REPLICA IO_THREAD")
+	r.sql(r.db3, "START REPLICA IO_THREAD")
+}
+
+// wantLossless checks what the history says of the failover.
+func (r *incidentRun) wantLossless(want bool) {
+	r.t.Helper()
+	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the failover in the history", func(ctx context.Context) (bool, string) {
+		records, err := r.db2.History(ctx)
+		for _, record := range records {
+			if f := record.Failover; f != nil {
+				if f.Lossless != want {
+					r.t.Errorf("lossless is %t, want %t: %s; %s", f.Lossless, want, f.Death, f.Kept)
+				}
+				return true, ""
+			}
+		}
+		return false, fmt.Sprint(err)
+	}))
+}
