@@ -88,3 +88,18 @@ func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
 		t.Error("the statement was acknowledged")
 	}
 }
+
+// TestFenceWithWaitingCommits: MySQL becomes read-only without being killed, and no client receives an OK.
+func TestFenceWithWaitingCommits(t *testing.T) {
+	n := ownServer(t, "fence")
+	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
+		"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
+		"SET GLOBAL rpl_semi_sync_source_timeout = 3600000", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
+	acknowledged := write(t, n, 8)
+	if err := fenceWithin(t, n); err != nil || n.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
+		t.Fatalf("the server is not read-only: %v", err)
+	}
+	if got := acknowledged.Load(); got > 0 {
+		t.Errorf("%d commits were acknowledged without a replica", got)
+	}
+}
