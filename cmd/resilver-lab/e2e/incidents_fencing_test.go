@@ -20,7 +20,7 @@ var fencingIncidents = []incident{
 		clients:  32,
 		event:    primaryIsIsolated,
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
-		after:    func(r *incidentRun) { r.wantLossless(true); r.clients.Stop() },
+		after:    func(r *incidentRun) { r.wantLossless(true); stopClients(r) },
 	},
 	{
 		name:     "L2-isolated-then-sigterm",
@@ -72,7 +72,7 @@ func isolateThenTerminate(p lab.Program) func(*incidentRun) {
 // startOldPrimary waits for the shutdown on db1 to finish, and starts its server again. It stops the
 // clients, since on a small machine db1 would not catch up with them.
 func startOldPrimary(r *incidentRun) {
-	r.clients.Stop()
+	stopClients(r)
 	must(r.t, r.db1.StopServer(r.ctx))
 	must(r.t, r.db1.StartServer(r.ctx))
 }
@@ -106,4 +106,10 @@ func (r *incidentRun) wantLossless(want bool) {
 		}
 		return false, fmt.Sprint(err)
 	}))
+}
+
+// stopClients first lets the new primary pass the old one's sequence numbers, which a rejoin on MariaDB waits for.
+func stopClients(r *incidentRun) {
+	r.pause(3 * time.Second)
+	r.clients.Stop()
 }
