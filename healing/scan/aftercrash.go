@@ -16,8 +16,12 @@ type AfterCrash struct {
 	PrimaryUnverified bool
 }
 
-// crashRetry is the pause before tables are tried again that could not be compared after a crash.
-const crashRetry = time.Minute
+const (
+	// crashRetry is the pause before tables are tried again that could not be compared after a crash.
+	crashRetry = time.Minute
+	// crashRepairRetry is the pause before a repair that had to wait: the node is no candidate meanwhile.
+	crashRepairRetry = 10 * time.Second
+)
 
 // requestAfterCrash has all tables compared that were not compared since a crash.
 func (s *Scanner) requestAfterCrash() {
@@ -28,8 +32,10 @@ func (s *Scanner) requestAfterCrash() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.crash.PrimaryUnverified && !crash.PrimaryUnverified { // what was held back can be repaired now
-		for _, d := range s.is.Differ {
+	released := s.crash.PrimaryUnverified && !crash.PrimaryUnverified // what was held back can be repaired now
+	ownCrash := !crash.Since.IsZero() && !crash.PrimaryUnverified
+	for _, d := range s.is.Differ {
+		if released || ownCrash && d.Soon && time.Since(d.Looked.Time) > crashRepairRetry {
 			d.Looked = state.Stamp{}
 		}
 	}
