@@ -9,6 +9,7 @@ import (
 	"resilver/healing/binlog"
 	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/state"
 )
 
 // rejoins: whether a node that is to follow the primary simply can.
@@ -22,6 +23,14 @@ func (g *gathering) rejoins() {
 	}
 	g.f.Rejoin.Lacks = watchdog.AnswerOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, g.f.Self.Executed))
 	g.f.Rejoin.Crash = watchdog.AnswerOf(g.crashed(g.f.Strays.GTIDs))
+	if g.f.Rejoin.Crash.Text != "" || len(g.f.Self.Sources) > 0 {
+		return
+	}
+
+	lacks, err := g.sets.GTIDBeyond(g.ctx, g.f.Primary.Observation.Executed, 0, g.f.Self)
+	if why := state.LostOwn(lacks, g.f.Self); why != "" || err != nil {
+		g.f.Rejoin.Crash = watchdog.AnswerOf(why, err)
+	}
 }
 
 // crashed says why the tables may not be what the server has executed: what it has written

@@ -60,6 +60,9 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 	if err := m.nothingLost(ctx, primary, obs); err != nil {
 		return err
 	}
+	if err := m.lostNoneOfItsOwn(ctx, answer.Observation, obs); err != nil {
+		return err
+	}
 	now := place{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
 	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && state.Shown(obs).Has(state.Ahead) {
 		return fmt.Errorf("%s refuses to send to this node, as it lacks what this one has, and no comparison says what that is: `resilver rebuild` here copies, and keeps it in the old datadir", primary)
@@ -136,6 +139,18 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 		return err
 	}
 	return m.nothingPurged(ctx, primary, state.Observation, obs)
+}
+
+// lostNoneOfItsOwn refuses a former primary that only a rebuild makes complete again.
+func (m *Curer) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observation) error {
+	if len(obs.Sources) > 0 {
+		return nil
+	}
+	lacks, err := m.Server.GTIDBeyond(ctx, primary.Executed, 0, obs)
+	if why := state.LostOwn(lacks, obs); err == nil && why != "" {
+		return errors.New(why)
+	}
+	return err
 }
 
 func (m *Curer) nothingPurged(ctx context.Context, primary string, source, obs state.Observation) error {

@@ -89,6 +89,16 @@ func NewestOf(set, server string) string {
 	return lastOf(set, func(source string) bool { return isOf(source, server) })
 }
 
+// LostOwn says why a server cannot get the transactions that it lacks by replication; empty if it
+// can. A replica skips events with its own server_id, so a former primary would silently stay
+// without those that it had written itself and lost in a crash.
+func LostOwn(lacks string, server Observation) string {
+	if newest := NewestOf(lacks, server.ServerUUID); newest != "" {
+		return "it has lost transactions that it wrote itself, up to " + newest + ", and replication would skip them"
+	}
+	return ""
+}
+
 // WrittenBy says that a server has written all of some transactions itself.
 func WrittenBy(set, server string) bool {
 	for s := range spans(set) {
