@@ -132,6 +132,7 @@ var crashIncidents = []incident{
 	},
 	{
 		name:     "L4-crashed-replica-failover",
+		engines:  []string{lab.MySQL}, // MariaDB's applier stops after such a crash, so it is no candidate anyway
 		semiSync: true,
 		mysqld:   noFlushing,
 		before: func(r *incidentRun) {

@@ -18,9 +18,9 @@ var fencingIncidents = []incident{
 		name:     "L1-isolated-with-waiting-commits",
 		semiSync: true,
 		clients:  32,
-		event:    primaryIsIsolated,
+		event:    isolateAmidGroupCommits,
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
-		after:    func(r *incidentRun) { r.wantLossless(true); stopClients(r) },
+		after:    func(r *incidentRun) { r.wantLossless(true) },
 	},
 	{
 		name:     "L2-isolated-then-sigterm",
@@ -60,6 +60,14 @@ var fencingIncidents = []incident{
 	},
 }
 
+// isolateAmidGroupCommits leaves whole groups of commits waiting, of which only the leader waits for the ACK.
+func isolateAmidGroupCommits(r *incidentRun) {
+	r.clients.Hurry(true)
+	r.pause(500 * time.Millisecond)
+	primaryIsIsolated(r)
+	r.clients.Hurry(false)
+}
+
 // isolateThenTerminate sends SIGTERM to a program on the primary once its commits are waiting.
 func isolateThenTerminate(p lab.Program) func(*incidentRun) {
 	return func(r *incidentRun) {
@@ -69,10 +77,8 @@ func isolateThenTerminate(p lab.Program) func(*incidentRun) {
 	}
 }
 
-// startOldPrimary waits for the shutdown on db1 to finish, and starts its server again. It stops the
-// clients, since on a small machine db1 would not catch up with them.
+// startOldPrimary waits for the shutdown on db1 to finish, and starts its server again.
 func startOldPrimary(r *incidentRun) {
-	stopClients(r)
 	must(r.t, r.db1.StopServer(r.ctx))
 	must(r.t, r.db1.StartServer(r.ctx))
 }
@@ -106,10 +112,4 @@ func (r *incidentRun) wantLossless(want bool) {
 		}
 		return false, fmt.Sprint(err)
 	}))
-}
-
-// stopClients first lets the new primary pass the old one's sequence numbers, which a rejoin on MariaDB waits for.
-func stopClients(r *incidentRun) {
-	r.pause(3 * time.Second)
-	r.clients.Stop()
 }

@@ -42,6 +42,7 @@ type Clients struct {
 	running  sync.WaitGroup
 	rows     atomic.Uint64
 	sessions atomic.Uint64
+	hurried  atomic.Bool
 
 	mu      sync.Mutex
 	commits Commits
@@ -118,7 +119,7 @@ func (c *Clients) session(ctx context.Context, server clientServer, roams bool) 
 		c.commits = append(c.commits, commit)
 		c.mu.Unlock()
 
-		if Pause(ctx, clientPause) != nil {
+		if !c.hurried.Load() && Pause(ctx, clientPause) != nil {
 			return
 		}
 	}
@@ -129,6 +130,9 @@ func insertRow(ctx context.Context, conn *sql.Conn, id uint64) error {
 	defer cancel()
 	return runAll(ctx, conn, fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'row %[1]d of a client')", id))
 }
+
+// Hurry has the clients write without a pause, so that their commits form groups; false ends that.
+func (c *Clients) Hurry(on bool) { c.hurried.Store(on) }
 
 // Stop ends all clients and waits for them. It may be called twice.
 func (c *Clients) Stop() {
