@@ -46,7 +46,8 @@ var crashIncidents = []incident{
 	{
 		name:     "L3-primary-power-cut-no-failover",
 		semiSync: true,
-		mysqld:   []string{"sync_binlog=0"},
+		// MySQL recovers GTIDs from InnoDB, so only unsynced tables surely leave it behind.
+		mysqld:   []string{"sync_binlog=0", "innodb_flush_log_at_trx_commit=2", "innodb_flush_log_at_timeout=30"},
 		policy:   noFailover,
 		ownDisks: true,
 		before:   func(r *incidentRun) { r.stopReceiving(r.db3) }, // so that db2 has the most

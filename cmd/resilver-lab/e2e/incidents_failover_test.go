@@ -2,7 +2,11 @@
 
 package e2e
 
-import "time"
+import (
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
 
 // failoverIncidents are the failures of a primary whose replicas are healthy, or stale.
 var failoverIncidents = []incident{
@@ -31,6 +35,7 @@ var failoverIncidents = []incident{
 		},
 		event: primaryDies,
 		want:  outcome{newPrimary: true, command: "resilver switch --lose", mayLose: true},
+		after: startStoppedReceivers,
 	},
 	{
 		name: "L6-one-stale-replica",
@@ -40,7 +45,17 @@ var failoverIncidents = []incident{
 		},
 		event: primaryDies,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
+		after: startStoppedReceivers,
 	},
+}
+
+// startStoppedReceivers undoes an operator's STOP, which resilver leaves alone.
+func startStoppedReceivers(r *incidentRun) {
+	for _, n := range []*lab.Node{r.db2, r.db3} {
+		if !isOpen(r.ctx, n) {
+			r.sql(n, "START REPLICA IO_THREAD")
+		}
+	}
 }
 
 func primaryDies(r *incidentRun) { must(r.t, r.db1.Die()) }
