@@ -31,6 +31,8 @@ type Switched struct {
 	RestedSeconds *float64 `json:"rested_seconds"`
 	// Left is what is not done yet, and goes on by itself.
 	Left []string `json:"left" tell:"always"`
+	// Warnings are risks that do not stop the switchover.
+	Warnings []string `json:"warnings,omitempty"`
 	// Failover is null where From is alive.
 	Failover *state.Failover `json:"failover" tell:"always"`
 }
@@ -50,6 +52,8 @@ type Duties struct {
 	Grant string `json:"grant,omitempty"`
 	// Privileged are accounts with a session from elsewhere that read_only does not hold back.
 	Privileged []string `json:"privileged,omitempty"`
+	// Grantees are the accounts and roles, quoted for SQL, that hold the privilege for those.
+	Grantees []string `json:"grantees,omitempty"`
 }
 
 // Standing is what a node says of itself before a switch.

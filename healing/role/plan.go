@@ -81,7 +81,7 @@ func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o watchdog.Sw
 		if fits := len(watchdog.Failing(own)) == 0; fits || i == 0 {
 			f, out = next, watchdog.Switched{From: r.Node, To: name, Guards: append(cluster, own...)}
 			if fits {
-				out.Steps = f.steps()
+				out.Steps, out.Warnings = f.steps(), f.warnings()
 				break
 			}
 		}
@@ -362,10 +362,15 @@ func (f *facts) steps() []string {
 	for _, node := range f.nodes {
 		add(f.standings[node].err != nil, "%s does not answer, and follows once it is back", node)
 	}
-	add(len(own.Privileged) > 0, WarningPrefix+"read_only does not stop these connected accounts: %s. If they reconnect to %s after the switchover, their writes succeed there and never reach %s. Fix: run `%s` on the primary, then reconnect these clients.",
-		strings.Join(own.Privileged, ", "), f.self, f.next, watchdog.RevokeReadOnlyBypass(own.Privileged))
 	return steps
 }
 
-// WarningPrefix marks an entry of Switched.Steps that is a warning for the operator.
-const WarningPrefix = "WARNING: "
+// warnings name the connected accounts that could go on writing to the old primary.
+func (f *facts) warnings() []string {
+	own := f.own().Duties
+	if len(own.Privileged) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("read_only does not stop these connected accounts: %s. If they reconnect to %s after the switchover, their writes succeed there and never reach %s. Fix: run `%s` on the primary, then reconnect these clients.",
+		strings.Join(own.Privileged, ", "), f.self, f.next, watchdog.RevokeReadOnlyBypass(own.Grantees))}
+}

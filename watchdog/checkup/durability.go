@@ -18,6 +18,7 @@ import (
 type Live struct {
 	SemiSync   state.SemiSync
 	Privileged []string // see watchdog.Duties
+	Grantees   []string
 }
 
 // InitRplRole is the key of MariaDB's init_rpl_role among a node's settings.
@@ -196,7 +197,7 @@ func (f *Findings) privileged(facts Facts) {
 		if accounts := facts.Live[node].Privileged; len(accounts) > 0 {
 			f.add("read-only-bypass", admin.Warn, node,
 				fmt.Sprintf("read_only does not stop these accounts, which are connected to %s: %s. They can write to a replica or a former primary, and such writes never reach the primary", node, strings.Join(accounts, ", ")),
-				fmt.Sprintf("run `%s` on %s, then reconnect these clients", watchdog.RevokeReadOnlyBypass(accounts), cmp.Or(facts.primary(), "the primary")))
+				fmt.Sprintf("run `%s` on %s, then reconnect these clients", watchdog.RevokeReadOnlyBypass(facts.Live[node].Grantees), cmp.Or(facts.primary(), "the primary")))
 		}
 	}
 }

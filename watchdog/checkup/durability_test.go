@@ -49,7 +49,7 @@ func TestDurability(t *testing.T) {
 			f.Failover, f.Live, f.Settings["sync_binlog"] = Failover{Primary: "db1"}, map[string]Live{"db1": {}}, "0"
 		}},
 		"bypass": {lossless: true, change: func(f *Facts) {
-			f.Live["db2"] = Live{Privileged: []string{"'app'@'%'", watchdog.PrivilegedAccount("'job'@'%'", "'dba'")}}
+			f.Live["db2"] = Live{Privileged: []string{"'app'@'%'", "'job'@'%' via role 'dba'"}, Grantees: []string{"'app'@'%'", "'dba'"}}
 		}, text: "connected to db2: 'app'@'%', 'job'@'%' via role 'dba'", fix: "FROM 'app'@'%'; REVOKE READ_ONLY ADMIN ON *.* FROM 'dba';` on db1"},
 	} {
 		facts := losslessCluster()

@@ -19,7 +19,7 @@ func (s *Server) Duties(ctx context.Context) (watchdog.Duties, error) {
 		if err = errors.Join(ss.semiSyncDuties(ctx, &d), ss.eventDuties(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
 			return d, err
 		}
-		d.Privileged, err = ss.readOnlyBypassers(ctx)
+		err = ss.readOnlyBypassers(ctx, &d)
 		return d, err
 	})
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -21,27 +22,30 @@ const directBypassers = `SELECT DISTINCT GRANTEE AS account, '' AS role FROM inf
 // 15 is SUPER, which implies it for a role that was last changed before MariaDB 10.11.
 const roleBypassers = `WITH RECURSIVE
 	accounts AS (SELECT User, Host FROM mysql.global_priv WHERE Host <> '' AND BINARY User IN (SELECT BINARY USER FROM (` + remoteUsers + `) AS connected)),
-	granted AS (
+	reachable AS (
 		SELECT a.User, a.Host, m.Role FROM accounts a JOIN mysql.roles_mapping m ON m.User = a.User AND m.Host = a.Host
 		UNION SELECT User, Host, 'PUBLIC' FROM accounts
-		UNION SELECT g.User, g.Host, m.Role FROM granted g JOIN mysql.roles_mapping m ON m.User = g.Role AND m.Host = '')
+		UNION SELECT g.User, g.Host, m.Role FROM reachable g JOIN mysql.roles_mapping m ON m.User = g.Role AND m.Host = '')
 	SELECT CONCAT(QUOTE(g.User), '@', QUOTE(g.Host)) AS account, IF(g.Role = 'PUBLIC', 'PUBLIC', QUOTE(g.Role)) AS role
-	FROM granted g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
+	FROM reachable g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
 	WHERE CAST(JSON_VALUE(p.Priv, '$.access') AS UNSIGNED) & (1 << 33 | IF(COALESCE(JSON_VALUE(p.Priv, '$.version_id'), 0) < 101100, 1 << 15, 0))`
 
-// readOnlyBypassers lists the connected MariaDB accounts that can write despite read_only, in the
-// form of watchdog.PrivilegedAccount.
-func (ss *session) readOnlyBypassers(ctx context.Context) ([]string, error) {
-	var accounts []string
+// readOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
+func (ss *session) readOnlyBypassers(ctx context.Context, d *watchdog.Duties) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
 		for _, r := range rows {
-			accounts = append(accounts, watchdog.PrivilegedAccount(r.text("account"), r.text("role")))
+			account, role := r.text("account"), r.text("role")
+			d.Grantees = append(d.Grantees, cmp.Or(role, account))
+			if role != "" {
+				account += " via role " + role
+			}
+			d.Privileged = append(d.Privileged, account)
 		}
 		if err = errors.Join(err, rows.err()); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	slices.Sort(accounts)
-	return accounts, nil
+	slices.Sort(d.Privileged)
+	return nil
 }

@@ -65,7 +65,7 @@ func (ss *session) semiSyncDuties(ctx context.Context, d *watchdog.Duties) error
 func isSafer(name, own, inherited string) bool {
 	switch name {
 	case "wait_point":
-		return strings.EqualFold(own, "AFTER_SYNC")
+		return strings.EqualFold(own, "after_sync")
 	case "wait_no_replica":
 		return isYes(own)
 	}

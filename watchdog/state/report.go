@@ -119,12 +119,7 @@ func (r Report) inSentences() Report {
 	for i := range r.Conditions {
 		r.Conditions[i].Quoted, r.Conditions[i].Way = "", ""
 	}
-	// This one forbids nothing, but a release that does not know it would take it to forbid everything.
-	r.Conditions = slices.DeleteFunc(r.Conditions, func(c Condition) bool { return c.ID == WritableReplica })
-	if r.Reason == WritableReplica {
-		r.Reason = State{Conditions: r.Conditions}.Cause().Reason
-	}
-	return r
+	return r.withoutWarnings()
 }
 
 // Forms are the report as gossip may send it, with less and less in them: it has to fit into a

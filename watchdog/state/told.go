@@ -52,6 +52,17 @@ func (r *Report) Told() State {
 	return s.During(r.Progress)
 }
 
+// withoutWarnings leaves out conditions that forbid nothing, but that a release which does not know
+// them would take to forbid everything.
+func (r Report) withoutWarnings() Report {
+	warnings := []ID{WritableReplica, CrashPossibleLoss, CrashDispute}
+	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool { return slices.Contains(warnings, c.ID) })
+	if slices.Contains(warnings, r.Reason) {
+		r.Reason = State{Conditions: r.Conditions}.Cause().Reason
+	}
+	return r
+}
+
 // offered is the state by a report that lists no conditions: of a node that is well, or of an
 // earlier release.
 func (r *Report) offered() State {

@@ -53,14 +53,6 @@ without semi-sync what that had not sent is missing then.`,
 }
 
 func (a *app) switchText(s watchdog.Switched, plan bool) {
-	var steps, warnings []string
-	for _, step := range s.Steps {
-		if strings.HasPrefix(step, role.WarningPrefix) {
-			warnings = append(warnings, step)
-		} else {
-			steps = append(steps, step)
-		}
-	}
 	switch {
 	case s.From != "" && s.From == s.To:
 		a.printf("%s is the primary already\n", s.To)
@@ -74,7 +66,7 @@ func (a *app) switchText(s watchdog.Switched, plan bool) {
 		a.printf("no switch would be made: %s\n", refusing(s.Guards))
 	default:
 		a.printf("%s would become the primary, in the place of %s:\n", s.To, s.From)
-		for i, step := range steps {
+		for i, step := range s.Steps {
 			a.printf("  %d. %s\n", i+1, step)
 		}
 	}
@@ -84,8 +76,8 @@ func (a *app) switchText(s watchdog.Switched, plan bool) {
 	for _, left := range s.Left {
 		a.printf("%s\n", left)
 	}
-	for _, warning := range warnings {
-		a.printf("%s\n", warning)
+	for _, warning := range s.Warnings {
+		a.printf("WARNING: %s\n", warning)
 	}
 	if plan {
 		a.printf("\n")

@@ -56,7 +56,7 @@ var may = map[string][]string{
 	"healing/retention": {"watchdog"},
 	"healing/recovery":  {"watchdog", "healing/mysqld"},
 	"healing/witness": {"watchdog", "healing/binlog", "healing/datadir", "healing/gtids", "healing/mysqld",
-		"healing/service", "healing/statedir"},
+		"healing/service", "healing/statedir", "watchdog/replica/rowlog"},
 	"healing/threads":  {"watchdog", "watchdog/replica", "healing/statedir"},
 	"healing/role":     {"watchdog", "healing/fence", "healing/service"},
 	"healing/fence":    {"watchdog", "healing/service", "healing/statedir"},

@@ -48,7 +48,7 @@ func (s *Sidecar) askLiveStates(ctx context.Context, peers []checkup.Peer) map[s
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			states[node] = checkup.Live{SemiSync: standing.Observation.SemiSync, Privileged: standing.Duties.Privileged}
+			states[node] = checkup.Live{SemiSync: standing.Observation.SemiSync, Privileged: standing.Duties.Privileged, Grantees: standing.Duties.Grantees}
 		})
 	}
 	all.Wait()

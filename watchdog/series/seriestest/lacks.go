@@ -17,6 +17,7 @@ var (
 	quoted  = regexp.MustCompile(`'(?:[^'\\]|\\.|'')*'|"(?:[^"\\]|\\.)*"|` + "`[^`]*`")
 	table   = regexp.MustCompile(`(?i)\b(information_schema|performance_schema|mysql|sys)\.([a-z_]+)`)
 	named   = regexp.MustCompile(`(?i)\b(?:AS|WITH RECURSIVE)\s+([a-z_0-9]+)(?:\s*\(([a-z_0-9, ]+)\))?`)
+	nextCTE = regexp.MustCompile(`\),\s*([a-z_0-9]+) AS \(`)
 	word    = regexp.MustCompile(`[A-Za-z_][A-Za-z0-9_$]*`)
 	head    = regexp.MustCompile(`^[\s(]*([A-Z][A-Z_]*(?: [A-Z][A-Z_]*)*)`)
 )
@@ -54,6 +55,9 @@ func Names(text string) []string {
 	var out []string
 	for _, m := range named.FindAllStringSubmatch(text, -1) {
 		out = append(out, word.FindAllString(strings.ToLower(m[1]+" "+m[2]), -1)...)
+	}
+	for _, m := range nextCTE.FindAllStringSubmatch(text, -1) {
+		out = append(out, m[1])
 	}
 	return out
 }
