@@ -130,6 +130,8 @@ type Testimony struct {
 	Duties Duties `json:"duties"`
 	// Closed is said by that primary: its server takes no writes, and none is let open it.
 	Closed bool `json:"closed"`
+	// ChecksCrashes is false from a release that does not report state.CrashUnverified.
+	ChecksCrashes bool `json:"checks_crashes,omitempty"`
 	// Earlier is what the primary had executed well before it was last heard of; empty if unknown.
 	Earlier string `json:"earlier,omitempty"`
 }

@@ -201,6 +201,7 @@ func (k *Keeper) round(ctx context.Context, q *inquest, passed map[string]string
 func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) {
 	t.Signs, t.Epoch = k.o.Witness.Signs()
 	t.Closed = k.o.Holder.Armed() != nil && !k.o.Holder.MayBeOpen()
+	t.ChecksCrashes = true
 	if r := k.record(); r != nil {
 		t.Earlier = k.history.earlier(r.Server)
 	}

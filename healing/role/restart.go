@@ -70,8 +70,14 @@ func (k *Keeper) compareRestart(ctx context.Context, r *state.PrimaryRecord, obs
 		return nil, err
 	}
 
+	// The primary is observed last: an account that bypasses read_only may be writing to it.
+	own := k.o.Server.Observe(ctx)
+	if !own.Reachable || !state.SameStart(own.StartedAt, obs.StartedAt) {
+		return nil, errors.New("mysqld does not answer, or was restarted again")
+	}
+
 	c := &counter{sets: k.o.Server, ctx: ctx}
-	rs := &restart{inquest: q, own: obs, crashed: crash.ID != ""}
+	rs := &restart{inquest: q, own: &own, crashed: crash.ID != ""}
 	if seen := k.writable; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
 		rs.awaitedBefore = seen.SemiSync.On && !seen.SemiSync.Lapsed && terms.Lease.Holds(restartWait) && !terms.Lease.ExposesWaitingCommits()
 		rs.downFor = time.Since(seen.At)
@@ -118,7 +124,7 @@ func (rs *restart) findSuccessor(c *counter) {
 			return c.beyond(needed, r.Observation, r.reach) != ""
 		}
 		// It can still fetch the rest from the primary's binary log.
-		return unverified(r.Testimony) || r.Observation.Source() == nil
+		return unverified(r.Testimony) || !r.ChecksCrashes || r.Observation.Source() == nil
 	})
 	if len(eligible) == 0 {
 		return
@@ -150,6 +156,10 @@ func (rs *restart) decide(waited time.Duration) (handOver bool, hold state.Condi
 		return false, rs.behind()
 	case rs.lost == "" && !rs.crashed:
 		return false, state.Condition{}
+	case 2*len(rs.absent) >= len(rs.members) && (rs.auto || rs.record.Lease.SemiSync != nil):
+		hold = waitFor("waiting for " + strings.Join(rs.absent, ", ") + ", because it cannot be compared with a quorum")
+		hold.Way = "start mysqld there; or run `resilver open` on " + rs.record.Node + " and lose what only they have"
+		return false, hold
 	case len(rs.absent) > 0 && patient:
 		return false, waitFor("waiting up to " + state.Took(restartWait) + " for " + strings.Join(rs.absent, ", ") + ", which may have more")
 	case rs.successor == nil || !rs.automatic():
@@ -165,7 +175,7 @@ func (rs *restart) decide(waited time.Duration) (handOver bool, hold state.Condi
 // behind is the condition of a primary that needs an operator.
 func (rs *restart) behind() state.Condition {
 	name := rs.record.Node
-	discard := fmt.Sprintf("to discard them instead, run `SET GLOBAL read_only=OFF` on %s, then `resilver accept %s`", name, quote.Shell(name))
+	discard := fmt.Sprintf("to discard them instead, run `%s` on %s, then `resilver accept %s`", rs.makeWritable(), name, quote.Shell(name))
 	c := state.Condition{ID: state.PrimaryBehind, Object: strings.Join(rs.ahead, ", "), Quoted: "up to " + state.Short(rs.lost)}
 	if rs.successor != nil {
 		c.Way = "run `resilver switch " + quote.Shell(rs.successor.name) + "` to keep them; " + discard
@@ -178,7 +188,22 @@ func (rs *restart) behind() state.Condition {
 		}
 	}
 	c.Way = "to keep them, make that replica eligible or promote it by hand (docs/failover.md); " + discard
+	if rs.automatic() && rs.next != "" {
+		c.Way = "to keep them, stop mysqld on " + name + ": in the failover that follows, " + rs.next + " fetches them and is promoted; " + discard
+	}
 	return c
+}
+
+// makeWritable are an operator's statements for that. The restart may have turned semi-sync off.
+func (rs *restart) makeWritable() string {
+	const writable = "SET GLOBAL read_only=OFF"
+	switch {
+	case rs.record.Lease.SemiSync == nil || rs.own.SemiSync.On:
+		return writable
+	case rs.own.Flavor == "mariadb":
+		return "SET GLOBAL rpl_semi_sync_master_enabled=ON; " + writable
+	}
+	return "SET GLOBAL rpl_semi_sync_source_enabled=ON; " + writable
 }
 
 // checkRestart returns nil if the recorded primary may be made writable, and heldBack if not.
@@ -277,24 +302,26 @@ func (rs *restart) lossless() bool {
 	})
 }
 
-// switchRestarted is `resilver switch` for a primary that lacks what a replica has; handled is false
-// for any other.
+// switchRestarted is `resilver switch` for a read-only primary that lacks what a replica has, or that
+// is being checked; handled is false for any other.
 func (k *Keeper) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder) (out watchdog.Switched, handled bool, err error) {
-	if waits := k.waits.Load(); waits == nil || waits.ID != state.PrimaryBehind && waits.ID != state.CrashCheck {
-		return out, false, nil
-	}
 	obs := k.o.Server.Observe(ctx)
-	if !obs.Reachable || obs.Writable() {
+	if !obs.Reachable || obs.Writable() || obs.ServerUUID != r.Server || r.Switching() && r.Switch.GivenUp == "" {
 		return out, false, nil
 	}
+	waits := k.waits.Load()
+	checking := waits != nil && waits.ID == state.CrashCheck
 
 	var rs *restart
 	err = retry.Until(ctx, catchUpLimit, roundPace, func() (done bool, err error) {
 		rs, err = k.compareRestart(ctx, r, &obs, o)
-		return err != nil || o.Plan || rs.successor == nil || rs.caughtUp, err
+		return err != nil || o.Plan || rs.lost == "" && !checking || rs.successor == nil || rs.caughtUp, err
 	})
 	if err != nil {
 		return out, true, err
+	}
+	if rs.lost == "" && !checking {
+		return out, false, nil
 	}
 
 	out = watchdog.Switched{From: r.Node, To: o.To, Guards: []watchdog.Guard{rs.guard()}}

@@ -97,6 +97,22 @@ func TestPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
 	})
 }
 
+// With policy.open_primary: never nothing checks the primary before the operator asks.
+func TestSwitchFromAPrimaryThatNobodyOpens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, setting{semiSync: true})
+		time.Sleep(5 * time.Second)
+		w.with(func() {
+			w.nodes[0].startsClosed, w.nodes[0].runsEvent = true, false
+			w.nodes[0].crashAndForget(2 * time.Second)
+		})
+		time.Sleep(10 * time.Second)
+		if out, err := w.switches(watchdog.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
+			t.Errorf("switch: %+v, %v", out, err)
+		}
+	})
+}
+
 func TestDoubtAfterACrash(t *testing.T) {
 	for name, c := range map[string]struct {
 		happens func(w *world)
@@ -117,6 +133,10 @@ func TestDoubtAfterACrash(t *testing.T) {
 			w.nodes[1].crashUnverified(time.Second)
 			w.nodes[2].killServer(time.Hour)
 		}, "db1", restartWait + 5*time.Second},
+		"no quorum of servers": {func(w *world) {
+			w.nodes[1].killServer(time.Hour)
+			w.nodes[2].killServer(time.Hour)
+		}, "", 3 * restartWait},
 		"a pause": {func(w *world) { w.pauses = []watchdog.Pause{{By: "ann"}} }, "db1", 5 * time.Second},
 	} {
 		inLeased(t, setting{}, func(w *world) {

@@ -178,7 +178,7 @@ var (
 	WritableReplica = is("writable-replica", same, noClass, HealthBroken, 0, nil, lacking, "it is a replica, but it is writable; the primary is {node}", "`SET GLOBAL <super_|>read_only=ON` there; if you are promoting it, `resilver switch` does that safely")
 
 	// Of a restarted primary that stays read-only.
-	CrashCheck    = is("crash-check", unsaid, noClass, byClass, Write, nil, explains|Passes, "mysqld was restarted and may have lost transactions[: {object}]", "")
+	CrashCheck    = is("crash-check", unsaid, noClass, byClass, Write, nil, explains|Passes, "mysqld was restarted and may have lost transactions[: {object}]", "[{way}]")
 	PrimaryBehind = is("primary-behind", unsaid, noClass, byClass, Write, nil, explains, "mysqld was restarted and lacks transactions that were replicated[ to {object}]", "{way}")
 
 	// Both threads run, or there is none to run.

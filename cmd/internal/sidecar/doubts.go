@@ -38,11 +38,13 @@ func (s *Sidecar) buildDoubts() (err error) {
 // doubts are why this node's data are not the primary's.
 func (s *Sidecar) doubts() []state.Condition {
 	doubts := append(s.incomplete(), found(s.strays.Doubt())...)
-	if crash, _ := s.crashes.Crash(); recovery.CrashedPrimary(s.gossip.View()).ID != "" && (crash.Data == "" || crash.Verified) {
-		// A difference does not count against this node then: see state.CrashDispute.
-		doubts = slices.DeleteFunc(doubts, func(c state.Condition) bool { return c.Is(state.Differs) })
+	own, crashed := s.crashes.Crash()
+	primary := recovery.CrashedPrimary(s.gossip.View())
+	if primary.ID == "" || crashed && !own.Verified {
+		return doubts
 	}
-	return doubts
+	// A difference that was found after the primary's crash does not count against a sound node: see state.CrashDispute.
+	return slices.DeleteFunc(doubts, func(c state.Condition) bool { return c.Is(state.Differs) && c.Since.After(primary.Since.Time) })
 }
 
 // incomplete are why they may lack something that the primary has.
