@@ -199,6 +199,7 @@ func beforeStop(ctx context.Context, files fence.Files, log *slog.Logger) error 
 	if orders == nil || !given || orders.Process.Gone() {
 		return err
 	}
+	access.Unit = "" // it is already stopping, but its process runs, so a connection starts no server
 	server, err := openByAccess(files, access, log)
 	if err != nil {
 		return err
