@@ -13,22 +13,26 @@ import (
 // not show which of several accounts with one name a client uses, so all of them count.
 const remoteUsers = `SELECT USER FROM information_schema.PROCESSLIST ` + clients + ` AND HOST LIKE '%:%'`
 
-const directBypassers = `SELECT DISTINCT GRANTEE AS account, '' AS role FROM information_schema.USER_PRIVILEGES
-	JOIN (` + remoteUsers + `) AS connected ON LOCATE(CONCAT(QUOTE(USER), '@'), GRANTEE) = 1
-	WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN'`
+// bypassesReadOnly tests the privilege bits of the row p of mysql.global_priv: bit 33 is READ_ONLY
+// ADMIN, and bit 15 is SUPER, which implies it for a row that was last changed before MariaDB 10.11.
+// USER_PRIVILEGES would be simpler, but it omits roles and does not escape quotes in names.
+const bypassesReadOnly = `CAST(JSON_VALUE(p.Priv, '$.access') AS UNSIGNED) & (1 << 33 | IF(COALESCE(JSON_VALUE(p.Priv, '$.version_id'), 0) < 101100, 1 << 15, 0))`
+
+const isConnected = `Host <> '' AND BINARY User IN (SELECT BINARY USER FROM (` + remoteUsers + `) AS connected)`
+
+const directBypassers = `SELECT CONCAT(QUOTE(User), '@', QUOTE(Host)) AS account, '' AS role FROM mysql.global_priv p
+	WHERE ` + isConnected + ` AND ` + bypassesReadOnly
 
 // roleBypassers follows every role that an account may activate, including nested roles and PUBLIC.
-// USER_PRIVILEGES omits roles, so their privilege bits are read: bit 33 is READ_ONLY ADMIN, and bit
-// 15 is SUPER, which implies it for a role that was last changed before MariaDB 10.11.
 const roleBypassers = `WITH RECURSIVE
-	accounts AS (SELECT User, Host FROM mysql.global_priv WHERE Host <> '' AND BINARY User IN (SELECT BINARY USER FROM (` + remoteUsers + `) AS connected)),
+	accounts AS (SELECT User, Host FROM mysql.global_priv WHERE ` + isConnected + `),
 	reachable AS (
 		SELECT a.User, a.Host, m.Role FROM accounts a JOIN mysql.roles_mapping m ON m.User = a.User AND m.Host = a.Host
 		UNION SELECT User, Host, 'PUBLIC' FROM accounts
 		UNION SELECT g.User, g.Host, m.Role FROM reachable g JOIN mysql.roles_mapping m ON m.User = g.Role AND m.Host = '')
 	SELECT CONCAT(QUOTE(g.User), '@', QUOTE(g.Host)) AS account, IF(g.Role = 'PUBLIC', 'PUBLIC', QUOTE(g.Role)) AS role
 	FROM reachable g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
-	WHERE CAST(JSON_VALUE(p.Priv, '$.access') AS UNSIGNED) & (1 << 33 | IF(COALESCE(JSON_VALUE(p.Priv, '$.version_id'), 0) < 101100, 1 << 15, 0))`
+	WHERE ` + bypassesReadOnly
 
 // readOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
 func (ss *session) readOnlyBypassers(ctx context.Context, d *watchdog.Duties) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/config/quote"
 	"resilver/watchdog/state"
 )
 
@@ -39,7 +40,7 @@ var settingsIncidents = []incident{
 		name:     "L7-doctor-checks-durability",
 		semiSync: true,
 		before:   checkDoctorDurability,
-		event:    primaryDies,
+		event:    func(r *incidentRun) { r.command(r.db3, "switch", "db3") },
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
@@ -192,15 +193,15 @@ func (r *incidentRun) connectAs(n *lab.Node, user string) {
 // switchWithPrivilegedClients cannot be made safe, so doctor and switch must name the accounts at
 // once, with a fix that works. The account "reader" has only a harmless role.
 func switchWithPrivilegedClients(r *incidentRun) {
-	users := []string{"app", "job", "reader"}
+	users := []string{"app's", "job", "reader"}
 	for _, user := range users {
-		r.sql(r.db1, fmt.Sprintf("CREATE USER %[1]s IDENTIFIED BY '%[1]s'", user))
+		r.sql(r.db1, fmt.Sprintf("CREATE USER %[1]s IDENTIFIED BY %[1]s", quote.Literal(user)))
 		r.connectAs(r.db1, user)
 	}
-	r.sql(r.db1, "GRANT ALL ON *.* TO app", "CREATE ROLE dba, jobs, reports", "GRANT ALL ON *.* TO dba", "GRANT dba TO jobs", "GRANT jobs TO job",
+	r.sql(r.db1, `GRANT ALL ON *.* TO 'app\'s'`, "CREATE ROLE dba, jobs, reports", "GRANT ALL ON *.* TO dba", "GRANT dba TO jobs", "GRANT jobs TO job",
 		"GRANT SELECT ON *.* TO reports", "GRANT reports TO reader")
-	const accounts = ": 'app'@'%', 'job'@'%' via role 'dba'. "
-	fix := []string{"REVOKE READ_ONLY ADMIN ON *.* FROM 'app'@'%';", "REVOKE READ_ONLY ADMIN ON *.* FROM 'dba';"}
+	const accounts = `: 'app\'s'@'%', 'job'@'%' via role 'dba'. `
+	fix := []string{`REVOKE READ_ONLY ADMIN ON *.* FROM 'app\'s'@'%';`, "REVOKE READ_ONLY ADMIN ON *.* FROM 'dba';"}
 	r.doctorSays("connected to db1"+accounts, strings.Join(fix, " "))
 	for _, args := range [][]string{{"switch", "db2", "--plan"}, {"switch", "db2"}} {
 		if out := r.command(r.db3, args...); !strings.Contains(out, accounts) || !strings.Contains(out, strings.Join(fix, " ")) {
