@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
@@ -88,13 +89,13 @@ func (r requirement) met(value string) bool {
 func (r requirement) fix(name, nodes string) string {
 	line := name + "=" + r.want
 	if r.static {
-		return fmt.Sprintf("on %s, set `%s` in the option file and restart mysqld", nodes, line)
+		return fmt.Sprintf("on %s, set `%s` in the option file and restart mysqld", nodes, quote.Shell(line))
 	}
 	option := line
 	if r.semiSync {
 		option = "loose_" + line // mysqld must still start without the plugin
 	}
-	return fmt.Sprintf("on %s, run `SET GLOBAL %s` and add `%s` to the option file", nodes, line, option)
+	return fmt.Sprintf("on %s, run `SET GLOBAL %s` and add `%s` to the option file", nodes, quote.Shell(line), quote.Shell(option))
 }
 
 // primary is the name of the primary, empty if it is not known.
@@ -143,7 +144,7 @@ func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map
 	connect := fmt.Sprintf("on each replica, run `SET GLOBAL %[1]s=ON; STOP REPLICA IO_THREAD; START REPLICA IO_THREAD` and add `loose_%[1]s=ON` to the option file", replicaSide)
 	switch {
 	case !is.On:
-		fix := fmt.Sprintf("%s; then run `SET GLOBAL %s=ON` on %s", connect, cmp.Or(enabled, sourceEnabled.names[0]), primary)
+		fix := fmt.Sprintf("%s; then run `SET GLOBAL %s=ON` on %s", connect, quote.Shell(cmp.Or(enabled, sourceEnabled.names[0])), primary)
 		if enabled == "" {
 			fix = "on every node, " + loadPlugins + "; " + fix
 		}
