@@ -108,7 +108,7 @@ func waitsToRetry(obs state.Observation) bool {
 		return false
 	}
 	keepsRelayLogs := obs.Flavor != "mariadb" || src.Applier.Running == state.ThreadRunning
-	return src.Receiver.Running == state.ThreadConnecting && state.Disconnected(obs) && keepsRelayLogs
+	return src.Receiver.Running == state.ThreadConnecting && !state.AccountRefused(obs) && keepsRelayLogs
 }
 
 // isSource goes by the address if the replica has not been connected since its start.

@@ -179,6 +179,13 @@ func Refused(obs Observation) string {
 	return ""
 }
 
+// AccountRefused says that the source has rejected the receiver's account. A failed TLS handshake or
+// key exchange does not count: a source that shuts down in the middle of one causes the same error.
+func AccountRefused(obs Observation) bool {
+	c := obs.receiving()
+	return c.Is(OfLogin) && c.ID != TLS && c.ID != Authentication
+}
+
 // Disconnected says that the receiver does not get through to its source, or has
 // given up after it did not.
 func Disconnected(obs Observation) bool { return obs.receiving().Is(cutOff) }
