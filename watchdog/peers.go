@@ -14,6 +14,7 @@ type PeerState struct {
 	Diagnosis   state.Diagnosis   `json:"diagnosis"`
 	Contents    Contents          `json:"contents"`
 	Cures       Cures             `json:"cures,omitempty"`
+	Dataless    Dataless          `json:"dataless,omitzero"`
 }
 
 // State is that of the node with that name, for one who takes that node for the primary.

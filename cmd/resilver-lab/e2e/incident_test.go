@@ -54,13 +54,16 @@ const (
 	defaultClients = 16
 	// failoverDowntime is policy.failover_after with room for a busy machine.
 	failoverDowntime = 20 * time.Second
+	// promptDowntime is policy.failover_after + 5 s.
+	promptDowntime = 15 * time.Second
 	// recoveryLimit bounds the way back to a healthy cluster, which may include full rebuilds.
 	recoveryLimit = 3 * time.Minute
 )
 
 // TestIncidents is `make incidents`. Cases are selected as TestIncidents/NAME/ENGINE.
 func TestIncidents(t *testing.T) {
-	for _, c := range slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents) {
+	for _, c := range slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
+		acknowledgementIncidents, errantIncidents, promotionIncidents) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			for _, engine := range lab.Engines() {
