@@ -14,6 +14,12 @@ import (
 var maintenance = regexp.MustCompile(`(?is)^(FLUSH\s|(ANALYZE|OPTIMIZE|CHECK|REPAIR)\s+((NO_WRITE_TO_BINLOG|LOCAL)\s+)?TABLES?\b|` +
 	`DROP\s+(EVENT\b|(TEMPORARY|/\*!40005 TEMPORARY \*/)\s+TABLES?\b))`)
 
+// packageLogin matches the ALTER USER with which Debian's mysql-server package sets the login of its
+// maintenance account at each upgrade: auth_socket, or a password that differs on every node. MySQL
+// logs a password as its hash, whose salt can contain semicolons and escaped quotes.
+var packageLogin = regexp.MustCompile(`(?s)^ALTER USER (IF EXISTS )?'debian-sys-maint'@'localhost' ` +
+	`IDENTIFIED WITH '\w+' AS ('([^'\\]|\\.|'')*'|0x[[:xdigit:]]+)$`)
+
 // dropping are statements that only take away. MariaDB writes such itself when it
 // ends, after a crash, what a statement had begun.
 var dropping = regexp.MustCompile(`(?i)^DROP\s`)
@@ -61,7 +67,7 @@ func commentCut(text string) string {
 // harmless says that a statement is known to change neither rows nor definitions.
 func harmless(text string) bool {
 	text = strings.TrimRight(uncommented(text), "; \t\r\n")
-	return maintenance.MatchString(text) && !strings.Contains(text, ";")
+	return maintenance.MatchString(text) && !strings.Contains(text, ";") || packageLogin.MatchString(text)
 }
 
 // uncommented is a statement without the comments before it. One that a server
