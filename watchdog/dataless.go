@@ -8,3 +8,12 @@ type Dataless struct {
 	// the last of those that the primary has, too: what is left of this server's once GTIDs is removed.
 	Shared string `json:"shared,omitempty"`
 }
+
+// Coverable returns the GTIDs that a replica of this node covers with empty transactions instead of
+// replicating them. MariaDB has no such way to skip a GTID.
+func (p *PeerState) Coverable() string {
+	if p.Observation.Flavor == "mariadb" {
+		return ""
+	}
+	return p.Dataless.GTIDs
+}

@@ -68,8 +68,9 @@ func (s server) TryLogin(_ context.Context, source replica.SourceConfig) error {
 func (s server) Attach(_ context.Context, source replica.SourceConfig) error {
 	return does(s.pipe, "Attach", source)
 }
-func (s server) StartReplica(context.Context) error { return does(s.pipe, "StartReplica") }
-func (s server) Reconnect(context.Context) error    { return does(s.pipe, "StartReplica") }
+func (s server) CoverGTIDs(context.Context, string) error { return nil }
+func (s server) StartReplica(context.Context) error       { return does(s.pipe, "StartReplica") }
+func (s server) Reconnect(context.Context) error          { return does(s.pipe, "StartReplica") }
 func (s server) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 	return ask[string](s.pipe, "GTIDSubtract", a, b)
 }

@@ -38,6 +38,7 @@ type Server interface {
 	TryLogin(ctx context.Context, source replica.SourceConfig) error
 	// OffersTLS says whether the source does, by a login like that.
 	OffersTLS(ctx context.Context, source replica.SourceConfig) (bool, error)
+	CoverGTIDs(ctx context.Context, set string) error
 	Attach(ctx context.Context, source replica.SourceConfig) error
 	StartReplica(ctx context.Context) error
 	StartApplier(ctx context.Context) error

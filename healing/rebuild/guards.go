@@ -216,7 +216,7 @@ func (r *Rebuild) recheck(ctx context.Context, at watchdog.Moment) *watchdog.Rec
 	if s.Replaced = replaced; err != nil || replaced != watchdog.AnswerOf("", nil) {
 		return s
 	}
-	s.Unfit = watchdog.AnswerOf(r.unfit(ctx, sets, s.Self.ServerID, primary.Observation))
+	s.Unfit = watchdog.AnswerOf(r.unfit(ctx, sets, s.Self.ServerID, primary.Observation, primary.Coverable()))
 	if at&watchdog.Closed != 0 {
 		s.Lost = watchdog.AnswerOf(r.lost(ctx, sets, held, s.Self.ServerID, primary.Observation))
 		r.trail = r.trailOf(s.Self, primary, sets)
@@ -335,10 +335,15 @@ func (r *Rebuild) lost(ctx context.Context, sets gtids.Sets, held string, id uin
 	return only, err
 }
 
-// unfit says why the data that are to come could not follow the primary.
-func (r *Rebuild) unfit(ctx context.Context, sets gtids.Sets, id uint32, primary state.Observation) (string, error) {
-	if diff, err := sets.GTIDSubtract(ctx, primary.Purged, r.j.Executed); err != nil || diff != "" {
-		return "the primary has purged logs that " + r.j.Incoming() + " would need: " + diff, err
+// unfit says why the data that are to come could not follow the primary. They do not need the
+// GTIDs in coverable.
+func (r *Rebuild) unfit(ctx context.Context, sets gtids.Sets, id uint32, primary state.Observation, coverable string) (string, error) {
+	purged, err := sets.GTIDSubtract(ctx, primary.Purged, r.j.Executed)
+	if err == nil && purged != "" && coverable != "" {
+		purged, err = sets.GTIDSubtract(ctx, purged, coverable)
+	}
+	if err != nil || purged != "" {
+		return "the primary has purged logs that " + r.j.Incoming() + " would need: " + purged, err
 	}
 	if r.j.Old != "" {
 		return "", nil // it had them before, and an operator wants it as it was

@@ -113,7 +113,7 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 			if got != "" {
 				got = only + got
 			} else if err == nil {
-				got, err = r.unfit(t.Context(), runes{}, 2, primary)
+				got, err = r.unfit(t.Context(), runes{}, 2, primary, "")
 			}
 			if err != nil {
 				got = err.Error()

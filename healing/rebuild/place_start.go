@@ -21,6 +21,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/healing/service"
 	"resilver/healing/statedir"
+	"resilver/watchdog"
 	"resilver/watchdog/replica"
 )
 
@@ -158,7 +159,11 @@ const replicationFiles = "*.info"
 // dies meanwhile is started again by its manager, and asked again; one that
 // is in use already is left alone.
 func (r *Rebuild) attach(ctx context.Context) error {
-	source, err := r.presentSource(ctx)
+	primary, err := r.presentPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	source, err := r.presentSource(&primary)
 	if err != nil {
 		return err
 	}
@@ -170,6 +175,9 @@ func (r *Rebuild) attach(ctx context.Context) error {
 				return err
 			}
 			if err = r.setAgain(ctx); err == nil {
+				err = r.o.Server.CoverGTIDs(ctx, primary.Coverable()) // they must not be replicated, and may be purged
+			}
+			if err == nil {
 				err = r.o.Server.Attach(ctx, source.Patient(obs.Flavor))
 			}
 			if err == nil {
@@ -191,12 +199,8 @@ func (r *Rebuild) attach(ctx context.Context) error {
 // presentSource derives the source anew: the cluster may have another primary
 // than when the copy began. Where it has not, the address stays as this node
 // had it.
-func (r *Rebuild) presentSource(ctx context.Context) (replica.SourceConfig, error) {
+func (r *Rebuild) presentSource(primary *watchdog.PeerState) (replica.SourceConfig, error) {
 	source, err := r.source()
-	if err != nil {
-		return source, err
-	}
-	primary, err := r.presentPrimary(ctx)
 	if err != nil || primary.Report.Node == r.j.Primary {
 		return source, err
 	}
