@@ -105,6 +105,8 @@ type LoopOptions struct {
 	Purges func() map[string]state.Stamp
 	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.
 	RowsProven func() state.Stamp
+	// Dataless supplies Report.Dataless; it may be nil.
+	Dataless func() Dataless
 	// NoData says that there is no server's data here yet; it may be nil.
 	NoData func() bool
 	// First is what a container's first start does now, as state.Looks has it; it may be nil.

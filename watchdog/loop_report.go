@@ -20,6 +20,10 @@ func (l *Loop) Report() state.Report {
 	if l.o.RowsProven != nil {
 		proven = l.o.RowsProven()
 	}
+	var dataless Dataless
+	if l.o.Dataless != nil {
+		dataless = l.o.Dataless()
+	}
 	noData := l.noData()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -27,6 +31,7 @@ func (l *Loop) Report() state.Report {
 	r := l.memory.Report(l.state, progress, l.obs, l.lastSeen, time.Now())
 	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
 	r.Log, r.Purges, r.NoData, r.Epoch = log, purges, noData && !r.Reachable, l.epoch
+	r.Dataless = state.NewestOf(dataless.GTIDs, r.ServerUUID)
 	if progress == nil {
 		r.Outlook = l.outlook(time.Now())
 	}

@@ -191,3 +191,11 @@ func Reissued(set, copied string, self state.Observation) error {
 	}
 	return err
 }
+
+// Last returns the last of the transactions; ok is false if there are none.
+func (f *Found) Last() (last binlog.Transaction, ok bool) {
+	if len(f.list) == 0 {
+		return last, false
+	}
+	return f.list[len(f.list)-1], true
+}

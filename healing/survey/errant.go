@@ -55,6 +55,9 @@ func (g *gathering) strays() {
 		return
 	}
 	t := g.trace(set)
+	if t.err != nil && g.knownDataless(set) {
+		t.err, t.effect = nil, binlog.Effect{Harmless: true, What: []string{"maintenance statements, checked earlier"}}
+	}
 	if g.f.Rejoin.Undo = t.undo; t.undo == watchdog.AnswerOf("", nil) { // what the server says may change any time
 		g.f.Rejoin.Undo = watchdog.AnswerOf(g.s.Server.MayUndo(g.ctx, t.tables))
 	}

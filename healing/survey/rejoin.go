@@ -21,7 +21,7 @@ func (g *gathering) rejoins() {
 		g.f.Rejoin.Lacks = watchdog.AnswerOf("", err)
 		return
 	}
-	g.f.Rejoin.Lacks = watchdog.AnswerOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, g.f.Self.Executed))
+	g.f.Rejoin.Lacks = watchdog.AnswerOf(g.purgedWithData())
 	g.f.Rejoin.Crash = watchdog.AnswerOf(g.crashed(g.f.Strays.GTIDs))
 	if g.f.Rejoin.Crash.Text != "" || len(g.f.Self.Sources) > 0 {
 		return

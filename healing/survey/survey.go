@@ -30,6 +30,8 @@ type Options struct {
 	Account func(ctx context.Context, node string) (watchdog.Account, error)
 	// Origin asks another node when a transaction of its binary logs was made.
 	Origin func(ctx context.Context, node, gtid string) (watchdog.Origin, error)
+	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
+	Dataless func() watchdog.Dataless
 	// User and Password are for attach where the live server has none stored. Password is
 	// asked at each use, as it may change; it may be nil.
 	User     string

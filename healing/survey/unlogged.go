@@ -9,7 +9,7 @@ func (g *gathering) unlogged() {
 	if !g.f.Self.Reachable || source == nil || g.f.Primary == nil || !g.f.Primary.Observation.Reachable {
 		return
 	}
-	lacks, err := g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, g.f.Self.Executed)
+	lacks, err := g.purgedWithData()
 	if err == nil && lacks != "" {
 		lacks, err = g.sets.GTIDSubtract(g.ctx, lacks, source.Retrieved)
 	}

@@ -62,6 +62,9 @@ type Report struct {
 	// RowsProven is since when all rows of a replica are known to be the primary's;
 	// absent: they are not.
 	RowsProven Stamp `json:"rows_proven,omitzero"`
+	// Dataless names the last of this server's errant GTIDs without data. It only prompts other
+	// nodes to ask for the whole set.
+	Dataless string `json:"dataless,omitempty"`
 	// NoData says that there is no server's data on this node yet: it waits for FirstStart.
 	NoData bool `json:"no_data,omitempty"`
 }

@@ -53,6 +53,7 @@ var may = map[string][]string{
 		"healing/place", "healing/gtids", "healing/private", "healing/service", "healing/statedir"},
 	"healing/layout":    {"watchdog", "healing/datadir", "healing/place", "healing/service"},
 	"healing/census":    {"watchdog", "watchdog/replica", "healing/gtids"},
+	"healing/dataless":  {"watchdog", "watchdog/replica", "healing/archive", "healing/binlog", "healing/gtids", "healing/mysqld", "healing/statedir"},
 	"healing/retention": {"watchdog"},
 	"healing/recovery":  {"watchdog", "healing/mysqld"},
 	"healing/witness": {"watchdog", "healing/binlog", "healing/datadir", "healing/gtids", "healing/mysqld",

@@ -29,7 +29,7 @@ type Kept struct {
 const leftoversFile = bundle.Etc + "uninstalled"
 
 // stateFiles are those of docs/files.md.
-var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json copy.json crash.json cures.json
+var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json copy.json crash.json cures.json dataless.json
 	ended-secrets.json events.json events.log events.log.1 fence.json fence.lease first-start.json follow.json
 	gossip.key heals.json hold.json journal.json journal.reserve last.json lock mysql.password on-role.json own.json
 	proven.json role.json scan.json sessions-ended.json starts-closed.env supervise.sock threads-stopped.json

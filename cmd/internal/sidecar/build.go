@@ -258,7 +258,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
 		Reopened:   s.role.Reopened,
 		Duties:     s.duties,
-		RowsProven: s.scanner.Proven, Purges: s.retention.Purges,
+		RowsProven: s.scanner.Proven, Purges: s.retention.Purges, Dataless: s.dataless,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,
 		First: s.starting, SetReplicaReadOnly: s.setReplicaReadOnly,
 	})
@@ -283,6 +283,7 @@ func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Dec
 	}
 	s.leads = leads
 	s.seenInRole(obs, &serving)
+	s.errant.Observed(obs)
 	s.metrics.purges(watchdog.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.show(s.scanner.Status())
 	group := s.leases.State()

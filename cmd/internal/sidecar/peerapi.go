@@ -52,7 +52,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 			contents.Lacks = append(contents.Lacks, s.lacksData(ctx)...)
 		}
 	}
-	state := watchdog.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Cures: s.loop.Cures()}
+	state := watchdog.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Cures: s.loop.Cures(), Dataless: s.dataless()}
 	return state, nil
 }
 

@@ -33,7 +33,7 @@ func (s *Sidecar) buildRole() error {
 	s.role = role.New(role.Options{
 		Node: s.cfg.Node.Name, Server: s.server, Manager: &s.instance, Follower: s.curer, Group: s.leases, Peers: s.port.Client(), View: s.gossip.View,
 		Self: func(ctx context.Context) watchdog.PeerState {
-			self := watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx)}
+			self := watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx), Dataless: s.dataless()}
 			// The report may be from before a restart that this observation shows.
 			if c, _ := s.unverified(ctx, self.Observation); c.ID != "" && !self.Report.Told().Has(c.ID) {
 				self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(c).Conditions

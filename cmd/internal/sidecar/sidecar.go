@@ -35,6 +35,7 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing"
 	"resilver/healing/census"
+	"resilver/healing/dataless"
 	"resilver/healing/donor"
 	"resilver/healing/fence"
 	"resilver/healing/mysqld"
@@ -98,6 +99,7 @@ type Sidecar struct {
 	witness     *witness.Witness
 	census      *census.Census
 	strays      *census.Strays
+	errant      *dataless.Tracker
 	scanner     *scan.Scanner
 	retention   *retention.Retention
 	events      *events.Log
@@ -143,7 +145,7 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 		o.Beat = func() {}
 	}
 	s := &Sidecar{cfg: cfg, o: o, looked: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContents(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
-	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildFence, s.buildRole, s.buildLoop, s.buildEvents} {
+	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildDataless, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildFence, s.buildRole, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())
 		}
@@ -209,7 +211,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	drills := watchdog.Drills{Schedule: drillsOf(s.now), By: "policy.drill", Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.Drills{Schedule: config.Night(s.cfg.Node.Name), By: "resilver", Wanted: s.loop.WantsProof, Waits: time.Hour, Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run,
+		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run, s.errant.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

@@ -1,0 +1,34 @@
+package sidecar
+
+import (
+	"context"
+
+	"resilver/healing/dataless"
+	"resilver/watchdog"
+)
+
+// buildDataless builds the tracker of errant GTIDs without data. Its functions use parts that are built later.
+func (s *Sidecar) buildDataless() error {
+	s.errant = dataless.New(dataless.Options{
+		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Fresh: s.fresh(),
+		Server: s.server, Peers: s.port.Client(), Known: s.known.Last, View: s.gossip.View,
+		Members: func() []string { return s.leases.State().Members },
+		LastOfPrimary: func() string {
+			if signs, _ := s.promises.Signs(); signs.Last != nil {
+				return signs.Last.Executed
+			}
+			return ""
+		},
+		MayChange: func(node string) bool { return !s.policy().Observes() && !s.leases.State().PausedOn(node) },
+		Busy: func() bool {
+			progress := s.healer.Progress()
+			return s.scanner.Holds() || progress != nil && !progress.Drill()
+		},
+		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
+		Logger:      s.o.Logger,
+	})
+	return nil
+}
+
+// dataless returns this server's errant GTIDs without data. It does not query the server.
+func (s *Sidecar) dataless() watchdog.Dataless { return s.errant.Current() }
