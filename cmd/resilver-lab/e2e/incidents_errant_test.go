@@ -2,5 +2,163 @@
 
 package e2e
 
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
+)
+
 // errantIncidents are failures of a primary whose replicas have errant GTIDs.
-var errantIncidents = []incident{}
+var errantIncidents = []incident{
+	{
+		name:     "W4-flush",
+		semiSync: true,
+		mysqld:   []string{mariadbDefaultGTIDMode},
+		event: func(r *incidentRun) {
+			flushOnReplicas(r)
+			primaryDies(r)
+		},
+		want: outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W4-flush-purged",
+		semiSync: true,
+		mysqld:   []string{mariadbDefaultGTIDMode},
+		before: func(r *incidentRun) {
+			pausePrimary(r)
+			flushOnReplicas(r)
+			r.pause(3 * time.Second)
+			purgeBinaryLogs(r.t, r.db2)
+			purgeBinaryLogs(r.t, r.db3)
+		},
+		event: primaryDiesUnpaused,
+		want:  outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W4-debian-password",
+		engines:  []string{lab.MySQL},
+		semiSync: true,
+		before: func(r *incidentRun) {
+			createDebianAccounts(r)
+			pausePrimary(r)
+			setDebianPasswords(r)
+		},
+		event: primaryDiesUnpaused,
+		want:  outcome{newPrimary: true, downtime: promptDowntime},
+		after: rejoinAndCheckDebianPasswords,
+	},
+	{
+		// The old primary has a transaction to roll back, and the GTID that it must skip is purged.
+		name:    "W4-debian-password-errant-tail",
+		engines: []string{lab.MySQL},
+		before: func(r *incidentRun) {
+			createDebianAccounts(r)
+			pausePrimary(r)
+			setDebianPasswords(r)
+			r.pause(3 * time.Second)
+			purgeBinaryLogs(r.t, r.db2)
+			purgeBinaryLogs(r.t, r.db3)
+		},
+		event: func(r *incidentRun) {
+			primaryIsIsolated(r)
+			resumePrimary(r)
+		},
+		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
+		after: rejoinAndCheckDebianPasswords,
+	},
+	{
+		name:     "W4-debian-switchover",
+		engines:  []string{lab.MySQL},
+		semiSync: true,
+		before: func(r *incidentRun) {
+			createDebianAccounts(r)
+			setDebianPasswords(r)
+			awaitCovered(r)
+			purgeBinaryLogs(r.t, r.db2)
+		},
+		event: func(r *incidentRun) { r.command(r.db1, "switch", r.db2.Name) },
+		want:  outcome{newPrimary: true, downtime: promptDowntime},
+		after: rejoinAndCheckDebianPasswords,
+	},
+}
+
+// mariadbDefaultGTIDMode overrides the lab's strict mode, in which a replica stops at its own GTID.
+const mariadbDefaultGTIDMode = "loose_gtid_strict_mode=OFF"
+
+func flushOnReplicas(r *incidentRun) {
+	r.sql(r.db2, "FLUSH SLOW LOGS")
+	r.sql(r.db3, "FLUSH SLOW LOGS")
+}
+
+// pausePrimary leaves the GTIDs uncovered, as a primary that dies at once does.
+func pausePrimary(r *incidentRun) {
+	r.command(r.db1, "pause", "--node", r.db1.Name, "--reason", "leave errant GTIDs uncovered")
+}
+
+func primaryDiesUnpaused(r *incidentRun) {
+	primaryDies(r)
+	resumePrimary(r)
+}
+
+// resumePrimary may have to wait for a new Raft leader.
+func resumePrimary(r *incidentRun) {
+	must(r.t, lab.WaitFor(r.ctx, 10*time.Second, "the pause to end", func(context.Context) (bool, string) {
+		code, out := resilver(r.t, r.db2, "resume", "--node", r.db1.Name)
+		return code == 0, out
+	}))
+}
+
+// createDebianAccounts does what the package does at its installation, outside the binary log.
+func createDebianAccounts(r *incidentRun) {
+	for _, n := range r.Nodes {
+		must(r.t, n.Alone(r.ctx, "CREATE USER "+debianAccount, debianPassword(n.Name)))
+	}
+}
+
+func setDebianPasswords(r *incidentRun) {
+	for _, n := range []*lab.Node{r.db2, r.db3} {
+		r.sql(n, onReplica(n, debianPassword(n.Name))...)
+	}
+}
+
+// awaitCovered waits until every node has the GTIDs that the replicas wrote.
+func awaitCovered(r *incidentRun) {
+	for _, writer := range []*lab.Node{r.db2, r.db3} {
+		uuid, err := writer.Value(r.ctx, "SELECT @@server_uuid")
+		must(r.t, err)
+		for _, n := range r.Nodes {
+			must(r.t, lab.WaitFor(r.ctx, 15*time.Second, n.Name+" to have the GTID of "+writer.Name, func(ctx context.Context) (bool, string) {
+				executed, err := n.Executed(ctx)
+				return state.Holds(executed, uuid+":1"), fmt.Sprint(executed, err)
+			}))
+		}
+	}
+}
+
+// rejoinAndCheckDebianPasswords brings db1 back, and checks that no node has another node's password.
+func rejoinAndCheckDebianPasswords(r *incidentRun) {
+	must(r.t, r.Mend(r.ctx))
+	r.restart()
+	r.awaitVerified()
+	r.wholeWithin(recoveryLimit)
+	awaitCovered(r)
+	for _, n := range r.Nodes {
+		if err := logInAsDebian(r.ctx, n); err != nil {
+			r.t.Errorf("%s has lost its own password of debian-sys-maint: %v", n.Name, err)
+		}
+		must(r.t, n.Alone(r.ctx, "DROP USER "+debianAccount)) // the nodes are compared at the end
+	}
+}
+
+func logInAsDebian(ctx context.Context, n *lab.Node) error {
+	db, err := sql.Open("mysql", "debian-sys-maint:"+n.Name+"@unix("+n.Socket+")/")
+	if err != nil {
+		return err
+	}
+	return errors.Join(db.PingContext(ctx), db.Close())
+}
