@@ -116,8 +116,16 @@ func resumePrimary(r *incidentRun) {
 // createDebianAccounts does what the package does at its installation, outside the binary log.
 func createDebianAccounts(r *incidentRun) {
 	for _, n := range r.Nodes {
-		must(r.t, n.Alone(r.ctx, "CREATE USER "+debianAccount, debianPassword(n.Name)))
+		runUnlogged(r, n, n == r.db1, "CREATE USER "+debianAccount, debianPassword(n.Name))
 	}
+}
+
+func runUnlogged(r *incidentRun, n *lab.Node, isPrimary bool, statements ...string) {
+	if isPrimary { // Alone would leave it read-only
+		r.sql(n, append([]string{"SET sql_log_bin = 0"}, statements...)...)
+		return
+	}
+	must(r.t, n.Alone(r.ctx, statements...))
 }
 
 func setDebianPasswords(r *incidentRun) {
@@ -145,13 +153,13 @@ func rejoinAndCheckDebianPasswords(r *incidentRun) {
 	must(r.t, r.Mend(r.ctx))
 	r.restart()
 	r.awaitVerified()
-	r.wholeWithin(recoveryLimit)
+	primary := r.wholeWithin(recoveryLimit)
 	awaitCovered(r)
 	for _, n := range r.Nodes {
 		if err := logInAsDebian(r.ctx, n); err != nil {
 			r.t.Errorf("%s has lost its own password of debian-sys-maint: %v", n.Name, err)
 		}
-		must(r.t, n.Alone(r.ctx, "DROP USER "+debianAccount)) // the nodes are compared at the end
+		runUnlogged(r, n, n == primary, "DROP USER "+debianAccount) // the nodes are compared at the end
 	}
 }
 
