@@ -28,6 +28,7 @@ func withoutDataIsSpared(t *testing.T, engine string) {
 	gate := filepath.Join(t.TempDir(), "go-on")
 	restartWith(t, n, "stage.begin=wait:"+gate)
 	together(t, c)
+	cli(t, n, 0, "pause", "--node", c.Node(1).Name, "--reason", "not to cover errant GTIDs")
 	cli(t, n, 0, "pause", "--reason", "to be broken")
 	must(t, n.SQL(ctx, onReplica(n, "FLUSH TABLES", "ANALYZE TABLE lab.faults")...))
 	stopLoad := underLoad(t, c)
