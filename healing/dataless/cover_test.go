@@ -1,0 +1,113 @@
+package dataless
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// cluster is db1, which runs the tracker, and db2, which has a GTID without data.
+type cluster struct {
+	here    state.Observation
+	there   watchdog.PeerState
+	record  state.PrimaryRecord
+	paused  string
+	waiting func() // runs while the tracker waits for its turn
+	covered string
+}
+
+func newCluster() *cluster {
+	return &cluster{
+		here: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "a", Executed: "a:1-9"},
+		there: watchdog.PeerState{Dataless: watchdog.Dataless{GTIDs: "b:1"},
+			Observation: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "b", Executed: "a:1-9,b:1"}},
+		record:  state.PrimaryRecord{Node: "db1", Server: "a"},
+		waiting: func() {},
+	}
+}
+
+func (c *cluster) promoteDB2() {
+	c.record = state.PrimaryRecord{Node: "db2", Server: "b"}
+	c.here.ReadOnly, c.here.Sources = true, []state.SourceStatus{{}}
+}
+
+type fakeServer struct {
+	Server
+	c *cluster
+}
+
+func (s fakeServer) Observe(context.Context) state.Observation { return s.c.here }
+
+func (s fakeServer) CoverGTIDs(_ context.Context, set string) error {
+	s.c.covered = set
+	return nil
+}
+
+func (fakeServer) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	return strings.Trim(a+","+b, ","), nil
+}
+
+func (fakeServer) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+	rest := slices.DeleteFunc(strings.Split(a, ","), func(part string) bool { return state.Holds(b, part) })
+	return strings.Join(rest, ","), nil
+}
+
+type fakePeers struct {
+	Peers
+	c *cluster
+}
+
+func (p fakePeers) State(context.Context, string) (watchdog.PeerState, error) { return p.c.there, nil }
+
+func (c *cluster) view() state.View {
+	record := c.record
+	return state.View{Primary: &record, Nodes: map[string]state.NodeView{"db2": {Alive: true, Report: state.Report{Dataless: "b:1"}}}}
+}
+
+func TestWhenGTIDsAreCovered(t *testing.T) {
+	switching := &state.Switch{Stage: state.StageClosing}
+	for name, test := range map[string]struct {
+		change func(*cluster)
+		want   string
+	}{
+		"on the primary": {func(*cluster) {}, "b:1"},
+		"on a replica":   {(*cluster).promoteDB2, "b:1"},
+
+		"gossip is outdated":             {func(c *cluster) { c.there.Dataless.GTIDs = "" }, ""},
+		"another server's GTID":          {func(c *cluster) { c.there.Dataless.GTIDs = "a:9" }, ""},
+		"a GTID that it has yet to give": {func(c *cluster) { c.there.Dataless.GTIDs = "b:1-2" }, ""},
+		"the same server_uuid":           {func(c *cluster) { c.here.ServerUUID, c.record.Server = "b", "b" }, ""},
+		"MariaDB":                        {func(c *cluster) { c.here.Flavor = "mariadb" }, ""},
+		"the primary is paused":          {func(c *cluster) { c.paused = "db1" }, ""},
+		"the replica is paused":          {func(c *cluster) { c.paused = "db2" }, ""},
+		"commits are stuck":              {func(c *cluster) { c.here.SemiSync.Waiting = 3 }, ""},
+		"commits are acknowledged":       {func(c *cluster) { c.here.SemiSync = state.SemiSync{Waiting: 3, Through: 50} }, "b:1"},
+		"a switchover begins meanwhile":  {func(c *cluster) { c.waiting = func() { c.record.Switch = switching } }, ""},
+		"it is fenced meanwhile":         {func(c *cluster) { c.waiting = func() { c.here.ReadOnly = true } }, ""},
+		"a former primary":               {func(c *cluster) { c.promoteDB2(); c.here.Sources = nil }, ""},
+		"a replica with errant data":     {func(c *cluster) { c.promoteDB2(); c.here.Sources[0].Retrieved = "c:4" }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster()
+			test.change(c)
+			tracker := New(Options{
+				Node: "db1", StateDir: t.TempDir(), Server: fakeServer{c: c}, Peers: fakePeers{c: c}, View: c.view,
+				MayChange: func(node string) bool { return node != c.paused },
+				Busy:      func() bool { return false },
+				Exclusively: func(ctx context.Context, do func(context.Context) error) error {
+					c.waiting()
+					return do(ctx)
+				},
+				Logger: slog.New(slog.DiscardHandler),
+			})
+			if err := tracker.Step(t.Context(), c.here); err != nil || c.covered != test.want {
+				t.Errorf("covered %q, %v; want %q", c.covered, err, test.want)
+			}
+		})
+	}
+}
