@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
@@ -35,6 +36,9 @@ var errantIncidents = []incident{
 			r.pause(3 * time.Second)
 			purgeBinaryLogs(r.t, r.db2)
 			purgeBinaryLogs(r.t, r.db3)
+			if _, plan := resilver(r.t, r.db3, "plan"); !strings.Contains(plan, "without data") {
+				r.t.Errorf("after the purge, plan does not say that the errant GTID has no data:\n%s", plan)
+			}
 		},
 		event: primaryDiesUnpaused,
 		want:  outcome{newPrimary: true, downtime: promptDowntime},
