@@ -23,7 +23,7 @@ type SwitchOrder struct {
 type Switched struct {
 	From string `json:"from"`
 	To   string `json:"to" tell:"always"`
-	// PassedOver are the replicas that came before To, and do not fit.
+	// PassedOver are the replicas that are not eligible, if the operator has named none.
 	PassedOver []Candidate `json:"passed_over" tell:"always"`
 	Guards     []Guard     `json:"guards" tell:"always"`
 	Steps      []string    `json:"steps" tell:"always"`
@@ -48,6 +48,9 @@ type Duties struct {
 
 	Events    []state.Event `json:"events,omitempty"` // that are enabled
 	Scheduler bool          `json:"scheduler"`
+	// SchedulerFix is what an operator must do before the sidecar can start the event scheduler; empty
+	// if the scheduler runs, or can be started.
+	SchedulerFix string `json:"scheduler_fix,omitempty"`
 	// Grant is the statement without which the sidecar may not alter events; empty: it may.
 	Grant string `json:"grant,omitempty"`
 	// Privileged are accounts with a session from elsewhere that read_only does not hold back.
@@ -59,7 +62,8 @@ type Duties struct {
 // Standing is what a node says of itself before a switch.
 type Standing struct {
 	PeerState
-	Duties Duties `json:"duties"`
+	Duties    Duties    `json:"duties"`
+	Candidacy Candidacy `json:"candidacy,omitzero"`
 	// Follows says that it is to follow the next primary at once, and Stays why it could not.
 	Follows bool   `json:"follows"`
 	Stays   string `json:"stays,omitempty"`
@@ -128,6 +132,9 @@ type Testimony struct {
 	Epoch  uint64 `json:"epoch"`
 	Signs  Signs  `json:"signs"`
 	Duties Duties `json:"duties"`
+	// Candidacy and Follows are as in Standing. An earlier release sends neither.
+	Candidacy Candidacy `json:"candidacy,omitzero"`
+	Follows   bool      `json:"follows,omitempty"`
 	// Closed is said by that primary: its server takes no writes, and none is let open it.
 	Closed bool `json:"closed"`
 	// ChecksCrashes is false from a release that does not report state.CrashUnverified.
@@ -151,6 +158,15 @@ type Party interface {
 	Testify(ctx context.Context) (Testimony, error)
 	// Fetch has the node replicate from another, as long as the record of a failover has that epoch.
 	Fetch(ctx context.Context, epoch uint64, from string) error
+}
+
+// Repointing says how a replica is moved to the next primary in a switchover or failover.
+type Repointing struct {
+	// LeaveApplierStopped keeps an operator's STOP: only the receiver is started.
+	LeaveApplierStopped bool `json:"leave_applier_stopped,omitempty"`
+	// KeepErrant lets a replica go on with errant transactions that it wrote itself, as it did under
+	// the old primary.
+	KeepErrant bool `json:"keep_errant,omitempty"`
 }
 
 // Resigned is a primary that is closed to writers; on MariaDB to all accounts until Release.

@@ -21,6 +21,16 @@ import (
 // like an operator's deed.
 type intent struct {
 	Primary string `json:"primary"`
+	// Repoint is set if a switchover or failover asked for it.
+	Repoint *watchdog.Repointing `json:"repoint,omitempty"`
+}
+
+// isOver says that replication runs again. MySQL's applier never stops while it is repointed.
+func (in intent) isOver(src *state.SourceStatus) bool {
+	if in.Repoint != nil {
+		return src.Receiver.Running != state.ThreadStopped
+	}
+	return !src.Halted()
 }
 
 func (m *Curer) intentPath() string { return filepath.Join(m.StateDir, "follow.json") }
@@ -31,10 +41,19 @@ func (m *Curer) intentPath() string { return filepath.Join(m.StateDir, "follow.j
 func (m *Curer) Follow(ctx context.Context, primary string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.follow(ctx, primary)
+	return m.follow(ctx, intent{Primary: primary})
 }
 
-func (m *Curer) follow(ctx context.Context, primary string) error {
+// Repoint is Follow for a switchover or failover. It also moves a replica whose applier is stopped,
+// broken or blocked by a lock, so that its receiver acknowledges the new primary's commits.
+func (m *Curer) Repoint(ctx context.Context, primary string, how watchdog.Repointing) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.follow(ctx, intent{Primary: primary, Repoint: &how})
+}
+
+func (m *Curer) follow(ctx context.Context, in intent) error {
+	primary := in.Primary
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	answer, err := m.Peers.State(ctx, primary)
@@ -57,7 +76,9 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
 		return m.done()
 	}
-	if err := m.nothingLost(ctx, primary, obs); err != nil {
+	repoints := in.Repoint != nil && obs.Source() != nil
+	errant, err := m.nothingLost(ctx, primary, obs, repoints && in.Repoint.KeepErrant)
+	if err != nil {
 		return err
 	}
 	if err := m.lostNoneOfItsOwn(ctx, answer.Observation, obs); err != nil {
@@ -68,10 +89,20 @@ func (m *Curer) follow(ctx context.Context, primary string) error {
 		return fmt.Errorf("%s refuses to send to this node, as it lacks what this one has, and no comparison says what that is: `resilver rebuild` here copies, and keeps it in the old datadir", primary)
 	}
 	m.given = now
-	if err := statedir.Store(m.intentPath(), intent{primary}); err != nil {
+	if err := statedir.Store(m.intentPath(), in); err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err) // what was begun stays begun
 	}
-	if err := m.Server.Follow(ctx, source); err != nil {
+
+	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
+	if err := m.Server.CoverGTIDs(ctx, answer.Dataless.GTIDs); err != nil {
+		return err
+	}
+	if repoints {
+		err = m.Server.Repoint(ctx, source, replica.RepointOptions{LeaveApplierStopped: in.Repoint.LeaveApplierStopped, HasErrant: errant != ""})
+	} else {
+		err = m.Server.Follow(ctx, source)
+	}
+	if err != nil {
 		return err
 	}
 	return errors.Join(m.done(), m.Reopen(ctx))
@@ -104,7 +135,7 @@ func (m *Curer) Prepare(ctx context.Context, next string) error {
 	if !obs.Reachable {
 		return errors.New("mysqld does not answer: " + obs.Err)
 	}
-	return m.nothingPurged(ctx, next, answer.Observation, obs)
+	return m.nothingPurged(ctx, next, &answer, obs)
 }
 
 // place is where a server began to follow a primary. One that refuses it there would do so again.
@@ -114,31 +145,34 @@ type place struct {
 	server, executed string
 }
 
-// nothingLost asks the primary once more, after this server.
-func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Observation) error {
+// nothingLost asks the primary once more, after this server was observed. It returns the errant GTIDs
+// that the server may keep.
+func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Observation, keepErrant bool) (errant string, err error) {
 	held := obs.Executed
-	var err error
 	for _, src := range obs.Sources { // relay logs go with the old source
 		if held, err = m.Server.GTIDUnion(ctx, held, src.Retrieved); err != nil {
-			return err
+			return "", err
 		}
 	}
+
 	opening := m.Opening(primary) // it may be open by the time of its answer
-	state, err := m.Peers.State(ctx, primary)
-	if err != nil || !state.Observation.Writable() && !(state.Observation.Reachable && opening) {
-		return fmt.Errorf("%w: %s does not say that it is the primary: %w", watchdog.ErrNotYet, primary, errors.Join(err, errors.New(state.Observation.Err)))
+	answer, err := m.Peers.State(ctx, primary)
+	source := answer.Observation
+	if err != nil || !source.Writable() && !(source.Reachable && opening) {
+		return "", fmt.Errorf("%w: %s does not say that it is the primary: %w", watchdog.ErrNotYet, primary, errors.Join(err, errors.New(source.Err)))
 	}
-	own, err := m.Server.GTIDBeyond(ctx, held, obs.ServerID, state.Observation)
+
+	errant, err = m.Server.GTIDBeyond(ctx, held, obs.ServerID, source)
 	if err == nil {
-		own, err = m.Hidden(ctx, own, state.Observation)
-	}
-	if err == nil && own != "" {
-		err = fmt.Errorf("%s lacks what this node has: %s", primary, own)
+		errant, err = m.Hidden(ctx, errant, source)
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
-	return m.nothingPurged(ctx, primary, state.Observation, obs)
+	if errant != "" && !(keepErrant && state.WrittenBy(errant, obs.ServerUUID)) {
+		return "", fmt.Errorf("%s lacks what this node has: %s", primary, errant)
+	}
+	return errant, m.nothingPurged(ctx, primary, &answer, obs)
 }
 
 // lostNoneOfItsOwn refuses a former primary that only a rebuild makes complete again.
@@ -153,8 +187,11 @@ func (m *Curer) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observa
 	return err
 }
 
-func (m *Curer) nothingPurged(ctx context.Context, primary string, source, obs state.Observation) error {
-	lacks, err := m.Server.GTIDSubtract(ctx, source.Purged, obs.Executed)
+func (m *Curer) nothingPurged(ctx context.Context, primary string, source *watchdog.PeerState, obs state.Observation) error {
+	lacks, err := m.Server.GTIDSubtract(ctx, source.Observation.Purged, obs.Executed)
+	if err == nil && lacks != "" && obs.Flavor != "mariadb" { // they are covered here, not fetched
+		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.Dataless.GTIDs)
+	}
 	if err == nil && lacks != "" {
 		err = fmt.Errorf("%s has purged what this node lacks: %s", primary, lacks)
 	}
@@ -194,7 +231,7 @@ func (m *Curer) finish(ctx context.Context) error {
 	}
 	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
 		return fmt.Errorf("%w: mysqld does not answer: %s", watchdog.ErrNotYet, obs.Err)
-	} else if obs.Writable() || obs.Source() != nil && !obs.Source().Halted() {
+	} else if obs.Writable() || obs.Source() != nil && was.isOver(obs.Source()) {
 		return m.done() // somebody has taken the server in hand, or it has started by itself
 	}
 	// Another one may be the primary since: the old one may even accept writes again.
@@ -202,7 +239,7 @@ func (m *Curer) finish(ctx context.Context) error {
 	if primary == "" {
 		return fmt.Errorf("%w: no other node is known to be the primary; it was %s", watchdog.ErrNotYet, was.Primary)
 	}
-	err := m.follow(ctx, primary)
+	err := m.follow(ctx, intent{Primary: primary, Repoint: was.Repoint})
 	if err == nil || errors.Is(err, watchdog.ErrNotYet) || errors.Is(err, replica.ErrDown) || errors.Is(err, replica.ErrHung) {
 		return err
 	}

@@ -65,6 +65,44 @@ func TestFollow(t *testing.T) {
 	}
 }
 
+// TestRepoint: a relay log is given up only if the primary has all of it. Only a replica's own errant
+// GTIDs may stay, and the primary's errant GTIDs without data are covered first.
+func TestRepoint(t *testing.T) {
+	keep := watchdog.Repointing{KeepErrant: true}
+	for name, c := range map[string]struct {
+		how             watchdog.Repointing
+		lacks, dataless string
+		did             string
+	}{
+		"a stopped applier":          {watchdog.Repointing{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
+		"more in the relay log":      {keep, "old:9", "", ""},
+		"its own errant GTID":        {keep, "self:1", "", "repoint{LeaveApplierStopped:false HasErrant:true}"},
+		"the same, a former primary": {watchdog.Repointing{}, "self:1", "", ""},
+		"the primary's dataless":     {keep, "nothing", "p:1", "cover p:1, repoint{LeaveApplierStopped:false HasErrant:false}"},
+	} {
+		m, s, primary := follower(t)
+		s.obs.ServerUUID, s.obs.Executed, s.obs.Sources = "self", "self:1,", []state.SourceStatus{{Retrieved: "old:9"}}
+		s.lacks, primary.Dataless.GTIDs = c.lacks, c.dataless
+		if err := m.Repoint(t.Context(), "db2", c.how); s.did != c.did || (err == nil) != (c.did != "") {
+			t.Errorf("%s: did %q, %v", name, s.did, err)
+		}
+	}
+}
+
+// TestInterruptedRepointIsFinished, and the applier that an operator had stopped stays so.
+func TestInterruptedRepointIsFinished(t *testing.T) {
+	m, s, _ := follower(t)
+	s.obs.Sources = []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadStopped}}}
+	s.fails = replica.ErrDown
+	if err := m.Repoint(t.Context(), "db2", watchdog.Repointing{LeaveApplierStopped: true}); err == nil {
+		t.Fatal("it does not fail")
+	}
+	s.did, s.fails = "", nil
+	if err := m.finish(t.Context()); err != nil || s.did != "repoint{LeaveApplierStopped:true HasErrant:false}" {
+		t.Errorf("did %q, %v", s.did, err)
+	}
+}
+
 // TestFollowInASwitch: the next primary is followed while it is closed, by the source that was
 // chosen before; then nobody tells the account.
 func TestFollowInASwitch(t *testing.T) {

@@ -25,6 +25,8 @@ type Server interface {
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	Follow(ctx context.Context, source replica.SourceConfig) error
+	Repoint(ctx context.Context, source replica.SourceConfig, o replica.RepointOptions) error
+	CoverGTIDs(ctx context.Context, set string) error
 }
 
 // Curer carries them out; it is a watchdog.Curer.

@@ -3,6 +3,7 @@ package threads
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -51,6 +52,18 @@ func (s *fakeServer) GTIDBeyond(_ context.Context, set string, _ uint32, _ state
 func (s *fakeServer) Follow(context.Context, replica.SourceConfig) error {
 	s.did += "follow"
 	return s.fails
+}
+
+func (s *fakeServer) Repoint(_ context.Context, _ replica.SourceConfig, o replica.RepointOptions) error {
+	s.did += fmt.Sprintf("repoint%+v", o)
+	return s.fails
+}
+
+func (s *fakeServer) CoverGTIDs(_ context.Context, set string) error {
+	if set != "" {
+		s.did += "cover " + set + ", "
+	}
+	return nil
 }
 
 type peers struct {

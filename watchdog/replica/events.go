@@ -127,8 +127,37 @@ func (ss *session) eventDuties(ctx context.Context, d *watchdog.Duties) error {
 		return err
 	}
 	on, err := ss.scalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
-	d.Scheduler = isYes(on)
+	if d.Scheduler = isYes(on); err != nil || d.Scheduler {
+		return err
+	}
+	d.SchedulerFix, err = ss.schedulerFix(ctx, on)
 	return err
+}
+
+// schedulerFix says what an operator must do before StartScheduler can work; empty if nothing.
+func (ss *session) schedulerFix(ctx context.Context, setting string) (string, error) {
+	if strings.EqualFold(setting, "DISABLED") {
+		return "remove event_scheduler=DISABLED from its option file, and restart it", nil
+	}
+	if ss.version.flavor != flavorMariaDB {
+		return "", nil
+	}
+	lacks, err := ss.lacking(ctx, []grant{schedulerGrant})
+	if err != nil || len(lacks) == 0 {
+		return "", err
+	}
+	return "set event_scheduler=ON on it and in its option file; or run as root on the primary: " + lacks[0], nil
+}
+
+// StartScheduler turns the event scheduler on until the server's next start.
+func (s *Server) StartScheduler(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		on, err := ss.scalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
+		if err != nil || isYes(on) {
+			return err
+		}
+		return ss.exec(ctx, closeLimit, "start the event scheduler", "SET GLOBAL event_scheduler = ON")
+	})
 }
 
 // RunEvents enables these events on this server alone, or leaves them to a source. It must accept

@@ -73,7 +73,7 @@ func Grants(o GrantsOptions) ([]string, error) {
 		if o.OSUser != "" {
 			by = " IDENTIFIED VIA unix_socket"
 		}
-		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mariadbGrants), eventGrant), AccountBackup: backupGrants}[o.Account]
+		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mariadbGrants), eventGrant, schedulerGrant), AccountBackup: backupGrants}[o.Account]
 	default:
 		return nil, fmt.Errorf("grants: flavour %q is not known", o.Flavor)
 	}
@@ -150,6 +150,10 @@ var repairGrants = map[string]grant{flavorMySQL: {"INSERT, DELETE, BINLOG_ADMIN"
 // eventGrant is for moving events with the primary's role on MariaDB. Nothing else needs it, so
 // that only a switch misses it in an older installation.
 var eventGrant = grant{"EVENT, SET USER", "*.*"}
+
+// schedulerGrant is for starting the event scheduler after a failover on MariaDB, which has no
+// narrower privilege for that. An installation without it only lacks this.
+var schedulerGrant = grant{"SUPER", "*.*"}
 
 // keepGrants are for making the replication account: one gives only a right that one has.
 // MariaDB has none but SUPER for strict_password_validation.

@@ -51,7 +51,7 @@ func (ss *session) backupLock(ctx context.Context) (string, error) {
 		{"BACKUP STAGE START", "a backup (BACKUP STAGE), or LOCK TABLES … WRITE"},
 	} {
 		err := ss.exec(ctx, closeLimit, "look for a backup", try.text)
-		if errno(err) == 1205 { // ER_LOCK_WAIT_TIMEOUT
+		if errno(err) == errLockWaitTimeout {
 			return try.held, nil
 		}
 		if err != nil && errno(err) == 0 { // what the server refuses for another reason tells nothing

@@ -109,6 +109,17 @@ func WrittenBy(set, server string) bool {
 	return true
 }
 
+// WrittenOn returns the part of a set that a server has written itself.
+func WrittenOn(set, server string) string {
+	var parts []string
+	for part := range strings.SplitSeq(set, ",") {
+		if part = strings.TrimSpace(part); part != "" && WrittenBy(part, server) {
+			parts = append(parts, part)
+		}
+	}
+	return strings.Join(parts, ",")
+}
+
 // isOf says that the source of some transactions is a server.
 func isOf(source, server string) bool {
 	if id, ofMariaDB := strings.CutPrefix(server, "server-id:"); ofMariaDB {
