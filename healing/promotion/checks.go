@@ -1,0 +1,296 @@
+package promotion
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/watchdog/series"
+	"resilver/watchdog/state"
+)
+
+// MaxEvents bounds how many scheduled events the primary's record carries.
+const MaxEvents = 2000
+
+func (p *planner) checkReplication(c *Candidate) Finding {
+	src := c.Observation.Source()
+	switch {
+	case c.Failed != "":
+		return Finding{Value: "failed", Reason: c.Failed}
+	case c.Observation.Writable():
+		return Finding{Value: "writable", Reason: c.Name + " is writable already", Fix: "run `SET GLOBAL read_only=ON` on " + c.Name}
+	case src == nil && p.Purpose == Failover: // it can still fetch from another replica
+		return Finding{}
+	case src == nil:
+		return Finding{Value: "no replica", Reason: c.Name + " does not replicate from a single source", Fix: "`resilver plan` on " + c.Name + " says why"}
+	case src.Applier.Running != state.ThreadRunning:
+		return p.stoppedApplier(c)
+	case src.Receiver.Running != state.ThreadRunning && p.Purpose == Switchover:
+		return Finding{Value: "no replica", Reason: c.Name + " is not connected to its source", Fix: "`resilver plan` on " + c.Name + " says why"}
+	case c.Stalled && p.Order.Lose:
+		return c.NotApplying
+	}
+	return Finding{}
+}
+
+// stoppedApplier advises starting the applier only if that keeps the relay log. MariaDB discards it
+// when a thread is started while both are stopped.
+func (p *planner) stoppedApplier(c *Candidate) Finding {
+	obs := &c.Observation
+	src := obs.Source()
+	if src.Applier.Errno != 0 {
+		broken := Finding{Value: "broken", Reason: fmt.Sprintf("the applier of %s has stopped with error %d", c.Name, src.Applier.Errno)}
+		if p.Purpose == Switchover { // a repair needs a live primary
+			broken.Fix = "`resilver plan` on " + c.Name + " says how to repair it"
+		}
+		return broken
+	}
+
+	stopped := Finding{Value: "stopped", Reason: "the applier of " + c.Name + " is stopped"}
+	switch mariadb := obs.Flavor == "mariadb"; {
+	case mariadb && src.Halted() && c.Received != c.Executed:
+		stopped.Reason = "both replication threads of " + c.Name + " are stopped, and starting either discards its relay log"
+		stopped.Fix = "once the primary is up, run `START ALL SLAVES` on " + c.Name
+	case mariadb && src.Channel != "":
+		stopped.Fix = "run `START REPLICA " + quote.Literal(src.Channel) + " SQL_THREAD` on " + c.Name
+	default:
+		stopped.Fix = "run `START REPLICA SQL_THREAD` on " + c.Name
+	}
+	return stopped
+}
+
+// checkConditions goes by the table of conditions. What other rules examine anew is left to them.
+func (p *planner) checkConditions(c *Candidate) Finding {
+	s := c.state
+	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(found state.Condition) bool {
+		return found.ID == state.CrashUnverified || found.ID == state.OwnTransactions
+	})
+
+	var against []state.Condition
+	switch p.Purpose {
+	case Switchover:
+		// It has to catch up in a moment, which proves more than waiting for the end of Recovering.
+		against = slices.DeleteFunc(s.Against(state.Read|state.Give|state.Rely|state.Lead|state.Prefer), func(found state.Condition) bool {
+			return found.ID == state.Recovering
+		})
+	case Failover:
+		against = []state.Condition{s.AgainstTakingOver()}
+	case Advice:
+		against = s.Against(state.Read | state.Lead)
+	}
+	if len(against) == 0 || against[0].ID == "" {
+		return Finding{}
+	}
+
+	finding := Finding{Value: string(against[0].ID), Reason: c.Name + ": " + s.Says(against[0])}
+	if p.Purpose == Switchover { // most fixes need a live primary
+		finding.Fix = cmp.Or(against[0].Cure(), "name another node; `resilver status` says more")
+	}
+	return finding
+}
+
+func (*planner) checkSettings(c *Candidate) Finding {
+	if obs := &c.Observation; !obs.LogBin || !obs.LogUpdates {
+		return Finding{Value: "no logs", Reason: "the binary logs of " + c.Name + " lack what it replicates",
+			Fix: "set `log_bin` and `log_slave_updates` in its option file, and restart it"}
+	}
+	return Finding{}
+}
+
+func (*planner) checkLock(c *Candidate) Finding {
+	if c.Lock.Kind == "" {
+		return Finding{}
+	}
+	return lockHeld(c)
+}
+
+func lockHeld(c *Candidate) Finding {
+	finding := Finding{Value: "locked", Reason: c.Lock.Describe(c.Name), Fix: "wait until the backup on " + c.Name + " has ended, or cancel it"}
+	if c.Lock.Session != 0 {
+		finding.Fix += fmt.Sprintf(" with `KILL %d` on %s", c.Lock.Session, c.Name)
+	}
+	return finding
+}
+
+func (p *planner) checkPause(c *Candidate) Finding {
+	if c.PausedBy == "" || p.Order.To == c.Name {
+		return Finding{}
+	}
+	return Finding{Value: "paused", Reason: c.Name + " is paused by " + c.PausedBy, Fix: "run `resilver switch " + quote.Shell(c.Name) + "`"}
+}
+
+func (*planner) checkCrash(c *Candidate) Finding {
+	crash := c.state.Get(state.CrashUnverified)
+	if crash.ID == "" {
+		return Finding{}
+	}
+	return Finding{Value: string(crash.ID), Reason: c.Name + ": " + c.state.Says(crash), Fix: "wait for the comparison, or name another node"}
+}
+
+func (*planner) checkProgress(c *Candidate) Finding {
+	if !c.Stalled {
+		return Finding{}
+	}
+	return Finding{Value: "stalled", Reason: c.Name + " makes no progress in catching up"}
+}
+
+func (p *planner) checkLag(c *Candidate) Finding {
+	lag := c.state.Lag.Behind
+	if p.Purpose == Failover && c.Report.LagSeconds != nil { // the server reports none without its source
+		lag = c.Report.Told().Lag.Behind
+	}
+	if lag <= p.MaxLag {
+		return Finding{Value: c.Name + ", " + state.Took(lag) + " behind"}
+	}
+	return Finding{Value: "behind", Reason: fmt.Sprintf("%s is %s behind, and verify.max_lag allows %s", c.Name, state.Took(lag), state.Took(p.MaxLag)),
+		Fix: "wait until it has caught up"}
+}
+
+func (p *planner) checkErrant(c *Candidate) Finding {
+	if !p.hasErrantData(c) {
+		return Finding{Value: "none"}
+	}
+	finding := Finding{Value: c.Errant, Reason: c.Name + " has errant transactions, which would reach all nodes"}
+	if c.Errant != "" {
+		finding.Reason += ": " + state.Short(c.Errant)
+	}
+	if p.Purpose == Switchover {
+		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
+	}
+	return finding
+}
+
+// others are the servers that have answered, and that would be replicas of a candidate.
+func (p *planner) others(c *Candidate) (nodes []*Node) {
+	for _, other := range p.all.Present() {
+		if other != c {
+			nodes = append(nodes, &other.Node)
+		}
+	}
+	if p.Primary.Node != nil {
+		nodes = append(nodes, p.Primary.Node)
+	}
+	slices.SortFunc(nodes, func(a, b *Node) int { return cmp.Compare(a.Name, b.Name) })
+	return nodes
+}
+
+func (p *planner) checkSeries(c *Candidate) Finding {
+	own := &c.Observation
+	finding := Finding{Value: series.Engine(own.Flavor) + " " + series.Number(own.VersionNumber/100)}
+
+	var older []string
+	for _, other := range p.others(c) {
+		if obs := &other.Observation; obs.Flavor != own.Flavor || obs.VersionNumber/100 < own.VersionNumber/100 {
+			older = append(older, other.Name)
+		}
+	}
+	if len(older) > 0 {
+		finding.Reason = fmt.Sprintf("%s runs %s, from which %s may not be able to replicate", c.Name, finding.Value, strings.Join(older, ", "))
+		finding.Fix = "upgrade the replicas first, and the old primary right after the switchover"
+	}
+	return finding
+}
+
+// cannotFollow says why a node could not replicate from a candidate; empty if nothing is known against it.
+func (p *planner) cannotFollow(n *Node, c *Candidate) string {
+	if why := n.CannotFollow[c.Name]; why != "" {
+		return fmt.Sprintf("%s could not replicate from %s: %s", n.Name, c.Name, why)
+	}
+	follower := Candidate{Node: *n}
+	if follower.Lacks(p.sets, p.withoutDataless(c.Observation.Purged), n.Observation.Executed) != "" {
+		return fmt.Sprintf("%s has purged binary logs that %s needs", c.Name, n.Name)
+	}
+	return ""
+}
+
+// checkFollowers leaves out a replica that needs a rebuild in any case, which would count against
+// every candidate.
+func (p *planner) checkFollowers(c *Candidate) Finding {
+	var finding Finding
+	var followers []string
+	for _, n := range p.others(c) {
+		if n.Report.Told().Is(state.NeedsCopy) && n != p.Primary.Node || p.Purpose == Switchover && !n.Follows {
+			continue
+		}
+		followers = append(followers, n.Name)
+		if why := p.cannotFollow(n, c); why != "" && finding.Reason == "" {
+			finding.Reason, finding.Fix = why, "fix that, or name another node"
+		}
+	}
+	finding.Value = strings.Join(followers, ", ")
+	return finding
+}
+
+// acknowledgers includes replicas whose applier is stopped, broken or blocked: the receiver acknowledges.
+func (p *planner) acknowledgers(c *Candidate) (names []string) {
+	for _, n := range p.others(c) {
+		enabled := n.Duties.Acknowledging || n.Observation.SemiSync.Replica
+		if n == p.Primary.Node { // a switchover enables it there
+			enabled = n.Duties.Acknowledges
+		}
+		if enabled && p.wouldConnect(n, c) && p.cannotFollow(n, c) == "" {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
+	if n.Follows {
+		return true
+	}
+	src := n.Observation.Source()
+	if src == nil || src.Receiver.Running == state.ThreadStopped {
+		return false
+	}
+	// Before a failover, an earlier release does not say whether it would repoint its server.
+	return src.UUID == c.Observation.ServerUUID || p.Purpose == Failover && src.UUID == p.Primary.Server && src.AutoPosition
+}
+
+const loadSemiSync = "load both semi-sync plugins on all nodes, with `plugin_load_add` and INSTALL PLUGIN"
+
+func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
+	if p.Primary.Acknowledgers == 0 || c.Duties.Awaits {
+		return Finding{}
+	}
+	return Finding{Value: "no plugin", Reason: c.Name + " lacks the source plugin of semi-sync", Fix: loadSemiSync}
+}
+
+func (p *planner) checkAcknowledgers(c *Candidate) Finding {
+	wanted := p.Primary.Acknowledgers
+	if wanted == 0 {
+		return Finding{Value: "off"}
+	}
+	finding := Finding{Value: "acknowledged by " + cmp.Or(strings.Join(c.Acknowledgers, ", "), "nobody")}
+	if len(c.Acknowledgers) < wanted {
+		finding.Reason = fmt.Sprintf("commits on %s would wait: they need %d semi-sync acknowledgement(s), and %d replica(s) would give one", c.Name, wanted, len(c.Acknowledgers))
+		finding.Fix = "have another replica receive with semi-sync enabled; on MySQL, " + loadSemiSync
+	}
+	return finding
+}
+
+func (p *planner) checkEvents(c *Candidate) Finding {
+	primary := p.Primary
+	finding := Finding{Value: strconv.Itoa(primary.Events) + " enabled"}
+	grant := c.Duties.Grant
+	if primary.Node != nil {
+		grant = cmp.Or(primary.Node.Duties.Grant, grant)
+	}
+
+	switch {
+	case primary.Events == 0:
+	case primary.Events > MaxEvents:
+		finding.Reason, finding.Fix = fmt.Sprintf("resilver moves %d events at most", MaxEvents), "switch over by hand: docs/failover.md"
+	case grant != "":
+		finding.Reason, finding.Fix = "the sidecar's account may not alter events, so they would not run on "+c.Name, "run as root on the primary: "+grant
+	case p.Purpose == Switchover && primary.Scheduler != c.Duties.Scheduler:
+		finding.Reason = fmt.Sprintf("event_scheduler differs between %s and %s", primary.Name, c.Name)
+		finding.Fix = "set it alike, with `SET GLOBAL event_scheduler` and in the option files"
+	case primary.Scheduler && c.Duties.SchedulerFix != "":
+		finding.Reason, finding.Fix = "scheduled events would not run on "+c.Name+": resilver cannot start its event scheduler", c.Duties.SchedulerFix
+	}
+	return finding
+}

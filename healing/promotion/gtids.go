@@ -1,0 +1,127 @@
+package promotion
+
+import (
+	"slices"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// Sets is GTID set arithmetic.
+type Sets interface {
+	Union(a, b string) string
+	// Beyond returns the part of a set that a server lacks. holder is the server_id of the server
+	// that has the set, or 0; see replica.Server.GTIDBeyond.
+	Beyond(set string, holder uint32, server state.Observation) string
+}
+
+// Lacks returns the part of a set that is not in executed, which is one of this replica's sets.
+func (c *Candidate) Lacks(sets Sets, set, executed string) string {
+	server := state.Observation{Executed: executed, Replicated: c.Observation.Replicated, ServerID: c.Observation.ServerID}
+	return sets.Beyond(set, 0, server)
+}
+
+func (p *planner) subtract(a, b string) string {
+	return p.sets.Beyond(a, 0, state.Observation{Executed: b})
+}
+
+// countTransactions fills in the GTID sets of a replica.
+func (p *planner) countTransactions(c *Candidate) {
+	obs := &c.Observation
+	c.Executed = p.withoutDataless(obs.Executed)
+	if c.Errant = p.errant(c); c.Errant != "" {
+		// On MariaDB, removing a server's GTID also removes what it wrote as an earlier primary.
+		earlier := state.WrittenOn(p.Primary.Last.Executed, obs.ServerUUID)
+		c.Executed = p.sets.Union(p.subtract(c.Executed, c.Errant), earlier)
+	}
+
+	c.Received, c.Expected = c.Executed, c.Executed
+	if src := obs.Source(); src != nil {
+		c.Received = p.sets.Union(c.Executed, p.subtract(p.withoutDataless(src.Retrieved), c.Errant))
+		if c.NotApplying = p.notApplying(c); c.NotApplying.Reason == "" {
+			c.Expected = c.Received
+		}
+	}
+	c.Withholds = p.withholds(c)
+}
+
+// withoutDataless removes the errant GTIDs that change no data, whichever replica wrote them.
+func (p *planner) withoutDataless(set string) string {
+	for _, n := range p.Replicas {
+		dataless := n.Dataless
+		if dataless.GTIDs == "" {
+			continue
+		}
+		rest := p.subtract(set, dataless.GTIDs)
+
+		// See watchdog.Dataless.Shared: on MariaDB the subtraction removes too much.
+		removed := p.subtract(set, rest)
+		if p.subtract(removed, dataless.Shared) != "" {
+			removed = dataless.Shared
+		}
+		set = p.sets.Union(rest, removed)
+	}
+	return set
+}
+
+// errant returns the transactions with data that a replica has and the primary lacks.
+func (p *planner) errant(c *Candidate) string {
+	last := p.Primary.Last
+	switch {
+	case last == nil:
+		return ""
+	case p.Purpose == Switchover: // the primary was observed after the replica
+		return p.sets.Beyond(c.Executed, c.Observation.ServerID, *last)
+	}
+	newer := p.sets.Beyond(c.Executed, 0, *last)
+	return p.subtract(newer, state.WrittenOn(newer, p.Primary.Server))
+}
+
+// hasErrantData goes by the replica's own report if the primary's GTIDs are unknown.
+func (p *planner) hasErrantData(c *Candidate) bool {
+	return c.Errant != "" || p.Primary.Last == nil && c.state.Has(state.OwnTransactions)
+}
+
+// withholds says why other replicas must not, or cannot, fetch transactions from this one.
+func (p *planner) withholds(c *Candidate) string {
+	obs := &c.Observation
+	accepted := p.Order.To == c.Name && slices.Contains(p.Order.Override, GuardErrant)
+	switch {
+	case p.hasErrantData(c) && !accepted:
+		return "it also has errant transactions"
+	case c.state.Has(state.Filtered): // its binary log names transactions that it has left out
+		return "it has replication filters"
+	case !obs.LogBin || !obs.LogUpdates:
+		return "its binary logs lack what it replicates"
+	case len(obs.Sources) > 1:
+		return "it has several sources"
+	}
+	return ""
+}
+
+func (p *planner) isComplete(c *Candidate) bool {
+	if c.Withholds != "" {
+		return false
+	}
+	return !slices.ContainsFunc(p.all.Present(), func(other *Candidate) bool {
+		return other.Withholds == "" && c.Lacks(p.sets, other.Expected, c.Expected) != ""
+	})
+}
+
+// notApplying says why a replica will not apply its relay log without an operator.
+func (p *planner) notApplying(c *Candidate) Finding {
+	src := c.Observation.Source()
+	switch {
+	case src == nil:
+		return Finding{}
+	case src.Applier.Running != state.ThreadRunning:
+		return p.stoppedApplier(c)
+	case c.Lock.Kind == watchdog.GlobalReadLock:
+		return lockHeld(c)
+	case src.Delay > 0:
+		return Finding{Value: "delayed", Reason: c.Name + " applies transactions with a delay"}
+	case c.Stalled && p.Order.Lose:
+		return Finding{Value: "stalled", Reason: "the applier of " + c.Name + " makes no progress", Fix: "`SHOW PROCESSLIST` on " + c.Name + " shows what it waits for"}
+	}
+	return Finding{}
+}

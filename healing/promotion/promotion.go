@@ -1,0 +1,236 @@
+// Package promotion ranks the replicas that could become the primary. Switchover, failover, the
+// readiness forecast and the /candidate route all use it, so they judge a replica by the same rules.
+//
+// Rank is a pure function: it asks no server and changes nothing. rules.go says what stands against a
+// replica and how much that weighs for each Purpose; gtids.go says which transactions each one has.
+package promotion
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// Purpose is what a ranking is for.
+type Purpose int
+
+const (
+	// Switchover replaces a live primary. Nothing is urgent, so every defect refuses.
+	Switchover Purpose = iota
+	// Failover replaces a dead primary. A replica with a defect is better than no primary, as long
+	// as promoting it loses no data.
+	Failover
+	// Advice answers another tool that promotes, and that compares the GTIDs itself.
+	Advice
+)
+
+// Cluster is everything that a ranking depends on.
+type Cluster struct {
+	Purpose  Purpose
+	Primary  Primary
+	Replicas []Node
+	// MaxLag is verify.max_lag.
+	MaxLag time.Duration
+	// Order is an operator's; its zero value is an automatic decision.
+	Order watchdog.SwitchOrder
+}
+
+// Primary is the server that is to be replaced.
+type Primary struct {
+	Name, Server, Zone string
+	// Last holds its GTIDs when it was last seen; nil if they are unknown.
+	Last *state.Observation
+	// Acknowledgers is how many replicas a commit waits for; 0 without semi-sync.
+	Acknowledgers int
+	// Events is how many scheduled events are enabled, and Scheduler whether they run.
+	Events    int
+	Scheduler bool
+	// Node is set in a switchover, after which the primary is a replica.
+	Node *Node
+}
+
+// Node is a server as its sidecar describes it.
+type Node struct {
+	Name string
+	// Absent is why the sidecar or its server did not answer. The other fields are empty then.
+	Absent string
+
+	watchdog.PeerState
+	watchdog.Candidacy
+	Duties watchdog.Duties
+
+	// Follows says that its sidecar will repoint it to the next primary.
+	Follows bool
+	// CannotFollow holds, by candidate, why it could not replicate from that one, if that was tried.
+	CannotFollow map[string]string
+	// PausedBy names who has paused resilver on this node alone.
+	PausedBy string
+	// Failed is why an attempt to promote it has just failed.
+	Failed string
+	// Stalled says that it has transactions to apply, and has not applied one for a while.
+	Stalled bool
+}
+
+// Candidate is a replica with the verdict on it.
+type Candidate struct {
+	Node
+	// Guards are the checks that can refuse it for this purpose, whether they pass or not.
+	Guards []watchdog.Guard
+	// Drawbacks do not refuse it, but rank it below the replicas that are free of them.
+	Drawbacks []Finding
+
+	// These sets leave out errant GTIDs.
+	Executed string
+	Received string // executed, or waiting in the relay log
+	Expected string // executed once the applier has done all that it can
+	// Errant are its transactions with data that the primary lacks.
+	Errant string
+	// Withholds is why no other replica can fetch Expected from it; empty if one can.
+	Withholds string
+	// NotApplying is why its applier will not bring Executed up to Received.
+	NotApplying Finding
+	// Complete says that Expected includes everything that any replica can pass on.
+	Complete bool
+	// Acknowledgers are the nodes that would acknowledge its commits.
+	Acknowledgers []string
+
+	state state.State
+	rank  []int // lower is better, and the first element weighs most
+}
+
+// Finding is the result of one check. Reason is empty if there is nothing against the replica.
+type Finding struct {
+	Value  string // what was seen
+	Reason string // names the node, and quotes no data
+	Fix    string
+}
+
+// Eligible says that no guard refuses it.
+func (c *Candidate) Eligible() bool { return c.Obstacle().Reason == "" }
+
+// Obstacle is the first guard that refuses it; the zero Finding if none does.
+func (c *Candidate) Obstacle() Finding {
+	if failing := watchdog.Failing(c.Guards); len(failing) > 0 {
+		return Finding{Value: failing[0].Value, Reason: failing[0].Reason, Fix: failing[0].Cure}
+	}
+	return Finding{}
+}
+
+// Unverified says that its server has crashed and may lack rows that its GTIDs name.
+func (n *Node) Unverified() bool { return n.Report.Told().Has(state.CrashUnverified) }
+
+// Ranking holds all replicas, the best first. The eligible ones come before all others.
+type Ranking []*Candidate
+
+// Rank judges every replica.
+func Rank(cluster Cluster, sets Sets) Ranking {
+	p := &planner{Cluster: cluster, sets: sets}
+	for _, n := range cluster.Replicas {
+		p.all = append(p.all, &Candidate{Node: n, state: n.State(n.Name, cluster.Primary.Name)})
+	}
+
+	for _, c := range p.all.Present() {
+		p.countTransactions(c)
+	}
+	for _, c := range p.all.Present() {
+		c.Complete = p.isComplete(c)
+		c.Acknowledgers = p.acknowledgers(c)
+	}
+	for _, c := range p.all {
+		p.judge(c)
+	}
+	if cluster.Purpose == Advice {
+		p.deferToFlawless()
+	}
+
+	slices.SortFunc(p.all, func(a, b *Candidate) int {
+		return cmp.Or(
+			cmp.Compare(penalty(!a.Eligible()), penalty(!b.Eligible())),
+			slices.Compare(a.rank, b.rank),
+			slices.Compare(p.tieBreak(a), p.tieBreak(b)),
+			cmp.Compare(a.Name, b.Name),
+		)
+	})
+	return p.all
+}
+
+// planner is one call of Rank.
+type planner struct {
+	Cluster
+	sets Sets
+	all  Ranking
+}
+
+// preferences decide among replicas that are equally safe.
+func (p *planner) preferences(c *Candidate) []int {
+	return []int{-c.Priority, penalty(c.Report.Zone != p.Primary.Zone)}
+}
+
+// tieBreak prefers the replica that takes over soonest.
+func (p *planner) tieBreak(c *Candidate) []int {
+	if p.Purpose == Failover {
+		return []int{penalty(!c.Complete)}
+	}
+	return []int{int(c.state.Lag.Behind.Seconds())}
+}
+
+func penalty(applies bool) int {
+	if applies {
+		return 1
+	}
+	return 0
+}
+
+// Named returns a replica, or nil if there is none of that name.
+func (r Ranking) Named(name string) *Candidate {
+	return r.First(func(c *Candidate) bool { return c.Name == name })
+}
+
+// First returns the best replica that matches, or nil.
+func (r Ranking) First(matches func(*Candidate) bool) *Candidate {
+	if i := slices.IndexFunc(r, matches); i >= 0 {
+		return r[i]
+	}
+	return nil
+}
+
+// Where returns the replicas that match, in their order.
+func (r Ranking) Where(matches func(*Candidate) bool) Ranking {
+	return slices.DeleteFunc(slices.Clone(r), func(c *Candidate) bool { return !matches(c) })
+}
+
+// Present returns the replicas whose servers have answered.
+func (r Ranking) Present() Ranking {
+	return r.Where(func(c *Candidate) bool { return c.Absent == "" })
+}
+
+// Names returns the replicas' names.
+func (r Ranking) Names() (names []string) {
+	for _, c := range r {
+		names = append(names, c.Name)
+	}
+	return names
+}
+
+// Best returns the eligible replicas that share the first place. Which of them is promoted depends
+// only on how far each has come at that moment.
+func (r Ranking) Best() Ranking {
+	return r.Where(func(c *Candidate) bool { return c.Eligible() && slices.Equal(c.rank, r[0].rank) })
+}
+
+// Refused lists the ineligible replicas with their reasons.
+func (r Ranking) Refused() (refused []watchdog.Candidate) {
+	for _, c := range r {
+		var reasons []string
+		for _, g := range watchdog.Failing(c.Guards) {
+			reasons = append(reasons, g.Reason)
+		}
+		if len(reasons) > 0 {
+			refused = append(refused, watchdog.Candidate{Name: c.Name, Reasons: reasons})
+		}
+	}
+	return refused
+}

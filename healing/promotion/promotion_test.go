@@ -1,0 +1,234 @@
+package promotion
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// mariadbSets is MariaDB's arithmetic, the harder one: a GTID stands for all earlier ones of its server.
+type mariadbSets struct{}
+
+func parse(set string) map[string]int {
+	last := map[string]int{}
+	for gtid := range strings.FieldsFuncSeq(set, func(r rune) bool { return r == ',' }) {
+		i := strings.LastIndex(gtid, "-")
+		n, _ := strconv.Atoi(gtid[i+1:])
+		last[gtid[:i]] = max(n, last[gtid[:i]])
+	}
+	return last
+}
+
+func format(last map[string]int) string {
+	var gtids []string
+	for _, writer := range slices.Sorted(maps.Keys(last)) {
+		gtids = append(gtids, fmt.Sprint(writer, "-", last[writer]))
+	}
+	return strings.Join(gtids, ",")
+}
+
+func (mariadbSets) Union(a, b string) string { return format(parse(a + "," + b)) }
+
+func (mariadbSets) Beyond(set string, _ uint32, server state.Observation) string {
+	rest, has := parse(set), parse(server.Executed)
+	maps.DeleteFunc(rest, func(writer string, n int) bool { return n <= has[writer] })
+	return format(rest)
+}
+
+const primaryGTIDs = "0-1-100"
+
+func healthy(id int) Node {
+	running := state.ThreadStatus{Running: state.ThreadRunning}
+	n := Node{Name: fmt.Sprint("db", id), Follows: true, Duties: watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: true, Scheduler: true}}
+	n.Diagnosis.Class, n.Report.Class, n.Report.Reachable = state.ClassHealthy, state.ClassHealthy, true
+	n.Observation = state.Observation{
+		Reachable: true, Flavor: "mariadb", VersionNumber: 101118, ServerUUID: fmt.Sprint("server-id:", id), ReadOnly: true,
+		LogBin: true, LogUpdates: true, Executed: primaryGTIDs,
+		Sources: []state.SourceStatus{{UUID: "server-id:1", Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}},
+	}
+	return n
+}
+
+// rank ranks db2 and db3, of which db2 is first if both are healthy.
+func rank(purpose Purpose, change func(db2, db3 *Node)) Ranking {
+	db2, db3 := healthy(2), healthy(3)
+	cluster := Cluster{Purpose: purpose, MaxLag: 10 * time.Second, Primary: Primary{
+		Name: "db1", Server: "server-id:1", Last: &state.Observation{Executed: primaryGTIDs}, Acknowledgers: 1, Events: 1, Scheduler: true,
+	}}
+	if purpose == Switchover {
+		cluster.Primary.Node = new(healthy(1))
+	}
+	change(&db2, &db3)
+	cluster.Replicas = []Node{db2, db3}
+	return Rank(cluster, mariadbSets{})
+}
+
+func source(n *Node) *state.SourceStatus { return n.Observation.Source() }
+
+func condition(id state.ID) func(db2, _ *Node) {
+	return func(db2, _ *Node) { db2.Report.Conditions = []state.Condition{{ID: id, Quoted: "secret"}} }
+}
+
+// What becomes of db2.
+const (
+	first   = "first"
+	second  = "second"
+	refused = "refused"
+)
+
+var defects = map[string]struct {
+	change func(db2, db3 *Node)
+	want   [3]string // by Purpose: switchover, failover, advice
+}{
+	"none":              {func(_, _ *Node) {}, [3]string{first, first, first}},
+	"no answer":         {func(db2, _ *Node) { *db2 = Node{Name: "db2", Absent: "down"} }, [3]string{refused, refused, refused}},
+	"writable":          {func(db2, _ *Node) { db2.Observation.ReadOnly = false }, [3]string{refused, refused, refused}},
+	"a stopped applier": {func(db2, _ *Node) { source(db2).Applier.Running = state.ThreadStopped }, [3]string{refused, refused, refused}},
+	"a lost source":     {func(db2, _ *Node) { source(db2).Receiver.Running = state.ThreadConnecting }, [3]string{refused, first, first}},
+	"a refused login": {func(db2, _ *Node) {
+		source(db2).Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
+	}, [3]string{refused, first, first}},
+	"a read lock":      {func(db2, _ *Node) { db2.Lock.Kind = watchdog.GlobalReadLock }, [3]string{refused, refused, refused}},
+	"a backup lock":    {func(db2, _ *Node) { db2.Lock.Kind = watchdog.BackupLock }, [3]string{refused, refused, refused}},
+	"no binary log":    {func(db2, _ *Node) { db2.Observation.LogBin = false }, [3]string{refused, refused, refused}},
+	"filters":          {func(db2, _ *Node) { source(db2).Filters = "Replicate_Do_DB=shop" }, [3]string{refused, refused, refused}},
+	"a delay":          {func(db2, _ *Node) { source(db2).Delay = time.Hour }, [3]string{refused, refused, refused}},
+	"candidate: never": {condition(state.NoCandidate), [3]string{refused, refused, refused}},
+	"rows that differ": {condition(state.RowsDiffer), [3]string{refused, refused, refused}},
+	"extra rows":       {condition(state.RowsSurplus), [3]string{refused, first, first}},
+	"a crash":          {condition(state.CrashUnverified), [3]string{refused, second, first}},
+	"a rebuild": {func(db2, _ *Node) {
+		db2.Report.Progress = &state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}
+	}, [3]string{refused, refused, refused}},
+	"a drill": {func(db2, _ *Node) {
+		db2.Report.Progress = &state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}
+	}, [3]string{refused, first, first}},
+	"a pause":     {func(db2, _ *Node) { db2.PausedBy = "ann" }, [3]string{first, refused, first}},
+	"errant data": {func(db2, _ *Node) { db2.Observation.Executed += ",0-2-101" }, [3]string{refused, refused, first}},
+	"errant GTIDs without data": {func(db2, _ *Node) {
+		db2.Observation.Executed, db2.Dataless.GTIDs = primaryGTIDs+",0-2-101", "0-2-101"
+	}, [3]string{first, first, first}},
+	"errant data after those": {func(db2, _ *Node) {
+		db2.Observation.Executed, db2.Dataless.GTIDs = primaryGTIDs+",0-2-102", "0-2-101"
+	}, [3]string{refused, refused, first}},
+	"a newer series": {func(db2, _ *Node) { db2.Observation.VersionNumber = 110803 }, [3]string{refused, second, first}},
+	"purged logs": {func(db2, db3 *Node) {
+		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
+	}, [3]string{refused, second, refused}},
+	"purged logs that only a broken replica needs": {func(db2, db3 *Node) {
+		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
+		db3.Report.Conditions = []state.Condition{{ID: state.Purged}}
+	}, [3]string{first, first, first}},
+	"nobody but itself acknowledges": {func(_, db3 *Node) { db3.Duties.Acknowledging = false }, [3]string{first, second, first}},
+	"no semi-sync plugin":            {func(db2, _ *Node) { db2.Duties.Awaits = false }, [3]string{refused, refused, first}},
+	"a scheduler that is off":        {func(db2, _ *Node) { db2.Duties.Scheduler = false }, [3]string{refused, first, first}},
+	"a scheduler that is disabled": {func(db2, _ *Node) {
+		db2.Duties.Scheduler, db2.Duties.SchedulerFix = false, "restart it"
+	}, [3]string{refused, second, first}},
+	"no progress":      {func(db2, _ *Node) { db2.Stalled = true }, [3]string{first, second, first}},
+	"lag":              {func(db2, _ *Node) { source(db2).Lag.Behind = time.Minute }, [3]string{refused, second, second}},
+	"less received":    {func(db2, _ *Node) { db2.Observation.Executed = "0-1-99" }, [3]string{first, second, first}},
+	"another zone":     {func(db2, _ *Node) { db2.Report.Zone = "b" }, [3]string{second, second, second}},
+	"a lower priority": {func(_, db3 *Node) { db3.Priority, db3.Report.Zone, db3.Observation.Executed = 1, "b", "0-1-99" }, [3]string{second, second, second}},
+	"a crash, and a higher priority": {func(db2, db3 *Node) {
+		condition(state.CrashUnverified)(db2, db3)
+		db2.Priority = 100
+	}, [3]string{refused, second, first}},
+}
+
+func TestWhatEachDefectWeighs(t *testing.T) {
+	for name, c := range defects {
+		for purpose, want := range c.want {
+			ranking := rank(Purpose(purpose), c.change)
+			db2, got := ranking.Named("db2"), second
+			switch {
+			case !db2.Eligible():
+				got = refused
+			case ranking[0] == db2:
+				got = first
+			}
+			obstacle := db2.Obstacle()
+			if got != want || strings.Contains(obstacle.Reason, "secret") {
+				t.Errorf("%s, purpose %d: db2 is %s, want %s: %+v", name, purpose, got, want, obstacle)
+			}
+			if got == refused && (!strings.Contains(obstacle.Reason, "db2") || Purpose(purpose) == Switchover && obstacle.Fix == "") {
+				t.Errorf("%s, purpose %d: the refusal names no node or no fix: %+v", name, purpose, obstacle)
+			}
+		}
+	}
+}
+
+// TestAdviceAmongFlawedReplicas: two replicas that left it to each other would end all writes.
+func TestAdviceAmongFlawedReplicas(t *testing.T) {
+	for flaw, want := range map[state.ID]struct{ primaryAlive, primaryDead bool }{
+		state.RowsDiffer: {false, true}, state.ObjectsMissing: {false, true}, state.RowsUnproven: {true, true},
+		state.HistoryLost: {false, false}, state.OtherHistory: {false, false}, state.HalfRepaired: {false, false},
+	} {
+		for receiver, eligible := range map[state.Thread]bool{state.ThreadRunning: want.primaryAlive, state.ThreadConnecting: want.primaryDead} {
+			for _, c := range rank(Advice, func(db2, db3 *Node) {
+				for _, n := range []*Node{db2, db3} {
+					n.Report.Conditions, source(n).Receiver.Running = []state.Condition{{ID: flaw}}, receiver
+				}
+			}) {
+				if c.Eligible() != eligible {
+					t.Errorf("%s, receiver %s: %s: %+v", flaw, receiver, c.Name, c.Obstacle())
+				}
+			}
+		}
+	}
+}
+
+// TestAdviceDefersOnlyToAnEligibleReplica, whatever keeps the other one from being that.
+func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
+	for name, c := range defects {
+		ranking := rank(Advice, func(db2, db3 *Node) {
+			c.change(db2, db3)
+			source(db3).Filters = "Replicate_Do_DB=shop"
+		})
+		if !ranking[0].Eligible() {
+			t.Errorf("%s: no replica is eligible: %+v", name, ranking.Refused())
+		}
+	}
+}
+
+// TestDatalessGTIDHidesNoEarlierWrite: db2 was the primary up to 0-2-50, and has run a FLUSH since. db3
+// lacks the end of what db2 wrote, and must not count as having everything.
+func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
+	db2, db3 := healthy(2), healthy(3)
+	db2.Observation.Executed, db2.Dataless = "0-2-51", watchdog.Dataless{GTIDs: "0-2-51", Shared: "0-2-50"}
+	db3.Observation.Executed = "0-2-40"
+	primary := Primary{Name: "db1", Server: "server-id:1", Last: &state.Observation{Executed: "0-2-50"}}
+	ranking := Rank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}}, mariadbSets{})
+	if a, b := ranking.Named("db2"), ranking.Named("db3"); !a.Eligible() || a.Executed != "0-2-50" || b.Executed != "0-2-40" || b.Complete {
+		t.Errorf("db2 has %s, db3 has %s and is complete: %t", a.Executed, b.Executed, b.Complete)
+	}
+}
+
+// TestRankDoesNotDependOnTheOrder: every sidecar must come to the same choice.
+func TestRankDoesNotDependOnTheOrder(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	names := slices.Sorted(maps.Keys(defects))
+	for range 200 {
+		var replicas []Node
+		for id := 2; id <= 5; id++ {
+			n, other := healthy(id), healthy(9)
+			defects[names[random.IntN(len(names))]].change(&n, &other)
+			n.Name = fmt.Sprint("db", id)
+			replicas = append(replicas, n)
+		}
+		cluster := Cluster{Purpose: Purpose(random.IntN(3)), Replicas: replicas, Primary: Primary{Name: "db1", Server: "server-id:1"}}
+		want := Rank(cluster, mariadbSets{}).Names()
+		random.Shuffle(len(replicas), func(i, j int) { replicas[i], replicas[j] = replicas[j], replicas[i] })
+		if got := Rank(cluster, mariadbSets{}).Names(); !slices.Equal(got, want) {
+			t.Fatalf("%v, then %v", want, got)
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package promotion
+
+import (
+	"slices"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// The guards that other packages refer to.
+const (
+	GuardCandidate = "candidate"
+	GuardErrant    = "own-transactions"
+)
+
+// weight is what a finding means for one purpose.
+type weight int
+
+const (
+	ignored weight = iota
+	ranksLower
+	refuses
+)
+
+// weights are indexed by Purpose: switchover, failover, advice.
+type weights [3]weight
+
+// rule is one check of a replica. Several rules may make up one guard.
+type rule struct {
+	guard   string
+	weights weights
+	check   func(*planner, *Candidate) Finding
+}
+
+// rules are in the order of their importance for the rank.
+var rules = []rule{
+	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkReplication},
+	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkConditions},
+	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkSettings},
+	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkLock},
+	{GuardCandidate, weights{ignored, refuses, ignored}, (*planner).checkPause},
+	{GuardCandidate, weights{refuses, ranksLower, ignored}, (*planner).checkCrash},
+	{GuardErrant, weights{refuses, refuses, ignored}, (*planner).checkErrant},
+	{"semi-sync", weights{refuses, refuses, ignored}, (*planner).checkSemiSyncPlugin},
+	{"semi-sync", weights{refuses, ranksLower, ignored}, (*planner).checkAcknowledgers},
+	{GuardCandidate, weights{ignored, ranksLower, ignored}, (*planner).checkProgress},
+	{"series", weights{refuses, ranksLower, ignored}, (*planner).checkSeries},
+	{"followers", weights{refuses, ranksLower, refuses}, (*planner).checkFollowers},
+	{"events", weights{refuses, ranksLower, ignored}, (*planner).checkEvents},
+	{GuardCandidate, weights{refuses, ranksLower, ignored}, (*planner).checkLag},
+}
+
+// guards are in the order in which they are shown.
+var guards = []watchdog.Guard{
+	{ID: GuardCandidate, Want: "a healthy replica with little lag and no lock"},
+	{ID: GuardErrant, Want: "none with data", Overridable: true},
+	{ID: "series", Want: "none older among the others", Overridable: true},
+	{ID: "followers", Want: "all can replicate from it", Overridable: true},
+	{ID: "semi-sync", Want: "as on the primary"},
+	{ID: "events", Want: "as on the primary"},
+}
+
+// Overridable returns the ids of the guards that an operator may override.
+func Overridable() (ids []string) {
+	for _, g := range guards {
+		if g.Overridable {
+			ids = append(ids, g.ID)
+		}
+	}
+	return ids
+}
+
+// judge applies the rules to one replica.
+func (p *planner) judge(c *Candidate) {
+	if c.Absent != "" {
+		absent := Finding{Value: "unknown", Reason: c.Name + " does not answer: " + c.Absent, Fix: "start mysqld and resilver on " + c.Name}
+		c.Guards = []watchdog.Guard{p.verdict(guards[0], c, absent)}
+		c.rank = []int{len(rules)} // after every replica that has answered
+		return
+	}
+
+	found := map[string]Finding{} // by guard: the first finding that refuses, or else the last
+	for _, r := range rules {
+		weight := r.weights[p.Purpose]
+		if weight == ignored {
+			continue
+		}
+		finding := r.check(p, c)
+		c.rank = append(c.rank, penalty(finding.Reason != ""))
+
+		switch {
+		case weight == ranksLower && finding.Reason != "":
+			c.Drawbacks = append(c.Drawbacks, finding)
+		case weight == refuses && found[r.guard].Reason == "":
+			found[r.guard] = finding
+		}
+	}
+	c.rank = append(c.rank, p.preferences(c)...)
+
+	for _, g := range guards {
+		if finding, checked := found[g.ID]; checked {
+			c.Guards = append(c.Guards, p.verdict(g, c, finding))
+		}
+	}
+}
+
+func (p *planner) verdict(g watchdog.Guard, c *Candidate, f Finding) watchdog.Guard {
+	g.Verdict, g.Value, g.Reason, g.Cure = watchdog.Fail, f.Value, f.Reason, f.Fix
+
+	// A failover promotes a replica despite a guard only if the operator names it.
+	overridden := g.Overridable && slices.Contains(p.Order.Override, g.ID) && (p.Purpose == Switchover || p.Order.To == c.Name)
+	switch {
+	case f.Reason == "":
+		g.Verdict = watchdog.Pass
+	case overridden:
+		g.Verdict, g.Reason, g.Cure = watchdog.Pass, "overridden: "+f.Reason, ""
+	case g.Overridable && f.Fix == "":
+		g.Cure = OverrideCommand(c.Name, g.ID)
+	case g.Overridable:
+		g.Cure += "; or " + OverrideCommand(c.Name, g.ID)
+	}
+	return g
+}
+
+// OverrideCommand promotes a replica despite a guard.
+func OverrideCommand(node, guard string) string {
+	return "`resilver switch " + quote.Shell(node) + " --override " + quote.Shell(guard) + "`"
+}
+
+// deferToFlawless refuses a replica whose data have a known flaw if there is a better choice: another
+// replica, or the primary while it still has what this one lacks. Two flawed replicas never defer to
+// each other, which would leave the cluster without a primary.
+func (p *planner) deferToFlawless() {
+	better := p.all.First(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.Prefer) == state.Yes })
+	for _, c := range p.all.Where((*Candidate).Eligible) {
+		flaw := c.state.Flaw()
+		reason := c.Name + ": " + c.state.Says(flaw)
+		switch {
+		case flaw.ID == "":
+			continue
+		case better != nil:
+			reason += ": make " + better.Name + " the primary"
+		case flaw.Is(state.OfData) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
+			reason += ", and its source has the right data"
+		default:
+			continue
+		}
+		c.Guards[0] = p.verdict(guards[0], c, Finding{Value: string(flaw.ID), Reason: reason})
+	}
+}
