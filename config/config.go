@@ -51,6 +51,8 @@ type Node struct {
 	Rebuild bool   `yaml:"rebuild"` // may be rebuilt at all
 	// Candidate says whether it may be made the primary.
 	Candidate string `yaml:"candidate"`
+	// Priority decides among equally safe candidates: the highest is promoted.
+	Priority int `yaml:"priority"`
 	// OnRole is run when the node becomes the primary or ceases to be: a list, never shell text.
 	OnRole        []string      `yaml:"on_role"`
 	OnRoleTimeout time.Duration `yaml:"on_role_timeout"`

@@ -11,6 +11,7 @@ node:
   donor: true                   # others may copy from this node
   rebuild: true                 # this node may be rebuilt at all
   candidate: auto               # a switch or a failover may make this node the primary | never
+  priority: 0                   # among equally safe replicas, the highest is promoted
   on_role: []                   # a program and its arguments, run when this node becomes the primary or ceases to be, with primary or replica as its last one: docs/failover.md
   on_role_timeout: 30s          # after which it is killed, and run again later
 

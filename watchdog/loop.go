@@ -101,6 +101,8 @@ type LoopOptions struct {
 	// Reopened is the start of mysqld after which this sidecar has opened it: that is no promotion,
 	// and stands for a start that is open. It may be nil.
 	Reopened func() time.Time
+	// Readiness is a primary's forecast of a failover (Report.Readiness); it may be nil.
+	Readiness func() *state.Readiness
 	// Purges is what a primary tells of its binary logs (Report.Purges); it may be nil.
 	Purges func() map[string]state.Stamp
 	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.

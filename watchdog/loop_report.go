@@ -32,6 +32,9 @@ func (l *Loop) Report() state.Report {
 	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
 	r.Log, r.Purges, r.NoData, r.Epoch = log, purges, noData && !r.Reachable, l.epoch
 	r.Dataless = state.NewestOf(dataless.GTIDs, r.ServerUUID)
+	if l.o.Readiness != nil {
+		r.Readiness = l.o.Readiness()
+	}
 	if progress == nil {
 		r.Outlook = l.outlook(time.Now())
 	}

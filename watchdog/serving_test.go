@@ -92,81 +92,6 @@ func TestServing(t *testing.T) {
 	}
 }
 
-// TestNoCandidateInTheMiddleOfARebuild: it still serves reads, and may lack rows or be
-// exchanged a moment later. A drill changes nothing.
-func TestNoCandidateInTheMiddleOfARebuild(t *testing.T) {
-	for name, c := range map[string]struct {
-		progress *state.Progress
-		reason   state.ID
-		want     string
-	}{
-		"a healthy replica": {nil, "", ""},
-		"copying":           {&state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}, "", "being rebuilt: auto, step stage"},
-		"a finished copy":   {&state.Progress{Trigger: state.TriggerManual, Step: state.StepStop, Waits: "no quorum"}, "", "being rebuilt"},
-		"a repair":          {&state.Progress{Trigger: state.TriggerAuto, Step: state.StepRepair}, "", "being rebuilt"},
-		"half repaired":     {nil, state.HalfRepaired, "half repaired"},
-		"a drill":           {&state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}, "", ""},
-	} {
-		l := pairOf("db2", nil)
-		l.state, l.o.Healer = inState(c.reason), &formerLoop{copying: c.progress}
-		s := l.Serving()
-		if got := s.NotCandidate(time.Minute); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
-			t.Errorf("%s: %q, want %q", name, got, c.want)
-		}
-	}
-}
-
-// TestWhoIsBetter: a replica with a flaw leaves it only to one that would take over by what it
-// tells. Each of these cases would else end all writes once the primary is dead.
-func TestWhoIsBetter(t *testing.T) {
-	late := 11.0
-	for name, c := range map[string]struct {
-		change func(n *state.NodeView)
-		better bool
-	}{
-		"it replicates":      {func(*state.NodeView) {}, true},
-		"an earlier release": {func(n *state.NodeView) { n.Class, n.Reason = state.ClassTransient, state.SourceUnreachable }, true},
-		"its source is away": {func(n *state.NodeView) {
-			n.Class, n.Reason, n.Doubt = state.ClassTransient, state.Connecting, state.RowsUnproven
-		}, true},
-		"a flaw behind that": {func(n *state.NodeView) {
-			n.Class, n.Reason, n.Doubt = state.ClassTransient, state.Connecting, state.ObjectsMissing
-		}, false},
-		"a flaw":                   {func(n *state.NodeView) { n.Reason = state.RowsDiffer }, false},
-		"a flaw of later releases": {func(n *state.NodeView) { n.Doubt = "of a later release" }, false},
-		"silent":                   {func(n *state.NodeView) { n.Age = time.Minute }, false},
-		"dead":                     {func(n *state.NodeView) { n.Reachable = false }, false},
-		"closed to clients":        {func(n *state.NodeView) { n.Offline = true }, false},
-		"without binary logs":      {func(n *state.NodeView) { n.Log = "" }, false},
-		"being rebuilt": {func(n *state.NodeView) {
-			n.Progress = &state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}
-		}, false},
-		"a drill": {func(n *state.NodeView) {
-			n.Progress = &state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}
-		}, true},
-		"stopped": {func(n *state.NodeView) { n.Class, n.Reason = state.ClassStopped, state.ThreadsStopped }, false},
-		"crowded": {func(n *state.NodeView) { n.Conditions = []state.Condition{{ID: state.Crowded}} }, false},
-		"stopped, and its source is away": {func(n *state.NodeView) {
-			n.Class, n.Reason, n.Conditions = state.ClassTransient, state.Connecting, []state.Condition{{ID: state.Connecting}, {ID: state.ApplierStopped}, {ID: state.Standstill}}
-		}, false},
-		"late":          {func(n *state.NodeView) { n.Class, n.Reason, n.LagSeconds = state.ClassLagging, state.Behind, &late }, false},
-		"of no cluster": {func(n *state.NodeView) { n.SourceUUID = "elsewhere" }, false},
-	} {
-		l := pairOf("db2", func(nodes map[string]state.NodeView) {
-			n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", ServerUUID: "three", Reachable: true, Class: state.ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
-			c.change(&n)
-			nodes["db3"] = n
-		})
-		l.o.Doubts = fixed([]state.Condition{{ID: state.RowsDiffer}})
-		l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting} // the primary is dead
-		l.assess(l.obs, nil, time.Now())
-		s := l.Serving()
-		if got := s.NotCandidate(10 * time.Second); (got != "") != c.better || c.better && !strings.HasSuffix(got, ": make db3 the primary") {
-			t.Errorf("%s: %q", name, got)
-		}
-	}
-}
-
 // TestServingSaysNothingOfTheData: who asks may be anybody, and the message of an
 // error may hold a row.
 func TestServingSaysNothingOfTheData(t *testing.T) {
@@ -281,85 +206,28 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 	}
 }
 
-// TestNoCandidateThatLacksData: also once the primary is gone, when that is all that the
-// diagnosis says. Where the other replica has the same flaw, one of them has to do, unless an
-// operator has not said yet which data count, or has given these up.
-func TestNoCandidateThatLacksData(t *testing.T) {
-	filtered, delayed := func(s *state.SourceStatus) { s.Filters = "replicate-do-db=a" }, func(s *state.SourceStatus) { s.Delay = time.Hour }
-	for _, c := range []struct {
-		found  state.ID
-		source func(*state.SourceStatus)
-		want   string // beside a better replica
-		alike  string // beside one with the same flaw
-	}{
-		{"", nil, "", ""},
-		{state.RowsSurplus, nil, "", ""},
-		{state.RowsUnproven, nil, "", ""},
-		{state.OwnTransactions, nil, "", ""},
-		{state.ObjectsMissing, nil, "lacks tables, indexes or routines of the primary (objects-missing): make db3 the primary", ""},
-		{state.RowsDiffer, nil, "not the primary's (rows-differ): make db3 the primary", ""},
-		{"", filtered, "has replication filters, so its data are not whole (filtered): make db3 the primary", ""},
-		{"", delayed, "behind on purpose (delayed): make db3 the primary", ""},
-		{state.HistoryLost, filtered, "another history", "another history"},
-		{state.OtherHistory, nil, "given up", "given up"},
+// TestFlawedReplicaServesReads: also once the primary is gone. Whether it may be promoted is the
+// promotion planner's question.
+func TestFlawedReplicaServesReads(t *testing.T) {
+	for found, flawed := range map[state.ID]bool{
+		state.RowsSurplus: false, state.RowsUnproven: false, state.OwnTransactions: false,
+		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.OtherHistory: true,
 	} {
-		var nodes map[string]state.NodeView
-		l := pairOf("db2", func(known map[string]state.NodeView) { nodes = known })
-		if c.found != "" {
-			l.o.Doubts = fixed([]state.Condition{{ID: c.found, Quoted: "secret"}})
-		}
-		l.o.Log = fixed("binlog.000001")
-		for _, away := range []bool{false, true} {
+		l := pairOf("db2", nil)
+		l.o.Doubts = fixed([]state.Condition{{ID: found, Quoted: "secret"}})
+		for _, receiver := range []state.Thread{state.ThreadRunning, state.ThreadConnecting} {
 			obs := l.obs
 			obs.Sources = slices.Clone(obs.Sources)
-			obs.Sources[0].UUID = "one"
-			if c.source != nil {
-				c.source(&obs.Sources[0])
-			}
-			if away {
-				obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting}
-			}
+			obs.Sources[0].Receiver.Running = receiver
 			l.assess(obs, nil, obs.At)
-			same := l.Report()
-			same.Node, same.ServerUUID = "db3", "three"
-			whole := same
-			whole.Class, whole.Reason, whole.Doubt, whole.Conditions = state.ClassHealthy, "", "", nil
-			earlier := same
-			earlier.Conditions = nil
-			for beside, other := range map[string]struct {
-				told state.Report
-				want string
-			}{"a whole one": {whole, c.want}, "one alike": {same, c.alike}, "one alike, of an earlier release": {earlier, c.alike}} {
-				nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: other.told}
-				s := l.Serving()
-				limit := 2 * time.Hour
-				if got := s.NotReplica(limit); got != "" {
-					t.Errorf("%+v, the primary away %t: clients are sent away: %s", c, away, got)
-				}
-				if !away && beside != "a whole one" && (c.found == state.ObjectsMissing || c.found == state.RowsDiffer) {
-					other.want = "its source has that"
-				}
-				got := s.NotCandidate(limit)
-				if (got == "") != (other.want == "") || !strings.Contains(got, other.want) || strings.Contains(got, "secret") {
-					t.Errorf("%s%s, the primary away %t, beside %s: %q, want %q", c.found, c.want, away, beside, got, other.want)
-				}
-				if (s.Flaw() == "") != (c.want == "") {
-					t.Errorf("%s%s: it says %q of its data", c.found, c.want, s.Flaw())
-				}
+
+			s := l.Serving()
+			if got := s.NotReplica(time.Hour); got != "" {
+				t.Errorf("%s, receiver %s: clients are sent away: %s", found, receiver, got)
+			}
+			if flaw := s.Flaw(); (flaw != "") != flawed || strings.Contains(flaw, "secret") {
+				t.Errorf("%s, receiver %s: it says %q of its data", found, receiver, flaw)
 			}
 		}
-	}
-}
-
-// TestARefusedLoginIsNoFlawOfTheData: such a replica leaves it to no other one, which might
-// refuse for its logs.
-func TestARefusedLoginIsNoFlawOfTheData(t *testing.T) {
-	l := pairOf("db2", func(nodes map[string]state.NodeView) {
-		nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Class: state.ClassHealthy, Channels: 1, SourceUUID: "one", Log: "binlog.000001"}}
-	})
-	l.obs.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
-	l.assess(l.obs, nil, time.Now())
-	if s := l.Serving(); !s.State.Has(state.AccessDenied) || s.NotCandidate(time.Minute) != "" {
-		t.Errorf("%q: %+v", s.NotCandidate(time.Minute), s.State.Conditions)
 	}
 }

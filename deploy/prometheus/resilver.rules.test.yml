@@ -388,8 +388,23 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: this primary would not be failed over, though policy.failover is auto"
+              summary: "db2: a failover of this primary would not succeed, though policy.failover is auto"
               description: "Why, and what ends that, on any node: resilver status"
+
+  - name: no replica could take over for twenty minutes
+    interval: 1m
+    input_series:
+      - {series: 'resilver_failover_ready{job="resilver",instance="db1:7375",cluster="orders"}', values: '1x10 0x20 1x30'}
+    alert_rule_test:
+      - {alertname: ResilverNoFailover, eval_time: 20m}
+      - alertname: ResilverNoFailover
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, instance: "db1:7375", cluster: orders}
+            exp_annotations:
+              summary: "db1: a failover of this primary would not succeed, though policy.failover is auto"
+              description: "Why, and what ends that, on any node: resilver status"
+      - {alertname: ResilverNoFailover, eval_time: 35m}
 
   - name: the primary has a sidecar that does not tell yet where writes go
     interval: 1m

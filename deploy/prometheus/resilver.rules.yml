@@ -51,12 +51,14 @@ groups:
           description: "What died, who took over, how long writes rested and what was kept, on any node: resilver events"
 
       - alert: ResilverNoFailover
-        expr: max without (condition) (resilver_condition{condition="unleased"}) == 1
+        expr: |
+          max without (condition) (resilver_condition{condition="unleased"}) == 1
+            or 1 - resilver_failover_ready == 1
         for: 15m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: this primary would not be failed over, though policy.failover is auto"
+          summary: "{{ $labels.instance | stripPort }}: a failover of this primary would not succeed, though policy.failover is auto"
           description: "Why, and what ends that, on any node: resilver status"
 
       # A rebuild is due, and a guard refuses. Not while the fault is younger than

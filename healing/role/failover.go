@@ -87,14 +87,14 @@ func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watc
 	if err := k.confirm(ctx); err != nil {
 		return out, err
 	}
-	dead, passed := k.record(), map[string]string{}
+	dead, tried := k.record(), newAttempt()
 	for began := time.Now(); ; {
 		r := k.record()
 		if r.Leased() == nil || r.Node != dead.Node || dead.Stage() == state.StageEnding && r.Stage() != state.StageEnding {
 			return k.overtaken(ctx, dead, out)
 		}
 		dead = r
-		q, err := k.inquire(ctx, r, o, passed)
+		q, err := k.inquire(ctx, r, o, tried)
 		if err != nil {
 			return out, err
 		}
@@ -105,10 +105,11 @@ func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watc
 			return out, nil
 		}
 		if !early {
-			k.stays.Store(new(state.Condition{ID: state.FailingOver, Source: r.Node, Node: q.next}))
-			if err = k.round(ctx, q, passed); err != nil && !errors.Is(err, watchdog.ErrChanged) {
+			k.stays.Store(new(q.condition()))
+			if err = k.round(ctx, q); err != nil && !errors.Is(err, watchdog.ErrChanged) {
 				return out, err
 			}
+			tried.observe(q, time.Now())
 		}
 		pause := roundPace
 		if k.record().Epoch != r.Epoch {
@@ -159,7 +160,7 @@ func (k *Keeper) party(node string) watchdog.Party {
 }
 
 // round takes the next step of a failover whose guards pass, if one is due.
-func (k *Keeper) round(ctx context.Context, q *inquest, passed map[string]string) error {
+func (k *Keeper) round(ctx context.Context, q *inquest) error {
 	r := q.record
 	if r.Stage() != state.StageEnding {
 		k.o.Logger.Warn("failing the primary over", "primary", r.Node, "silent", q.silent().Round(time.Millisecond), "by", cmp.Or(q.order.By, "auto"))
@@ -172,16 +173,18 @@ func (k *Keeper) round(ctx context.Context, q *inquest, passed map[string]string
 			defer cancel()
 			return k.party(node).Move(ctx) // the next round shows what came of it
 		})
-		if q.receiving() {
-			return nil
-		}
+	}
+	if q.receiving() {
+		return nil
 	}
 	switch {
 	case q.fetches != "":
 		if err := k.party(q.next).Fetch(ctx, r.Epoch, q.fetches); err != nil && k.record().Epoch == r.Epoch {
 			k.o.Logger.Warn("a replica cannot catch up for a failover", "replica", q.next, "from", q.fetches, "error", err)
-			passed[q.next] = "it cannot catch up from " + q.fetches + ", for a reason that the log of " + k.o.Node + " has"
+			q.attempt.failed[q.next] = q.next + " cannot catch up from " + q.fetches + ", for a reason that the log of " + k.o.Node + " has"
 		}
+		return nil
+	case q.keepsReceiving() && !q.attempt.fenced: // what such a replica has is final only after the fence
 		return nil
 	case !q.applied, !q.closed(), q.order.By == "" && q.silent() < r.Lease.After-roundPace:
 		return nil
@@ -191,7 +194,7 @@ func (k *Keeper) round(ctx context.Context, q *inquest, passed map[string]string
 	lease.Unwhole = state.StampOf(time.Now())
 	err := k.propose(ctx, r, state.PrimaryRecord{Node: q.next, Server: q.said[q.next].Observation.ServerUUID, Switch: &s, Lease: &lease})
 	if _, is := errors.AsType[*watchdog.Refusal](err); is {
-		passed[q.next] = err.Error()
+		q.attempt.failed[q.next] = q.next + ": " + err.Error()
 		return nil
 	}
 	return err
@@ -216,70 +219,9 @@ func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) 
 			k.o.Logger.Debug("what this server could do as the primary is not known", "error", err)
 		}
 		t.Duties.Events = nil
+		t.Candidacy, t.Follows = k.candidacy(ctx), k.wouldFollow(&t.Observation)
 	}
 	return t, nil
-}
-
-// Fetch implements watchdog.Party.
-func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
-	return k.inTurn(ctx, func(ctx context.Context) error {
-		if r := k.record(); r.Stage() != state.StageEnding || r.Epoch != epoch {
-			return watchdog.ErrChanged
-		}
-		defer k.hold()()
-		k.stopped(true) // whoever is the primary in the end, it is to follow that one
-		if err := k.o.Follower.Follow(ctx, from); err != nil {
-			return err
-		}
-		return k.connected(ctx, from, k.o.View().Nodes[from].ServerUUID)
-	})
-}
-
-func (k *Keeper) stopped(applies bool) {
-	n := k.note
-	n.Stopped, n.Applied = true, applies || n.Stopped && n.Applied
-	k.keep(n)
-}
-
-// stopReceiving has a replica acknowledge nothing more, and keep all that it has received.
-func (k *Keeper) stopReceiving(ctx context.Context, src *state.SourceStatus) error {
-	k.stopped(src.Applier.Running == state.ThreadRunning)
-	return k.o.Server.StopReceiver(ctx)
-}
-
-// followOrLeave is follow, but that a server which a failover has left with more than the primary has, or
-// with a fault, is the loop's: that keeps and takes back what only it has.
-func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
-	var err error
-	ours := k.note.Stopped && k.note.Applied // an earlier try may have stopped the applier, too
-	if src := obs.Source(); src != nil && src.Applier.Running != state.ThreadRunning && (!ours || src.Applier.Errno != 0) {
-		err = errors.New("its applier stands")
-	} else if obs.Writable() {
-		err = errors.New("it accepts writes")
-	} else {
-		err = k.follow(ctx, r, obs.StartedAt)
-	}
-	if err == nil || !k.note.Stopped && r.FailedOver() == nil || r.Switching() || errors.Is(err, watchdog.ErrNotYet) {
-		return err
-	}
-	now := k.o.Server.Observe(ctx)
-	if !now.Reachable || errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
-	if src := now.Source(); k.note.Stopped && src != nil && src.Receiver.Running == state.ThreadStopped && !(now.Writable() && src.Halted()) { // else somebody promotes it
-		resume := k.o.Server.Reconnect
-		if ours && src.Halted() && src.Applier.Errno == 0 {
-			resume = k.o.Server.StartApplier
-		}
-		if err := resume(ctx); err != nil {
-			return err
-		}
-	}
-	k.o.Logger.Warn("this server does not follow the primary at once", "primary", r.Node, "error", err)
-	n := k.note
-	n.Stopped, n.Followed = false, cmp.Or(r.Switch, &state.Switch{}).Begun
-	k.keep(n)
-	return nil
 }
 
 // retire disables the events of a primary that was failed over. MySQL runs none under super_read_only,
@@ -300,12 +242,12 @@ func (k *Keeper) retire(ctx context.Context, r *state.PrimaryRecord, obs *state.
 }
 
 // inquire asks all nodes, and weighs what they say.
-func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder, passed map[string]string) (*inquest, error) {
+func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder, tried *attempt) (*inquest, error) {
 	after, unless := k.o.FailsOver(ctx)
-	q := &inquest{record: r, order: o, group: k.o.Group.State(), view: k.o.View(), maxLag: k.o.MaxLag(), passed: passed,
+	q := &inquest{record: r, order: o, group: k.o.Group.State(), view: k.o.View(), maxLag: k.o.MaxLag(), attempt: tried,
 		auto: after > 0, unless: unless, said: map[string]*watchdog.Testimony{}}
-	members := slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lease.Members, q.group.Members))))
-	for node, a := range each(members, func(node string) (watchdog.Testimony, error) {
+	q.members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lease.Members, q.group.Members))))
+	for node, a := range each(q.members, func(node string) (watchdog.Testimony, error) {
 		limit := testifyLimit
 		if node == r.Node {
 			limit = silentLimit
@@ -320,6 +262,5 @@ func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o watchdog
 			q.said[node] = &a.is
 		}
 	}
-	q.members = members
 	return q, q.compare(ctx, k.o.Server)
 }

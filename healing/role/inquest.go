@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"resilver/config/quote"
+	"resilver/healing/promotion"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -22,28 +24,19 @@ type inquest struct {
 	maxLag  time.Duration
 	auto    bool
 	unless  state.Condition
-	passed  map[string]string // nodes that were tried, and why in vain
+	attempt *attempt
 	members []string
 	said    map[string]*watchdog.Testimony // by the others that have answered
 	old     *watchdog.Testimony            // by its own sidecar; nil: that is silent, too
 
-	replicas []*replica
-	next     string // empty: nobody fits
-	fetches  string // from whom it has to catch up now; empty: from nobody, or not yet
-	applied  bool   // it has executed all that it is going to get
-	lacks    string // what it is known not to get,
-	stuck    string // and where that is
-	stale    string // the part of that which the primary had well before it failed
-}
-
-// replica is a server that may have got something from the dead one.
-type replica struct {
-	name string
-	*watchdog.Testimony
-	// holds is what it has of the primary's, executed or not; reach is what it will have executed.
-	holds, reach string
-	// keeps is why it cannot pass that on, and unfit why it cannot take over; empty: it can.
-	keeps, unfit string
+	ranking promotion.Ranking
+	awaits  promotion.Ranking // the replicas of which one has to apply its relay log first
+	next    string            // empty: nobody fits
+	fetches string            // from whom it has to catch up now; empty: from nobody, or not yet
+	applied bool              // it has executed all that it is going to get
+	lacks   string            // what it is known not to get,
+	stuck   promotion.Finding // and where that is
+	stale   string            // the part of that which the primary had well before it failed
 }
 
 // The guards that others ask for by name.
@@ -80,10 +73,11 @@ func (q *inquest) verdict() watchdog.Switched {
 		}
 		out.Guards = append(out.Guards, g)
 	}
-	for _, r := range q.replicas {
-		if r.unfit != "" && q.order.To == "" && q.next != "" {
-			out.PassedOver = append(out.PassedOver, watchdog.Candidate{Name: r.name, Reasons: []string{r.unfit}})
-		}
+	if q.order.To == "" && q.next != "" {
+		out.PassedOver = q.ranking.Refused()
+	}
+	if next := q.ranking.Named(q.next); next != nil {
+		out.Warnings = reasonsOf(next.Drawbacks)
 	}
 	out.Steps = []string{"end the lease of " + out.From + ", and stop the receivers", "wait until " + q.next + " has all that can be had: " + out.Failover.Kept(out.From),
 		"record it as the primary, have the others follow it, and open it"}
@@ -172,16 +166,24 @@ func (q *inquest) unaware() (names []string) {
 		names = append(names, q.record.Node)
 	}
 	for name, t := range q.said {
-		if t.Epoch != q.record.Epoch || slices.ContainsFunc(q.replicas, func(r *replica) bool { return r.name == name && receivesFrom(q.record.Server, &r.Observation) }) {
+		if r := q.ranking.Named(name); t.Epoch != q.record.Epoch || r != nil && q.mustStop(r) {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
+// mustStop says that a replica has yet to stop receiving from the old primary.
+func (q *inquest) mustStop(r *promotion.Candidate) bool {
+	return r.Absent == "" && receivesFrom(q.record.Server, &r.Observation) && !mustKeepReceiving(&r.Observation)
+}
+
 // receiving says that what the replicas have may still grow.
-func (q *inquest) receiving() bool {
-	return slices.ContainsFunc(q.replicas, func(r *replica) bool { return receivesFrom(q.record.Server, &r.Observation) })
+func (q *inquest) receiving() bool { return q.ranking.First(q.mustStop) != nil }
+
+// keepsReceiving says that a replica's receiver is left running; see mustKeepReceiving.
+func (q *inquest) keepsReceiving() bool {
+	return q.ranking.Present().First(func(r *promotion.Candidate) bool { return receivesFrom(q.record.Server, &r.Observation) }) != nil
 }
 
 func (q *inquest) brakes() (seen, why, cure string) {
@@ -244,168 +246,103 @@ func (q *inquest) candidate() (seen, why, cure string) {
 		return q.next, "", ""
 	}
 	var reasons []string
-	for _, name := range q.members {
-		i := slices.IndexFunc(q.replicas, func(r *replica) bool { return r.name == name })
-		switch {
-		case name == q.record.Node || q.order.To != "" && name != q.order.To:
-		case i < 0:
-			reasons = append(reasons, name+" does not answer")
-		default:
-			reasons = append(reasons, name+": "+cmp.Or(q.replicas[i].unfit, "the replicas have different transactions, and none has all"))
+	fixes := []string{"start " + q.record.Node}
+	for _, r := range q.ranking {
+		if q.order.To != "" && r.Name != q.order.To {
+			continue
+		}
+		obstacle := r.Obstacle()
+		if obstacle.Reason == "" {
+			obstacle = promotion.Finding{Reason: r.Name + " lacks transactions of another replica, and none has them all",
+				Fix: "accept the loss with `resilver switch " + quote.Shell(r.Name) + " --lose`"}
+		}
+		reasons = append(reasons, obstacle.Reason)
+		if obstacle.Fix != "" {
+			fixes = append(fixes, obstacle.Fix)
 		}
 	}
-	return "none", "no replica fits (" + strings.Join(reasons, "; ") + ")", "start " + q.record.Node + ", or mend a replica; or promote one by hand (docs/failover.md), and `resilver accept --role-only NODE`"
-}
-
-// sets counts GTID sets.
-type sets interface {
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	GTIDUnion(ctx context.Context, a, b string) (string, error)
-}
-
-// counter keeps the first error of many questions.
-type counter struct {
-	sets
-	ctx context.Context //nolint:containedctx // it lives for one comparison
-	err error
-}
-
-func (c *counter) union(a, b string) (set string) {
-	if a == "" || b == "" || a == b {
-		return cmp.Or(a, b)
-	}
-	if c.err == nil {
-		set, c.err = c.GTIDUnion(c.ctx, a, b)
-	}
-	return set
-}
-
-// beyond is what of a set a server would lack that has executed another.
-func (c *counter) beyond(set string, obs state.Observation, executed string) (rest string) {
-	if obs.Executed = executed; c.err == nil && set != "" && set != executed {
-		rest, c.err = c.GTIDBeyond(c.ctx, set, 0, obs)
-	}
-	return rest
+	fixes = append(fixes, "promote a replica by hand (docs/failover.md), and run `resilver accept --role-only NODE`")
+	return "none", "no replica is eligible (" + strings.Join(reasons, "; ") + ")", strings.Join(fixes, "; or ")
 }
 
 // compare finds who takes over, and with what.
 func (q *inquest) compare(ctx context.Context, by sets) error {
 	c := &counter{sets: by, ctx: ctx}
-	for _, name := range q.members {
-		if t := q.said[name]; t != nil && t.Observation.Reachable && (t.Report.Progress == nil || !t.Report.Progress.Leaving()) {
-			q.replicas = append(q.replicas, q.weigh(c, name, t))
-		}
-	}
-	has := func(r *replica, set string) bool { return c.beyond(set, r.Observation, r.reach) == "" }
-	givers := slices.DeleteFunc(slices.Clone(q.replicas), func(r *replica) bool { return r.keeps != "" })
-	fullest := slices.DeleteFunc(slices.Clone(givers), func(r *replica) bool {
-		return slices.ContainsFunc(givers, func(other *replica) bool { return !has(r, other.reach) })
-	})
-	next := q.choose(fullest)
-	if next == nil {
+	q.ranking = promotion.Rank(q.cluster(), c)
+	complete := q.ranking.Where(func(r *promotion.Candidate) bool { return r.Complete })
+	next := q.ranking.First(func(r *promotion.Candidate) bool { return r.Eligible() && (q.order.To == "" || r.Name == q.order.To) })
+	switch {
+	case next == nil:
 		return c.err
+	case len(complete) == 0 && (q.order.To == "" || !q.order.Lose):
+		return c.err
+	case len(complete) == 0: // the operator gives up what the others have
+		complete = promotion.Ranking{next}
 	}
-	if len(fullest) == 0 { // an operator has named it
-		fullest = []*replica{next}
-	}
-	q.next = next.name
-	want := fullest[0].reach
-	executed := func(r *replica) bool { return c.beyond(want, r.Observation, r.Observation.Executed) == "" }
-	if q.applied = executed(next); !slices.Contains(fullest, next) {
-		src := next.Observation.Source()
-		i := slices.IndexFunc(fullest, executed)
-		if i >= 0 && (src == nil || src.Receiver.Running != state.ThreadRunning || src.UUID != fullest[i].Observation.ServerUUID) {
-			q.fetches = fullest[i].name
+
+	q.next = next.Name
+	hasAll := func(r *promotion.Candidate) bool { return r.Lacks(c, complete[0].Expected, r.Executed) == "" }
+	q.applied = hasAll(next)
+	source := complete.First(hasAll)
+	switch {
+	case q.applied:
+	case source == nil:
+		q.awaits = complete
+	case !slices.Contains(complete, next):
+		if src := next.Observation.Source(); src == nil || src.Receiver.Running != state.ThreadRunning || src.UUID != source.Observation.ServerUUID {
+			q.fetches = source.Name
 		}
 	}
-	q.findLoss(c, fullest[0])
-	q.findStale(c, fullest[0])
+
+	q.findLoss(c, complete[0])
+	q.findStale(c, complete[0])
 	return c.err
 }
 
-// findLoss names what is known to be, and that the fullest does not get.
-func (q *inquest) findLoss(c *counter, fullest *replica) {
+// findLoss names the transactions that are known to exist, and that the next primary will not get.
+func (q *inquest) findLoss(c *counter, complete *promotion.Candidate) {
 	if last := q.last(); last != nil {
-		q.lacks, q.stuck = c.beyond(last.Executed, fullest.Observation, fullest.reach), "no replica that answers has received them"
+		q.lacks = complete.Lacks(c, q.withoutCovered(c, last.Executed), complete.Expected)
+		q.stuck = promotion.Finding{Reason: "no replica that answers has received them"}
 	}
-	for _, r := range q.replicas {
-		if more := c.beyond(r.holds, fullest.Observation, fullest.reach); more != "" {
-			q.lacks, q.stuck = c.union(q.lacks, more), r.name+" has them, but "+cmp.Or(r.keeps, "does not apply them")
+	for _, r := range q.ranking.Present() {
+		if more := complete.Lacks(c, r.Received, complete.Expected); more != "" {
+			q.lacks, q.stuck = c.Union(q.lacks, more), holding(r)
 		}
 	}
 }
 
-// weigh says what a server has, and what it is good for.
-func (q *inquest) weigh(c *counter, name string, t *watchdog.Testimony) *replica {
-	obs, s := &t.Observation, t.State(name, q.record.Node)
-	r := &replica{name: name, Testimony: t, holds: obs.Executed, reach: obs.Executed}
-	own, received := s.Has(state.OwnTransactions), ""
-	if last := q.last(); last != nil {
-		since := c.beyond(obs.Executed, state.Observation{Replicated: last.Replicated, ServerID: last.ServerID}, last.Executed)
-		own = !state.WrittenBy(since, q.record.Server)
+// withoutCovered removes from the primary's GTIDs the empty transactions with which it has covered the
+// replicas' errant GTIDs. The planner leaves those out of every replica's sets.
+func (q *inquest) withoutCovered(c *counter, set string) string {
+	for _, t := range q.said {
+		set = c.Beyond(set, 0, state.Observation{Executed: t.Dataless.GTIDs})
 	}
-	src := obs.Source()
-	if src != nil {
-		received = src.Retrieved
-		if r.holds = c.union(obs.Executed, received); src.Applier.Running == state.ThreadRunning && src.Delay == 0 {
-			r.reach = r.holds
-		}
-	}
-	switch {
-	case own:
-		r.holds, r.keeps = received, "it has transactions of its own"
-	case s.Has(state.Filtered): // whose logs name what it has left out
-		r.keeps = "it has replication filters"
-	case !obs.LogBin || !obs.LogUpdates:
-		r.keeps = "its binary logs lack what it replicates"
-	case len(obs.Sources) > 1:
-		r.keeps = "it has several sources"
-	}
-	// A replica that crashed is still better than no primary: it ranks last.
-	s.Conditions = slices.DeleteFunc(s.Conditions, func(c state.Condition) bool { return c.ID == state.CrashUnverified })
-	against := s.AgainstTakingOver()
-	p, paused := q.pause(name)
-	switch {
-	case r.keeps != "" || q.passed[name] != "":
-		r.unfit = cmp.Or(r.keeps, q.passed[name])
-	case against.ID != "":
-		r.unfit = against.Words()
-	case obs.Writable():
-		r.unfit = "it accepts writes already"
-	case src != nil && src.Applier.Running != state.ThreadRunning:
-		r.unfit = "its applier stands"
-	case t.Report.Progress != nil && !t.Report.Progress.Drill():
-		r.unfit = "it is being rebuilt"
-	case paused && p.Node != "" && q.order.To != name:
-		r.unfit = "it is paused by " + p.By
-	case q.record.Lease.SemiSync != nil && !t.Duties.Awaits:
-		r.unfit = "it has no source's side of semi-sync"
-	}
-	return r
+	return set
 }
 
-// choose takes the one that was named, or else the best.
-func (q *inquest) choose(fullest []*replica) *replica {
-	fit := slices.DeleteFunc(slices.Clone(q.replicas), func(r *replica) bool {
-		return r.unfit != "" || q.order.To != "" && r.name != q.order.To
-	})
-	if len(fit) == 0 || len(fullest) == 0 && (q.order.To == "" || !q.order.Lose) {
-		return nil
+// holding says why a replica does not pass on transactions that no other one has.
+func holding(r *promotion.Candidate) promotion.Finding {
+	why := r.NotApplying
+	if why.Reason == "" {
+		why.Reason = r.Withholds
+		if r.Errant != "" {
+			why.Fix = promotion.OverrideCommand(r.Name, promotion.GuardErrant) + " promotes it with its errant transactions"
+		}
 	}
-	return q.best(fit, fullest)
+	why.Reason = r.Name + " has received them, but " + why.Reason
+	return why
 }
 
-// best prefers, in this order, a replica that has not crashed, that the others can replicate from,
-// that is not far behind, that is in the primary's zone, and that has received everything.
-func (q *inquest) best(fit, fullest []*replica) *replica {
-	rank := func(r *replica) (rank []int) {
-		lag := r.Report.LagSeconds
-		for _, against := range []bool{lag != nil && *lag > q.maxLag.Seconds(), r.Report.Zone != q.view.Nodes[q.record.Node].Zone, !slices.Contains(fullest, r)} {
-			rank = append(rank, map[bool]int{true: 1}[against])
-		}
-		return append([]int{map[bool]int{true: 1}[unverified(r.Testimony)], r.Observation.VersionNumber / 100}, rank...)
+// condition is what `status` shows while the failover is under way.
+func (q *inquest) condition() state.Condition {
+	if len(q.awaits) == 0 || q.awaits.First(func(r *promotion.Candidate) bool { return !r.Stalled }) != nil {
+		return state.Condition{ID: state.FailingOver, Source: q.record.Node, Node: q.next}
 	}
-	return slices.MinFunc(fit, func(a, b *replica) int { return slices.Compare(rank(a), rank(b)) })
+	name := q.awaits[0].Name
+	return state.Condition{ID: state.NotFailedOver, Source: q.record.Node,
+		Object: name + " has received transactions that no replica has applied, and its applier makes no progress",
+		Way:    "the failover goes on when a long transaction there ends or a lock is released (`SHOW PROCESSLIST` on " + name + "); or accept the loss with `resilver switch --lose`"}
 }
 
 // switchOf is the record of the failover at a stage.

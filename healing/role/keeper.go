@@ -8,18 +8,18 @@
 //
 // Where to look:
 //   - keeper.go: what is due, and following; open.go: opening.
+//   - candidates.go: what package healing/promotion, which chooses the next primary, is told of the nodes.
 //   - plan.go: the guards of a switch; switch.go: its steps at the old primary.
 //   - lease.go: the terms on which a primary is failed over.
-//   - inquest.go: the guards of a failover, and who takes over; failover.go: its steps, at any replica.
+//   - inquest.go: the guards of a failover; failover.go: its steps, at any replica.
+//   - repoint.go: how replicas move to the next primary; readiness.go: whether a failover would succeed.
 //   - restart.go: the check of a restarted primary; stale.go: replicas that stopped receiving long ago.
 //   - program.go: node.on_role.
 package role
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -40,12 +40,14 @@ type Server interface {
 	Duties(ctx context.Context) (watchdog.Duties, error)
 	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
+	PromotionLock(ctx context.Context) (watchdog.Lock, error)
 	Position(ctx context.Context) (string, error)
 	Await(ctx context.Context, position string, within time.Duration) error
 
 	Resign(ctx context.Context) (watchdog.Resigned, error)
 	OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error
 	RunEvents(ctx context.Context, events []state.Event, run bool) error
+	StartScheduler(ctx context.Context) error
 	Acknowledge(ctx context.Context) (anew bool, err error)
 
 	StopReceiver(ctx context.Context) error
@@ -69,7 +71,7 @@ type Manager interface {
 // Follower gives it another source; see threads.Curer.
 type Follower interface {
 	Prepare(ctx context.Context, next string) error
-	Follow(ctx context.Context, primary string) error
+	Repoint(ctx context.Context, primary string, how watchdog.Repointing) error
 }
 
 // Group keeps the record; see lease.Node.
@@ -90,6 +92,7 @@ type Peers interface {
 // Options are what a Keeper needs. All but Failpoint are required.
 type Options struct {
 	Node     string
+	Priority int // node.priority
 	Server   Server
 	Manager  Manager
 	Follower Follower
@@ -139,7 +142,7 @@ type Note struct {
 	// Followed is the last switch in which it had its part as a replica: a chain that is made
 	// afterwards is somebody's plan.
 	Followed uint64 `json:"followed,omitempty"`
-	// Stopped says that a switch has stopped its receiver, and Applied that its applier ran then. Retired
+	// Stopped says that a switch has taken its receiver in hand, and Applied that no operator had stopped its applier. Retired
 	// is the last failover after which its events were disabled.
 	Applied bool   `json:"applied,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"`
@@ -377,7 +380,7 @@ func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
 		return yield
 	case !obs.Reachable, k.o.Leaving():
 		return nothing
-	case ending && !named && receivesFrom(r.Server, obs):
+	case ending && !named && receivesFrom(r.Server, obs) && !(k.note.Stopped && mustKeepReceiving(obs)):
 		return stopReceiving
 	case ending:
 		return nothing
@@ -404,24 +407,6 @@ func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
 		return acknowledge
 	}
 	return nothing
-}
-
-// leftBehind says that a server is the old primary, or replicates from that. One whose replication
-// stands is moved once it runs.
-func leftBehind(s *state.Switch, obs *state.Observation) bool {
-	src := obs.Source()
-	if src == nil {
-		return len(obs.Sources) == 0 && obs.ServerUUID == s.FromServer
-	}
-	gaveUp := s.Failover != nil && src.Receiver.Errno != 0 // on a source that was dead for long
-	return src.UUID == s.FromServer && src.AutoPosition && src.Applier.Running == state.ThreadRunning && (src.Receiver.Running != state.ThreadStopped || gaveUp)
-}
-
-// receivesFrom says that a server's receiver is at that one, or tries to get there: MariaDB does not name
-// a source that it has not reached since its start.
-func receivesFrom(server string, obs *state.Observation) bool {
-	src := obs.Source()
-	return src != nil && (src.UUID == server || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
 }
 
 // wait tells what keeps a task from being done.
@@ -511,7 +496,7 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	case t == acknowledge:
 		err = k.acknowledge(ctx, &obs)
 	case t == stopReceiving:
-		err = k.stopReceiving(ctx, obs.Source())
+		err = k.stopReceiving(ctx, &obs)
 	case t == retire:
 		if err = k.retire(ctx, r, &obs); err == nil {
 			return k.move(ctx, prompted)
@@ -549,33 +534,6 @@ func (k *Keeper) giveUp(ctx context.Context, r *state.PrimaryRecord, why string)
 		return err
 	}
 	return nil
-}
-
-// follow has the server that was started then replicate from the primary that a switch has made.
-func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started time.Time) error {
-	s := cmp.Or(r.Switch, &state.Switch{}) // an operator's word may have ended it
-	if slices.Contains(s.Acknowledge, k.o.Node) {
-		if _, err := k.o.Server.Acknowledge(ctx); err != nil {
-			return err
-		}
-	}
-	k.o.Failpoint("switch-follows")
-	if err := k.o.Follower.Follow(ctx, r.Node); err != nil {
-		return fmt.Errorf("follow %s: %w", r.Node, err)
-	}
-	k.keep(Note{Followed: s.Begun, Retired: k.note.Retired, Acknowledges: state.StampOf(started)})
-	return k.connected(ctx, r.Node, r.Server)
-}
-
-// connected waits for the receiver: the loop would take one that connects for a fault.
-func (k *Keeper) connected(ctx context.Context, node, server string) error {
-	return retry.Until(ctx, attachLimit, lookPace, func() (bool, error) {
-		obs := k.o.Server.Observe(ctx)
-		if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == server {
-			return true, nil
-		}
-		return !obs.Reachable, fmt.Errorf("it does not replicate from %s yet: `resilver status` says why", node)
-	})
 }
 
 // acknowledge gives a replica the side of semi-sync back that a switch has given it, whatever its

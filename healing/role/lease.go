@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/healing/fence"
+	"resilver/healing/promotion"
 	"resilver/healing/service"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -131,14 +132,22 @@ func (k *Keeper) terms(ctx context.Context, r *state.PrimaryRecord, obs *state.O
 	}
 	duties, err := k.o.Server.Duties(ctx)
 	switch e.dutiesAt = time.Now(); {
-	case len(duties.Events) > maxEvents:
-		return nil, unleased(fmt.Sprintf("%d events are moved at most", maxEvents), "fail over by another tool, with `policy.failover: never`")
+	case len(duties.Events) > promotion.MaxEvents:
+		return nil, unleased(fmt.Sprintf("%d events are moved at most", promotion.MaxEvents), "fail over by another tool, with `policy.failover: never`")
 	case err != nil && r.Lease == nil:
 		return nil, unleased("its events and semi-sync cannot be read", "`resilver doctor` there names the rights that are missing")
 	case err == nil && !k.o.Holder.Fenced(): // which turns semi-sync off
 		l.Events, l.SemiSync = duties.Events, duties.SemiSync
+		l.Scheduler = duties.Scheduler && len(duties.Events) > 0 && (l.Scheduler || k.allOfThisRelease())
 	}
 	return &l, state.Condition{}
+}
+
+// allOfThisRelease says that no sidecar would drop a new field of the record as Raft's leader, which
+// would have the primary propose it again and again.
+func (k *Keeper) allOfThisRelease() bool {
+	v := k.o.View()
+	return len(v.Which(func(_ string, n state.NodeView) bool { return n.Alive && !n.Worded() })) == 0
 }
 
 // oneCloser changes one member at a time, so that a majority of the old ones and one of the new ones meet.

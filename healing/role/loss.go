@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/healing/promotion"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -26,21 +27,26 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 	if !q.awaited() {
 		return "semi-sync was off", "", ""
 	}
-	const lose = "`resilver switch --lose` goes on without"
-	last := q.last()
-	missing := slices.DeleteFunc(slices.Clone(q.members), func(name string) bool {
-		return name == q.record.Node || last != nil && slices.ContainsFunc(q.replicas, func(r *replica) bool {
-			return r.name == name && r.Observation.At.Sub(r.Observation.StartedAt) > last.Ago+last.Before+time.Second
-		})
-	})
+	const lose = "accept the loss with `resilver switch --lose`"
+	missing := q.unproven()
 	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)
 	switch {
 	case len(missing) >= q.record.Lease.Wants():
-		return seen, "what it has acknowledged may be only there and on " + strings.Join(missing, ", ") + ", whose server does not answer or was restarted", "start " + q.record.Node + ", or that node; " + lose
+		return seen, "what it has acknowledged may be only there and on " + strings.Join(missing, ", ") + ", whose server does not answer or was restarted", "start " + q.record.Node + ", or that node; or " + lose
 	case q.lacks != "":
-		return seen, "transactions would be lost that may have been acknowledged: " + state.Short(q.lacks) + "; " + q.stuck, "start " + q.record.Node + ", or mend that; " + lose
+		fixes := slices.DeleteFunc([]string{q.stuck.Fix, "start " + q.record.Node, lose}, func(fix string) bool { return fix == "" })
+		return seen, "transactions would be lost that may have been acknowledged: " + state.Short(q.lacks) + "; " + q.stuck.Reason, strings.Join(fixes, "; or ")
 	}
 	return seen, "", ""
+}
+
+// unproven names the replicas that cannot show what they have acknowledged.
+func (q *inquest) unproven() []string {
+	last := q.last()
+	return q.ranking.Where(func(r *promotion.Candidate) bool {
+		uptime := r.Observation.At.Sub(r.Observation.StartedAt)
+		return r.Absent != "" || last == nil || uptime <= last.Ago+last.Before+time.Second
+	}).Names()
 }
 
 // failover is what is told of it.

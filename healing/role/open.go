@@ -46,6 +46,7 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 	if err != nil {
 		return opened, err
 	}
+	k.startScheduler(ctx, r)
 	k.startAsConfigured()
 	s.Stage, s.Position, s.Events = state.StageDone, "", nil
 	if s.Failover != nil {
@@ -59,6 +60,17 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 	}
 	k.o.Look()
 	return opened, err
+}
+
+// startScheduler lets the primary's events run on, although this server's option file may turn the
+// scheduler off, as is usual on replicas. A failure does not keep clients from writing.
+func (k *Keeper) startScheduler(ctx context.Context, r *state.PrimaryRecord) {
+	if lease := r.Leased(); lease == nil || !lease.Scheduler {
+		return
+	}
+	if err := k.o.Server.StartScheduler(ctx); err != nil {
+		k.o.Logger.Error("scheduled events do not run: cannot start the event scheduler", "error", err)
+	}
 }
 
 // opens notes that the server is about to be opened in a switch.
@@ -154,6 +166,7 @@ func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.
 	if err := k.openServer(ctx, k.semiSyncOf(r)); err != nil {
 		return err
 	}
+	k.startScheduler(ctx, r)
 	k.o.Confirmed(obs.StartedAt)
 	k.o.Logger.Info("opened the primary to writers")
 	return nil

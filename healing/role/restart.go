@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/promotion"
 	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -41,8 +42,8 @@ type restart struct {
 	ahead  []string // nodes that have received transactions of the primary's that it lacks,
 	lost   string   // and those transactions
 
-	successor *replica // the best replica that loses nothing; nil if there is none
-	caughtUp  bool     // it has applied all that it has to
+	successor *promotion.Candidate // the best replica that loses nothing; nil if there is none
+	caughtUp  bool                 // it has applied all that it has to
 }
 
 // compareRestart asks all nodes. order names an operator's choice of the successor, if any.
@@ -65,7 +66,7 @@ func (k *Keeper) compareRestart(ctx context.Context, r *state.PrimaryRecord, obs
 		terms.Lease = new(*terms.Lease)
 		terms.Lease.SemiSync = duties.SemiSync
 	}
-	q, err := k.inquire(ctx, &terms, order, nil)
+	q, err := k.inquire(ctx, &terms, order, newAttempt())
 	if err != nil {
 		return nil, err
 	}
@@ -103,40 +104,36 @@ func (rs *restart) findAhead(c *counter) {
 
 		received := t.Observation.Executed
 		for _, src := range t.Observation.Sources {
-			received = c.union(received, src.Retrieved)
+			received = c.Union(received, src.Retrieved)
 		}
 		// Errant transactions of a replica's own are no loss of the primary's.
-		extra := c.beyond(received, *rs.own, rs.own.Executed)
+		extra := c.Beyond(received, 0, *rs.own)
 		if newest := state.NewestOf(extra, rs.record.Server); newest != "" {
 			rs.ahead = append(rs.ahead, name)
-			rs.lost = c.union(rs.lost, newest)
+			rs.lost = c.Union(rs.lost, newest)
 		}
 	}
 }
 
 func (rs *restart) findSuccessor(c *counter) {
-	needed := cmp.Or(rs.lost, rs.own.Executed)
-	eligible := slices.DeleteFunc(slices.Clone(rs.replicas), func(r *replica) bool {
+	needed := rs.withoutCovered(c, cmp.Or(rs.lost, rs.own.Executed))
+	hasAll := func(r *promotion.Candidate) bool { return r.Lacks(c, needed, r.Expected) == "" }
+	eligible := rs.ranking.Where(func(r *promotion.Candidate) bool {
 		switch {
-		case r.unfit != "", rs.order.To != "" && r.name != rs.order.To:
-			return true
+		case !r.Eligible(), rs.order.To != "" && r.Name != rs.order.To:
+			return false
 		case rs.lost != "":
-			return c.beyond(needed, r.Observation, r.reach) != ""
+			return hasAll(r)
 		}
 		// It can still fetch the rest from the primary's binary log.
-		return unverified(r.Testimony) || !r.ChecksCrashes || r.Observation.Source() == nil
+		return !r.Unverified() && rs.said[r.Name].ChecksCrashes && r.Observation.Source() != nil
 	})
 	if len(eligible) == 0 {
 		return
 	}
 
-	complete := slices.DeleteFunc(slices.Clone(eligible), func(r *replica) bool { return c.beyond(needed, r.Observation, r.reach) != "" })
-	if len(complete) > 0 {
-		eligible = complete
-	}
-	rs.successor = rs.best(eligible, complete)
-	obs := rs.successor.Observation
-	rs.caughtUp = c.beyond(c.union(needed, rs.successor.reach), obs, obs.Executed) == ""
+	next := cmp.Or(eligible.First(hasAll), eligible[0])
+	rs.successor, rs.caughtUp = next, next.Lacks(c, c.Union(needed, next.Expected), next.Executed) == ""
 }
 
 // automatic says that resilver may promote a replica without an operator.
@@ -167,7 +164,7 @@ func (rs *restart) decide(waited time.Duration) (handOver bool, hold state.Condi
 	case rs.caughtUp:
 		return true, state.Condition{}
 	case rs.lost != "" || patient:
-		return false, waitFor(rs.successor.name + " is promoted once it has caught up")
+		return false, waitFor(rs.successor.Name + " is promoted once it has caught up")
 	}
 	return false, state.Condition{}
 }
@@ -178,13 +175,13 @@ func (rs *restart) behind() state.Condition {
 	discard := fmt.Sprintf("to discard them instead, run `%s` on %s, then `resilver accept %s`", rs.makeWritable(), name, quote.Shell(name))
 	c := state.Condition{ID: state.PrimaryBehind, Object: strings.Join(rs.ahead, ", "), Quoted: "up to " + state.Short(rs.lost)}
 	if rs.successor != nil {
-		c.Way = "run `resilver switch " + quote.Shell(rs.successor.name) + "` to keep them; " + discard
+		c.Way = "run `resilver switch " + quote.Shell(rs.successor.Name) + "` to keep them; " + discard
 		return c
 	}
 
-	for _, r := range rs.replicas {
-		if r.unfit != "" && slices.Contains(rs.ahead, r.name) {
-			c.Quoted += "; " + r.name + " cannot be promoted: " + r.unfit
+	for _, r := range rs.ranking {
+		if !r.Eligible() && slices.Contains(rs.ahead, r.Name) {
+			c.Quoted += "; " + r.Name + " cannot be promoted: " + r.Obstacle().Reason
 		}
 	}
 	c.Way = "to keep them, make that replica eligible or promote it by hand (docs/failover.md); " + discard
@@ -225,7 +222,7 @@ func (k *Keeper) checkRestart(ctx context.Context, r *state.PrimaryRecord, obs *
 		if _, err := k.handOverRestarted(ctx, r, rs); err != nil {
 			return err
 		}
-		return heldBack{state.Condition{ID: state.CrashCheck, Object: rs.successor.name + " is being promoted"}}
+		return heldBack{state.Condition{ID: state.CrashCheck, Object: rs.successor.Name + " is being promoted"}}
 	case hold.ID != "":
 		return heldBack{hold}
 	}
@@ -261,7 +258,7 @@ func (k *Keeper) handOverRestarted(ctx context.Context, r *state.PrimaryRecord, 
 
 	next := rs.successor
 	s := rs.switchOf(state.StageEnding)
-	s.Stage, s.To, s.Position = state.StageOpening, next.name, next.Observation.Executed
+	s.Stage, s.To, s.Position = state.StageOpening, next.Name, next.Observation.Executed
 	s.Failover = &state.Failover{Cause: state.PrimaryBehind, Died: k.lastWritable(rs.own), Lossless: rs.lossless()}
 	if r.Lease == nil {
 		s.Events = duties.Events
@@ -273,10 +270,10 @@ func (k *Keeper) handOverRestarted(ctx context.Context, r *state.PrimaryRecord, 
 	n := k.note
 	n.HandsOver = r.Epoch
 	k.keep(n)
-	if err := k.advance(ctx, r, next.name, next.Observation.ServerUUID, s); err != nil {
-		return nil, fmt.Errorf("record %s as the primary: %w", next.name, err)
+	if err := k.advance(ctx, r, next.Name, next.Observation.ServerUUID, s); err != nil {
+		return nil, fmt.Errorf("record %s as the primary: %w", next.Name, err)
 	}
-	k.o.Logger.Warn("promoting a replica, because this primary may lack rows after its restart", "to", next.name, "lacks", rs.lost, "lossless", s.Failover.Lossless)
+	k.o.Logger.Warn("promoting a replica, because this primary may lack rows after its restart", "to", next.Name, "lacks", rs.lost, "lossless", s.Failover.Lossless)
 
 	if r.Lease == nil && rs.own.Flavor == "mariadb" { // see retire, which goes by the lease
 		if err := k.o.Server.RunEvents(ctx, s.Events, false); err != nil {
@@ -294,10 +291,10 @@ func (k *Keeper) lastWritable(obs *state.Observation) state.Stamp {
 // lossless says that the successor has every acknowledged write: semi-sync was in force when the
 // primary was last writable, and no replica has been restarted since, which may cost its relay log.
 func (rs *restart) lossless() bool {
-	if len(rs.absent) > 0 || unverified(rs.successor.Testimony) || !rs.awaitedBefore {
+	if len(rs.absent) > 0 || rs.successor.Unverified() || !rs.awaitedBefore {
 		return false
 	}
-	return !slices.ContainsFunc(rs.replicas, func(r *replica) bool {
+	return !slices.ContainsFunc(rs.ranking, func(r *promotion.Candidate) bool {
 		return r.Observation.At.Sub(r.Observation.StartedAt) < rs.downFor+time.Second
 	})
 }
@@ -328,7 +325,7 @@ func (k *Keeper) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o 
 	if rs.successor == nil {
 		return out, true, nil
 	}
-	out.To = rs.successor.name
+	out.To = rs.successor.Name
 	out.Steps = []string{"record " + out.To + " as the primary, repoint the other nodes to it, and make it writable"}
 	if o.Plan || !rs.caughtUp {
 		return out, true, nil
@@ -355,9 +352,9 @@ func (rs *restart) guard() watchdog.Guard {
 		g.Reason = cmp.Or(rs.order.To, "no replica") + " cannot replace the restarted primary without a loss"
 		g.Cure = "`resilver status` names the replica that has the most, or what keeps it from being promoted"
 	case !rs.caughtUp && !rs.order.Plan:
-		g.Reason, g.Cure = rs.successor.name+" has not applied all transactions yet", "try again"
+		g.Reason, g.Cure = rs.successor.Name+" has not applied all transactions yet", "try again"
 	default:
-		g.Value, g.Verdict = rs.successor.name, watchdog.Pass
+		g.Value, g.Verdict = rs.successor.Name, watchdog.Pass
 	}
 	return g
 }

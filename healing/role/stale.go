@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/healing/promotion"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -56,9 +57,9 @@ func (h *primaryHistory) earlier(server string) string {
 }
 
 // findStale notes which old transactions even the most advanced replica lacks.
-func (q *inquest) findStale(c *counter, fullest *replica) {
+func (q *inquest) findStale(c *counter, complete *promotion.Candidate) {
 	for _, t := range q.said {
-		q.stale = c.union(q.stale, c.beyond(t.Earlier, fullest.Observation, fullest.reach))
+		q.stale = c.Union(q.stale, complete.Lacks(c, q.withoutCovered(c, t.Earlier), complete.Expected))
 	}
 }
 
@@ -75,11 +76,6 @@ func (q *inquest) current() (seen, why, cure string) {
 }
 
 func (q *inquest) nextUnverified() bool {
-	t := q.said[q.next]
-	return t != nil && unverified(t)
-}
-
-// unverified says that a node's server has crashed and may lack rows that its GTIDs name.
-func unverified(t *watchdog.Testimony) bool {
-	return t.Report.Told().Has(state.CrashUnverified)
+	next := q.ranking.Named(q.next)
+	return next != nil && next.Unverified()
 }

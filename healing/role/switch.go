@@ -45,9 +45,9 @@ func (k *Keeper) Switch(ctx context.Context, o watchdog.SwitchOrder) (out watchd
 			out = restarted
 			return err
 		}
-		var f *facts
-		if f, out = k.plan(ctx, r, o); o.Plan || len(watchdog.Failing(out.Guards)) > 0 {
-			return nil
+		f, planned, err := k.plan(ctx, r, o)
+		if out = planned; err != nil || o.Plan || len(watchdog.Failing(out.Guards)) > 0 {
+			return err
 		}
 		if err := k.catchUp(ctx, f.next); err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
@@ -198,7 +198,7 @@ func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release
 		if r.Stage() == "" || r.Node == k.o.Node { // an operator has named another
 			return 0, watchdog.ErrChanged
 		}
-		return 0, k.follow(ctx, r, f.own().Observation.StartedAt)
+		return 0, k.follow(ctx, r, f.own().Observation.StartedAt, watchdog.Repointing{})
 	})
 	for _, node := range f.nodes {
 		if err := moved[node].err; err != nil && node != f.next {
@@ -227,8 +227,8 @@ func (k *Keeper) Standing(ctx context.Context, next string) (s watchdog.Standing
 	if s.Duties, err = k.o.Server.Duties(ctx); err != nil {
 		return s, err
 	}
-	if r := k.record(); r != nil && next != k.o.Node && leftBehind(&state.Switch{FromServer: r.Server}, &s.Observation) {
-		s.Follows = true
+	s.Candidacy, s.Follows = k.candidacy(ctx), k.wouldFollow(&s.Observation)
+	if s.Follows && next != k.o.Node {
 		if err := k.o.Follower.Prepare(ctx, next); err != nil {
 			s.Stays = state.Short(err.Error())
 		}
@@ -236,7 +236,12 @@ func (k *Keeper) Standing(ctx context.Context, next string) (s watchdog.Standing
 	return s, nil
 }
 
-// Await implements watchdog.Party.
+// Await implements watchdog.Party. It is the last question to the next primary before that is recorded,
+// so it also fails for a lock that was taken since the plan was made.
 func (k *Keeper) Await(ctx context.Context, position string, within time.Duration) error {
-	return k.o.Server.Await(ctx, position, min(within, catchUpLimit))
+	err := k.o.Server.Await(ctx, position, min(within, catchUpLimit))
+	if lock := k.candidacy(ctx).Lock; lock.Kind != "" {
+		return errors.New(lock.Describe(k.o.Node))
+	}
+	return err
 }

@@ -229,6 +229,7 @@ func TestGuardsOfASwitch(t *testing.T) {
 		"rows too many":        {is(state.RowsSurplus), "candidate"},
 		"a table is missing":   {is(state.ObjectsMissing), "candidate"},
 		"a full disk":          {is(state.DiskFull), "candidate"},
+		"a backup lock":        {func(w *world) { w.nodes[1].lock = watchdog.BackupLock }, "candidate"},
 		"its own transactions": {func(w *world) { w.nodes[1].rows = w.nodes[1].rows.with(rows{{"db2", 9000, 9001}}) }, "own-transactions"},
 		"a newer series":       {func(w *world) { w.nodes[1].version = 100000 }, "series"},
 		"a refused login":      {func(w *world) { w.nodes[2].stays = errors.New("refused") }, "followers"},
@@ -265,7 +266,7 @@ func TestSwitchTakesOneThatFits(t *testing.T) {
 		db1, db2 := w.nodes[0], w.nodes[1]
 		w.with(func() { db2.killSidecar(time.Minute) })
 		out, err := w.switches(watchdog.SwitchOrder{})
-		if err != nil || out.To != "db3" || len(out.PassedOver) != 0 || !strings.HasPrefix(strings.Join(out.Left, ""), "db2") {
+		if err != nil || out.To != "db3" || len(out.PassedOver) != 1 || !strings.HasPrefix(strings.Join(out.Left, ""), "db2") {
 			t.Fatalf("%+v, %v", out, err)
 		}
 		w.settles()

@@ -54,7 +54,12 @@ type node struct {
 	startsClosed               bool // by its manager
 	rows, received, unanswered rows
 	source                     *node
-	halted, deaf               bool // both threads are stopped, or the receiver alone
+	halted, deaf               bool              // both threads are stopped, or the receiver alone
+	idle                       bool              // the applier alone is stopped
+	mariadb                    bool              // it discards its relay log when a thread is started while both are stopped
+	lock                       watchdog.LockKind // of a backup
+	priority                   int
+	scheduler                  bool
 	awaits, acknowledges       bool
 	runsEvent                  bool
 	lossy                      bool      // a crash may cost it rows
@@ -107,7 +112,7 @@ func newWorld(t *testing.T, is setting) *world {
 	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", Server: "db1", Epoch: 1}}
 	w.failsOver, w.wants, w.born = is.failsOver, max(1, is.wants), time.Now()
 	for i := range max(3, is.nodes) {
-		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704})
+		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704, scheduler: true})
 	}
 	db1 := w.nodes[0]
 	db1.open, db1.runsEvent, db1.awaits = true, true, semiSync
@@ -189,7 +194,7 @@ func (w *world) check() {
 // goOn has each replica apply and receive, and then a client write: replicas are always behind.
 func (w *world) goOn() {
 	for _, n := range w.nodes {
-		if n.runs() && n.source != nil && !n.halted && !n.awaits && !n.slow.lasts() {
+		if n.runs() && n.source != nil && !n.halted && !n.idle && n.lock != watchdog.GlobalReadLock && !n.awaits && !n.slow.lasts() {
 			n.rows = n.rows.with(n.received)
 		}
 		if n.receives() {
@@ -252,7 +257,7 @@ func (n *node) startSidecar() {
 			return c, nil
 		},
 		Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
-		Node: n.name, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
+		Node: n.name, Priority: n.priority, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
 		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },
 		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
 		Look: func() {}, Confirmed: func(time.Time) {}, Note: n.note, Logger: slog.New(slog.DiscardHandler),
@@ -295,11 +300,14 @@ func (n *node) inTouch() bool {
 	return n.reaches() && len(n.w.which((*node).reaches)) > len(n.w.members())/2 && !n.w.nodes[0].election.lasts()
 }
 
+// edition is that of this release's reports.
+var edition = new(state.Memory).Report(state.State{}, nil, state.Observation{}, state.Observation{}, time.Time{}).Edition
+
 func (n *node) view() state.View {
 	v := state.View{Self: n.name, Nodes: map[string]state.NodeView{}}
 	n.w.with(func() {
 		for _, other := range n.w.nodes {
-			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
+			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{Edition: edition, Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
 				Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
 		}
 	})
@@ -318,6 +326,9 @@ func (n *node) look() state.Observation {
 		Attached: n.w.which(func(r *node) bool { return r.source == n && r.receives() })}
 	obs.SemiSync = state.SemiSync{On: n.awaits, Wants: n.w.wants, Replica: n.acknowledges && n.receives(),
 		Clients: len(n.w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() }))}
+	if n.mariadb {
+		obs.Flavor = "mariadb"
+	}
 	if n.source != nil {
 		runs := state.ThreadStatus{Running: state.ThreadRunning}
 		if n.halted {
@@ -326,6 +337,9 @@ func (n *node) look() state.Observation {
 		receives := runs
 		if n.deaf {
 			receives.Running = state.ThreadStopped
+		}
+		if n.idle {
+			runs.Running = state.ThreadStopped
 		}
 		obs.Sources = []state.SourceStatus{{UUID: n.source.name, Retrieved: n.received.String(), Filters: n.filters, Receiver: receives, Applier: runs, AutoPosition: true, Lag: state.Lag{Known: true}}}
 	}
@@ -393,7 +407,7 @@ var nightly = state.Event{Schema: "shop", Name: "nightly"}
 
 func (s *sidecar) Duties(context.Context) (d watchdog.Duties, err error) {
 	err = s.set("reads its duties", func() {
-		if d = (watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: true}); s.awaits {
+		if d = (watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: s.scheduler}); s.awaits {
 			d.SemiSync = map[string]string{"timeout": "60000", "wait_for_replica_count": strconv.Itoa(s.w.wants)}
 		}
 		if s.runsEvent {
@@ -412,6 +426,15 @@ func (s *sidecar) GTIDBeyond(_ context.Context, set string, _ uint32, primary st
 
 func (s *sidecar) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return rowsOf(a).with(rowsOf(b)).String(), nil
+}
+
+func (s *sidecar) PromotionLock(context.Context) (lock watchdog.Lock, err error) {
+	s.w.with(func() { lock.Kind = s.lock })
+	return lock, nil
+}
+
+func (s *sidecar) StartScheduler(context.Context) error {
+	return s.set("starts its scheduler", func() { s.scheduler = true })
 }
 
 func (s *sidecar) Position(context.Context) (position string, err error) {
@@ -508,11 +531,18 @@ func (s *sidecar) StopReceiver(context.Context) error {
 }
 
 func (s *sidecar) Reconnect(context.Context) error {
-	return s.set("connects anew", func() { s.deaf = false })
+	return s.set("connects anew", func() { s.startsThread(); s.deaf = false })
+}
+
+// startsThread comes before any start of a replication thread.
+func (n *node) startsThread() {
+	if n.mariadb && (n.halted || n.idle && n.deaf) {
+		n.received = nil
+	}
 }
 
 func (s *sidecar) StartApplier(context.Context) error {
-	return s.set("starts both threads", func() { s.halted, s.deaf = false, false })
+	return s.set("starts both threads", func() { s.startsThread(); s.halted, s.deaf, s.idle = false, false, false })
 }
 
 func (s *sidecar) Process(context.Context, state.Observation) (p service.Identity, err error) {
@@ -544,7 +574,7 @@ func (s *sidecar) Prepare(context.Context, string) error {
 	return s.sql("prepares", func() error { return s.stays })
 }
 
-func (s *sidecar) Follow(_ context.Context, primary string) error {
+func (s *sidecar) Repoint(_ context.Context, primary string, how watchdog.Repointing) error {
 	return s.sql("follows "+primary, func() error {
 		p := s.w.named(primary)
 		if !p.runs() || !p.reaches() || !s.reaches() {
@@ -554,10 +584,14 @@ func (s *sidecar) Follow(_ context.Context, primary string) error {
 			s.halted = true
 			return errors.New("it has stopped its threads, and got no further")
 		}
-		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received)) {
+		var kept rows
+		if how.KeepErrant && s.source != nil {
+			kept = rowsOf(state.WrittenOn(s.rows.String(), s.name))
+		}
+		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received).without(kept)) {
 			return errors.New("it cannot")
 		}
-		s.source, s.halted, s.deaf, s.received = p, false, false, nil
+		s.source, s.halted, s.deaf, s.idle, s.received = p, false, false, how.LeaveApplierStopped, nil
 		return nil
 	})
 }

@@ -47,6 +47,8 @@ type Status struct {
 	Writes *state.Writes `json:"writes" tell:"all"`
 	// FailoverSeconds is after how long a silent primary is failed over; null: it is not.
 	FailoverSeconds *float64 `json:"failover_seconds"`
+	// Failover is the primary's forecast of one; null without automatic failover, or without a primary.
+	Failover *state.Readiness `json:"failover" tell:"all"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
 	FirstStart *watchdog.FirstStart `json:"first_start"`

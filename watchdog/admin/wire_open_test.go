@@ -63,7 +63,7 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 		conditions += " Nodes.Conditions." + argument + " Nodes.Outlook." + argument
 	}
 	if got, want := shown(t, Open(s)), slices.Sorted(strings.FieldsSeq(conditions+`
-		Cluster Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
+		Cluster Failover.Candidates Failover.Fix Failover.Reason Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
 		Nodes.Address Nodes.Cure Nodes.DonorState Nodes.Drill.Cure Nodes.Drill.ID Nodes.Drill.Outcome Nodes.Drill.Trigger
 		Nodes.GTIDExecuted Nodes.Health Nodes.Name Nodes.Plain Nodes.Reason
 		Nodes.Rebuild.Cure Nodes.Rebuild.Donor Nodes.Rebuild.ID Nodes.Rebuild.Method Nodes.Rebuild.Step Nodes.Rebuild.Trigger

@@ -39,7 +39,7 @@ func TestShapes(t *testing.T) {
 		want   string
 	}{
 		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, watchdog.LeaseState{})}, "status",
-			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"first_start":null,"secret":[]}`},
+			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"first_start":null,"secret":[]}`},
 		"status": {&daemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
 				`{"name":"db2","address":"db2:3306","role":"replica","source":null,"health":"rebuilding","reason":"row-missing","detail":null,"cure":null,"conditions":[],"outlook":[],"lag_seconds":1.5,"gtid_executed":"u:1-5","version":"9.7.4","donor_state":"NONE",` +
@@ -50,7 +50,7 @@ func TestShapes(t *testing.T) {
 				`"lease":{"token":9,"holder":"db2","donor":"db3","id":"r1","trigger":"auto","phase":"copying","since":"2026-01-02T02:04:01.005Z"},` +
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "`resilver resume`" + `; passes by itself at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "`resilver resume --node db3`" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "`resilver resume`" + `; passes by itself at 2026-01-02T02:04:03.005Z"}],` +
-				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"kept_out":["db3"],"writes":null,"failover_seconds":null,"first_start":null,"secret":[]}`},
+				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"kept_out":["db3"],"writes":null,"failover_seconds":null,"failover":null,"first_start":null,"secret":[]}`},
 		"empty plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, watchdog.Decision{}, Estimate{})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"healthy","reason":null,"detail":null,"cure":null,"since":null,"ladder":null},"rung":null,"would_act":false,"guards":[],"donors":[],"method":null,"repairs":false,"rewinds":false,"estimate":{"bytes":null,"copy_seconds":null,"outage_seconds":null},"warnings":[]}`},
 		"plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},

@@ -16,6 +16,8 @@ type WriteLease struct {
 	// Events and SemiSync are as in Switch.
 	Events   []Event           `json:"events,omitempty"`
 	SemiSync map[string]string `json:"semi_sync,omitempty"`
+	// Scheduler says that the primary's event scheduler runs those events.
+	Scheduler bool `json:"scheduler,omitempty"`
 	// Unwhole is when the failover was after which not all nodes have followed yet; absent: they have.
 	Unwhole Stamp `json:"unwhole,omitzero"`
 }

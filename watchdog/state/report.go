@@ -65,6 +65,8 @@ type Report struct {
 	// Dataless names the last of this server's errant GTIDs without data. It only prompts other
 	// nodes to ask for the whole set.
 	Dataless string `json:"dataless,omitempty"`
+	// Readiness is the primary's forecast of a failover.
+	Readiness *Readiness `json:"readiness,omitempty"`
 	// NoData says that there is no server's data on this node yet: it waits for FirstStart.
 	NoData bool `json:"no_data,omitempty"`
 }
@@ -155,6 +157,9 @@ func (r Report) Forms(sentences bool) iter.Seq[Report] {
 		form.Conditions, form.Outlook = nil, nil
 		for _, c := range r.Conditions {
 			form.Conditions = append(form.Conditions, Condition{ID: c.ID, Since: c.Since})
+		}
+		if r.Readiness != nil {
+			form.Readiness = &Readiness{Ready: r.Readiness.Ready, Lossless: r.Readiness.Lossless, Candidates: r.Readiness.Candidates, Reason: Gist(r.Readiness.Reason, maxQuoted/5)}
 		}
 		for _, form.Sentences = range []Sentences{{Detail: said.Plain, Cure: said.Cure}, {Detail: said.Plain}, {}} {
 			if !yield(form) {

@@ -2,9 +2,7 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
-	"strings"
 	"time"
 )
 
@@ -87,25 +85,6 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 	return ""
 }
 
-// NotCandidate says why nobody should make this replica the primary, whatever the others
-// need; empty: they may, though its data may have a Flaw.
-// Once the primary is dead all replicas fall behind by the clock: who asks then has to name a wide limit.
-func (s *Serving) NotCandidate(limit time.Duration) string {
-	if no := s.NotReplica(limit); no != "" {
-		return no
-	}
-	if no := s.State.WhyNot(Lead); no != "" {
-		return no + ": `resilver status` names what ends that"
-	}
-	switch flaw, better := s.Flaw(), s.better(limit); {
-	case flaw != "" && better != "":
-		return fmt.Sprintf("%s: make %s the primary", flaw, better)
-	case s.lacksIt():
-		return flaw + ", and its source has that: `resilver status` names what ends it"
-	}
-	return ""
-}
-
 // Flaw says what is wrong with this replica's data, which would be everybody's if it became
 // the primary; empty: nothing that is known.
 func (s *Serving) Flaw() string {
@@ -115,29 +94,9 @@ func (s *Serving) Flaw() string {
 	return ""
 }
 
-// lacksIt says that the source is there, and has what this replica is known to lack: then nobody
-// has to take its place before that is mended.
-func (s *Serving) lacksIt() bool {
-	return s.State.Flaw().Is(OfData) && s.Observation.Source() != nil && s.receiver().ID == ""
-}
-
 // receiver is the fault of the receiver, as long as it has lasted.
 func (s *Serving) receiver() Condition {
 	return s.State.first(func(c Condition) bool { return c.Thread == receiver && c.ID != Stalled })
-}
-
-// better names the other replicas that would not refuse to become the primary, by all that they
-// tell of themselves: two that leave it to each other would end all writes. Without binary logs
-// nobody could follow one.
-func (s *Serving) better(limit time.Duration) string {
-	others := s.View.Which(func(name string, n NodeView) bool {
-		if _, follows := sourceOf(s.View, n); name == s.Node || !follows || n.Log == "" {
-			return false
-		}
-		other := s.View.StateOf(name, "", s.Fresh)
-		return other.Role != RolePrimary && other.May(Read|Lead|Prefer) == Yes && other.Lag.Behind <= limit
-	})
-	return strings.Join(others, " or ")
 }
 
 // Lag is how old what a client reads here may be. While the source is away, all

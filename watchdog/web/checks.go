@@ -34,8 +34,9 @@ func (o Options) checks(mux *http.ServeMux) {
 			}
 			return s.NotReplica(lag)
 		},
+		// Once the primary is dead all replicas fall behind by the clock, so the caller names a wide limit.
 		"/candidate": func(ctx context.Context, s *state.Serving, lag time.Duration) string {
-			if no := s.NotCandidate(lag); no != "" {
+			if no := s.NotReplica(lag); no != "" {
 				return no
 			}
 			return o.Node.NotCandidate(ctx)

@@ -41,8 +41,7 @@ type Node interface {
 	History(ctx context.Context) ([]watchdog.Record, error)
 	// Serving is what is known now of whether clients may be sent to this node.
 	Serving() state.Serving
-	// NotCandidate says why the other replicas could not follow this one; empty: they
-	// could.
+	// NotCandidate says why this replica should not be promoted; empty if it may be.
 	NotCandidate(ctx context.Context) string
 }
 

@@ -144,6 +144,9 @@ func statusText(w io.Writer, s admin.Status) {
 		if s.Paused != nil && s.Paused.Node == "" {
 			held = "; held by a pause"
 		}
+		if s.Failover != nil {
+			held += "; " + withCure(s.Failover.Summary(), s.Failover.Fix)
+		}
 		say(w, "failover: after %g s without a sign of life%s\n", *s.FailoverSeconds, held)
 	}
 	if !s.CutOffSince.IsZero() {

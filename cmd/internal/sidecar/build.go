@@ -257,6 +257,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
 		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
 		Reopened:   s.role.Reopened,
+		Readiness:  s.readiness.Load,
 		Duties:     s.duties,
 		RowsProven: s.scanner.Proven, Purges: s.retention.Purges, Dataless: s.dataless,
 		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,

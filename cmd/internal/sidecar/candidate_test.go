@@ -5,8 +5,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"resilver/watchdog/state"
 )
 
 // TestCandidateIsAskedForAll: many ask, the server is asked once in a while, and who
@@ -33,18 +31,8 @@ func TestCandidateIsAskedForAll(t *testing.T) {
 		if c.answer(t.Context(), ask); asked != 2 {
 			t.Errorf("the server was asked %d times, want 2", asked)
 		}
-	})
-}
-
-// TestWhoWantsLogs: a replica that is copied anew in any case keeps no other one from
-// being the candidate.
-func TestWhoWantsLogs(t *testing.T) {
-	for class, want := range map[state.Class]bool{
-		state.ClassHealthy: true, state.ClassStopped: true, state.ClassTransient: true,
-		state.ClassPurged: false, state.ClassDivergent: false,
-	} {
-		if got := wantsLogs(state.View{Nodes: map[string]state.NodeView{"db3": {Alive: true, Report: state.Report{Reachable: true, Class: class}}}}, "db3"); got != want {
-			t.Errorf("%s: %t", class, got)
+		if c.answerFor(t.Context(), "a replica has stopped", ask); asked != 3 {
+			t.Errorf("the answer outlasts its situation: asked %d times, want 3", asked)
 		}
-	}
+	})
 }

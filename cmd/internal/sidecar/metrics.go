@@ -14,28 +14,29 @@ import (
 // metrics of one sidecar. Labels are closed sets, created up front; what is
 // not known is absent, never zero.
 type metrics struct {
-	registry                   *prometheus.Registry
-	others                     prometheus.Registerer // for gossip and raft: it adds the cluster to what they tell
-	nodes                      *prometheus.GaugeVec
-	role                       *prometheus.GaugeVec
-	class                      *prometheus.GaugeVec
-	is                         *prometheus.GaugeVec
-	was                        []state.Condition // what that shows
-	lag                        *prometheus.GaugeVec
-	guards                     *prometheus.GaugeVec
-	rebuilds                   *prometheus.CounterVec
-	drills                     *prometheus.CounterVec
-	failing                    *prometheus.GaugeVec
-	drillEnd                   *prometheus.GaugeVec
-	cutOff                     *prometheus.GaugeVec
-	purged                     *prometheus.GaugeVec
-	steps                      *prometheus.HistogramVec
-	copied                     prometheus.Counter
-	sent                       prometheus.Counter
-	writes                     *prometheus.GaugeVec
-	outage                     *prometheus.GaugeVec
-	failover, rested, lossless *prometheus.GaugeVec
-	scan                       scanMetrics
+	registry                         *prometheus.Registry
+	others                           prometheus.Registerer // for gossip and raft: it adds the cluster to what they tell
+	nodes                            *prometheus.GaugeVec
+	role                             *prometheus.GaugeVec
+	class                            *prometheus.GaugeVec
+	is                               *prometheus.GaugeVec
+	was                              []state.Condition // what that shows
+	lag                              *prometheus.GaugeVec
+	guards                           *prometheus.GaugeVec
+	rebuilds                         *prometheus.CounterVec
+	drills                           *prometheus.CounterVec
+	failing                          *prometheus.GaugeVec
+	drillEnd                         *prometheus.GaugeVec
+	cutOff                           *prometheus.GaugeVec
+	purged                           *prometheus.GaugeVec
+	steps                            *prometheus.HistogramVec
+	copied                           prometheus.Counter
+	sent                             prometheus.Counter
+	writes                           *prometheus.GaugeVec
+	outage                           *prometheus.GaugeVec
+	failover, rested, lossless       *prometheus.GaugeVec
+	ready, readyLossless, candidates *prometheus.GaugeVec
+	scan                             scanMetrics
 }
 
 func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
@@ -76,6 +77,9 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		steps: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "resilver_step_duration_seconds", Help: "How long each step of a rebuild took.",
 			ConstLabels: labels, Buckets: []float64{.01, .1, 1, 10, 60, 600, 3600, 21600}}, []string{"step"}),
 	}
+	m.ready = gauge("resilver_failover_ready", "1 if a failover would succeed now, 0 if not; only on the primary, with policy.failover: auto.")
+	m.readyLossless = gauge("resilver_failover_ready_lossless", "1 if a failover would succeed now and keep every acknowledged write, 0 if not; only on the primary, with policy.failover: auto.")
+	m.candidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
 	m.scan = newScanMetrics(gauge)
 	build := gauge("resilver_build_info", "The version that runs.", "version", "goversion")
 	build.WithLabelValues(version, runtime.Version()).Set(1)

@@ -31,7 +31,7 @@ func (s *Sidecar) buildRole() error {
 	}
 	look := func() { s.loop.Look() } // built later
 	s.role = role.New(role.Options{
-		Node: s.cfg.Node.Name, Server: s.server, Manager: &s.instance, Follower: s.curer, Group: s.leases, Peers: s.port.Client(), View: s.gossip.View,
+		Node: s.cfg.Node.Name, Priority: s.cfg.Node.Priority, Server: s.server, Manager: &s.instance, Follower: s.curer, Group: s.leases, Peers: s.port.Client(), View: s.gossip.View,
 		Self: func(ctx context.Context) watchdog.PeerState {
 			self := watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx), Dataless: s.dataless()}
 			// The report may be from before a restart that this observation shows.

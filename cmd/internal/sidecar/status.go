@@ -50,6 +50,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	if l := group.Primary.Leased(); l != nil {
 		out.FailoverSeconds = new(l.After.Seconds())
 	}
+	out.Failover = view.Readiness(d.fresh())
 	out.Writes, out.Unheard, out.Secret = &w, d.unheard(), d.secret.findings()
 	return out, nil
 }

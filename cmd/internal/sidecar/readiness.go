@@ -1,0 +1,73 @@
+package sidecar
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"resilver/healing/retry"
+	"resilver/watchdog/state"
+)
+
+// readinessInterval is how often the primary repeats its forecast of a failover while gossip shows no
+// change. Locks, which gossip does not show, are noticed that late.
+const readinessInterval = 10 * time.Second
+
+// forecastFailover keeps s.readiness up to date until ctx ends.
+func (s *Sidecar) forecastFailover(ctx context.Context) error {
+	var madeAt time.Time
+	var madeFor string
+	for retry.Wait(ctx, retry.Beat(time.Second)) == nil {
+		// The witnesses learn of a change a moment after gossip does, so a refusal is checked sooner.
+		interval := readinessInterval
+		if last := s.readiness.Load(); last != nil && !last.Ready {
+			interval /= 3
+		}
+		situation := s.situation()
+		if situation == madeFor && time.Since(madeAt) < interval {
+			continue
+		}
+
+		readiness, err := s.role.Readiness(ctx)
+		if err != nil {
+			s.o.Logger.Debug("cannot forecast a failover", "error", err)
+		}
+		madeAt, madeFor = time.Now(), situation
+		s.readiness.Store(readiness)
+		s.metrics.showReadiness(readiness)
+	}
+	return nil
+}
+
+// situation changes whenever gossip or Raft shows something that may change the ranking of the replicas.
+func (s *Sidecar) situation() string {
+	var b strings.Builder
+	view := s.gossip.View()
+	if view.Primary != nil {
+		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.leases.State().Pauses))
+	}
+	for _, name := range view.Names() {
+		n := view.Nodes[name]
+		fmt.Fprint(&b, ";", name, n.Fresh(s.fresh()), n.Writable)
+		for _, c := range n.Told().Conditions {
+			fmt.Fprint(&b, ",", c.ID)
+		}
+	}
+	return b.String()
+}
+
+// showReadiness exports the forecast; nil removes it.
+func (m *metrics) showReadiness(r *state.Readiness) {
+	m.candidates.Reset()
+	if r == nil {
+		m.ready.DeleteLabelValues()
+		m.readyLossless.DeleteLabelValues()
+		return
+	}
+	m.ready.WithLabelValues().Set(truth(r.Ready))
+	m.readyLossless.WithLabelValues().Set(truth(r.Lossless))
+	for _, node := range r.Candidates {
+		m.candidates.WithLabelValues(node).Set(1)
+	}
+}

@@ -1,0 +1,46 @@
+package role
+
+import "time"
+
+// stallLimit is how long a replica with work to do may apply nothing before another one is preferred.
+const stallLimit = 2 * time.Second
+
+// attempt is what one sidecar remembers between the rounds of a failover.
+type attempt struct {
+	// failed holds the replicas whose promotion was tried, and why it failed.
+	failed map[string]string
+	// fenced says that the old primary was fenced before this round's observations were made.
+	fenced   bool
+	progress map[string]progress
+}
+
+// progress is how far a replica has come in catching up.
+type progress struct {
+	executed string
+	since    time.Time
+	stalled  bool
+}
+
+func newAttempt() *attempt {
+	return &attempt{failed: map[string]string{}, progress: map[string]progress{}}
+}
+
+// observe notes the outcome of a round.
+func (a *attempt) observe(q *inquest, now time.Time) {
+	a.fenced = q.record.Switching() && q.closed()
+
+	for _, r := range q.ranking.Present() {
+		fetching := r.Name == q.next && !q.applied && len(q.awaits) == 0
+		busy := fetching || r.Executed != r.Received
+		p, known := a.progress[r.Name]
+		switch {
+		case !known || p.executed != r.Executed:
+			p = progress{executed: r.Executed, since: now}
+		case !busy && !p.stalled:
+			p.since = now
+		case now.Sub(p.since) >= stallLimit:
+			p.stalled = true
+		}
+		a.progress[r.Name] = p
+	}
+}
