@@ -267,6 +267,14 @@ incidents: disks networks lab ## run failures under 16 clients, and check what t
 		> >(tee .lab/incidents.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|no tests to run|rows acknowledged') 2>&1 || { \
 		sleep 1; echo "=== what failed, from .lab/incidents.log:"; awk '$(said)' .lab/incidents.log; exit 1; }
 
+.PHONY: deaths
+deaths: disks networks lab ## cross each replica fault of the lab with the primary's death; CASES='row-missing|purged' for those alone
+	@mkdir -p .lab
+	@echo "TestFaultAndDeath  (all of its output goes to .lab/deaths.log)"
+	@go test -tags proof -timeout 0 -parallel 3 -count=1 -v -run '^TestFaultAndDeath$$/($(CASES))' ./cmd/resilver-lab/e2e \
+		> >(tee .lab/deaths.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|no tests to run|commits resumed on') 2>&1 || { \
+		sleep 1; echo "=== what failed, from .lab/deaths.log:"; awk '$(said)' .lab/deaths.log; exit 1; }
+
 # Other cells at another revision, and the same ones again at the same.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
 CELLS   ?=

@@ -249,8 +249,7 @@ func (r *incidentRun) writesStatus(ctx context.Context) advice {
 	return advice{status.Writes.Reason, status.Writes.Cure}
 }
 
-// followAdvice waits until `status` names the command, checks that writes stay down without it, and
-// runs it on the node that the advice names, or else on db2.
+// followAdvice waits until `status` names the command, checks that writes stay down without it, and runs it.
 func (r *incidentRun) followAdvice(command string) {
 	r.t.Helper()
 	var said advice
@@ -266,13 +265,23 @@ func (r *incidentRun) followAdvice(command string) {
 		r.t.Fatalf("commits resumed without %s", command)
 	}
 
+	r.runAdvice(said.fix, command)
+}
+
+// runAdvice runs a command of resilver's, or a statement, on the node that the advice names, or else on db2.
+func (r *incidentRun) runAdvice(fix, command string) {
+	r.t.Helper()
 	on := r.db2
 	for _, n := range r.Nodes {
-		if strings.Contains(said.fix, "`"+command+"` on "+n.Name) {
+		if strings.Contains(fix, "`"+command+"` on "+n.Name) {
 			on = n
 		}
 	}
-	r.t.Log(r.command(on, strings.Fields(command)[1:]...))
+	if args, isResilver := strings.CutPrefix(command, "resilver "); isResilver {
+		r.t.Log(r.command(on, strings.Fields(args)...))
+	} else {
+		r.sql(on, strings.Split(command, "; ")...)
+	}
 }
 
 // checkRows looks for every acknowledged row on the primary, and returns how many are missing.

@@ -2,5 +2,288 @@
 
 package e2e
 
-// promotionIncidents are failures of a primary whose replicas are stopped, broken or locked.
-var promotionIncidents = []incident{}
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
+)
+
+const (
+	stopApplier  = "STOP REPLICA SQL_THREAD"
+	startApplier = "START REPLICA SQL_THREAD"
+	readLock     = "FLUSH TABLES WITH READ LOCK"
+)
+
+// promotionIncidents are failures of a primary whose replicas are stopped, broken or locked. db2 is the
+// unwell one, because it would be promoted otherwise.
+var promotionIncidents = []incident{
+	{
+		name:     "W2-applier-stopped",
+		semiSync: true,
+		before: func(r *incidentRun) {
+			r.sql(r.db2, stopApplier)
+			r.awaitReadiness(func(f *state.Readiness) bool { return f.Ready && slices.Equal(f.Candidates, []string{"db3"}) })
+		},
+		event: primaryStallsAndDies,
+		want:  outcome{newPrimary: true, downtime: promptDowntime},
+		after: func(r *incidentRun) {
+			r.requireApplier(r.db2, "No")
+			r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "no lossless failover") })
+			checked(r.t, r.db3, "/metrics", 200, `resilver_failover_ready{cluster="lab"} 0`)
+			r.sql(r.db2, startApplier)
+		},
+	},
+	{
+		name:     "W2-applier-broken",
+		semiSync: true,
+		policy:   map[string]string{"policy.broken_for": "20s"},
+		before:   func(r *incidentRun) { must(r.t, r.Break(r.ctx, r.db2, "row-missing")) },
+		event:    primaryStallsAndDies,
+		want:     outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W10-only-copy-in-relay-log",
+		semiSync: true,
+		before: func(r *incidentRun) {
+			r.sql(r.db2, stopApplier)
+			r.sql(r.db3, "STOP REPLICA IO_THREAD")
+			r.pause(time.Second)
+		},
+		event: primaryDies,
+		want:  outcome{newPrimary: true, command: startApplier},
+		after: startStoppedReceivers,
+	},
+	{
+		name:     "W10-second-death",
+		semiSync: true,
+		before:   func(r *incidentRun) { r.sql(r.db2, stopApplier) },
+		event:    secondDeath,
+		want:     outcome{newPrimary: true, downtime: 2 * time.Minute},
+	},
+	{
+		name:     "W5-read-lock",
+		semiSync: true,
+		event:    lockedReplicaAndDeath(readLock),
+		want:     outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W5-read-lock-parallel-applier",
+		engines:  []string{lab.MariaDB}, // MySQL's is parallel by default
+		semiSync: true,
+		mysqld:   []string{"slave_parallel_threads=4"},
+		event:    lockedReplicaAndDeath(readLock),
+		want:     outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W5-backup-lock",
+		engines:  []string{lab.MySQL},
+		semiSync: true,
+		event:    lockedReplicaAndDeath("LOCK INSTANCE FOR BACKUP"),
+		want:     outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W5-table-lock", // only the lack of progress shows it
+		semiSync: true,
+		event:    lockedReplicaAndDeath("LOCK TABLES lab.writes READ"),
+		want:     outcome{newPrimary: true, downtime: promptDowntime},
+	},
+	{
+		name:     "W5-switchover",
+		semiSync: true,
+		event:    switchoverBesideABackup,
+		want:     outcome{newPrimary: true, downtime: 5 * time.Second},
+	},
+	{
+		name:     "W4-errant-data-override",
+		semiSync: true,
+		mysqld:   []string{"loose_gtid_strict_mode=OFF"}, // MariaDB's default
+		policy:   map[string]string{"policy.errant": "refuse"},
+		before:   errantDataOnTheOnlyCandidate,
+		event:    primaryStallsAndDies,
+		want:     outcome{newPrimary: true, command: "resilver switch db2 --override own-transactions"},
+		after: func(r *incidentRun) {
+			r.command(r.db2, "config", "set", "policy.errant=archive")
+			if r.Engine() == lab.MariaDB { // whose replicas go on from a position after the errant write
+				r.pause(2 * time.Second)
+				for _, n := range []*lab.Node{r.db2, r.db3} {
+					must(r.t, n.Alone(r.ctx, "DELETE FROM lab.faults WHERE note = 'errant'"))
+				}
+			}
+		},
+	},
+	{
+		name:     "W9-events",
+		semiSync: true,
+		mysqld:   []string{"event_scheduler=OFF"},
+		before: func(r *incidentRun) {
+			r.sql(r.db1, "CREATE EVENT lab.tick ON SCHEDULE EVERY 1 SECOND DO INSERT INTO lab.faults (note) VALUES (CONCAT('tick ', @@server_id))",
+				"SET GLOBAL event_scheduler=ON")
+			r.pause(7 * time.Second) // the lease takes them up
+		},
+		event: primaryDies,
+		want:  outcome{newPrimary: true, downtime: promptDowntime},
+		after: eventsRunOnTheNewPrimary,
+	},
+	{
+		name:     "priority",
+		semiSync: true,
+		before: func(r *incidentRun) {
+			r.configure(r.db3, "node.priority", "10")
+			r.awaitReadiness(func(f *state.Readiness) bool { return f.Lossless && slices.Equal(f.Candidates, []string{"db3"}) })
+			checked(r.t, r.db1, "/metrics", 200, `resilver_failover_candidate{cluster="lab",node="db3"} 1`)
+		},
+		event: primaryDies,
+		want:  outcome{newPrimary: true, downtime: promptDowntime},
+		after: func(r *incidentRun) { r.requirePrimary(r.db3) },
+	},
+}
+
+// primaryStallsAndDies lets the last commits reach both replicas first. If only a replica that does not
+// apply them had them, the failover would have to wait, as in W10-only-copy-in-relay-log.
+func primaryStallsAndDies(r *incidentRun) {
+	release := r.hold(r.db1, readLock)
+	r.pause(300 * time.Millisecond)
+	primaryDies(r)
+	_ = release() // the session has died with its server
+}
+
+// hold runs a statement that takes a lock, in a session that lasts until release. That fails if the
+// session was ended meanwhile.
+func (r *incidentRun) hold(n *lab.Node, statement string) (release func() error) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.ctx, 10*time.Minute)
+	held, released, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	go func() {
+		defer cancel()
+		ended <- n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+			if _, err := conn.ExecContext(ctx, statement); err != nil {
+				return err
+			}
+			close(held)
+			<-released
+			_, err := conn.ExecContext(ctx, map[bool]string{true: "UNLOCK INSTANCE", false: "UNLOCK TABLES"}[strings.HasPrefix(statement, "LOCK INSTANCE")])
+			return err
+		})
+	}()
+	select {
+	case <-held:
+	case err := <-ended:
+		r.t.Fatalf("%s: %v", statement, err)
+	}
+	release = sync.OnceValue(func() error { close(released); return <-ended })
+	r.t.Cleanup(func() { _ = release() })
+	return release
+}
+
+// lockedReplicaAndDeath requires commits on db3 while the lock is held, and that its holder survives.
+func lockedReplicaAndDeath(lock string) func(*incidentRun) {
+	return func(r *incidentRun) {
+		release := r.hold(r.db2, lock)
+		r.pause(2 * time.Second)
+		primaryStallsAndDies(r)
+		r.awaitCommits(true)
+		r.requirePrimary(r.db3)
+		must(r.t, release())
+	}
+}
+
+func switchoverBesideABackup(r *incidentRun) {
+	release := r.hold(r.db2, map[string]string{lab.MySQL: "LOCK INSTANCE FOR BACKUP", lab.MariaDB: readLock}[r.Engine()])
+	checked(r.t, r.db2, "/candidate?lag=5m", 503, "holds a lock")
+	if code, out := resilver(r.t, r.db3, "switch", "db2"); code == 0 || !strings.Contains(out, "holds a lock") {
+		r.t.Fatalf("switch db2: exit code %d: %s", code, out)
+	}
+	if gap := r.clients.Commits().LongestGap(r.began); gap > 2*time.Second {
+		r.t.Errorf("the refused switchover has stopped writes for %s", gap)
+	}
+
+	r.t.Log(r.command(r.db3, "switch"))
+	r.requirePrimary(r.db3)
+	must(r.t, lab.WaitFor(r.ctx, 10*time.Second, "db2 to replicate from db3", func(ctx context.Context) (bool, string) {
+		status, err := r.db2.Replica(ctx)
+		return err == nil && status["Source_Host"] == r.db3.Address && status["Replica_IO_Running"] == "Yes", fmt.Sprint(status, err)
+	}))
+	must(r.t, release())
+}
+
+// secondDeath kills the new primary while only a replica with a stopped applier acknowledges its
+// commits, which are then nowhere but in that replica's relay log.
+func secondDeath(r *incidentRun) {
+	primaryStallsAndDies(r)
+	r.awaitCommits(true)
+	r.requirePrimary(r.db3)
+	r.pause(3 * time.Second)
+	must(r.t, r.db3.Kill(r.ctx, lab.Supervisor))
+
+	// A second failover is not automatic, and db1 cannot show that it has acknowledged nothing.
+	var fix string
+	must(r.t, lab.WaitFor(r.ctx, time.Minute, "status to name the stopped applier", func(ctx context.Context) (bool, string) {
+		said := r.writesStatus(ctx)
+		code, out := resilver(r.t, r.db2, "switch", "--plan")
+		fix = out
+		return code == 0 && strings.Contains(said.fix, "`resilver switch`") && strings.Contains(out, "`"+startApplier+"` on db2"), fmt.Sprint(said, out)
+	}))
+	r.runAdvice(fix, startApplier)
+	r.t.Log(r.command(r.db2, "switch", "--lose"))
+	r.requirePrimary(r.db2)
+	r.checkRows(r.db2, outcome{})
+
+	r.restart() // for an acknowledger
+}
+
+func errantDataOnTheOnlyCandidate(r *incidentRun) {
+	r.configure(r.db3, "node.candidate", "never")
+	must(r.t, r.db2.Alone(r.ctx, "SET SESSION sql_log_bin=1", "INSERT INTO lab.faults (id, note) VALUES (900000, 'errant')"))
+	r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "errant") })
+}
+
+func eventsRunOnTheNewPrimary(r *incidentRun) {
+	primary := r.awaitCommits(true)
+	must(r.t, lab.WaitFor(r.ctx, 10*time.Second, "the event to run on "+primary.Name, func(ctx context.Context) (bool, string) {
+		ticks, err := primary.Value(ctx, "SELECT COUNT(*) FROM lab.faults WHERE note = CONCAT('tick ', @@server_id)")
+		return err == nil && ticks != "0", fmt.Sprint(ticks, err)
+	}))
+	r.sql(primary, "DROP EVENT lab.tick") // so that the tables can be compared
+}
+
+// configure sets a key of one node's sidecar, and restarts that.
+func (r *incidentRun) configure(n *lab.Node, key, value string) {
+	r.t.Helper()
+	must(r.t, n.Set(map[string]string{key: value}))
+	must(r.t, n.StopSidecar(r.ctx))
+	must(r.t, n.StartSidecar())
+}
+
+// awaitReadiness waits for the primary's forecast, as `status` on db2 shows it.
+func (r *incidentRun) awaitReadiness(is func(*state.Readiness) bool) {
+	r.t.Helper()
+	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the forecast of a failover", func(ctx context.Context) (bool, string) {
+		status, err := r.db2.Status(ctx)
+		if err == nil && status.Failover != nil && is(status.Failover) {
+			r.t.Logf("failover: %s -> %s", status.Failover.Summary(), status.Failover.Fix)
+			return true, ""
+		}
+		return false, fmt.Sprintf("%+v, %v", status.Failover, err)
+	}))
+}
+
+func (r *incidentRun) requirePrimary(n *lab.Node) {
+	r.t.Helper()
+	if !isOpen(r.ctx, n) {
+		r.t.Fatalf("%s is not writable: %s", n.Name, statusText(r.ctx, r.Cluster))
+	}
+}
+
+func (r *incidentRun) requireApplier(n *lab.Node, running string) {
+	r.t.Helper()
+	if status, err := n.Replica(r.ctx); err != nil || status["Replica_SQL_Running"] != running {
+		r.t.Fatalf("the applier of %s runs: %q, want %q; %v", n.Name, status["Replica_SQL_Running"], running, err)
+	}
+}

@@ -70,7 +70,7 @@ func candidates(t *testing.T, c *lab.Cluster) {
 		logs, err := db2.Rows(ctx, "SHOW BINARY LOGS")
 		return len(logs) == 1, fmt.Sprint(len(logs), err) // MariaDB keeps some until InnoDB has written all
 	}))
-	checked(t, db2, "/candidate", 503, "it has purged binary logs that db3 needs")
+	checked(t, db2, "/candidate", 503, "db2 has purged binary logs that db3 needs")
 	checked(t, db2, "/replica", 200, `"reason":null`)
 	checked(t, db3, "/replica", 503, "replication does not run: stopped")
 }

@@ -1,0 +1,80 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+// TestFaultAndDeath is `make deaths`: each replica fault of the lab on db2, and then the death of a
+// semi-sync primary under 16 clients. Commits must resume, automatically or by the first fix that
+// `status` names, and no acknowledged row may be missing. Faults alternate between the engines.
+func TestFaultAndDeath(t *testing.T) {
+	for i, fault := range lab.Faults() {
+		engine := fault.Only
+		if engine == "" {
+			engine = lab.Engines()[i%len(lab.Engines())]
+		}
+		t.Run(fault.Name+"/"+engine, func(t *testing.T) {
+			// No rebuild begins before the failover.
+			r := incident{semiSync: true, policy: map[string]string{"policy.broken_for": "60s"}}.start(t, engine)
+			must(t, r.Break(r.ctx, r.db2, fault.Name))
+
+			r.began = time.Now()
+			primaryDies(r)
+			primary, fixes := r.fixUntilCommitsResume()
+			downtime := r.clients.Commits().LongestGap(r.began)
+			if len(fixes) == 0 && downtime > promptDowntime {
+				t.Errorf("the write downtime was %s, want at most %s", downtime, promptDowntime)
+			}
+			r.checkRows(primary, outcome{})
+			must(t, r.clients.Commits().OneWriter())
+			t.Logf("%s: commits resumed on %s after %.1f s, fixes: %q", t.Name(), primary.Name, downtime.Seconds(), fixes)
+		})
+	}
+}
+
+// firstFix finds the first thing that an advice asks for: to start a node, or a command.
+var firstFix = regexp.MustCompile("start (?:mysqld on )?(db\\d)\\b|`((?:resilver|START|SET|STOP) [^`]+)`")
+
+const (
+	maxFixes = 4
+	// fixPatience is how long an operator waits for a fix, or for the failover, to take effect.
+	fixPatience = promptDowntime + 2*time.Second
+)
+
+// fixUntilCommitsResume does what `status` on db2 advises, for as long as no commit is acknowledged.
+func (r *incidentRun) fixUntilCommitsResume() (primary *lab.Node, fixes []string) {
+	r.t.Helper()
+	for since := time.Now(); ; {
+		var last lab.Commit
+		err := lab.WaitFor(r.ctx, fixPatience, "commits to resume", func(context.Context) (bool, string) {
+			commits := r.clients.Commits()
+			last = commits[len(commits)-1]
+			return last.Sent.After(since), fmt.Sprintf("%+v", last)
+		})
+		if err == nil {
+			primary, err = r.Named(last.Node)
+			must(r.t, err)
+			return primary, fixes
+		}
+
+		said := r.writesStatus(r.ctx)
+		r.t.Logf("status says: %s -> %s", said.reason, said.fix)
+		fix := firstFix.FindStringSubmatch(said.fix)
+		if fix == nil || len(fixes) == maxFixes {
+			r.t.Fatalf("commits do not resume after %q: %s", fixes, statusText(r.ctx, r.Cluster))
+		}
+		if fixes = append(fixes, fix[0]); fix[1] != "" {
+			r.restart()
+		} else {
+			r.runAdvice(said.fix, fix[2])
+		}
+	}
+}
