@@ -198,7 +198,6 @@ func (s server) Follow(_ context.Context, source replica.SourceConfig) error {
 func (s server) Repoint(context.Context, replica.SourceConfig, replica.RepointOptions) error {
 	return errors.New("not modelled")
 }
-func (s server) CoverGTIDs(context.Context, string) error   { return nil } // no node has errant GTIDs without data
 func (s server) CloseToWriters(context.Context, bool) error { return does(s.pipe, "CloseToWriters") }
 func (s server) RestartReplica(context.Context) error       { return errors.New("not modelled") }
 func (s server) Refetch(context.Context, string, func(context.Context) error) error {
