@@ -206,5 +206,5 @@ func (c *Client) GTIDSubtract(ctx context.Context, node, a, b string) (string, e
 // GTIDBeyond asks the named node's server for the errant rule (watchdog.Peers).
 func (c *Client) GTIDBeyond(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error) {
 	return c.compute(ctx, node, "/v1/gtid-beyond", "to compare with the primary's GTID set",
-		comparison{Set: set, ServerID: id, Executed: primary.Executed, Replicated: primary.Replicated, PrimaryID: primary.ServerID})
+		comparison{Set: set, ServerID: id, Executed: primary.Logged(), Replicated: primary.Replicated, PrimaryID: primary.ServerID})
 }

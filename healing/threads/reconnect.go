@@ -123,7 +123,7 @@ func (r *Reconnector) primaryHasAll(ctx context.Context, obs, primary state.Obse
 	if err != nil {
 		return err
 	}
-	missing, err := r.Curer.Server.GTIDSubtract(ctx, held, primary.Executed)
+	missing, err := r.Curer.Server.GTIDSubtract(ctx, held, primary.Logged())
 	if err != nil {
 		return err
 	}

@@ -166,7 +166,7 @@ func (m *Curer) covered(ctx context.Context, source string) error {
 	if lacks != "" {
 		return fmt.Errorf("%s has purged %s, which only the relay logs may have", source, lacks)
 	}
-	held, err := m.Server.GTIDSubtract(ctx, src.Retrieved, state.Observation.Executed)
+	held, err := m.Server.GTIDSubtract(ctx, src.Retrieved, state.Observation.Logged())
 	if err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
 	}

@@ -72,13 +72,14 @@ func (ss *session) sets(what, a, b string) (string, string, error) {
 }
 
 // GTIDBeyond is the errant rule: what of set, held by the server with that
-// server_id, is not in what primary has. On MySQL it is GTIDSubtract. On
+// server_id, is not in what primary has, including its commits that wait for
+// an acknowledgement. On MySQL it is GTIDSubtract. On
 // MariaDB a primary that was itself set up from a copy has nothing of servers
 // that wrote only before that, other than the position it started from; see
 // gtids.beyond.
 func (s *Server) GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error) {
 	const what = "compare with the primary's gtid set"
-	return s.count(ctx, what, set, primary.Executed, func(d dialect, ctx context.Context, ss *session, set, known string) (string, error) {
+	return s.count(ctx, what, set, primary.Logged(), func(d dialect, ctx context.Context, ss *session, set, known string) (string, error) {
 		if err := d.wholeSet(primary.Replicated); err != nil {
 			return "", named(what, err)
 		}

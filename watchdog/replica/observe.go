@@ -13,8 +13,8 @@ import (
 )
 
 // Observe looks at the server once: five statements at most, in one session,
-// and one more in a new one. Nothing is written. Either everything could be
-// read, or the observation is not reachable and says why.
+// one more in a new one, and two more while commits wait for a replica. Nothing is
+// written. Either everything could be read, or the observation is not reachable and says why.
 func (s *Server) Observe(ctx context.Context) state.Observation {
 	obs := state.Observation{At: time.Now()}
 	err := s.observe(ctx, &obs)
@@ -41,7 +41,7 @@ func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
 }
 
 func (d mySQL) observers() []observer {
-	return []observer{d.observeVariables, d.observeSources, d.observeAttached, d.observeStatus}
+	return []observer{d.observeVariables, d.observeSources, d.observeAttached, d.observeStatus, d.observePending}
 }
 
 // observeVariables reads what needs no privilege.

@@ -142,6 +142,18 @@ type SemiSync struct {
 	Replica bool // this server's own receiver acknowledges
 	// Waiting commits do for that now, and Through have got it since the server's start.
 	Waiting, Through int `json:",omitempty"`
+	// Pending are GTIDs that MySQL has logged and may have sent to replicas, but that Executed omits
+	// because their commits were waiting. Empty on MariaDB, whose Executed includes them.
+	Pending string `json:",omitempty"`
+}
+
+// Logged is Executed plus the commits that wait for an acknowledgement. Compare a replica with this
+// set: it may already have applied commits that its source has not finished.
+func (o *Observation) Logged() string {
+	if o.Executed == "" || o.SemiSync.Pending == "" {
+		return o.Executed + o.SemiSync.Pending
+	}
+	return o.Executed + "," + o.SemiSync.Pending
 }
 
 // BothRun says that the server answers, and both threads of its one source run.
