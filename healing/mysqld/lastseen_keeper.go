@@ -187,6 +187,9 @@ func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
 	case err != nil:
 		return out, err
 	default:
+		if err := saveSourceAccount(k.o.StateDir, source); err != nil {
+			k.o.Logger.Warn("cannot save the replication account; if this node is promoted, a former primary may need mysql.replication to rejoin", "error", err)
+		}
 		source.Password = secret.Secret{} // as after a restart: what a dead server has stored cannot be read
 		out.Source = &source
 	}

@@ -26,7 +26,8 @@ type caller interface {
 }
 
 // NextSource is what a node replicates with from the primary on record: by the account that
-// it has, or that of mysql.replication, or of another replica, whichever the primary lets in.
+// it has, or that of mysql.replication, or of another replica, or the one that the primary used as
+// a replica, whichever the primary lets in.
 // Those that only the server itself can try come all, in that order, for it to do so.
 func (o *Options) NextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View) (replica.SourceConfig, error) {
 	return o.nextSource(ctx, self, primary, v, o.Server)
@@ -49,7 +50,7 @@ func (o *Options) nextSource(ctx context.Context, self state.Observation, primar
 	}
 	others := o.otherReplicas(ctx, v, primary.Report.Node)
 	logins := []replica.Login{{User: o.User, Password: o.ConfiguredPassword()}}
-	for _, a := range others.told {
+	for _, a := range append(slices.Clip(others.told), others.promoted) {
 		logins = append(logins, replica.Login{User: a.User, Password: secret.New(a.Password)})
 	}
 	logins = slices.DeleteFunc(logins, func(l replica.Login) bool { return l.User == "" || l.Password.IsZero() })
@@ -64,21 +65,28 @@ func (o *Options) nextSource(ctx context.Context, self state.Observation, primar
 			return choice.source, nil
 		}
 	}
-	return choice.rest(others.silent)
+	return choice.rest(cmp.Or(others.silent, others.promotedErr))
 }
 
 // replicas are the accounts of the other replicas.
 type replicas struct {
 	told   []watchdog.Account
 	silent error // why some have not told theirs
+	// promoted is the account that the primary used as a replica. It may be outdated, so it is tried last.
+	promoted    watchdog.Account
+	promotedErr error
 }
 
 func (o *Options) otherReplicas(ctx context.Context, v state.View, primary string) (out replicas) {
+	out.promoted, out.promotedErr = o.Account(ctx, primary)
 	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
 		if n := v.Nodes[node]; node == v.Self || node == primary && n.Writable || !n.Alive || n.Channels == 0 {
 			continue
 		}
-		a, err := o.Account(ctx, node)
+		a, err := out.promoted, out.promotedErr
+		if node != primary {
+			a, err = o.Account(ctx, node)
+		}
 		if out.silent = errors.Join(out.silent, err); err == nil {
 			out.told = append(out.told, a)
 		}
@@ -126,7 +134,7 @@ func (c *accountChoice) rest(silent error) (replica.SourceConfig, error) {
 	if c.failed != nil || silent != nil {
 		return replica.SourceConfig{}, errors.Join(c.refused, c.failed, silent)
 	}
-	return replica.SourceConfig{}, fmt.Errorf("%w that the primary lets in: set mysql.replication (%w)", errAccount, errors.Join(c.refused, errors.New("no other replica has told one")))
+	return replica.SourceConfig{}, fmt.Errorf("%w that the primary lets in: set mysql.replication (%w)", errAccount, errors.Join(c.refused, errors.New("no other node has told one")))
 }
 
 // at is a source configuration with another address.
@@ -165,7 +173,7 @@ func (o *Options) firstSource(ctx context.Context, self state.Observation, prima
 		source.RetryCount = retryCount
 	}
 	last, _ := o.Known.Last() // empty where it is lost
-	usual, err := o.usualTLS(ctx, primary.Report.Node, others, last.TLS)
+	usual, err := usualTLS(others, last.TLS)
 	if err != nil {
 		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
 	}
@@ -187,7 +195,7 @@ func (o *Options) firstSource(ctx context.Context, self state.Observation, prima
 
 // usualTLS are the settings of the other replicas. What was is asked only where none tells: a CA
 // may have been given up since. Who is silent is not taken to have none.
-func (o *Options) usualTLS(ctx context.Context, primary string, others replicas, own *watchdog.SourceTLS) ([]watchdog.SourceTLS, error) {
+func usualTLS(others replicas, own *watchdog.SourceTLS) ([]watchdog.SourceTLS, error) {
 	var usual []watchdog.SourceTLS
 	add := func(t *watchdog.SourceTLS) {
 		if t != nil {
@@ -200,12 +208,11 @@ func (o *Options) usualTLS(ctx context.Context, primary string, others replicas,
 	if len(usual) > 0 {
 		return usual, nil
 	}
-	promoted, err := o.Account(ctx, primary)
-	add(promoted.TLS)
+	add(others.promoted.TLS)
 	if add(own); len(usual) > 0 {
 		return usual, nil
 	}
-	return nil, errors.Join(others.silent, err)
+	return nil, errors.Join(others.silent, others.promotedErr)
 }
 
 // strongest is the first of the strongest settings whose files this node has, but for a

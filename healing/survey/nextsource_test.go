@@ -100,6 +100,25 @@ func TestNextSource(t *testing.T) {
 	}
 }
 
+func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
+	primary, view := afterFailover()
+	delete(view.Nodes, "db4") // the only replica
+	o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "repl", password: "1"}, Known: hadTLS{}},
+		Account: func(context.Context, string) (watchdog.Account, error) {
+			return watchdog.Account{User: "repl", Password: "1"}, nil
+		}}
+	if got, err := o.NextSource(t.Context(), state.Observation{}, primary, view); err != nil || got.User != "repl" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+
+	o.Account = func(context.Context, string) (watchdog.Account, error) {
+		return watchdog.Account{}, context.DeadlineExceeded
+	}
+	if _, err := o.NextSource(t.Context(), state.Observation{}, primary, view); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("a primary that does not answer gives %v", err)
+	}
+}
+
 // answersSo is a server from which logins end so, by their user; it counts them.
 type answersSo struct {
 	letsIn

@@ -9,6 +9,7 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing/binlog"
 	"resilver/healing/donor"
+	"resilver/healing/mysqld"
 	"resilver/healing/retry"
 	"resilver/healing/tool"
 	"resilver/watchdog"
@@ -67,7 +68,13 @@ func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 		last, _ := s.known.Last() // empty where it is lost
 		tls = last.TLS
 	}
-	c = s.completed(c)
+	if c = s.completed(c); c.Password.IsZero() && errors.Is(err, replica.ErrNotReplica) { // a promotion has removed it from the server
+		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)
+		if err != nil {
+			s.o.Logger.Warn("cannot give the replication account to a peer", "error", err)
+		}
+		c.User, c.Password = saved.User, saved.Password
+	}
 	return watchdog.Account{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
 }
 
