@@ -366,6 +366,21 @@ tests:
               description: "No server of cluster orders is its primary and accepts writes. Why, and what ends that, on any node: resilver status"
       - {alertname: ResilverNoPrimary, eval_time: 25m}
 
+  - name: no replica acknowledges the primary's commits for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'resilver_condition{job="resilver",instance="db3:7375",cluster="orders",condition="semi-sync-wait"}', values: '_x5 1x9 stale'}
+    alert_rule_test:
+      - {alertname: ResilverCommitsBlocked, eval_time: 5m}
+      - alertname: ResilverCommitsBlocked
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: page, job: resilver, instance: "db3:7375", cluster: orders}
+            exp_annotations:
+              summary: "db3: commits are waiting for a semi-sync acknowledgement"
+              description: "Too few replicas acknowledge, so writes hang. For the cause and the fix, run on any node: resilver status"
+      - {alertname: ResilverCommitsBlocked, eval_time: 16m}
+
   - name: the primary is failed over without semi-sync, to a node that cannot be failed over itself
     interval: 1m
     input_series:

@@ -39,6 +39,16 @@ groups:
           summary: "{{ $labels.cluster }}: no node takes writes"
           description: "No server of cluster {{ $labels.cluster }} is its primary and accepts writes. Why, and what ends that, on any node: resilver status"
 
+      # The primary is writable, so ResilverNoPrimary stays silent, but no commit ends.
+      - alert: ResilverCommitsBlocked
+        expr: max without (condition) (resilver_condition{condition="semi-sync-wait"}) == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance | stripPort }}: commits are waiting for a semi-sync acknowledgement"
+          description: "Too few replicas acknowledge, so writes hang. For the cause and the fix, run on any node: resilver status"
+
       # Writes go on, so nobody is woken.
       - alert: ResilverFailedOver
         expr: |

@@ -102,6 +102,9 @@ func (g *gathering) wayPast(set string) string {
 		return ""
 	}
 	way, _ := replica.WayPast(again, primary) // both sets were just read
+	if primary.SemiSync.TooFewReplicas() {
+		way = "the primary cannot commit, so first start another replica or turn semi-sync off, as `resilver status` says; then: " + way
+	}
 	return way
 }
 

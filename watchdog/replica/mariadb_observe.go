@@ -35,6 +35,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		@@GLOBAL.read_only AS read_only, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
 		@@GLOBAL.log_slave_updates AS log_updates, @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos,
 		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
+		@@GLOBAL.rpl_semi_sync_master_wait_no_slave AS waits_alone, @@GLOBAL.rpl_semi_sync_slave_enabled AS replica_side,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
 		`+mariadbWords.byStatement+` AS by_statement,
 		@@GLOBAL.max_connections AS most, clients, waits, waiting, through, acknowledges, uptime, connected
@@ -60,7 +61,8 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	// One acknowledgement is all that a source here ever waits for.
 	on := r.yes("semi_sync")
 	obs.SemiSync = state.SemiSync{On: on, Lapsed: on && !r.yes("waits"), Clients: r.int("clients"), Wants: 1, Waiting: r.int("waiting"), Through: r.int("through"),
-		Replica: r.yes("acknowledges")}
+		Replica: r.yes("acknowledges"), SkipsWait: !r.yes("waits_alone"), ReplicaEnabled: r.yes("replica_side"),
+		SourceSwitch: "rpl_semi_sync_master_enabled", ReplicaSwitch: "rpl_semi_sync_slave_enabled"}
 	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
 	logged, replicated := r.set("state"), r.set("pos")
 	if r.null("uptime") {

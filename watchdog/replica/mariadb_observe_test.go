@@ -70,7 +70,8 @@ func TestMariaDBSemiSync(t *testing.T) {
 	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_enabled=ON")
 	p.replica.must(t, "SET GLOBAL rpl_semi_sync_slave_enabled=ON", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
 	until(t, "the replica to acknowledge", func() bool {
-		return p.source.own.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, Wants: 1} &&
+		return p.source.own.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, Wants: 1,
+			SourceSwitch: "rpl_semi_sync_master_enabled", ReplicaSwitch: "rpl_semi_sync_slave_enabled"} &&
 			p.replica.own.Observe(t.Context()).SemiSync.Replica
 	})
 	p.replica.must(t, "STOP SLAVE IO_THREAD", "SET GLOBAL rpl_semi_sync_slave_enabled=ON") // as a receiver that failed

@@ -110,9 +110,10 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 	if err != nil {
 		return err
 	}
-	values := map[string]string{}
+	values, names := map[string]string{}, map[string]string{}
 	for _, r := range rows {
-		values[todaysName(r.text("name"))] = r.text("value")
+		name := todaysName(r.text("name"))
+		values[name], names[name] = r.text("value"), r.text("name")
 	}
 	up, err := strconv.Atoi(values["uptime"])
 	if err != nil {
@@ -130,6 +131,11 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 		Through: number("rpl_semi_sync_source_yes_tx"),
 		Wants:   number("rpl_semi_sync_source_wait_for_replica_count"),
 		Replica: isYes(values["rpl_semi_sync_replica_status"]),
+
+		SkipsWait:      values[sourceSide+"wait_no_replica"] == "OFF",
+		SourceSwitch:   names[sourceSide+"enabled"],
+		ReplicaSwitch:  names[replicaSide+"enabled"],
+		ReplicaEnabled: isYes(values[replicaSide+"enabled"]),
 	}
 	if src := obs.Source(); obs.StartsReplica && src != nil && src.Halted() {
 		hands, err := ss.query(ctx, "read who stopped replication", `SHOW GLOBAL STATUS

@@ -65,6 +65,7 @@ type Memory struct {
 	was         []Condition // of the last pass
 	run         run
 	promotion   promotion
+	ackWait     ackWait
 	catchingUp  bool // from a healed rebuild until the replica is in time
 }
 
@@ -103,6 +104,8 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 	}
 	s = s.With(in.found(s.Role)...).With(m.station(&in, s.Role, now)...)
 	s = s.With(in.writableReplica(s)...)
+	m.ackWait = m.ackWait.next(&in.Own, now)
+	s = s.With(m.ackWait.conditions(&in.Own, s.Role, now)...)
 
 	if m.catchingUp = m.catchingUp && !s.InTime(); m.catchingUp && (s.Replicates() || s.class() == ClassUnknown) {
 		s = s.With(Condition{ID: CatchingUp})

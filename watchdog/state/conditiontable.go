@@ -177,6 +177,9 @@ var (
 	// Clients can write to a replica. What they have written is a condition of its own.
 	WritableReplica = is("writable-replica", same, noClass, HealthBroken, 0, nil, lacking, "it is a replica, but it is writable; the primary is {node}", "`SET GLOBAL <super_|>read_only=ON` there; if you are promoting it, `resilver switch` does that safely")
 
+	// The primary keeps its role and its clients: no other node could take the writes.
+	SemiSyncWait = is("semi-sync-wait", same, noClass, HealthBroken, 0, nil, lacking, "commits are waiting for a semi-sync acknowledgement[ ({object})]", "get a replica to acknowledge again; the first line of `resilver status` says how")
+
 	// Of a restarted primary that stays read-only.
 	CrashCheck    = is("crash-check", unsaid, noClass, byClass, Write, nil, explains|Passes, "mysqld was restarted and may have lost transactions[: {object}]", "[{way}]")
 	PrimaryBehind = is("primary-behind", unsaid, noClass, byClass, Write, nil, explains, "mysqld was restarted and lacks transactions that were replicated[ to {object}]", "{way}")

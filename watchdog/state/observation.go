@@ -142,6 +142,13 @@ type SemiSync struct {
 	Replica bool // this server's own receiver acknowledges
 	// Waiting commits do for that now, and Through have got it since the server's start.
 	Waiting, Through int `json:",omitempty"`
+	// SkipsWait says that commits do not wait while too few replicas are connected (wait_no_replica=OFF).
+	SkipsWait bool `json:",omitempty"`
+	// SourceSwitch and ReplicaSwitch are the server's names for the variables that enable the two
+	// sides; empty if the plugin is not loaded. ReplicaEnabled is the value of the second one, which
+	// takes effect when the receiver connects.
+	SourceSwitch, ReplicaSwitch string `json:",omitempty"`
+	ReplicaEnabled              bool   `json:",omitempty"`
 	// Pending are GTIDs that MySQL has logged and may have sent to replicas, but that Executed omits
 	// because their commits were waiting. Empty on MariaDB, whose Executed includes them.
 	Pending string `json:",omitempty"`

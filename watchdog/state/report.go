@@ -69,6 +69,8 @@ type Report struct {
 	Readiness *Readiness `json:"readiness,omitempty"`
 	// NoData says that there is no server's data on this node yet: it waits for FirstStart.
 	NoData bool `json:"no_data,omitempty"`
+	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
+	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
 }
 
 // Report tells the others of a state, and of the look that it was made of. A server that does not
@@ -87,6 +89,7 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 	}
 	if obs.Reachable {
 		m.run.tell(&r, r.Time.Time)
+		r.SemiSync = semiSyncReport(s, &obs)
 	}
 	if src := known.Source(); src != nil {
 		r.SourceAddress, r.SourceUUID, r.Channel, r.Halted = src.Address(), src.UUID, src.Channel, obs.Reachable && src.Halted()

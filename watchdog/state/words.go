@@ -116,7 +116,7 @@ func (s State) Spoken() []Condition {
 	}
 	spoken := []Condition{chief}
 	for _, c := range s.Conditions {
-		if c != chief && (c.Is(OfData) || c.ID == WritableReplica || chief.Is(OfMachine) && (c.Is(OfMachine) || c == s.Find(OfThread))) {
+		if c != chief && (c.Is(OfData) || c.ID == WritableReplica || c.ID == SemiSyncWait || chief.Is(OfMachine) && (c.Is(OfMachine) || c == s.Find(OfThread))) {
 			spoken = append(spoken, c)
 		}
 	}

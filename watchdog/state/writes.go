@@ -20,6 +20,8 @@ type Writes struct {
 	// Isolated says that this node was the primary and has lost the quorum. It takes no writes, and
 	// cannot know whether another node does.
 	Isolated bool `json:"isolated,omitempty"`
+	// Blocked says that Node accepts writes, but its commits wait for a semi-sync acknowledgement.
+	Blocked bool `json:"blocked,omitempty"`
 }
 
 // WritesOf finds the node that load balancers send writes to.
@@ -49,7 +51,7 @@ func WritesOf(v View, l Group, fresh time.Duration) Writes {
 		}
 		w.Cure = v.ClosingBeside(n, fresh)
 	}
-	return w
+	return v.withBlockedCommits(w, fresh)
 }
 
 // isolatedPrimary says that this node is the primary by its own copy of the record, and cannot renew

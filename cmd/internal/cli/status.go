@@ -107,6 +107,8 @@ func statusText(w io.Writer, s admin.Status) {
 	if to := s.Writes; to != nil && to.Reason != "" {
 		what := "NO NODE TAKES WRITES"
 		switch {
+		case to.Blocked:
+			what = "WRITES ARE BLOCKED"
 		case to.Node != "":
 			what = "writes go to " + to.Node
 		case to.Isolated:

@@ -38,7 +38,8 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 		}
 	}()
 	now, outage := time.Now(), 1.5
-	s.metrics.observed(state.State{Lag: state.Lag{Known: true}}.With(state.Condition{ID: state.Filtered}, state.Condition{ID: state.Unleased}), watchdog.Decision{})
+	s.metrics.observed(state.State{Lag: state.Lag{Known: true}}.With(state.Condition{ID: state.Filtered}, state.Condition{ID: state.Unleased},
+		state.Condition{ID: state.SemiSyncWait}), watchdog.Decision{})
 	s.metrics.failedOver([]state.Switch{{Failover: &state.Failover{}}})
 	s.metrics.serves(true)
 	s.metrics.inTouch(&watchdog.CutOff{Since: state.StampOf(now)})

@@ -93,7 +93,7 @@ function judge(s) {
 // ends that, and since when.
 function notices(s) {
   const out = [], writes = taken(s);
-  if (!writes.node || writes.reason && s.writes) out.push([writes.node ? `Writes go to ${writes.node}` : writes.starting ? "Starting" : writes.isolated ? "This node takes no writes" : "No node takes writes", writes.reason, writes.cure]);
+  if (!writes.node || writes.reason && s.writes) out.push([writes.blocked ? "Writes are blocked" : writes.node ? `Writes go to ${writes.node}` : writes.starting ? "Starting" : writes.isolated ? "This node takes no writes" : "No node takes writes", writes.reason, writes.cure]);
   if (s.breaker.open) out.push(["Breaker open", s.breaker.reason, s.breaker.cure, s.breaker.since]);
   if (s.cut_off_since) out.push([`${s.node} is cut off`, `not reached: ${s.unreached.join(", ") || "the leader"}. The others are shown as they were last heard.`, null, s.cut_off_since]);
   for (const p of s.pauses) out.push(["Paused", `${p.node ?? "the cluster"}, by ${p.by}: ${p.reason}`, p.cure]);

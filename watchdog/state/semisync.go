@@ -1,0 +1,204 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// ackWaitLimit is how long commits may be blocked before that is reported. A replica that
+// reconnects needs less.
+const ackWaitLimit = 3 * time.Second
+
+// ackWait follows a source whose commits are blocked. The zero value is one whose commits are not.
+type ackWait struct {
+	since        time.Time
+	acknowledged int // SemiSync.Through at that time
+}
+
+// TooFewReplicas says that the next commit will wait, even if none does now.
+func (s SemiSync) TooFewReplicas() bool {
+	return s.On && !s.Lapsed && !s.SkipsWait && s.Clients < s.Wants
+}
+
+func (w ackWait) next(obs *Observation, now time.Time) ackWait {
+	switch sync := obs.SemiSync; {
+	case !obs.Reachable && obs.Trouble != TroubleDown: // a failed probe says nothing about commits
+		return w
+	case !obs.Writable() || !sync.On || sync.Lapsed || sync.Waiting == 0 && !sync.TooFewReplicas():
+		return ackWait{}
+	case w.since.IsZero() || sync.Through != w.acknowledged:
+		return ackWait{since: now, acknowledged: sync.Through}
+	}
+	return w
+}
+
+func (w ackWait) conditions(obs *Observation, role Role, now time.Time) []Condition {
+	if role != RolePrimary || !obs.Reachable || w.since.IsZero() || now.Sub(w.since) < ackWaitLimit {
+		return nil
+	}
+	connected := fmt.Sprintf("semi-sync replicas: %d connected, %d required", obs.SemiSync.Clients, obs.SemiSync.Wants)
+	return []Condition{{ID: SemiSyncWait, Since: StampOf(w.since), Object: connected}}
+}
+
+// SemiSyncReport is what other nodes need to explain blocked commits. It is separate from the
+// conditions, because those lose SemiSyncWait while an older release is in the cluster.
+type SemiSyncReport struct {
+	Blocked bool `json:"blocked,omitempty"` // this primary has SemiSyncWait
+	TooFew  bool `json:"too_few,omitempty"` // and fewer semi-sync replicas than it waits for
+	// Off says that this replica will not acknowledge until the replica side is enabled and its
+	// receiver reconnects. NoPlugin says that it lacks the plugin for that.
+	Off      bool `json:"off,omitempty"`
+	NoPlugin bool `json:"no_plugin,omitempty"`
+	// OldNames says that the variables are called master and slave, as on MariaDB and with MySQL's
+	// older plugins.
+	OldNames bool `json:"old_names,omitempty"`
+}
+
+func semiSyncReport(s State, obs *Observation) SemiSyncReport {
+	sync, src := obs.SemiSync, obs.Source()
+	switch {
+	case s.Has(SemiSyncWait):
+		return SemiSyncReport{Blocked: true, TooFew: sync.TooFewReplicas(), OldNames: strings.Contains(sync.SourceSwitch, "master")}
+	case src == nil || sync.Replica:
+		return SemiSyncReport{}
+	case sync.ReplicaSwitch == "":
+		return SemiSyncReport{NoPlugin: true}
+	case !sync.ReplicaEnabled || src.Receiver.Running == ThreadRunning:
+		return SemiSyncReport{Off: true, OldNames: strings.Contains(sync.ReplicaSwitch, "slave")}
+	}
+	return SemiSyncReport{}
+}
+
+func (r SemiSyncReport) setSourceSide(value string) string {
+	if r.OldNames {
+		return "SET GLOBAL rpl_semi_sync_master_enabled=" + value
+	}
+	return "SET GLOBAL rpl_semi_sync_source_enabled=" + value
+}
+
+func (r SemiSyncReport) enableReplicaSide() string {
+	if r.OldNames {
+		return "SET GLOBAL rpl_semi_sync_slave_enabled=ON"
+	}
+	return "SET GLOBAL rpl_semi_sync_replica_enabled=ON"
+}
+
+// withBlockedCommits adds to w that the primary's commits are blocked, if they are, and how to fix that.
+func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
+	primary := v.Nodes[w.Node]
+	if !primary.SemiSync.Blocked {
+		return w
+	}
+	var fixes []string
+	released := false
+	for _, name := range v.Which(func(name string, _ NodeView) bool { return name != w.Node }) {
+		n := v.Nodes[name]
+		switch why, fix := v.whyNoAck(n, primary, fresh), release(n, primary); {
+		case why != "":
+			fixes = append(fixes, name+" "+why)
+		case fix != "" && !released:
+			fixes, released = slices.Insert(fixes, 0, fix), true
+		case fix == "":
+			fixes = append(fixes, name+" is connected: if it does not acknowledge, check its disk and network")
+		}
+	}
+	fixes = append(fixes, fmt.Sprintf("As a last resort, run `%s` on %s; a failover can then lose writes until you turn semi-sync on again",
+		primary.SemiSync.setSourceSide("OFF"), w.Node))
+
+	blocked := Writes{Node: w.Node, Blocked: true, Cure: strings.Join(fixes, ". "),
+		Reason: "commits on " + w.Node + " are waiting for a semi-sync acknowledgement"}
+	if w.Reason != "" {
+		blocked.Reason += "; " + w.Reason
+		blocked.Cure += ". Also: " + w.Cure
+	}
+	return blocked
+}
+
+// whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The
+// text continues a sentence that begins with the node's name. It is empty if nothing is known.
+func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
+	s := n.Told()
+	run := func(command string) string { return fmt.Sprintf("run `%s` on %s", command, n.Node) }
+	connection := Condition{} // MariaDB's statements must name the connection
+	if n.Flavor == mariadb {
+		connection.Channel = n.Channel
+	}
+	sql := func(text string) string { return connection.fill(text, connection.inCommand, nil) }
+	source, sourceIsMember := sourceOf(v, n)
+	receiverFault := s.first(func(c Condition) bool { return c.Thread == receiver })
+
+	switch {
+	case !n.Fresh(fresh):
+		return "is unreachable: start its host, mysqld and sidecar, or restore the network"
+	case s.Has(Rebuilding):
+		return "is being rebuilt or rejoined, and can acknowledge afterwards"
+	case s.Is(Dead):
+		return "is down: start its mysqld"
+	case !n.Reachable:
+		return "does not answer its sidecar: check its mysqld"
+	case n.Channels == 0 && gtidsAhead(n, primary) > 0:
+		return fmt.Sprintf("has errant transactions, and cannot rejoin until %s has committed %d more, because GTIDs must not be reused", primary.Node, gtidsAhead(n, primary))
+	case n.Channels == 0 && s.Has(OwnTransactions), s.Has(AheadOfPrimary):
+		return "has errant transactions: " + run("resilver rejoin") + " to archive them and replicate from " + primary.Node
+	case !pointsTo(n, primary) && sourceIsMember && pointsTo(source, primary) && s.Replicates():
+		return "replicates from " + source.Node + ", and only direct replicas acknowledge"
+	case !pointsTo(n, primary):
+		return "does not replicate from " + primary.Node + ": " + run("resilver rejoin")
+	case n.SemiSync.NoPlugin:
+		return "lacks the semi-sync replica plugin: load and enable it in the option file, and restart its mysqld"
+	case receiverFault.ID == ReceiverStopped || receiverFault.ID == ThreadsStopped:
+		start := sql("START REPLICA[ {channel}]")
+		if n.SemiSync.Off {
+			start = n.SemiSync.enableReplicaSide() + "; " + start
+		}
+		return "has a stopped receiver: " + run(start)
+	case receiverFault.ID != "":
+		return "does not receive: " + s.Says(receiverFault)
+	case n.SemiSync.Off:
+		return "has semi-sync off: " + run(n.SemiSync.enableReplicaSide()+sql("; STOP REPLICA[ {channel}] IO_THREAD; START REPLICA[ {channel}] IO_THREAD"))
+	}
+	return ""
+}
+
+// gtidsAhead is by how many sequence numbers a MariaDB node's own transactions are ahead of the
+// primary's in the same domain. Such a node is not rejoined: see replica.Reissuable.
+func gtidsAhead(n, primary NodeView) (most int64) {
+	if n.Flavor != mariadb || primary.Executed == "" {
+		return 0
+	}
+	for own := range spans(NewestOf(n.Executed, n.ServerUUID)) {
+		domain, _, _ := strings.Cut(own.source, "-")
+		ahead := own.high
+		for s := range spans(primary.Executed) {
+			if strings.HasPrefix(s.source, domain+"-") {
+				ahead = min(ahead, own.high-s.high)
+			}
+		}
+		most = max(most, ahead)
+	}
+	return most
+}
+
+// release is the fix for commits that stay blocked although enough semi-sync replicas are connected;
+// empty if none is known. A replica that reconnects does not acknowledge what it had received before,
+// but its acknowledgement of a later commit releases the earlier ones. On MariaDB no later commit can
+// be logged once a second commit group waits, so semi-sync must be turned off for a moment. That is
+// advised only if the replica has all waiting commits. (Tried on MySQL 9.7 and MariaDB 10.11.)
+func release(n, primary NodeView) string {
+	const why = "a replica does not acknowledge commits that it received before it reconnected"
+	newest := cmp.Or(primary.Newest, NewestOf(primary.Executed, primary.ServerUUID))
+	switch {
+	case primary.SemiSync.TooFew:
+		return ""
+	case primary.Flavor != mariadb:
+		return fmt.Sprintf("%s is connected, but %s: run `FLUSH ERROR LOGS` on %s, which is logged as one more commit and releases them; if it hangs, check the disk and network of %[1]s",
+			n.Node, why, primary.Node)
+	case Holds(n.Executed, newest):
+		return fmt.Sprintf("%s has the waiting commits, but %s: run `%s; %s` on %s to release them",
+			n.Node, why, primary.SemiSync.setSourceSide("OFF"), primary.SemiSync.setSourceSide("ON"), primary.Node)
+	}
+	return ""
+}
