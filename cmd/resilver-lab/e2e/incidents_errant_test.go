@@ -19,7 +19,7 @@ var errantIncidents = []incident{
 	{
 		name:     "W4-flush",
 		semiSync: true,
-		mysqld:   []string{mariadbDefaultGTIDMode},
+		before:   disableStrictMode,
 		event: func(r *incidentRun) {
 			flushOnReplicas(r)
 			primaryDies(r)
@@ -29,15 +29,15 @@ var errantIncidents = []incident{
 	{
 		name:     "W4-flush-purged",
 		semiSync: true,
-		mysqld:   []string{mariadbDefaultGTIDMode},
 		before: func(r *incidentRun) {
+			disableStrictMode(r)
 			pausePrimary(r)
 			flushOnReplicas(r)
 			r.pause(3 * time.Second)
 			purgeBinaryLogs(r.t, r.db2)
 			purgeBinaryLogs(r.t, r.db3)
-			if _, plan := resilver(r.t, r.db3, "plan"); !strings.Contains(plan, "without data") {
-				r.t.Errorf("after the purge, plan does not say that the errant GTID has no data:\n%s", plan)
+			if _, plan := resilver(r.t, r.db3, "plan"); strings.Contains(plan, "purged") || !strings.Contains(plan, "nothing to do") {
+				r.t.Errorf("after the purge, plan reports the errant GTID:\n%s", plan)
 			}
 		},
 		event: primaryDiesUnpaused,
@@ -91,8 +91,15 @@ var errantIncidents = []incident{
 	},
 }
 
-// mariadbDefaultGTIDMode overrides the lab's strict mode, in which a replica stops at its own GTID.
-const mariadbDefaultGTIDMode = "loose_gtid_strict_mode=OFF"
+// disableStrictMode restores MariaDB's default. The lab enables gtid_strict_mode on the command line,
+// and with it a replica stops behind its own GTID.
+func disableStrictMode(r *incidentRun) {
+	for _, n := range r.Nodes {
+		if n.Engine() == lab.MariaDB {
+			r.sql(n, "SET GLOBAL gtid_strict_mode = OFF")
+		}
+	}
+}
 
 func flushOnReplicas(r *incidentRun) {
 	r.sql(r.db2, "FLUSH SLOW LOGS")
