@@ -103,7 +103,6 @@ var promotionIncidents = []incident{
 	{
 		name:     "W4-errant-data-override",
 		semiSync: true,
-		mysqld:   []string{"loose_gtid_strict_mode=OFF"}, // MariaDB's default
 		policy:   map[string]string{"policy.errant": "refuse"},
 		before:   errantDataOnTheOnlyCandidate,
 		event:    primaryStallsAndDies,
@@ -240,6 +239,9 @@ func secondDeath(r *incidentRun) {
 
 func errantDataOnTheOnlyCandidate(r *incidentRun) {
 	r.configure(r.db3, "node.candidate", "never")
+	if r.Engine() == lab.MariaDB { // its default; in the lab's strict mode the applier would stop
+		r.sql(r.db2, "SET GLOBAL gtid_strict_mode=OFF")
+	}
 	must(r.t, r.db2.Alone(r.ctx, "SET SESSION sql_log_bin=1", "INSERT INTO lab.faults (id, note) VALUES (900000, 'errant')"))
 	r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "errant") })
 }

@@ -78,12 +78,21 @@ func candidates(t *testing.T, c *lab.Cluster) {
 // checked waits until a health check of a node says that.
 func checked(t *testing.T, n *lab.Node, path string, code int, words string) {
 	t.Helper()
+	// The node may have a network of its own, in which alone its address means this node.
+	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		err = n.OnHost(func() error {
+			conn, err = new(net.Dialer).DialContext(ctx, network, address)
+			return err
+		})
+		return conn, err
+	}
+	client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	must(t, lab.WaitFor(t.Context(), 30*time.Second, n.Name+path+" to say "+words, func(ctx context.Context) (bool, string) {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddress()+path, nil)
 		if err != nil {
 			return false, err.Error()
 		}
-		resp, err := http.DefaultClient.Do(req)
+		resp, err := client.Do(req)
 		if err != nil {
 			return false, err.Error()
 		}
