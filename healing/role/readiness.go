@@ -34,7 +34,7 @@ func (k *Keeper) Readiness(ctx context.Context) (*state.Readiness, error) {
 }
 
 func (q *inquest) readiness() *state.Readiness {
-	for _, check := range []func() promotion.Finding{q.keepsQuorum, q.notHeldBack, q.appliesAcknowledged, q.hasCandidate, q.knowsAcknowledged, q.commitsWouldResume} {
+	for _, check := range []func() promotion.Finding{q.appliesAcknowledged, q.keepsQuorum, q.notHeldBack, q.hasCandidate, q.knowsAcknowledged, q.commitsWouldResume} {
 		if found := check(); found.Reason != "" {
 			return &state.Readiness{Reason: state.Short(found.Reason), Fix: found.Fix}
 		}
@@ -45,7 +45,8 @@ func (q *inquest) readiness() *state.Readiness {
 	ready.Lossless = q.awaited() && lease.Holds(0) && !lease.ExposesWaitingCommits()
 	if holder := q.ranking.Present().First(acknowledgesOnly); holder != nil && q.awaited() {
 		why := cmp.Or(holder.NotApplying.Reason, holder.Withholds)
-		ready.Reason, ready.Fix = "it waits for you if only "+holder.Name+" has received the last commits, because "+why, holder.NotApplying.Fix
+		ready.Reason = "it would wait if only " + holder.Name + " had the last commits, because " + why
+		ready.Fix = holder.NotApplying.Fix
 	} else if len(next.Drawbacks) > 0 {
 		ready.Reason, ready.Fix = next.Drawbacks[0].Reason, next.Drawbacks[0].Fix
 	}
