@@ -153,7 +153,7 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 	if !p.hasErrantData(c) {
 		return Finding{Value: "none"}
 	}
-	finding := Finding{Value: c.Errant, Reason: c.Name + " has errant transactions, which would reach all nodes"}
+	finding := Finding{Value: c.Errant, Reason: c.Name + " has errant transactions"}
 	if c.Errant != "" {
 		finding.Reason += ": " + state.Short(c.Errant)
 	}

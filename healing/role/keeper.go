@@ -183,6 +183,7 @@ type Keeper struct {
 	unleased atomic.Pointer[state.Condition] // why this primary would not be failed over
 	inquiry  chan struct{}                   // has room for one: who makes a failover here
 	stays    atomic.Pointer[state.Condition] // why a dead one is not
+	noEvents atomic.Pointer[state.Condition] // this primary's event scheduler could not be started
 }
 
 // New makes a Keeper that does nothing by itself until it runs.
@@ -217,7 +218,7 @@ func (k *Keeper) hold() (end func()) {
 
 // Conditions are what this node waits for.
 func (k *Keeper) Conditions() (out []state.Condition) {
-	for _, c := range []*state.Condition{k.waits.Load(), k.unleased.Load(), k.stays.Load()} {
+	for _, c := range []*state.Condition{k.waits.Load(), k.unleased.Load(), k.stays.Load(), k.noEvents.Load()} {
 		if c != nil {
 			out = append(out, *c)
 		}

@@ -46,6 +46,7 @@ func unleased(why, way string) state.Condition {
 func (k *Keeper) keepLease(ctx context.Context, obs *state.Observation) error {
 	r, armed := k.record(), k.o.Holder.Armed() != nil
 	if r == nil || r.Node != k.o.Node {
+		k.noEvents.Store(nil)
 		if k.unleased.Store(nil); r != nil && armed && !k.o.Holder.MayBeOpen() {
 			return k.o.Holder.Disarm() // it goes on starting closed
 		}
@@ -139,6 +140,9 @@ func (k *Keeper) terms(ctx context.Context, r *state.PrimaryRecord, obs *state.O
 	case err == nil && !k.o.Holder.Fenced(): // which turns semi-sync off
 		l.Events, l.SemiSync = duties.Events, duties.SemiSync
 		l.Scheduler = duties.Scheduler && len(duties.Events) > 0 && (l.Scheduler || k.allOfThisRelease())
+		if duties.Scheduler || len(duties.Events) == 0 {
+			k.noEvents.Store(nil)
+		}
 	}
 	return &l, state.Condition{}
 }

@@ -70,6 +70,7 @@ func (k *Keeper) startScheduler(ctx context.Context, r *state.PrimaryRecord) {
 	}
 	if err := k.o.Server.StartScheduler(ctx); err != nil {
 		k.o.Logger.Error("scheduled events do not run: cannot start the event scheduler", "error", err)
+		k.noEvents.Store(&state.Condition{ID: state.EventsStopped, Node: k.o.Node, Quoted: state.Short(err.Error())})
 	}
 }
 

@@ -158,6 +158,27 @@ func TestEventSchedulerStartsAfterAFailover(t *testing.T) {
 	})
 }
 
+func TestStoppedEventsAreReported(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		w.with(func() {
+			for _, n := range w.nodes[1:] {
+				n.scheduler, n.noSuper = false, true
+			}
+			w.nodes[0].dies(time.Minute)
+		})
+		primary := w.settles()
+		reported := func() bool { return state.State{Conditions: w.keeperOf(primary).Conditions()}.Has(state.EventsStopped) }
+		if !reported() {
+			t.Fatal("nothing is reported")
+		}
+		w.with(func() { w.named(primary).scheduler = true })
+		time.Sleep(2 * dutiesPace)
+		if reported() {
+			t.Error("it is still reported after the fix")
+		}
+	})
+}
+
 // TestLockDuringASwitchover: at whichever step before the record a backup begins, db1 stays the primary.
 func TestLockDuringASwitchover(t *testing.T) {
 	inWorld(t, true, true, func(t *testing.T, w *world) {

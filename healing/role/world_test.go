@@ -59,6 +59,7 @@ type node struct {
 	mariadb                    bool              // it discards its relay log when a thread is started while both are stopped
 	lock                       watchdog.LockKind // of a backup
 	priority                   int
+	noSuper                    bool // its sidecar may not start the scheduler
 	scheduler                  bool
 	awaits, acknowledges       bool
 	runsEvent                  bool
@@ -434,7 +435,12 @@ func (s *sidecar) PromotionLock(context.Context) (lock watchdog.Lock, err error)
 }
 
 func (s *sidecar) StartScheduler(context.Context) error {
-	return s.set("starts its scheduler", func() { s.scheduler = true })
+	return s.sql("starts its scheduler", func() error {
+		if s.scheduler = s.scheduler || !s.noSuper; !s.scheduler {
+			return errors.New("access denied")
+		}
+		return nil
+	})
 }
 
 func (s *sidecar) Position(context.Context) (position string, err error) {

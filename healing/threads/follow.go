@@ -94,7 +94,7 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	}
 
 	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
-	if err := m.Server.CoverGTIDs(ctx, answer.Dataless.GTIDs); err != nil {
+	if err := m.Server.CoverGTIDs(ctx, answer.Coverable()); err != nil {
 		return err
 	}
 	if repoints {
@@ -189,8 +189,8 @@ func (m *Curer) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observa
 
 func (m *Curer) nothingPurged(ctx context.Context, primary string, source *watchdog.PeerState, obs state.Observation) error {
 	lacks, err := m.Server.GTIDSubtract(ctx, source.Observation.Purged, obs.Executed)
-	if err == nil && lacks != "" && obs.Flavor != "mariadb" { // they are covered here, not fetched
-		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.Dataless.GTIDs)
+	if err == nil && lacks != "" && source.Coverable() != "" { // they are covered here, not fetched
+		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.Coverable())
 	}
 	if err == nil && lacks != "" {
 		err = fmt.Errorf("%s has purged what this node lacks: %s", primary, lacks)

@@ -174,6 +174,9 @@ var (
 	FailingOver   = is("failing-over", unsaid, noClass, byClass, 0, nil, explains|Passes, "the primary[ {source}] is dead, and is being failed over[ to {node}]", "[it is tried again; where that does not help, do the rest by hand, and end it by `resilver accept --role-only {object}`]")
 	NotFailedOver = is("not-failed-over", unsaid, noClass, byClass, 0, nil, explains, "the primary[ {source}] is dead, and is not failed over: {object}", "{way}")
 
+	// The new primary takes writes all the same.
+	EventsStopped = is("events-stopped", same, noClass, byClass, 0, nil, lacking, "scheduled events do not run, because resilver could not start the event scheduler after a failover", "as root, run `SET GLOBAL event_scheduler=ON` on {node}, and set it in its option file")
+
 	// Clients can write to a replica. What they have written is a condition of its own.
 	WritableReplica = is("writable-replica", same, noClass, HealthBroken, 0, nil, lacking, "it is a replica, but it is writable; the primary is {node}", "`SET GLOBAL <super_|>read_only=ON` there; if you are promoting it, `resilver switch` does that safely")
 

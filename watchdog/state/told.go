@@ -55,7 +55,7 @@ func (r *Report) Told() State {
 // withoutWarnings leaves out conditions that forbid nothing, but that a release which does not know
 // them would take to forbid everything.
 func (r Report) withoutWarnings() Report {
-	warnings := []ID{WritableReplica, SemiSyncWait, CrashPossibleLoss, CrashDispute}
+	warnings := []ID{WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute}
 	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool { return slices.Contains(warnings, c.ID) })
 	if slices.Contains(warnings, r.Reason) {
 		r.Reason = State{Conditions: r.Conditions}.Cause().Reason

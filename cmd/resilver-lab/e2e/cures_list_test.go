@@ -25,7 +25,7 @@ var notCuredInTheLab = map[string][]state.ID{
 		state.EventDamaged, state.LeftClosed, state.Forgotten, state.Overtaken, state.RowsAlike, state.ReadOnly},
 	"the command is for a server that does not come up, which is server-dies": {state.ServerDown, state.ShutDown, state.DownAlone},
 	"the command only shows more": {state.NoAnswer, state.HeldDown, state.StartRefused, state.NoData, state.MaybeAlive, state.SemiSyncWait},
-	"it needs an installation, a series or an earlier release that the lab has not": {state.OwnAccount, state.NotProven, state.ByWordOnly, state.RepairAtPrimary},
+	"it needs an installation, a series or an earlier release that the lab has not": {state.OwnAccount, state.NotProven, state.ByWordOnly, state.EventsStopped, state.RepairAtPrimary},
 	"TestSwitch runs it, or the command is that of a rival":                         {state.Unopened, state.CrashCheck, state.KeptClosed, state.Fenced},
 	"the command is a guard's, and TestPrimaryDies runs one":                        {state.Unleased, state.NotFailedOver},
 	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.CopyWaits},
