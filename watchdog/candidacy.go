@@ -7,6 +7,9 @@ type Candidacy struct {
 	// Priority is node.priority.
 	Priority int  `json:"priority,omitempty"`
 	Lock     Lock `json:"lock,omitzero"`
+	// Diverged says that the primary has refused this replica for GTIDs that it lacked, and has gone on
+	// taking writes. They carry the primary's id, and would otherwise pass for its last transactions.
+	Diverged bool `json:"diverged,omitempty"`
 }
 
 // Lock is held by a client, usually a backup, and blocks a server's promotion. The zero Lock is none.

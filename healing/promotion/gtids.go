@@ -74,12 +74,15 @@ func (p *planner) errant(c *Candidate) string {
 		return p.sets.Beyond(c.Executed, c.Observation.ServerID, *last)
 	}
 	newer := p.sets.Beyond(c.Executed, 0, *last)
+	if c.Diverged {
+		return newer
+	}
 	return p.subtract(newer, state.WrittenOn(newer, p.Primary.Server))
 }
 
-// hasErrantData goes by the replica's own report if the primary's GTIDs are unknown.
+// hasErrantData also goes by the replica's own report where the GTIDs do not tell.
 func (p *planner) hasErrantData(c *Candidate) bool {
-	return c.Errant != "" || p.Primary.Last == nil && c.state.Has(state.OwnTransactions)
+	return c.Errant != "" || c.Diverged || p.Primary.Last == nil && c.state.Has(state.OwnTransactions)
 }
 
 // withholds says why other replicas must not, or cannot, fetch transactions from this one.

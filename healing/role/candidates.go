@@ -18,7 +18,7 @@ func (k *Keeper) candidacy(ctx context.Context) watchdog.Candidacy {
 	if err != nil {
 		k.o.Logger.Debug("cannot look for locks that block a promotion", "error", err)
 	}
-	return watchdog.Candidacy{Priority: k.o.Priority, Lock: lock}
+	return watchdog.Candidacy{Priority: k.o.Priority, Lock: lock, Diverged: k.told.Load().Diverged}
 }
 
 // cluster describes a switchover. refusedLogins keeps, between calls, which nodes could not replicate

@@ -151,6 +151,8 @@ type Note struct {
 	Leased *state.WriteLease `json:"leased,omitempty"`
 	// HandsOver is the epoch of the record on which this node, as a restarted primary, last proposed a successor.
 	HandsOver uint64 `json:"hands_over,omitempty"`
+	// Diverged is watchdog.Candidacy.Diverged.
+	Diverged bool `json:"diverged,omitempty"`
 	// Acknowledges is the start of mysqld since which it does as the last switch wants.
 	Acknowledges state.Stamp `json:"acknowledges,omitzero"`
 }
@@ -289,6 +291,7 @@ func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
 		k.writable = obs
 	}
 	k.remember(k.record(), &obs)
+	k.noteDivergence(ctx, &obs)
 	unleased := k.keepLease(ctx, &obs)
 	record := k.record()
 	if t := k.due(record, &obs); t == nothing {

@@ -98,7 +98,7 @@ func (rs *restart) findAhead(c *counter) {
 			rs.absent = append(rs.absent, name)
 			continue
 		}
-		if told := t.Report.Told(); told.Has(state.HistoryLost) || told.Has(state.OtherHistory) {
+		if told := t.Report.Told(); told.Has(state.HistoryLost) || told.Has(state.OtherHistory) || t.Candidacy.Diverged {
 			continue // the primary was serving without these transactions before its restart
 		}
 
@@ -116,7 +116,7 @@ func (rs *restart) findAhead(c *counter) {
 }
 
 func (rs *restart) findSuccessor(c *counter) {
-	needed := rs.withoutCovered(c, cmp.Or(rs.lost, rs.own.Executed))
+	needed := rs.withoutCovered(c, c.Union(rs.lost, rs.own.Executed))
 	hasAll := func(r *promotion.Candidate) bool { return r.Lacks(c, needed, r.Expected) == "" }
 	eligible := rs.ranking.Where(func(r *promotion.Candidate) bool {
 		switch {

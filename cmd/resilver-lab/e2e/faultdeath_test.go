@@ -22,9 +22,11 @@ func TestFaultAndDeath(t *testing.T) {
 			engine = lab.Engines()[i%len(lab.Engines())]
 		}
 		t.Run(fault.Name+"/"+engine, func(t *testing.T) {
+			t.Parallel()
 			// No rebuild begins before the failover.
-			r := incident{semiSync: true, policy: map[string]string{"policy.broken_for": "60s"}}.start(t, engine)
+			r := incident{semiSync: true, policy: map[string]string{"policy.broken_for": "45s"}}.start(t, engine)
 			must(t, r.Break(r.ctx, r.db2, fault.Name))
+			r.pause(3 * time.Second) // the sidecars see the fault
 
 			r.began = time.Now()
 			primaryDies(r)
@@ -45,8 +47,9 @@ var firstFix = regexp.MustCompile("start (?:mysqld on )?(db\\d)\\b|`((?:resilver
 
 const (
 	maxFixes = 4
-	// fixPatience is how long an operator waits for a fix, or for the failover, to take effect.
-	fixPatience = promptDowntime + 2*time.Second
+	// fixPatience is how long an operator waits for a fix, or for the failover, to take effect. A new
+	// primary first waits for an acknowledger, and reports blocked commits a few seconds later.
+	fixPatience = promptDowntime + 7*time.Second
 )
 
 // fixUntilCommitsResume does what `status` on db2 advises, for as long as no commit is acknowledged.

@@ -49,6 +49,22 @@ var promotionIncidents = []incident{
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
+		name:     "replica-ahead-of-source", // its GTIDs make it look like the most advanced replica
+		semiSync: true,
+		policy:   map[string]string{"policy.broken_for": "20s"},
+		before: func(r *incidentRun) {
+			must(r.t, r.Break(r.ctx, r.db2, "ahead-of-source"))
+			r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.HasPrefix(f.Reason, "db3 would be promoted") })
+		},
+		event: func(r *incidentRun) {
+			primaryStallsAndDies(r)
+			must(r.t, lab.WaitFor(r.ctx, promptDowntime, "db3 to be promoted", func(ctx context.Context) (bool, string) { return isOpen(ctx, r.db3), "" }))
+			r.restart() // db2 cannot acknowledge, but db1 does once it has rejoined
+		},
+		want:  outcome{newPrimary: true, downtime: time.Minute},
+		after: func(r *incidentRun) { r.command(r.db2, "rebuild", "--follow", "--override", "errant") },
+	},
+	{
 		name:     "W10-only-copy-in-relay-log",
 		semiSync: true,
 		before: func(r *incidentRun) {
