@@ -135,6 +135,8 @@ type Testimony struct {
 	// Candidacy and Follows are as in Standing. An earlier release sends neither.
 	Candidacy Candidacy `json:"candidacy,omitzero"`
 	Follows   bool      `json:"follows,omitempty"`
+	// Passive says that this sidecar's own policy does not let it begin a failover.
+	Passive bool `json:"passive,omitempty"`
 	// Closed is said by that primary: its server takes no writes, and none is let open it.
 	Closed bool `json:"closed"`
 	// ChecksCrashes is false from a release that does not report state.CrashUnverified.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
+	"resilver/watchdog"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
@@ -30,7 +31,7 @@ func (p *planner) checkReplication(c *Candidate) Finding {
 		return p.stoppedApplier(c)
 	case src.Receiver.Running != state.ThreadRunning && p.Purpose == Switchover:
 		return Finding{Value: "no replica", Reason: c.Name + " is not connected to its source", Fix: "`resilver plan` on " + c.Name + " says why"}
-	case c.Stalled && p.Order.Lose:
+	case c.Abandoned:
 		return c.NotApplying
 	}
 	return Finding{}
@@ -43,23 +44,31 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 	src := obs.Source()
 	if src.Applier.Errno != 0 {
 		broken := Finding{Value: "broken", Reason: fmt.Sprintf("the applier of %s has stopped with error %d", c.Name, src.Applier.Errno)}
-		if p.Purpose == Switchover { // a repair needs a live primary
+		if p.primaryAlive() {
 			broken.Fix = "`resilver plan` on " + c.Name + " says how to repair it"
 		}
 		return broken
 	}
 
 	stopped := Finding{Value: "stopped", Reason: "the applier of " + c.Name + " is stopped"}
-	switch mariadb := obs.Flavor == "mariadb"; {
-	case mariadb && src.Halted() && c.Received != c.Executed:
+	switch {
+	case src.Halted() && p.primaryAlive():
+		stopped.Fix = "run `" + startReplica(obs) + "` on " + c.Name
+	case obs.Flavor == "mariadb" && src.Halted() && c.Received != c.Executed:
 		stopped.Reason = "both replication threads of " + c.Name + " are stopped, and starting either discards its relay log"
 		stopped.Fix = "once the primary is up, run `START ALL SLAVES` on " + c.Name
-	case mariadb && src.Channel != "":
-		stopped.Fix = "run `START REPLICA " + quote.Literal(src.Channel) + " SQL_THREAD` on " + c.Name
 	default:
-		stopped.Fix = "run `START REPLICA SQL_THREAD` on " + c.Name
+		stopped.Fix = "run `" + startReplica(obs) + " SQL_THREAD` on " + c.Name
 	}
 	return stopped
+}
+
+// startReplica names the connection on MariaDB, where the statement otherwise does nothing for it.
+func startReplica(obs *state.Observation) string {
+	if channel := obs.Source().Channel; obs.Flavor == "mariadb" && channel != "" {
+		return "START REPLICA " + quote.Literal(channel)
+	}
+	return "START REPLICA"
 }
 
 // checkConditions goes by the table of conditions. What other rules examine anew is left to them.
@@ -86,7 +95,7 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	}
 
 	finding := Finding{Value: string(against[0].ID), Reason: c.Name + ": " + s.Says(against[0])}
-	if p.Purpose == Switchover { // most fixes need a live primary
+	if p.primaryAlive() {
 		finding.Fix = cmp.Or(against[0].Cure(), "name another node; `resilver status` says more")
 	}
 	return finding
@@ -119,7 +128,11 @@ func (p *planner) checkPause(c *Candidate) Finding {
 	if c.PausedBy == "" || p.Order.To == c.Name {
 		return Finding{}
 	}
-	return Finding{Value: "paused", Reason: c.Name + " is paused by " + c.PausedBy, Fix: "run `resilver switch " + quote.Shell(c.Name) + "`"}
+	paused := Finding{Value: "paused", Reason: c.Name + " is paused by " + c.PausedBy, Fix: "run `resilver switch " + quote.Shell(c.Name) + "`"}
+	if p.Forecast {
+		paused.Fix = watchdog.Pause{Node: c.Name}.Cure()
+	}
+	return paused
 }
 
 func (*planner) checkCrash(c *Candidate) Finding {
@@ -157,7 +170,7 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 	if c.Errant != "" {
 		finding.Reason += ": " + state.Short(c.Errant)
 	}
-	if p.Purpose == Switchover {
+	if p.primaryAlive() {
 		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
 	}
 	return finding
@@ -206,18 +219,43 @@ func (p *planner) cannotFollow(n *Node, c *Candidate) string {
 	return ""
 }
 
-// checkFollowers leaves out a replica that needs a rebuild in any case, which would count against
-// every candidate.
+// countsAsFollower leaves out a replica that needs a rebuild in any case, which would count against every
+// candidate. A switchover also leaves out one that does not apply: it can stay below the old primary.
+func (p *planner) countsAsFollower(n *Node) bool {
+	if n == p.Primary.Node {
+		return true
+	}
+	src := n.Observation.Source()
+	applies := src != nil && src.Applier.Running == state.ThreadRunning
+	return !n.Report.Told().Is(state.NeedsCopy) && (p.Purpose != Switchover || n.Follows && applies)
+}
+
+// checkFetch refuses a replica that would have to fetch transactions, and could not.
+func (p *planner) checkFetch(c *Candidate) Finding {
+	var finding Finding
+	for _, source := range p.all {
+		if !source.Complete {
+			continue
+		}
+		why := p.cannotFollow(&c.Node, source)
+		if source == c || why == "" {
+			return Finding{}
+		}
+		finding = Finding{Value: "purged", Reason: c.Name + " cannot catch up: " + why}
+	}
+	return finding
+}
+
 func (p *planner) checkFollowers(c *Candidate) Finding {
 	var finding Finding
 	var followers []string
 	for _, n := range p.others(c) {
-		if n.Report.Told().Is(state.NeedsCopy) && n != p.Primary.Node || p.Purpose == Switchover && !n.Follows {
+		if !p.countsAsFollower(n) {
 			continue
 		}
 		followers = append(followers, n.Name)
 		if why := p.cannotFollow(n, c); why != "" && finding.Reason == "" {
-			finding.Reason, finding.Fix = why, "fix that, or name another node"
+			finding.Reason, finding.Fix = why, "let "+n.Name+" catch up, or run `resilver rebuild` on it; for a refused login, `resilver doctor` on "+n.Name+" says more"
 		}
 	}
 	finding.Value = strings.Join(followers, ", ")
@@ -247,7 +285,8 @@ func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
 		return false
 	}
 	// Before a failover, an earlier release does not say whether it would repoint its server.
-	return src.UUID == c.Observation.ServerUUID || p.Purpose == Failover && src.UUID == p.Primary.Server && src.AutoPosition
+	wouldRepoint := src.UUID == p.Primary.Server && src.AutoPosition && src.Applier.Running == state.ThreadRunning
+	return src.UUID == c.Observation.ServerUUID || p.Purpose == Failover && wouldRepoint
 }
 
 const loadSemiSync = "load both semi-sync plugins on all nodes, with `plugin_load_add` and INSTALL PLUGIN"

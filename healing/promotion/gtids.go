@@ -77,7 +77,26 @@ func (p *planner) errant(c *Candidate) string {
 	if c.Diverged {
 		return newer
 	}
-	return p.subtract(newer, state.WrittenOn(newer, p.Primary.Server))
+	newer = p.subtract(newer, state.WrittenOn(newer, p.Primary.Server))
+	return p.subtract(newer, p.fromPrimary(c))
+}
+
+// fromPrimary returns GTIDs that a replica has received from the primary, directly or not. A primary can
+// commit under another server's GTID, as when a binary log is replayed on it.
+func (p *planner) fromPrimary(c *Candidate) string {
+	obs := &c.Observation
+	src := obs.Source()
+	if src == nil {
+		return ""
+	}
+	received := src.Retrieved
+	if src.UUID != p.Primary.Server {
+		received = p.subtract(received, state.WrittenOn(received, src.UUID))
+	}
+	if obs.Flavor == "mariadb" { // where the receiver's position may begin as the server's own
+		received = p.subtract(received, state.WrittenOn(received, obs.ServerUUID))
+	}
+	return received
 }
 
 // hasErrantData also goes by the replica's own report where the GTIDs do not tell.
@@ -123,7 +142,7 @@ func (p *planner) notApplying(c *Candidate) Finding {
 		return lockHeld(c)
 	case src.Delay > 0:
 		return Finding{Value: "delayed", Reason: c.Name + " applies transactions with a delay"}
-	case c.Stalled && p.Order.Lose:
+	case c.Abandoned:
 		return Finding{Value: "stalled", Reason: "the applier of " + c.Name + " makes no progress", Fix: "`SHOW PROCESSLIST` on " + c.Name + " shows what it waits for"}
 	}
 	return Finding{}

@@ -32,6 +32,8 @@ type Cluster struct {
 	Purpose  Purpose
 	Primary  Primary
 	Replicas []Node
+	// Forecast says that a Failover is only ranked in advance. The fixes then suit a live primary.
+	Forecast bool
 	// MaxLag is verify.max_lag.
 	MaxLag time.Duration
 	// Order is an operator's; its zero value is an automatic decision.
@@ -72,6 +74,8 @@ type Node struct {
 	Failed string
 	// Stalled says that it has transactions to apply, and has not applied one for a while.
 	Stalled bool
+	// Abandoned says that an operator's --lose gives up what it has not applied, because it stays stalled.
+	Abandoned bool
 }
 
 // Candidate is a replica with the verdict on it.
@@ -96,6 +100,10 @@ type Candidate struct {
 	Complete bool
 	// Acknowledgers are the nodes that would acknowledge its commits.
 	Acknowledgers []string
+
+	// BetterLag is set if Advice refuses it only because another replica is better. It is that
+	// replica's lag: a caller who allows less has no better choice.
+	BetterLag time.Duration
 
 	state state.State
 	rank  []int // lower is better, and the first element weighs most
@@ -163,6 +171,9 @@ type planner struct {
 	sets Sets
 	all  Ranking
 }
+
+// primaryAlive says that fixes may rely on the primary, as repairs and rejoins do.
+func (p *planner) primaryAlive() bool { return p.Purpose == Switchover || p.Forecast }
 
 // preferences decide among replicas that are equally safe.
 func (p *planner) preferences(c *Candidate) []int {

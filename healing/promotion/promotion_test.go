@@ -123,11 +123,19 @@ var defects = map[string]struct {
 	"a newer series": {func(db2, _ *Node) { db2.Observation.VersionNumber = 110803 }, [3]string{refused, second, first}},
 	"purged logs": {func(db2, db3 *Node) {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
+		source(db3).Retrieved = primaryGTIDs
 	}, [3]string{refused, second, refused}},
 	"purged logs that only a broken replica needs": {func(db2, db3 *Node) {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
 		db3.Report.Conditions = []state.Condition{{ID: state.Purged}}
 	}, [3]string{first, first, first}},
+	"it needs logs that the other has purged": {func(db2, db3 *Node) {
+		db3.Observation.Purged, db2.Observation.Executed = "0-1-90", "0-1-80"
+	}, [3]string{first, refused, first}},
+	"purged logs that only a stopped replica needs": {func(db2, db3 *Node) {
+		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
+		source(db3).Applier.Running = state.ThreadStopped
+	}, [3]string{first, first, refused}},
 	"nobody but itself acknowledges": {func(_, db3 *Node) { db3.Duties.Acknowledging = false }, [3]string{first, second, first}},
 	"no semi-sync plugin":            {func(db2, _ *Node) { db2.Duties.Awaits = false }, [3]string{refused, refused, first}},
 	"a scheduler that is off":        {func(db2, _ *Node) { db2.Duties.Scheduler = false }, [3]string{refused, first, first}},
@@ -194,9 +202,19 @@ func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 			c.change(db2, db3)
 			source(db3).Filters = "Replicate_Do_DB=shop"
 		})
-		if !ranking[0].Eligible() {
+		if db3 := ranking.Named("db3"); !ranking[0].Eligible() && db3.Obstacle().Value == string(state.Filtered) {
 			t.Errorf("%s: no replica is eligible: %+v", name, ranking.Refused())
 		}
+	}
+}
+
+// TestAdviceNamesTheLagOfTheBetterReplica, which its own /candidate may refuse for that.
+func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
+	db2 := rank(Advice, func(db2, db3 *Node) {
+		source(db2).Filters, source(db3).Lag.Behind = "Replicate_Do_DB=shop", time.Hour
+	}).Named("db2")
+	if db2.Eligible() || db2.BetterLag != time.Hour {
+		t.Errorf("%+v, %s", db2.Obstacle(), db2.BetterLag)
 	}
 }
 

@@ -1,7 +1,9 @@
 package promotion
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"resilver/config/quote"
 	"resilver/watchdog"
@@ -40,6 +42,7 @@ var rules = []rule{
 	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkSettings},
 	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkLock},
 	{GuardCandidate, weights{ignored, refuses, ignored}, (*planner).checkPause},
+	{GuardCandidate, weights{ignored, refuses, ignored}, (*planner).checkFetch},
 	{GuardCandidate, weights{refuses, ranksLower, ignored}, (*planner).checkCrash},
 	{GuardErrant, weights{refuses, refuses, ignored}, (*planner).checkErrant},
 	{"semi-sync", weights{refuses, refuses, ignored}, (*planner).checkSemiSyncPlugin},
@@ -115,6 +118,7 @@ func (p *planner) verdict(g watchdog.Guard, c *Candidate, f Finding) watchdog.Gu
 		g.Verdict = watchdog.Pass
 	case overridden:
 		g.Verdict, g.Reason, g.Cure = watchdog.Pass, "overridden: "+f.Reason, ""
+	case p.Forecast: // the override would be a switchover
 	case g.Overridable && f.Fix == "":
 		g.Cure = OverrideCommand(c.Name, g.ID)
 	case g.Overridable:
@@ -132,17 +136,21 @@ func OverrideCommand(node, guard string) string {
 // replica, or the primary while it still has what this one lacks. Two flawed replicas never defer to
 // each other, which would leave the cluster without a primary.
 func (p *planner) deferToFlawless() {
-	better := p.all.First(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.Prefer) == state.Yes })
+	flawless := p.all.Where(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.Prefer) == state.Yes })
+	lag := func(c *Candidate) time.Duration { return max(c.state.Lag.Behind, c.Report.Told().Lag.Behind) }
+	slices.SortFunc(flawless, func(a, b *Candidate) int { return cmp.Or(cmp.Compare(lag(a), lag(b)), cmp.Compare(a.Name, b.Name)) })
+
 	for _, c := range p.all.Where((*Candidate).Eligible) {
 		flaw := c.state.Flaw()
 		reason := c.Name + ": " + c.state.Says(flaw)
 		switch {
 		case flaw.ID == "":
 			continue
-		case better != nil:
-			reason += ": make " + better.Name + " the primary"
 		case flaw.Is(state.OfData) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
 			reason += ", and its source has the right data"
+		case len(flawless) > 0:
+			reason += ": make " + flawless[0].Name + " the primary"
+			c.BetterLag = lag(flawless[0])
 		default:
 			continue
 		}

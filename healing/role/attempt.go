@@ -1,12 +1,24 @@
 package role
 
-import "time"
+import (
+	"time"
 
-// stallLimit is how long a replica with work to do may apply nothing before another one is preferred.
-const stallLimit = 2 * time.Second
+	"resilver/healing/promotion"
+)
+
+const (
+	// stallLimit is how long a replica with work to do may apply nothing before another one is preferred.
+	stallLimit = 2 * time.Second
+	// abandonLimit is how long it may before --lose gives up its relay log.
+	abandonLimit = 10 * time.Second
+)
 
 // attempt is what one sidecar remembers between the rounds of a failover.
 type attempt struct {
+	// forecast says that the primary is alive, and only asks what would happen.
+	forecast bool
+	// abandoned are the stalled replicas that --lose goes on without.
+	abandoned map[string]bool
 	// failed holds the replicas whose promotion was tried, and why it failed.
 	failed map[string]string
 	// fenced says that the old primary was fenced before this round's observations were made.
@@ -22,7 +34,7 @@ type progress struct {
 }
 
 func newAttempt() *attempt {
-	return &attempt{failed: map[string]string{}, progress: map[string]progress{}}
+	return &attempt{abandoned: map[string]bool{}, failed: map[string]string{}, progress: map[string]progress{}}
 }
 
 // observe notes the outcome of a round.
@@ -42,5 +54,16 @@ func (a *attempt) observe(q *inquest, now time.Time) {
 			p.stalled = true
 		}
 		a.progress[r.Name] = p
+
+		if q.order.Lose && p.stalled && now.Sub(p.since) >= abandonLimit && q.hasUnstalledCandidate() {
+			a.abandoned[r.Name] = true
+		}
 	}
+}
+
+// hasUnstalledCandidate says that the failover could go on without the stalled replicas.
+func (q *inquest) hasUnstalledCandidate() bool {
+	return q.ranking.First(func(r *promotion.Candidate) bool {
+		return r.Eligible() && !r.Stalled && (q.order.To == "" || q.order.To == r.Name)
+	}) != nil
 }

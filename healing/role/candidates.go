@@ -59,7 +59,7 @@ func (f *facts) cluster(maxLag time.Duration, order watchdog.SwitchOrder, refuse
 // cluster describes a failover.
 func (q *inquest) cluster() promotion.Cluster {
 	r := q.record
-	cluster := promotion.Cluster{Purpose: promotion.Failover, MaxLag: q.maxLag, Order: q.order, Primary: promotion.Primary{
+	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Order: q.order, Primary: promotion.Primary{
 		Name: r.Node, Server: r.Server, Zone: q.view.Nodes[r.Node].Zone,
 		Events: len(r.Lease.Events), Scheduler: r.Lease.Scheduler,
 	}}
@@ -76,6 +76,7 @@ func (q *inquest) cluster() promotion.Cluster {
 		}
 		node := nodeOf(name, q.said[name])
 		node.Failed, node.Stalled = q.attempt.failed[name], q.attempt.progress[name].stalled
+		node.Abandoned = q.attempt.abandoned[name]
 		if p, paused := q.pause(name); paused && p.Node != "" {
 			node.PausedBy = cmp.Or(p.By, "an operator")
 		}
@@ -97,8 +98,22 @@ func nodeOf(name string, t *watchdog.Testimony) promotion.Node {
 	return promotion.Node{Name: name, PeerState: t.PeerState, Candidacy: t.Candidacy, Duties: t.Duties, Follows: t.Follows}
 }
 
-// NotCandidate says why another tool should not promote this replica; empty if it may.
-func (k *Keeper) NotCandidate(ctx context.Context) string {
+// Advice is the answer to another tool that asks whether to promote this replica.
+type Advice struct {
+	reason    string
+	betterLag time.Duration
+}
+
+// Against says why not, to a caller who accepts replicas with up to maxLag; empty if it may.
+func (a Advice) Against(maxLag time.Duration) string {
+	if a.betterLag > maxLag {
+		return ""
+	}
+	return a.reason
+}
+
+// Advise asks the other replicas, and ranks this one among them.
+func (k *Keeper) Advise(ctx context.Context) Advice {
 	v := k.o.View()
 	cluster := promotion.Cluster{Purpose: promotion.Advice}
 	if r := k.record(); r != nil {
@@ -123,9 +138,9 @@ func (k *Keeper) NotCandidate(ctx context.Context) string {
 	c := &counter{sets: k.o.Server, ctx: ctx}
 	self := promotion.Rank(cluster, c).Named(k.o.Node)
 	if self == nil || c.err != nil {
-		return "the replicas cannot be compared now"
+		return Advice{reason: "the replicas cannot be compared now"}
 	}
-	return self.Obstacle().Reason
+	return Advice{reason: self.Obstacle().Reason, betterLag: self.BetterLag}
 }
 
 func reasonsOf(findings []promotion.Finding) (reasons []string) {

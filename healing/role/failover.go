@@ -181,7 +181,7 @@ func (k *Keeper) round(ctx context.Context, q *inquest) error {
 	case q.fetches != "":
 		if err := k.party(q.next).Fetch(ctx, r.Epoch, q.fetches); err != nil && k.record().Epoch == r.Epoch {
 			k.o.Logger.Warn("a replica cannot catch up for a failover", "replica", q.next, "from", q.fetches, "error", err)
-			q.attempt.failed[q.next] = q.next + " cannot catch up from " + q.fetches + ", for a reason that the log of " + k.o.Node + " has"
+			q.attempt.failed[q.next] = q.next + " cannot catch up from " + q.fetches + "; see the resilver log on " + k.o.Node
 		}
 		return nil
 	case q.keepsReceiving() && !q.attempt.fenced: // what such a replica has is final only after the fence
@@ -204,7 +204,7 @@ func (k *Keeper) round(ctx context.Context, q *inquest) error {
 func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) {
 	t.Signs, t.Epoch = k.o.Witness.Signs()
 	t.Closed = k.o.Holder.Armed() != nil && !k.o.Holder.MayBeOpen()
-	t.ChecksCrashes = true
+	t.ChecksCrashes, t.Passive = true, k.o.Passive()
 	if r := k.record(); r != nil {
 		t.Earlier = k.history.earlier(r.Server)
 	}

@@ -340,9 +340,13 @@ func (q *inquest) condition() state.Condition {
 		return state.Condition{ID: state.FailingOver, Source: q.record.Node, Node: q.next}
 	}
 	name := q.awaits[0].Name
-	return state.Condition{ID: state.NotFailedOver, Source: q.record.Node,
+	c := state.Condition{ID: state.NotFailedOver, Source: q.record.Node,
 		Object: name + " has received transactions that no replica has applied, and its applier makes no progress",
-		Way:    "the failover goes on when a long transaction there ends or a lock is released (`SHOW PROCESSLIST` on " + name + "); or accept the loss with `resilver switch --lose`"}
+		Way:    "the failover goes on when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")"}
+	if q.hasUnstalledCandidate() {
+		c.Way += "; or accept the loss with `resilver switch --lose`"
+	}
+	return c
 }
 
 // switchOf is the record of the failover at a stage.

@@ -109,6 +109,8 @@ type Options struct {
 	Holder    *fence.Holder
 	Witness   *fence.Witness
 	FailsOver func(context.Context) (after time.Duration, unless state.Condition)
+	// Passive says at once that policy.failover or policy.mode keeps this node from beginning a failover.
+	Passive func() bool
 	// Unverified is state.CrashUnverified if the observed server has crashed and may lack rows.
 	Unverified func(context.Context, state.Observation) (state.Condition, error)
 	// Leaving says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.

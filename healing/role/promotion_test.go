@@ -120,6 +120,41 @@ func TestStalledReplicaHasTheOnlyCopy(t *testing.T) {
 	})
 }
 
+// TestLoseWaitsForTheOnlyCandidate: a long transaction on every replica is no reason to refuse them all.
+func TestLoseWaitsForTheOnlyCandidate(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		w.with(func() { w.nodes[1].slow, w.nodes[2].slow = lasting(5*after), lasting(5*after) })
+		time.Sleep(3 * time.Second)
+		w.with(func() { w.nodes[0].dies(time.Hour) })
+		time.Sleep(2 * after)
+		if c := w.refusal("db3"); c.ID == "" || strings.Contains(c.Way, "--lose") {
+			t.Errorf("db3 says %+v", c)
+		}
+		out, err := w.keeperOf("db3").FailOver(w.life, watchdog.SwitchOrder{By: "ann", Lose: true})
+		if err != nil || out.RestedSeconds == nil || out.Failover.Lacks != "" {
+			t.Errorf("%+v, %v", out, err)
+		}
+	})
+}
+
+// TestLastCommitHasAForeignGTID, as when a binary log is replayed on the primary. It is not errant on
+// the one replica that has received it.
+func TestLastCommitHasAForeignGTID(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		w.with(func() {
+			db1, db2, db3 := w.nodes[0], w.nodes[1], w.nodes[2]
+			replayed := rows{{"elsewhere", 800000, 800000}}
+			db3.received = db3.received.with(db1.rows)
+			db1.rows, w.acknowledged = db1.rows.with(replayed), w.acknowledged.with(replayed)
+			db2.received = db2.received.with(db1.rows)
+			db1.dies(time.Hour)
+		})
+		if next, _ := w.opened(nil, 2*after); next != "db2" {
+			t.Errorf("%q is promoted", next)
+		}
+	})
+}
+
 func TestErrantDataOnAllReplicasNeedsAnOverride(t *testing.T) {
 	inLeased(t, setting{semiSync: true}, func(w *world) {
 		w.with(func() {
@@ -206,11 +241,14 @@ func TestReadinessForetellsTheFailover(t *testing.T) {
 		candidates []string
 		says       string
 	}{
-		"healthy":                             {func(*world, *node, *node) {}, []string{"db2", "db3"}, ""},
-		"a priority":                          {func(_ *world, _, db3 *node) { db3.priority = 1; db3.killSidecar(time.Second) }, []string{"db3"}, ""},
-		"a stopped applier":                   {func(_ *world, db2, _ *node) { db2.idle = true }, []string{"db3"}, "applier of db2"},
-		"a lock":                              {func(_ *world, db2, _ *node) { db2.lock = watchdog.BackupLock }, []string{"db3"}, ""},
-		"two locks":                           {func(_ *world, db2, db3 *node) { db2.lock, db3.lock = watchdog.BackupLock, watchdog.BackupLock }, nil, "holds a lock"},
+		"healthy":           {func(*world, *node, *node) {}, []string{"db2", "db3"}, ""},
+		"a priority":        {func(_ *world, _, db3 *node) { db3.priority = 1; db3.killSidecar(time.Second) }, []string{"db3"}, ""},
+		"a stopped applier": {func(_ *world, db2, _ *node) { db2.idle = true }, []string{"db3"}, "applier of db2"},
+		"a lock":            {func(_ *world, db2, _ *node) { db2.lock = watchdog.BackupLock }, []string{"db3"}, ""},
+		"two locks":         {func(_ *world, db2, db3 *node) { db2.lock, db3.lock = watchdog.BackupLock, watchdog.BackupLock }, nil, "holds a lock"},
+		"errant data on both": {func(_ *world, db2, db3 *node) {
+			db2.rows, db3.rows = db2.rows.with(rows{{"db2", 900000, 900000}}), db3.rows.with(rows{{"db3", 900009, 900009}})
+		}, nil, "errant"},
 		"a pause":                             {func(w *world, _, _ *node) { w.pauses = []watchdog.Pause{{By: "ann"}} }, nil, "paused"},
 		"a dead sidecar":                      {func(_ *world, db2, _ *node) { db2.killSidecar(time.Hour) }, nil, "quorum"},
 		"a dead server":                       {func(_ *world, db2, _ *node) { db2.killServer(time.Hour) }, nil, "--lose"},
@@ -221,7 +259,7 @@ func TestReadinessForetellsTheFailover(t *testing.T) {
 			w.with(func() { c.before(w, w.nodes[1], w.nodes[2]) })
 			time.Sleep(5 * time.Second)
 			r, err := w.keeperOf("db1").Readiness(w.life)
-			if err != nil || r.Ready != (c.candidates != nil) || r.Lossless != r.Ready || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.says) {
+			if err != nil || r.Ready != (c.candidates != nil) || r.Lossless != r.Ready || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.says) || strings.Contains(r.Fix, "resilver switch") {
 				t.Fatalf("%s: %+v, %v", name, r, err)
 			}
 

@@ -26,7 +26,9 @@ func (k *Keeper) Readiness(ctx context.Context) (*state.Readiness, error) {
 		return nil, nil
 	}
 
-	q, err := k.inquire(ctx, r, watchdog.SwitchOrder{}, newAttempt())
+	forecast := newAttempt()
+	forecast.forecast = true
+	q, err := k.inquire(ctx, r, watchdog.SwitchOrder{}, forecast)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +47,7 @@ func (q *inquest) readiness() *state.Readiness {
 	ready.Lossless = q.awaited() && lease.Holds(0) && !lease.ExposesWaitingCommits()
 	if holder := q.ranking.Present().First(acknowledgesOnly); holder != nil && q.awaited() {
 		why := cmp.Or(holder.NotApplying.Reason, holder.Withholds)
-		ready.Reason = "it would wait if only " + holder.Name + " had the last commits, because " + why
+		ready.Reason = "if only " + holder.Name + " has received the last commits, the failover waits: " + why
 		ready.Fix = holder.NotApplying.Fix
 	} else if len(next.Drawbacks) > 0 {
 		ready.Reason, ready.Fix = next.Drawbacks[0].Reason, next.Drawbacks[0].Fix
@@ -72,6 +74,11 @@ func (q *inquest) keepsQuorum() promotion.Finding {
 func (q *inquest) notHeldBack() promotion.Finding {
 	if p, paused := q.pause(q.record.Node); paused {
 		return promotion.Finding{Reason: "resilver is paused by " + p.By, Fix: p.Cure()}
+	}
+	present := q.ranking.Present()
+	if len(present) > 0 && present.First(func(r *promotion.Candidate) bool { return !q.said[r.Name].Passive }) == nil {
+		return promotion.Finding{Reason: "no replica would begin it: each has policy.mode: observe or policy.failover: never",
+			Fix: "run `resilver config set policy.mode=heal policy.failover=auto`"}
 	}
 	return promotion.Finding{}
 }
@@ -114,11 +121,20 @@ func (q *inquest) knowsAcknowledged() promotion.Finding {
 	return promotion.Finding{}
 }
 
+// commitsWouldResume does not count on a receiver that fails now: another source rarely fixes it.
 func (q *inquest) commitsWouldResume() promotion.Finding {
-	next := q.ranking.Named(q.next)
-	if lease := q.record.Lease; lease.SemiSync == nil || len(next.Acknowledgers) >= lease.Wants() {
+	fails := func(name string) bool {
+		src := q.said[name].Observation.Source()
+		return src != nil && src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0
+	}
+	if fails(q.next) {
+		return promotion.Finding{Reason: q.next + " would have to catch up first, and its receiver fails", Fix: "fix " + q.next + "; `resilver status` says how"}
+	}
+
+	acknowledgers := slices.DeleteFunc(slices.Clone(q.ranking.Named(q.next).Acknowledgers), fails)
+	if lease := q.record.Lease; lease.SemiSync == nil || len(acknowledgers) >= lease.Wants() {
 		return promotion.Finding{}
 	}
-	return promotion.Finding{Reason: next.Name + " would be promoted, but too few replicas would acknowledge its commits",
+	return promotion.Finding{Reason: q.next + " would be promoted, but too few replicas would acknowledge its commits",
 		Fix: "have another replica receive with semi-sync enabled; `resilver status` says what keeps each from that"}
 }

@@ -124,10 +124,13 @@ func (k *Keeper) resume(ctx context.Context, obs *state.Observation, applied boo
 		return nil
 	case obs.Writable() && src.Halted(): // somebody is promoting it
 		return nil
-	case applied && stoppedByOperator(src.Applier):
-		return k.o.Server.StartApplier(ctx)
 	case mustKeepReceiving(obs): // a start would discard the relay log
-		return nil
+		if unapplied, err := k.o.Server.GTIDBeyond(ctx, src.Retrieved, 0, *obs); err != nil || unapplied != "" {
+			return err
+		}
+	}
+	if applied && stoppedByOperator(src.Applier) {
+		return k.o.Server.StartApplier(ctx)
 	}
 	return k.o.Server.Reconnect(ctx)
 }

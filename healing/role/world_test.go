@@ -257,7 +257,7 @@ func (n *node) startSidecar() {
 			n.w.with(func() { c = state.State{Conditions: n.conditions}.Get(state.CrashUnverified) })
 			return c, nil
 		},
-		Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
+		Passive: func() bool { return false }, Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
 		Node: n.name, Priority: n.priority, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
 		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },
 		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },

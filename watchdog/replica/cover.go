@@ -59,14 +59,18 @@ func (ss *session) notExecuted(ctx context.Context, set string) (string, error) 
 }
 
 // mustCommitPromptly refuses a semi-sync source with too few replicas. A commit that waits there
-// cannot be killed, and would occupy one of the sidecar's sessions.
+// cannot be killed, and would occupy one of the sidecar's sessions. On a read-only server, such as a
+// former primary, the source side is turned off instead: its applier would wait in the same way.
 func (ss *session) mustCommitPromptly(ctx context.Context) error {
 	var obs state.Observation
 	if err := (mySQL{}).observeStatus(ctx, ss, &obs); err != nil {
 		return err
 	}
 	if semi := obs.SemiSync; semi.On && !semi.Lapsed && semi.Clients < max(semi.Wants, 1) {
-		return fmt.Errorf("cover GTIDs: %w", ErrNoAcknowledger)
+		if ss.mustBeReplica(ctx) != nil {
+			return fmt.Errorf("cover GTIDs: %w", ErrNoAcknowledger)
+		}
+		return ss.set(ctx, Setting{semi.SourceSwitch, "OFF"})
 	}
 	return nil
 }

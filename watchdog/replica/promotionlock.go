@@ -2,6 +2,8 @@ package replica
 
 import (
 	"context"
+	"math/rand/v2"
+	"time"
 
 	"resilver/watchdog"
 )
@@ -36,12 +38,21 @@ func (ss *session) findInstanceLock(ctx context.Context) (watchdog.Lock, error) 
 	return lock, rows.err()
 }
 
+// A reader of mysql.event can make one probe fail. A global read lock makes all of them fail.
+const (
+	lockProbes     = 4
+	lockProbePause = 10 * time.Millisecond
+)
+
 // probeGlobalReadLock tries an update that matches no row, because MariaDB lists no locks by default.
 func (ss *session) probeGlobalReadLock(ctx context.Context) (watchdog.Lock, error) {
-	err := ss.exec(ctx, ss.s.o.Timeout, "look for the global read lock",
-		"SET STATEMENT lock_wait_timeout = 0 FOR UPDATE mysql.event SET status = status WHERE FALSE")
-	if errno(err) == errLockWaitTimeout {
-		return watchdog.Lock{Kind: watchdog.GlobalReadLock}, nil
+	for range lockProbes {
+		err := ss.exec(ctx, ss.s.o.Timeout, "look for the global read lock",
+			"SET STATEMENT lock_wait_timeout = 0 FOR UPDATE mysql.event SET status = status WHERE FALSE")
+		if errno(err) != errLockWaitTimeout {
+			return watchdog.Lock{}, err
+		}
+		time.Sleep(lockProbePause + rand.N(lockProbePause)) //nolint:gosec // only so that two probes do not meet again
 	}
-	return watchdog.Lock{}, err
+	return watchdog.Lock{Kind: watchdog.GlobalReadLock}, nil
 }

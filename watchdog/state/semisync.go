@@ -121,7 +121,7 @@ func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
 // text continues a sentence that begins with the node's name. It is empty if nothing is known.
 func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
 	s := n.Told()
-	run := func(command string) string { return fmt.Sprintf("run `%s` on %s", command, n.Node) }
+	run := func(quotedCommand string) string { return fmt.Sprintf("run `%s` on %s", quotedCommand, n.Node) }
 	connection := Condition{} // MariaDB's statements must name the connection
 	if n.Flavor == mariadb {
 		connection.Channel = n.Channel

@@ -39,7 +39,7 @@ func (o Options) checks(mux *http.ServeMux) {
 			if no := s.NotReplica(lag); no != "" {
 				return no
 			}
-			return o.Node.NotCandidate(ctx)
+			return o.Node.NotCandidate(ctx, lag)
 		},
 	} {
 		answer := func(w http.ResponseWriter, r *http.Request) {

@@ -42,7 +42,7 @@ type Node interface {
 	// Serving is what is known now of whether clients may be sent to this node.
 	Serving() state.Serving
 	// NotCandidate says why this replica should not be promoted; empty if it may be.
-	NotCandidate(ctx context.Context) string
+	NotCandidate(ctx context.Context, maxLag time.Duration) string
 }
 
 // Limits of the server.

@@ -53,7 +53,7 @@ func (n *node) Serving() state.Serving {
 		Observation: state.Observation{At: time.Now(), Reachable: true, Sources: []state.SourceStatus{{Receiver: running, Applier: running, Lag: state.Lag{Behind: n.lag, Known: true}}}}}
 }
 
-func (n *node) NotCandidate(context.Context) string { return n.notCandidate }
+func (n *node) NotCandidate(context.Context, time.Duration) string { return n.notCandidate }
 
 // start has a Web serve for the length of a test.
 func start(t *testing.T, n *node, config string) *Web {

@@ -39,6 +39,6 @@ func (l *lasting[T]) answerFor(ctx context.Context, situation string, ask func(c
 }
 
 // NotCandidate says why the promotion planner refuses this replica; empty if it does not.
-func (d *daemon) NotCandidate(ctx context.Context) string {
-	return d.candidate.answerFor(ctx, d.situation(), d.role.NotCandidate)
+func (d *daemon) NotCandidate(ctx context.Context, maxLag time.Duration) string {
+	return d.candidate.answerFor(ctx, d.situation(), d.role.Advise).Against(maxLag)
 }

@@ -43,6 +43,10 @@ func (s *Sidecar) buildRole() error {
 		Unverified: s.unverified,
 		Opens:      func() bool { return s.now().Policy.OpenPrimary == config.OpenAuto }, MaxLag: func() time.Duration { return s.now().Verify.MaxLag },
 		Holder: s.holder, Witness: s.promises, FailsOver: s.failsOver, Addresses: s.peerAddresses,
+		Passive: func() bool {
+			policy := s.now().Policy
+			return policy.Failover != config.FailoverAuto || policy.Mode == config.ModeObserve
+		},
 		Leaving: func() bool { p := s.healer.Progress(); return p != nil && p.Leaving() },
 		Look:    look, Confirmed: func(started time.Time) { s.loop.Confirmed(started) },
 		Note: note, Keep: func(n role.Note) { s.keep(keptRole, n) }, Failpoint: s.o.Failpoint, Logger: s.o.Logger,

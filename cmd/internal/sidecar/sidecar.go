@@ -110,7 +110,7 @@ type Sidecar struct {
 	mysqld      *donor.Mysqld                   // what a donor knows of the server
 	others      lasting[[]watchdog.Record]      // cures of the other nodes
 	readiness   atomic.Pointer[state.Readiness] // nil unless this node is the primary
-	candidate   lasting[string]                 // why this node is none
+	candidate   lasting[role.Advice]            // why this node is none
 	ending      lasting[string]                 // see certificatesEnding
 	looked      chan struct{}                   // closed after the first look at the server
 	once        sync.Once                       // closes it

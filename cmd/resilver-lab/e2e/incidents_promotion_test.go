@@ -61,8 +61,14 @@ var promotionIncidents = []incident{
 			must(r.t, lab.WaitFor(r.ctx, promptDowntime, "db3 to be promoted", func(ctx context.Context) (bool, string) { return isOpen(ctx, r.db3), "" }))
 			r.restart() // db2 cannot acknowledge, but db1 does once it has rejoined
 		},
-		want:  outcome{newPrimary: true, downtime: time.Minute},
-		after: func(r *incidentRun) { r.command(r.db2, "rebuild", "--follow", "--override", "errant") },
+		want: outcome{newPrimary: true, downtime: time.Minute},
+		after: func(r *incidentRun) {
+			if r.Engine() == lab.MariaDB { // its position names no transaction that could be archived
+				r.sql(r.db2, "STOP REPLICA", "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos", "CHANGE MASTER TO MASTER_HOST='"+r.db3.Address+"'", "START REPLICA")
+				return
+			}
+			r.command(r.db2, "rejoin", "--follow")
+		},
 	},
 	{
 		name:     "W10-only-copy-in-relay-log",

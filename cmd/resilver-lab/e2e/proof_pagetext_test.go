@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/crypto/bcrypt"
@@ -48,8 +49,8 @@ func (hostile) History(context.Context) ([]watchdog.Record, error) {
 	return []watchdog.Record{{ID: "r0", Node: "db2", Trigger: "auto", Outcome: watchdog.Failed, Error: hostileText}}, nil
 }
 
-func (hostile) Serving() state.Serving              { return state.Serving{} }
-func (hostile) NotCandidate(context.Context) string { return "" }
+func (hostile) Serving() state.Serving                             { return state.Serving{} }
+func (hostile) NotCandidate(context.Context, time.Duration) string { return "" }
 
 // TestPageShowsTextAsText: what a server or a user says is no command to copy on the page,
 // no element and no time of the reader's; and only who has a password reads the server's.
