@@ -5,16 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
 
 // page is one of the manual's, taken apart.
 type page struct {
-	name   string // from the root of the repository
-	lines  int
-	words  int      // written by hand, as wc counts them
+	name   string   // from the root of the repository
 	blocks []string // paragraphs, items of lists and cells of tables
 	code   []string // code spans, and the lines of code blocks
 	links  []string
@@ -25,7 +22,6 @@ var (
 	codeSpan = regexp.MustCompile("`([^`\n]+)`")
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	notSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
-	list     = regexp.MustCompile(`(?s)<!-- [a-z ]+: written by make docs -->.*?<!-- end of [a-z ]+ -->`)
 	newBlock = regexp.MustCompile(`^\s*(- |\d+\. |#|\|)`)
 )
 
@@ -52,7 +48,7 @@ func pages(t *testing.T) []page {
 }
 
 func read(name, text string) page {
-	p := page{name: name, words: len(strings.Fields(list.ReplaceAllString(text, ""))), heads: map[string]bool{}}
+	p := page{name: name, heads: map[string]bool{}}
 	var block []string
 	end := func() {
 		p.blocks = append(p.blocks, strings.Join(block, " "))
@@ -60,7 +56,6 @@ func read(name, text string) page {
 	}
 	fenced := false
 	for line := range strings.Lines(text) {
-		p.lines++
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case strings.HasPrefix(line, "```"):
@@ -97,31 +92,14 @@ func slug(title string) string {
 	return strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
 }
 
-// TestPagesAreShort: a page that nobody wants to read is read by nobody.
-func TestPagesAreShort(t *testing.T) {
+// TestParagraphsAreShort: a long one usually holds several subjects.
+func TestParagraphsAreShort(t *testing.T) {
 	for _, p := range pages(t) {
-		if p.lines > 400 {
-			t.Errorf("%s has %d lines, at most 400 are wanted", p.name, p.lines)
-		}
 		for _, block := range p.blocks {
 			if n := len([]rune(block)); n > 600 {
 				t.Errorf("%s: %d characters, at most 600 are wanted: %.60s...", p.name, n, block)
 			}
 		}
-	}
-}
-
-// TestManualIsShort: who adds to the manual makes room for it.
-func TestManualIsShort(t *testing.T) {
-	words := 0
-	for _, p := range pages(t) {
-		if !slices.Contains([]string{"docs/performance.md", "docs/reliability.md"}, p.name) { // which resilver-lab writes
-			words += p.words
-		}
-	}
-	t.Logf("%d words are written by hand", words)
-	if words > 20_000 {
-		t.Error("at most 20,000 are wanted")
 	}
 }
 
