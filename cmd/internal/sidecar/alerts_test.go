@@ -42,6 +42,7 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 		state.Condition{ID: state.SemiSyncWait}), watchdog.Decision{})
 	s.metrics.failedOver([]state.Switch{{Failover: &state.Failover{}}})
 	s.metrics.serves(true)
+	s.metrics.showReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
 	s.metrics.inTouch(&watchdog.CutOff{Since: state.StampOf(now)})
 	s.metrics.purges(state.StampOf(now.Add(time.Hour)), now)
 	s.metrics.scan.show(watchdog.Scan{Proven: state.StampOf(now)})

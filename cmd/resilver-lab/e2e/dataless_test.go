@@ -13,6 +13,7 @@ import (
 	"resilver/healing/dataless"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
 )
 
@@ -73,7 +74,7 @@ func (d *datalessCase) reset(number int) {
 		d.write("RESET MASTER", "SET GLOBAL gtid_binlog_state = '"+d.primary.Executed+"'")
 		return
 	}
-	d.write(fmt.Sprintf("RESET BINARY LOGS AND GTIDS TO %d", number))
+	d.write(fmt.Sprintf("%s TO %d", seriestest.ResetLogs(lab.MySQL, d.primary.VersionNumber), number))
 }
 
 func purgeBinaryLogs(t *testing.T, n *lab.Node) {
