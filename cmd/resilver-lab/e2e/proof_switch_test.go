@@ -32,7 +32,7 @@ func switchDay(t *testing.T, engine string) {
 	}
 	s.whole()
 	must(t, db2.SQL(ctx, "STOP REPLICA SQL_THREAD"))
-	says(db3, 3, "FAIL  candidate: db2", "switch", "db2")
+	says(db3, 3, "FAIL  candidate: the applier of db2 is stopped", "switch", "db2")
 	says(db3, 0, "db3 would become the primary", "switch", "--plan")
 	must(t, db2.SQL(ctx, "START REPLICA"))
 	s.whole()
