@@ -48,7 +48,7 @@ func (n *Node) PID(p Program) int {
 	if err != nil || pid <= 1 || !alive(pid) {
 		return 0
 	}
-	if !slices.ContainsFunc(arguments(pid), n.namedIn) {
+	if !slices.ContainsFunc(argumentsAfterExec(pid), n.namedIn) {
 		return 0
 	}
 	return pid
@@ -64,6 +64,19 @@ func arguments(pid int) []string {
 		return nil
 	}
 	return strings.Split(strings.TrimSuffix(string(text), "\x00"), "\x00")
+}
+
+// argumentsAfterExec is arguments for a process that may have just been started: the kernel shows
+// an empty command line until exec has finished.
+func argumentsAfterExec(pid int) []string {
+	deadline := time.Now().Add(2 * time.Second)
+	for {
+		args := arguments(pid)
+		if len(args) > 0 || !alive(pid) || time.Now().After(deadline) {
+			return args
+		}
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // alive says that a process runs; a zombie does not.
