@@ -155,7 +155,7 @@ func (k *Keeper) keep(ctx context.Context, state *State) []error {
 		k.work.source = source{} // it may come back with other data
 		return []error{err}
 	}
-	if err := k.startStopped(ctx, sources); err != nil {
+	if err := k.startStopped(ctx); err != nil {
 		return []error{err}
 	}
 	own := k.keepOwn(ctx)

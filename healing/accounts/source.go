@@ -94,11 +94,17 @@ func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src state.So
 func (k *Keeper) stoppedPath() string { return filepath.Join(k.o.StateDir, "threads-stopped.json") }
 
 // startStopped starts what an earlier process has stopped: that would count as an operator's stop.
-func (k *Keeper) startStopped(ctx context.Context, sources []state.SourceStatus) error {
+func (k *Keeper) startStopped(ctx context.Context) error {
 	var applier bool
 	there, err := statedir.Load(k.stoppedPath(), &applier)
 	if err == nil && !there {
 		return nil
+	}
+
+	// The file is used only once, so the threads' state must be newer than the file.
+	sources, unread := k.o.Server.Sources(ctx)
+	if unread != nil {
+		return unread
 	}
 	if err == nil && len(sources) == 1 && sources[0].Receiver.Running == state.ThreadStopped {
 		start := k.o.Server.Reconnect
