@@ -241,7 +241,7 @@ var (
 	SchemaMismatch     = is("schema-mismatch", same, ClassDivergent, byClass, faulty, byCopy, diverges, "a table is defined otherwise than at its source", byHand)
 	AccountMismatch    = is("account-mismatch", same, ClassDivergent, byClass, faulty, byCopy, diverges, "accounts or rights are not those of its source", byHand)
 	OtherOutcome       = is("other-outcome", same, ClassDivergent, byClass, faulty, byCopy, diverges, "a transaction has ended otherwise than at its source", byHand)
-	LostEvents         = is("lost-events", same, ClassDivergent, byClass, faulty, byCopy, diverges, "its source has not logged all that it wrote", "all replicas stop there; once the primary has written again, `resilver rebuild --override not-systemic` copies it anew")
+	LostEvents         = is("lost-events", same, ClassDivergent, byClass, faulty, byCopy, diverges, "its source has not logged all that it wrote", "all replicas stop at this event; run `FLUSH BINARY LOGS` on the primary, then `resilver rebuild --override not-systemic` on each replica")
 	Errant             = is("errant", same, ClassErrant, byClass, faulty, byCopy, seenAt|NeedsCopy, "its applier stands behind a transaction of its own", archives)
 
 	// Locks and damaged files of its own hide what else is wrong, and go first.

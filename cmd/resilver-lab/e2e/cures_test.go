@@ -25,6 +25,7 @@ import (
 // commands as they stand there, and sees each condition end. The sidecars only observe: nothing
 // else would end it.
 func TestCures(t *testing.T) {
+	t.Parallel()
 	var cured sync.Map
 	scenes := map[string]func(patient){"threads": curesOfThreads, "copies": curesByCopies, "data": curesOfData, "roles": curesOfRoles, "failover": curesAfterFailover}
 	ran := 0
@@ -275,8 +276,9 @@ func curesByCopies(p patient) {
 		p.fault("other-outcome", state.OtherOutcome, "resilver rebuild")
 		breakIt(p.t, p.c, p.n, "events-lost")
 		p.on(p.c.Node(3)).in(state.LostEvents, "resilver rebuild")
-		write(p.t, p.c.Node(1), 1) // the incident has no GTID: a copy from right before it would get it again
+		p.on(p.c.Node(1)).run(p.in(state.LostEvents, "FLUSH"))
 		p.cure(state.LostEvents, "resilver rebuild")
+		p.well()
 	}
 }
 
