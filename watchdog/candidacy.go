@@ -10,6 +10,18 @@ type Candidacy struct {
 	// Diverged says that the primary has refused this replica for GTIDs that it lacked, and has gone on
 	// taking writes. They carry the primary's id, and would otherwise pass for its last transactions.
 	Diverged bool `json:"diverged,omitempty"`
+	// Skipped is only checked on a replica that the primary has refused, and that is not Diverged.
+	Skipped SkippedPosition `json:"skipped,omitzero"`
+}
+
+// SkippedPosition describes a MariaDB replica whose gtid_slave_pos claims transactions that it never
+// applied. The zero value means that none were found.
+type SkippedPosition struct {
+	// Applied are the GTIDs that it really has, and Correct is the gtid_slave_pos that matches them.
+	Applied string `json:"applied,omitempty"`
+	Correct string `json:"correct,omitempty"`
+	// CheckError is why the position could not be checked. The other fields are empty then.
+	CheckError string `json:"check_error,omitempty"`
 }
 
 // Lock is held by a client, usually a backup, and blocks a server's promotion. The zero Lock is none.

@@ -63,12 +63,14 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 	return stopped
 }
 
-// startReplica names the connection on MariaDB, where the statement otherwise does nothing for it.
-func startReplica(obs *state.Observation) string {
-	if channel := obs.Source().Channel; obs.Flavor == "mariadb" && channel != "" {
-		return "START REPLICA " + quote.Literal(channel)
+func startReplica(obs *state.Observation) string { return forConnection("START REPLICA", obs) }
+
+// forConnection names the connection on MariaDB, where the statement otherwise does nothing for it.
+func forConnection(statement string, obs *state.Observation) string {
+	if src := obs.Source(); obs.Flavor == "mariadb" && src != nil && src.Channel != "" {
+		return statement + " " + quote.Literal(src.Channel)
 	}
-	return "START REPLICA"
+	return statement
 }
 
 // checkConditions goes by the table of conditions. What other rules examine anew is left to them.
@@ -174,6 +176,27 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
 	}
 	return finding
+}
+
+// checkPosition refuses a replica whose position is wrong, or may be. A switchover does not need it,
+// because it compares the replica with the live primary.
+func (*planner) checkPosition(c *Candidate) Finding {
+	switch {
+	case c.Skipped.Applied != "":
+		stop, start := forConnection("STOP REPLICA", &c.Observation), startReplica(&c.Observation)
+		return Finding{
+			Value:  "skipped",
+			Reason: "gtid_slave_pos on " + c.Name + " skips transactions that it never applied",
+			Fix:    "run `" + stop + "; SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct) + "; " + start + "` on " + c.Name,
+		}
+	case c.Skipped.CheckError != "":
+		return Finding{
+			Value:  "unknown",
+			Reason: "the primary has refused the position of " + c.Name + ", and resilver cannot check it: " + c.Skipped.CheckError,
+			Fix:    "if the error persists, run `resilver doctor` on " + c.Name,
+		}
+	}
+	return Finding{}
 }
 
 // others are the servers that have answered, and that would be replicas of a candidate.

@@ -1,6 +1,7 @@
 package promotion
 
 import (
+	"cmp"
 	"slices"
 
 	"resilver/watchdog"
@@ -28,7 +29,7 @@ func (p *planner) subtract(a, b string) string {
 // countTransactions fills in the GTID sets of a replica.
 func (p *planner) countTransactions(c *Candidate) {
 	obs := &c.Observation
-	c.Executed = p.withoutDataless(obs.Executed)
+	c.Executed = p.withoutDataless(cmp.Or(c.Skipped.Applied, obs.Executed))
 	if c.Errant = p.errant(c); c.Errant != "" {
 		// On MariaDB, removing a server's GTID also removes what it wrote as an earlier primary.
 		earlier := state.WrittenOn(p.Primary.Last.Executed, obs.ServerUUID)
@@ -36,7 +37,9 @@ func (p *planner) countTransactions(c *Candidate) {
 	}
 
 	c.Received, c.Expected = c.Executed, c.Executed
-	if src := obs.Source(); src != nil {
+	if c.Skipped.Applied != "" { // the receiver's position is just as wrong
+		c.NotApplying = p.checkPosition(c)
+	} else if src := obs.Source(); src != nil {
 		c.Received = p.sets.Union(c.Executed, p.subtract(p.withoutDataless(src.Retrieved), c.Errant))
 		if c.NotApplying = p.notApplying(c); c.NotApplying.Reason == "" {
 			c.Expected = c.Received
@@ -111,6 +114,8 @@ func (p *planner) withholds(c *Candidate) string {
 	switch {
 	case p.hasErrantData(c) && !accepted:
 		return "it also has errant transactions"
+	case c.Skipped.Applied != "":
+		return "its gtid_slave_pos skips transactions"
 	case c.state.Has(state.Filtered): // its binary log names transactions that it has left out
 		return "it has replication filters"
 	case !obs.LogBin || !obs.LogUpdates:

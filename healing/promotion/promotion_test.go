@@ -231,6 +231,48 @@ func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 	}
 }
 
+// TestSkippedPositionCountsOnlyWhatWasApplied: db2's position must not pass for the primary's last
+// transactions, and what db2 did apply must not be forgotten.
+func TestSkippedPositionCountsOnlyWhatWasApplied(t *testing.T) {
+	for _, applied := range []string{"0-1-90", "0-1-110"} {
+		ranking := rank(Failover, func(db2, _ *Node) {
+			db2.Observation.Executed, source(db2).Retrieved = "0-1-999999", "0-1-999999"
+			db2.Skipped.Applied = applied
+		})
+		if db2 := ranking.Named("db2"); db2.Eligible() || db2.Complete || db2.Received != applied {
+			t.Errorf("db2 applied %s: eligible %t, complete %t, received %s", applied, db2.Eligible(), db2.Complete, db2.Received)
+		}
+		if db3 := ranking.Named("db3"); !db3.Eligible() || !db3.Complete {
+			t.Errorf("db2 applied %s: db3 is complete: %t, %+v", applied, db3.Complete, db3.Obstacle())
+		}
+	}
+}
+
+func TestSkippedPositionFixNamesTheConnection(t *testing.T) {
+	for connection, want := range map[string]string{
+		"":     "run `STOP REPLICA; SET GLOBAL gtid_slave_pos = '0-1-90'; START REPLICA` on db2",
+		"main": "run `STOP REPLICA 'main'; SET GLOBAL gtid_slave_pos = '0-1-90'; START REPLICA 'main'` on db2",
+	} {
+		ranking := rank(Failover, func(db2, _ *Node) {
+			source(db2).Channel = connection
+			db2.Skipped = watchdog.SkippedPosition{Applied: "0-1-90", Correct: "0-1-90"}
+		})
+		if got := ranking.Named("db2").Obstacle().Fix; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// TestUncheckedPositionStillCounts: db2 may really have those transactions, so db3 must fetch them first.
+func TestUncheckedPositionStillCounts(t *testing.T) {
+	ranking := rank(Failover, func(db2, _ *Node) {
+		db2.Observation.Executed, db2.Skipped.CheckError = "0-1-110", "timeout"
+	})
+	if db2, db3 := ranking.Named("db2"), ranking.Named("db3"); db2.Eligible() || !db2.Complete || db3.Complete {
+		t.Errorf("db2: eligible %t, complete %t; db3: complete %t", db2.Eligible(), db2.Complete, db3.Complete)
+	}
+}
+
 // TestRankDoesNotDependOnTheOrder: every sidecar must come to the same choice.
 func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))

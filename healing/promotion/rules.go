@@ -37,6 +37,7 @@ type rule struct {
 
 // rules are in the order of their importance for the rank.
 var rules = []rule{
+	{GuardCandidate, weights{ignored, refuses, refuses}, (*planner).checkPosition},
 	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkReplication},
 	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkConditions},
 	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkSettings},

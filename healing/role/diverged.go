@@ -3,6 +3,7 @@ package role
 import (
 	"context"
 
+	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
@@ -27,4 +28,38 @@ func (k *Keeper) noteDivergence(ctx context.Context, obs *state.Observation) {
 		}
 	}
 	k.keep(n)
+}
+
+// skippedPosition checks a refused replica's position against its binary log. Unlike noteDivergence, it
+// also works if the primary failed before this sidecar saw the refusal.
+func (k *Keeper) skippedPosition(ctx context.Context, obs *state.Observation) (skipped watchdog.SkippedPosition) {
+	if obs.Flavor != "mariadb" || k.told.Load().Diverged || !state.Shown(*obs).Has(state.Ahead) {
+		return skipped
+	}
+
+	conclusive, err := k.logIsConclusive(ctx, obs)
+	if conclusive && err == nil {
+		skipped, err = k.o.Server.SkippedPosition(ctx)
+	}
+	if err != nil {
+		return watchdog.SkippedPosition{CheckError: state.Short(err.Error())}
+	}
+	return skipped
+}
+
+// logIsConclusive says that the replica has no transactions beyond those in its binary log.
+func (k *Keeper) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
+	src := obs.Source()
+	if src == nil || src.Filters != "" || !obs.LogBin || !obs.LogUpdates {
+		return false, nil
+	}
+
+	// After a crash the binary log may lack transactions that the tables have.
+	if crash, err := k.o.Unverified(ctx, *obs); err != nil || crash.ID != "" {
+		return false, err
+	}
+
+	c := &counter{sets: k.o.Server, ctx: ctx}
+	inRelayLog := c.Beyond(src.Retrieved, 0, state.Observation{Executed: obs.Executed})
+	return inRelayLog == "", c.err
 }

@@ -220,6 +220,7 @@ func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) 
 		}
 		t.Duties.Events = nil
 		t.Candidacy, t.Follows = k.candidacy(ctx), k.wouldFollow(&t.Observation)
+		t.Candidacy.Skipped = k.skippedPosition(ctx, &t.Observation)
 	}
 	return t, nil
 }

@@ -41,6 +41,7 @@ type Server interface {
 	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	PromotionLock(ctx context.Context) (watchdog.Lock, error)
+	SkippedPosition(ctx context.Context) (watchdog.SkippedPosition, error)
 	Position(ctx context.Context) (string, error)
 	Await(ctx context.Context, position string, within time.Duration) error
 

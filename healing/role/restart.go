@@ -106,6 +106,8 @@ func (rs *restart) findAhead(c *counter) {
 		for _, src := range t.Observation.Sources {
 			received = c.Union(received, src.Retrieved)
 		}
+		received = cmp.Or(t.Candidacy.Skipped.Applied, received)
+
 		// Errant transactions of a replica's own are no loss of the primary's.
 		extra := c.Beyond(received, 0, *rs.own)
 		if newest := state.NewestOf(extra, rs.record.Server); newest != "" {
@@ -187,6 +189,11 @@ func (rs *restart) behind() state.Condition {
 	c.Way = "to keep them, make that replica eligible or promote it by hand (docs/failover.md); " + discard
 	if rs.automatic() && rs.next != "" {
 		c.Way = "to keep them, stop mysqld on " + name + ": in the failover that follows, " + rs.next + " fetches them and is promoted; " + discard
+	}
+	for _, r := range rs.ranking {
+		if r.Skipped.Applied != "" && slices.Contains(rs.ahead, r.Name) { // nobody can fetch from it
+			c.Way = "to keep them, " + r.NotApplying.Fix + "; " + discard
+		}
 	}
 	return c
 }

@@ -434,6 +434,11 @@ func (s *sidecar) PromotionLock(context.Context) (lock watchdog.Lock, err error)
 	return lock, nil
 }
 
+// SkippedPosition finds nothing, because the model has no position apart from its rows.
+func (s *sidecar) SkippedPosition(context.Context) (watchdog.SkippedPosition, error) {
+	return watchdog.SkippedPosition{}, nil
+}
+
 func (s *sidecar) StartScheduler(context.Context) error {
 	return s.sql("starts its scheduler", func() error {
 		if s.scheduler = s.scheduler || !s.noSuper; !s.scheduler {

@@ -58,17 +58,59 @@ var promotionIncidents = []incident{
 		},
 		event: func(r *incidentRun) {
 			primaryStallsAndDies(r)
-			must(r.t, lab.WaitFor(r.ctx, promptDowntime, "db3 to be promoted", func(ctx context.Context) (bool, string) { return isOpen(ctx, r.db3), "" }))
+			r.awaitPromotionWithoutAcknowledger(r.db3)
 			r.restart() // db2 cannot acknowledge, but db1 does once it has rejoined
 		},
-		want: outcome{newPrimary: true, downtime: time.Minute},
-		after: func(r *incidentRun) {
-			if r.Engine() == lab.MariaDB { // its position names no transaction that could be archived
-				r.sql(r.db2, "STOP REPLICA", "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos", "CHANGE MASTER TO MASTER_HOST='"+r.db3.Address+"'", "START REPLICA")
-				return
-			}
-			r.command(r.db2, "rejoin", "--follow")
+		want:  outcome{newPrimary: true, downtime: time.Minute},
+		after: rejoinReplicaThatWasAhead,
+	},
+	{
+		name:     "replica-ahead-unobserved",
+		engines:  []string{lab.MariaDB},
+		semiSync: true,
+		policy:   map[string]string{"policy.broken_for": "20s"},
+		before:   replicaGetsAheadUnobserved,
+		event: func(r *incidentRun) {
+			primaryStallsAndDies(r)
+			must(r.t, r.db2.StartSidecar())
+			r.awaitPromotionWithoutAcknowledger(r.db3)
+			r.restart()
 		},
+		want:  outcome{newPrimary: true, downtime: time.Minute},
+		after: rejoinReplicaThatWasAhead,
+	},
+	{
+		name:     "replica-ahead-unobserved-restart", // the primary must not hand its role to that replica
+		engines:  []string{lab.MariaDB},
+		semiSync: true,
+		policy:   slowFailover,
+		before:   replicaGetsAheadUnobserved,
+		event: func(r *incidentRun) {
+			primaryStallsAndDies(r)
+			must(r.t, r.db2.StartSidecar())
+			must(r.t, lab.WaitFor(r.ctx, time.Minute, "db2's sidecar to see its server", func(ctx context.Context) (bool, string) {
+				self, err := r.db2.Self(ctx)
+				if err != nil {
+					return false, err.Error()
+				}
+				return state.State{Conditions: self.Conditions}.Has(state.Ahead), fmt.Sprint(self.Conditions)
+			}))
+			r.restart()
+		},
+		want: outcome{downtime: time.Minute},
+		after: func(r *incidentRun) {
+			r.requirePrimary(r.db1)
+			rejoinReplicaThatWasAhead(r)
+		},
+	},
+	{
+		name:     "replica-ahead-has-the-only-copy",
+		engines:  []string{lab.MariaDB},
+		semiSync: true,
+		before:   func(r *incidentRun) { r.stopReceiving(r.db3) },
+		event:    onlyAcknowledgerSkipsAndPrimaryDies,
+		want:     outcome{newPrimary: true, downtime: time.Minute},
+		after:    startStoppedReceivers,
 	},
 	{
 		name:     "W10-only-copy-in-relay-log",
@@ -173,6 +215,41 @@ func primaryStallsAndDies(r *incidentRun) {
 	r.pause(300 * time.Millisecond)
 	primaryDies(r)
 	_ = release() // the session has died with its server
+}
+
+// replicaGetsAheadUnobserved has the primary refuse db2 while db2's sidecar is down.
+func replicaGetsAheadUnobserved(r *incidentRun) {
+	must(r.t, r.db2.StopSidecar(r.ctx))
+	must(r.t, r.Break(r.ctx, r.db2, "ahead-of-source"))
+	r.pause(5 * time.Second) // the clients commit rows that db2 lacks
+}
+
+// onlyAcknowledgerSkipsAndPrimaryDies requires the failover to wait until db2's position is corrected.
+func onlyAcknowledgerSkipsAndPrimaryDies(r *incidentRun) {
+	must(r.t, r.db2.StopSidecar(r.ctx))
+	release := r.hold(r.db1, readLock)
+	position, err := r.db1.Value(r.ctx, "SELECT @@gtid_binlog_pos")
+	must(r.t, err)
+
+	r.sql(r.db2, "DO MASTER_GTID_WAIT('"+position+"')", "STOP REPLICA", "SET GLOBAL gtid_slave_pos = '0-1-999999'", "START REPLICA")
+	must(r.t, lab.WaitFor(r.ctx, time.Minute, "db1 to refuse db2", func(ctx context.Context) (bool, string) {
+		status, err := r.db2.Replica(ctx)
+		return status["Last_IO_Errno"] == "1236", fmt.Sprint(status, err)
+	}))
+	primaryDies(r)
+	_ = release() // the session has died with its server
+
+	must(r.t, r.db2.StartSidecar())
+	r.followAdvice("STOP REPLICA; SET GLOBAL gtid_slave_pos = '" + position + "'; START REPLICA")
+}
+
+func rejoinReplicaThatWasAhead(r *incidentRun) {
+	if r.Engine() == lab.MariaDB { // its position names no transaction that could be archived
+		primary := r.awaitCommits(false)
+		r.sql(r.db2, "STOP REPLICA", "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos", "CHANGE MASTER TO MASTER_HOST='"+primary.Address+"'", "START REPLICA")
+		return
+	}
+	r.command(r.db2, "rejoin", "--follow")
 }
 
 // hold runs a statement that takes a lock, in a session that lasts until release. That fails if the
@@ -296,6 +373,19 @@ func (r *incidentRun) awaitReadiness(is func(*state.Readiness) bool) {
 		}
 		return false, fmt.Sprintf("%+v, %v", status.Failover, err)
 	}))
+}
+
+// awaitPromotionWithoutAcknowledger waits until a node is writable, although no commit can finish on it.
+func (r *incidentRun) awaitPromotionWithoutAcknowledger(n *lab.Node) {
+	r.t.Helper()
+	// Before it becomes writable, a new primary waits this long for a semi-sync replica to connect.
+	const acknowledgerWait = 5 * time.Second
+
+	began := time.Now()
+	must(r.t, lab.WaitFor(r.ctx, failoverDowntime+acknowledgerWait, n.Name+" to be promoted", func(ctx context.Context) (bool, string) {
+		return isOpen(ctx, n), fmt.Sprintf("status says %+v", r.writesStatus(ctx))
+	}))
+	r.t.Logf("%s was promoted after %.1f s", n.Name, time.Since(began).Seconds())
 }
 
 func (r *incidentRun) requirePrimary(n *lab.Node) {
