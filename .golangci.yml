@@ -6,6 +6,7 @@ linters:
   default: none
   enable:
     - bodyclose     # an HTTP answer that is never closed
+    - depguard      # an import against the direction of the layers
     - errcheck      # an error that nobody looks at
     - errorlint     # == and type assertions on wrapped errors
     - govet
@@ -18,11 +19,120 @@ linters:
     - unused
     - wastedassign
   settings:
+    # Imports run cmd -> {healing, gossip} -> watchdog -> config. Tests are exempt.
+    # A name is a prefix unless it ends in $.
+    depguard:
+      rules:
+        config:
+          list-mode: lax
+          files:
+            - "${base-path}/config/**"
+            - "!$test"
+          allow:
+            - resilver/config
+          deny:
+            - pkg: resilver/
+              desc: config is the lowest layer
+        shared:
+          list-mode: lax
+          files:
+            - "${base-path}/watchdog/{state,series,admin/unixhttp}/*.go"
+            - "${base-path}/healing/{asuser,regular,retry,statedir}/*.go"
+            - "${base-path}/gossip/connlimit/*.go"
+            - "!$test"
+          allow:
+            - resilver/config/
+            - resilver/watchdog/state
+            - resilver/watchdog/series
+            - resilver/watchdog/admin/unixhttp
+            - resilver/healing/asuser
+            - resilver/healing/regular
+            - resilver/healing/retry
+            - resilver/healing/statedir
+            - resilver/gossip/connlimit
+          deny:
+            - pkg: resilver/
+              desc: all layers import these packages, so they import only each other
+        watchdog:
+          list-mode: lax
+          files:
+            - "${base-path}/watchdog/**"
+            - "!$test"
+          allow:
+            - resilver/config
+            - resilver/watchdog
+            - resilver/healing/asuser
+            - resilver/healing/regular
+            - resilver/healing/retry
+            - resilver/healing/statedir
+            - resilver/gossip/connlimit
+          deny:
+            - pkg: resilver/
+              desc: watchdog declares interfaces, which healing and gossip implement
+        gossip:
+          list-mode: lax
+          files:
+            - "${base-path}/gossip/**"
+            - "!$test"
+          allow:
+            - resilver/config
+            - resilver/gossip
+            - resilver/watchdog$
+            - resilver/watchdog/admin/unixhttp
+            - resilver/watchdog/state
+            - resilver/healing/asuser
+            - resilver/healing/regular
+            - resilver/healing/retry
+            - resilver/healing/statedir
+          deny:
+            - pkg: resilver/
+              desc: gossip knows nothing of SQL or of healing
+        healing:
+          list-mode: lax
+          files:
+            - "${base-path}/healing/**"
+            - "!$test"
+          allow:
+            - resilver/config
+            - resilver/healing
+            - resilver/watchdog
+            - resilver/gossip/connlimit
+          deny:
+            - pkg: resilver/
+              desc: healing reaches other nodes through the interfaces of watchdog
+        node:
+          list-mode: lax
+          files:
+            - "${base-path}/healing/{datadir,layout,mysqld,place,private,service}/*.go"
+            - "!$test"
+          allow:
+            - resilver/healing/asuser
+            - resilver/healing/binlog
+            - resilver/healing/datadir
+            - resilver/healing/gtids
+            - resilver/healing/place
+            - resilver/healing/private
+            - resilver/healing/regular
+            - resilver/healing/retry
+            - resilver/healing/service
+            - resilver/healing/statedir
+          deny:
+            - pkg: resilver/healing
+              desc: code for one server and its files does not depend on the procedures that use it
+        product:
+          list-mode: lax
+          files:
+            - "$all"
+            - "!${base-path}/cmd/resilver-lab/**"
+            - "!$test"
+          deny:
+            - pkg: resilver/cmd/resilver-lab
+              desc: the lab is not part of the product
     nolintlint:
       require-explanation: true
       require-specific: true
     staticcheck:
-      checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
+      checks: [all, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
   exclusions:
     generated: strict
     presets: [std-error-handling] # Close, Flush and Remove on the way out

@@ -1,3 +1,4 @@
-// Package houses holds the table of packages and what each may import, with
-// the test that keeps it true. It has no code.
+// Package houses contains tests of rules for the whole source tree, such as how SQL
+// identifiers are quoted and how a server's files are opened. It has no other code.
+// The rules for imports are in .golangci.yml.
 package houses

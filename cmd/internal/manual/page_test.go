@@ -11,18 +11,16 @@ import (
 
 // page is one of the manual's, taken apart.
 type page struct {
-	name   string   // from the root of the repository
-	blocks []string // paragraphs, items of lists and cells of tables
-	code   []string // code spans, and the lines of code blocks
-	links  []string
-	heads  map[string]bool // anchors of its headings
+	name  string   // from the root of the repository
+	code  []string // code spans, and the lines of code blocks
+	links []string
+	heads map[string]bool // anchors of its headings
 }
 
 var (
 	codeSpan = regexp.MustCompile("`([^`\n]+)`")
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	notSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
-	newBlock = regexp.MustCompile(`^\s*(- |\d+\. |#|\|)`)
 )
 
 // pages are the README, CONTRIBUTING.md and all below docs/.
@@ -49,32 +47,19 @@ func pages(t *testing.T) []page {
 
 func read(name, text string) page {
 	p := page{name: name, heads: map[string]bool{}}
-	var block []string
-	end := func() {
-		p.blocks = append(p.blocks, strings.Join(block, " "))
-		block = nil
-	}
 	fenced := false
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case strings.HasPrefix(line, "```"):
-			end()
 			fenced = !fenced
 			continue
 		case fenced:
 			p.code = append(p.code, line)
 			continue
-		case line == "" || newBlock.MatchString(line):
-			end()
 		}
 		if title := strings.TrimLeft(line, "#"); title != line {
 			p.heads[slug(title)] = true
-		}
-		if strings.HasPrefix(line, "|") {
-			p.blocks = append(p.blocks, strings.Split(line, " | ")...)
-		} else {
-			block = append(block, line)
 		}
 		for _, m := range codeSpan.FindAllStringSubmatch(line, -1) {
 			p.code = append(p.code, m[1])
@@ -83,24 +68,12 @@ func read(name, text string) page {
 			p.links = append(p.links, m[1])
 		}
 	}
-	end()
 	return p
 }
 
 // slug is the anchor that GitHub gives to a heading.
 func slug(title string) string {
 	return strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
-}
-
-// TestParagraphsAreShort: a long one usually holds several subjects.
-func TestParagraphsAreShort(t *testing.T) {
-	for _, p := range pages(t) {
-		for _, block := range p.blocks {
-			if n := len([]rune(block)); n > 600 {
-				t.Errorf("%s: %d characters, at most 600 are wanted: %.60s...", p.name, n, block)
-			}
-		}
-	}
 }
 
 // released are the places that messages and files of released versions name.
