@@ -267,14 +267,18 @@ func TestMarker(t *testing.T) {
 func TestSharedAreaIsNotGivenAway(t *testing.T) {
 	p, base := setUp(t)
 	srv := filepath.Join(base, "srv")
-	must(t, os.MkdirAll(filepath.Join(srv, NameOld), 0o700))
+	theirs := filepath.Join(srv, NameOld)
+	if os.Geteuid() != 0 { // only root can give the first directory away and reach the second
+		theirs = filepath.Join(srv, NameRehearse)
+	}
+	must(t, os.MkdirAll(theirs, 0o700))
 	p, err := PlaceFor(p.Live.Path, srv) // empty, as one whose making was interrupted
 	must(t, err)
-	write(t, filepath.Join(srv, NameOld, "keys"), "root's")
-	before := snapshot(t, filepath.Join(srv, NameOld))
+	write(t, filepath.Join(theirs, "keys"), "root's")
+	before := snapshot(t, theirs)
 	p.Live.UID = uint32(os.Geteuid()) + 1
 	wantError(t, p.Prepare(), "is not empty: move it away")
-	if after := snapshot(t, filepath.Join(srv, NameOld)); after != before {
+	if after := snapshot(t, theirs); after != before {
 		t.Errorf("it was\n%s\nand is\n%s", before, after)
 	}
 }

@@ -2,6 +2,7 @@ package place
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -70,7 +71,8 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 		write(t, filepath.Join(p.Path(datadir.NameNew), name), "new "+name)
 	}
 	write(t, filepath.Join(ext, "bin.1"), "old")
-	must(t, os.Chown(filepath.Join(ext, "bin.1"), 3, 3))
+	uid, gid := stranger()
+	must(t, os.Chown(filepath.Join(ext, "bin.1"), uid, gid))
 	o, err := Find(p, ext, ownNames)
 	must(t, err)
 	must(t, o.Prepare("r0"))
@@ -82,7 +84,8 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 	}
 	must(t, o.Take(staged, noReserve))
 	placed := snapshot(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew))
-	for _, want := range []string{"bin.1 100640 3:3 \"new bin.1\"", "#redo/sub/2 100640 3:3 \"new #redo/sub/2\""} {
+	for _, name := range []string{"bin.1", "#redo/sub/2"} {
+		want := fmt.Sprintf("%s 100640 %d:%d %q", name, uid, gid, "new "+name)
 		if !strings.Contains(placed, want+"\n") {
 			t.Errorf("no %q in\n%s", want, placed)
 		}
