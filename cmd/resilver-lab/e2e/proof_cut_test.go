@@ -51,6 +51,8 @@ var cutCases = map[string][]cutCase{
 		}, nil},
 	},
 	lab.MariaDB: {
+		// The finished copy outlasts the lease and the wait for the primary.
+		{"RecipientAtStop", "stop.begin", 40 * time.Second, recipient, atOnce},
 		{"OneWay", "", 20 * time.Second, func(ctx context.Context, c *lab.Cluster) error { return c.CutOneWay(ctx, c.Node(3), c.Node(2)) }, nil},
 		{"DonorForGood", "", 0, func(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(3)) }, func(t *testing.T, c *lab.Cluster, all []watchdog.Record) {
 			first, last := all[len(all)-1], all[0]
@@ -72,25 +74,16 @@ func atOnce(t *testing.T, _ *lab.Cluster, all []watchdog.Record) {
 // TestNetworkCut: whoever is cut off in the middle of a rebuild, and for longer than
 // any patience, the replica is healed without anybody's help, and no node is kept
 // from healing afterwards.
-func TestNetworkCut(t *testing.T) {
-	onEngines(t, func(t *testing.T, engine string) { networkCut(t, engine, cutCases[engine]) })
-}
+func TestNetworkCut(t *testing.T) { onEngines(t, networkCut) }
 
-// TestCutAtStop: the copy is finished, and the recipient is cut off for longer than
-// the lease lasts, and than the primary is asked for. That copy heals the replica.
-func TestCutAtStop(t *testing.T) {
-	t.Parallel()
-	networkCut(t, lab.MariaDB, []cutCase{{"RecipientAtStop", "stop.begin", 40 * time.Second, recipient, atOnce}})
-}
-
-func networkCut(t *testing.T, engine string, cases []cutCase) {
+func networkCut(t *testing.T, engine string) {
 	// A primary sends a replica nothing while it still writes to its old connection: up to
 	// 12 s after a cut of 40 s, until TCP tries again. That must not count as a stall.
 	set := map[string]string{"lease.ttl": "10s", "verify.stall": "25s", "policy.cooldown": "1s", "donor.max_rate": "8MiB", "rebuild.stall_timeout": "60s"}
 	c := upOnHosts(t, engine, maps.Clone(set))
 	stopLoad := underLoad(t, c)
 	n, before := c.Node(2), 0
-	for _, cut := range cases {
+	for _, cut := range cutCases[engine] {
 		if !t.Run(cut.name, func(t *testing.T) {
 			gate := filepath.Join(t.TempDir(), "go-on")
 			if cut.point == "" {

@@ -73,36 +73,9 @@ func curableFaultsHeal(t *testing.T, engine string) {
 	equal(t, c)
 }
 
-// TestKilledInStage: a sidecar that dies by SIGKILL in the middle of the copy
-// throws the copy away, starts over and heals.
-func TestKilledInStage(t *testing.T) { onEngines(t, killedInStage) }
-
-func killedInStage(t *testing.T, engine string) {
-	c := upOn(t, engine, nil)
-	n := c.Node(2)
-	before := identityOf(t, n)
-	stopLoad := underLoad(t, c)
-	restartWith(t, n, "stage.begin=kill")
-	breakIt(t, c, n, "row-missing")
-	died(t, n)
-	before.untouched(t, n)
-
-	n.Env()
-	must(t, n.StartSidecar())
-	r := healed(t, n, 2)
-	stopLoad()
-	rs, err := records(t.Context(), n, n.Name)
-	must(t, err)
-	if first := rs[len(rs)-1]; first.Outcome != watchdog.Cancelled && first.Outcome != watchdog.Failed {
-		t.Errorf("the killed rebuild is recorded as %s", first.Outcome)
-	}
-	before.unchanged(t, n)
-	quarantined(t, n, before, r.ID)
-	equal(t, c)
-}
-
 // TestInvariant4KilledWhileCopying lets the copy run for a moment before the sidecar is
-// killed from outside, and looks for what it may have left running.
+// killed from outside, and looks for what it may have left running. The next sidecar discards
+// the copy, starts over and heals the replica.
 func TestInvariant4KilledWhileCopying(t *testing.T) { onEngines(t, killedWhileCopying) }
 
 func killedWhileCopying(t *testing.T, engine string) {
@@ -122,9 +95,16 @@ func killedWhileCopying(t *testing.T, engine string) {
 		must(t, other.StartSidecar())
 	}
 	together(t, c)
-	healed(t, n, 2)
+	r := healed(t, n, 2)
 	stopLoad()
+
+	rs, err := records(t.Context(), n, n.Name)
+	must(t, err)
+	if first := rs[len(rs)-1]; first.Outcome != watchdog.Cancelled && first.Outcome != watchdog.Failed {
+		t.Errorf("the killed rebuild is recorded as %s", first.Outcome)
+	}
 	before.unchanged(t, n)
+	quarantined(t, n, before, r.ID)
 	equal(t, c)
 }
 

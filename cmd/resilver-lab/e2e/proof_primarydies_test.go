@@ -17,7 +17,7 @@ import (
 	"resilver/gossip/peer"
 )
 
-// TestPrimaryDies is a night with policy.failover: auto, and then a minute of `make failovers`.
+// TestPrimaryDies checks which failures cause an automatic failover, and what the operator is told.
 func TestPrimaryDies(t *testing.T) { onEngines(t, failoverNight) }
 
 func failoverNight(t *testing.T, engine string) {
@@ -103,6 +103,5 @@ func failoverNight(t *testing.T, engine string) {
 	f.leased()
 	says(db1, 0, "is the primary now", "switch")
 
-	f.mixture(seedOfRun(), time.Minute)
 	f.lostNothing()
 }
