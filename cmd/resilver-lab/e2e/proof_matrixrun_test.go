@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -85,6 +86,9 @@ func chaosRun(t *testing.T, engine string) *cells {
 		r.todo = nil
 		match, err := regexp.Compile(only)
 		must(t, err)
+		if !slices.ContainsFunc(chaos.All(), func(c chaos.Cell) bool { return match.MatchString(c.String()) }) {
+			t.Fatalf("no cell matches %q; a cell is named like %q", only, chaos.All()[0])
+		}
 		for _, cell := range chaos.Cells(engine) {
 			if match.MatchString(cell.String()) {
 				r.todo = append(r.todo, cell)

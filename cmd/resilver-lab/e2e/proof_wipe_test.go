@@ -147,13 +147,14 @@ func wipedWhole(t *testing.T, c *lab.Cluster, n *lab.Node, nth int) {
 	}
 	settled(t, n)
 	before.untouched(t, n)
-	cli(t, n, 0, "ack")
 
 	killedWipeWith(t, c, n, "wipe.removing")
 	bootsNothing(t, n)
 	n.Env()
 	must(t, n.StartSidecar())
 	wiped := ended(t, n, nth+1, 2*time.Minute)
+	// With the breaker closed any earlier, an automatic rebuild could take the lease before the wipe.
+	cli(t, n, 0, "ack")
 	filled := healed(t, n, nth+2)
 	settled(t, n)
 	nothingWiped(t, n)
