@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // notLinked are modules of go.mod that are in no program: those of tests, and of other
@@ -18,6 +20,7 @@ var notLinked = []string{
 
 // TestNotices: the packages carry the licence of every module that is linked in.
 func TestNotices(t *testing.T) {
+	testtier.Integration(t)
 	cmd := exec.CommandContext(t.Context(), "sh", "deploy/packages/notices.sh")
 	cmd.Dir = ".."
 	out, err := cmd.Output()

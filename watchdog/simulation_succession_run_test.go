@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 // TestEveryFailoverEndsWhole: whatever short sequence of deaths, returns, promotions and moves
@@ -13,6 +15,7 @@ import (
 // status has a sentence whose command leads there. Clients are never sent to two servers, and
 // nothing that they wrote is lost.
 func TestEveryFailoverEndsWhole(t *testing.T) {
+	testtier.Integration(t)
 	t.Parallel()
 	runs, asked := 0, map[string]int{}
 	var through func(so []step)
@@ -42,6 +45,7 @@ func TestEveryFailoverEndsWhole(t *testing.T) {
 
 // TestFailoversOfFive: long ones, at random.
 func TestFailoversOfFive(t *testing.T) {
+	testtier.Integration(t)
 	t.Parallel()
 	steps, asked := stepsOf(5), map[string]int{}
 	for seed := range uint64(30) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 const (
@@ -49,6 +50,7 @@ type simEvent struct {
 // TestNothingIsRebuiltForNothing: a thousand days of faults that pass, or that a mild
 // cure ends, and not one rebuild but for the faults that only a copy cures.
 func TestNothingIsRebuiltForNothing(t *testing.T) {
+	testtier.Integration(t)
 	t.Parallel()
 	seed := uint64(1)
 	if text := os.Getenv("RESILVER_SEED"); text != "" {

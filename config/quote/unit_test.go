@@ -8,10 +8,12 @@ import (
 	"unicode/utf8"
 
 	"resilver/config/quote/quotetest"
+	"resilver/watchdog/testtier"
 )
 
 // TestUnit: systemd reads every path back as it was, or it was refused.
 func TestUnit(t *testing.T) {
+	testtier.Integration(t)
 	paths := []string{`/a\`, "/a ", "/bell\a", "/a;b", "/ ; /", "/${HOME}", "/$$", "/%h", "/\\x20", "/noncharacter\ufffe", "/del\x7f"}
 	for _, text := range quotetest.Nasty() {
 		paths = append(paths, "/srv/"+text+"/mysql", "/"+text)

@@ -54,7 +54,7 @@ func TestOneAtATime(t *testing.T) {
 	}
 }
 
-// firstSeed is RESILVER_SEED, of which make test has one for each revision.
+// firstSeed is RESILVER_SEED, or 0.
 func firstSeed(t *testing.T) uint64 {
 	text := os.Getenv("RESILVER_SEED")
 	if text == "" {

@@ -77,7 +77,7 @@ func lastFile(dir string, relay bool) string {
 // TestDamagedLogsAreNeverShorter: whatever byte of the last file is wrong, the
 // answer is an error or the whole set.
 func TestDamagedLogsAreNeverShorter(t *testing.T) {
-	seed, _ := strconv.Atoi(os.Getenv("RESILVER_SEED")) // make test has one for each revision
+	seed, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
 	for _, c := range want {
 		t.Run(fmt.Sprintf("%s relay %t", c.flavor, c.relay), func(t *testing.T) {
 			t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 // TestCrash disturbs each order at each point in each way, so that every pair of
@@ -19,6 +20,7 @@ import (
 // sidecar may die once more, anywhere, or an operator cancels it as soon as it is
 // back.
 func TestCrash(t *testing.T) {
+	testtier.Integration(t)
 	res := result{Time: time.Now().UTC(), Revision: os.Getenv("RESILVER_REVISION"), Seed: seeded(t), Orders: orderNames, Layouts: layouts, Blows: blows}
 	r := rand.New(rand.NewPCG(res.Seed, 0))
 	courses := undisturbed(t)
@@ -63,6 +65,7 @@ func TestCrash(t *testing.T) {
 // TestWhoseEndIsNoAttempt: a sidecar that is told to end in the middle of a copy says so
 // itself; of one that dies the next one knows no better than to count it.
 func TestWhoseEndIsNoAttempt(t *testing.T) {
+	testtier.Integration(t)
 	for by, untouched := range map[blow]bool{told: true, killed: false, rebooted: false} {
 		w := runCell(t, cell{order: "rebuild", layout: flat, strike: strike{by, "stage.begin"}})
 		if len(w.history) != 1 || w.history[0].Outcome != watchdog.Cancelled || w.history[0].Untouched != untouched {

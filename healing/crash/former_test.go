@@ -21,6 +21,7 @@ import (
 	"resilver/watchdog/replica"
 	"resilver/watchdog/replica/rowlog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 	"resilver/watchdog/watchdogtest"
 )
 
@@ -325,6 +326,7 @@ func (w *world) rejoins() bool {
 // TestLeftClosed: a rewound server that does not come to replicate stays closed, and it is known
 // who has closed it.
 func TestLeftClosed(t *testing.T) {
+	testtier.Integration(t)
 	w := newWorld(t, t.TempDir(), flat)
 	t.Cleanup(func() { w.close() })
 	w.demote("rewind")

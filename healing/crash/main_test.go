@@ -3,6 +3,7 @@ package crash
 import (
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,7 +16,8 @@ import (
 // TestMain has the tests in a mount namespace of their own, which takes along
 // what they leave mounted. An ordinary user is root in it.
 func TestMain(m *testing.M) {
-	if os.Getenv("CRASH_APART") != "" {
+	flag.Parse()
+	if testing.Short() || os.Getenv("CRASH_APART") != "" {
 		os.Exit(m.Run())
 	}
 	runtime.LockOSThread()                                // with which the death signal goes

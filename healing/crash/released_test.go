@@ -32,11 +32,13 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/testtier"
 )
 
 // TestReleased: what a released sidecar left when it was killed is taken up by this one, with
 // and without a reboot in between, and ends on the data that it was heading for.
 func TestReleased(t *testing.T) {
+	testtier.Integration(t)
 	files, err := filepath.Glob("testdata/*.jsonl")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no recordings: %v", err)

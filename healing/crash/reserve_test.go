@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 // TestLongListOnAFullDisk: with a thousand logs, and no room from the moment on at which the old
 // server has ended, the journal still takes each note of the swap and of the way back.
 func TestLongListOnAFullDisk(t *testing.T) {
+	testtier.Integration(t)
 	w := newWorld(t, t.TempDir(), logsAway)
 	t.Cleanup(w.close)
 	for i := range 1000 {

@@ -12,6 +12,7 @@ import (
 	"resilver/healing/journal"
 	"resilver/healing/mysqld"
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 // relabelled changes the label of the copy that waits.
@@ -25,6 +26,7 @@ func (w *world) relabelled(change func(*journal.Journal)) {
 // TestWhatEndsAWait: a copy that waits while no sidecar runs is never placed once it would cost data,
 // or undo what somebody has done. It goes whole, history says why, and the old server was not closed.
 func TestWhatEndsAWait(t *testing.T) {
+	testtier.Integration(t)
 	for why, meanwhile := range map[string]func(*world){
 		"has purged logs":                 func(w *world) { w.purged = first + ":1-7" },
 		"must stay free":                  func(w *world) { w.room(false); w.until = w.now.Add(time.Hour) },
@@ -67,6 +69,7 @@ func TestWhatEndsAWait(t *testing.T) {
 // TestOneCopyClosesItsServerThreeTimes: a sidecar that dies at each closing does not do that for ever,
 // and is charged for it.
 func TestOneCopyClosesItsServerThreeTimes(t *testing.T) {
+	testtier.Integration(t)
 	w := newWorld(t, t.TempDir(), flat)
 	t.Cleanup(w.close)
 	w.began = old
@@ -94,6 +97,7 @@ func waiting(t *testing.T, l layout, at string) *world {
 // TestACopyIsAlwaysGivenUp: also by a later token than its label's, and where the datadir is not there
 // any more. Nothing is removed then, and history says what is left.
 func TestACopyIsAlwaysGivenUp(t *testing.T) {
+	testtier.Integration(t)
 	for _, moved := range []bool{false, true} {
 		w := waiting(t, flat, "waited.leased")
 		if w.gives = true; moved {
@@ -110,6 +114,7 @@ func TestACopyIsAlwaysGivenUp(t *testing.T) {
 
 // TestAPasswordOfToday: where it is the configuration's, the copy is attached with that.
 func TestAPasswordOfToday(t *testing.T) {
+	testtier.Integration(t)
 	w := waiting(t, flat, "waited.look")
 	w.relabelled(func(j *journal.Journal) { j.SamePassword = false })
 	t.Setenv("CRASH_PASSWORD", "renewed")

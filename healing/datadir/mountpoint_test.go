@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/testtier"
 )
 
 // mountVariable says to a test that it runs in a mount namespace of its own,
@@ -19,6 +21,7 @@ const mountVariable = "RESILVER_TEST_MOUNTS"
 // what it likes, and says in which of the two it is.
 func mounting(t *testing.T) bool {
 	t.Helper()
+	testtier.Integration(t)
 	if os.Getenv(mountVariable) != "" {
 		return true
 	}

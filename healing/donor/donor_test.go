@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/healing/tool"
+	"resilver/watchdog/testtier"
 )
 
 // TestMain also is a donor that is to be killed.
@@ -59,17 +60,11 @@ func exists(path string) bool {
 // fetches or on PATH. There is no test without them.
 func program(t *testing.T, engine, name string) string {
 	t.Helper()
-	path, err := filepath.Abs(filepath.Join("..", "..", ".servers"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if real, err := filepath.EvalSymlinks(path); err == nil {
-		path = real // in a folder that mysqld's user can enter
-	}
-	if path = filepath.Join(path, engine, "bin", name); exists(path) {
+	if path := filepath.Join(testtier.ServerDir(t, engine), "bin", name); exists(path) {
 		return path
 	}
-	if path, err = exec.LookPath(name); err != nil {
+	path, err := exec.LookPath(name)
+	if err != nil {
 		t.Fatalf("no %s on PATH and none fetched: run make lab", name)
 	}
 	return path

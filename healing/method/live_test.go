@@ -24,6 +24,7 @@ import (
 
 	"resilver/healing/donor"
 	"resilver/healing/private"
+	"resilver/watchdog/testtier"
 )
 
 func TestMain(m *testing.M) {
@@ -58,14 +59,7 @@ func keepThread() {
 // with the options its libraries need. There is no test without one.
 func mysqld(t *testing.T) (string, []string) {
 	t.Helper()
-	root, err := filepath.Abs(filepath.Join("..", "..", ".servers"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if real, err := filepath.EvalSymlinks(root); err == nil {
-		root = real // in a folder that mysqld's user can enter
-	}
-	root = filepath.Join(root, "mysql")
+	root := testtier.ServerDir(t, "mysql")
 	if fetched := filepath.Join(root, "bin", "mysqld"); exists(fetched) {
 		share := filepath.Join(root, "root", "usr", "share", "mysql")
 		return fetched, []string{"lc-messages-dir=" + share, "character-sets-dir=" + share + "/charsets",

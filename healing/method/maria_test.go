@@ -24,20 +24,14 @@ import (
 	"resilver/healing/method"
 	"resilver/healing/private"
 	"resilver/healing/tool"
+	"resilver/watchdog/testtier"
 )
 
 // mariaBin is where MariaDB's programs are: those that the project fetches, or
 // the machine's own. There is no test without them.
 func mariaBin(t *testing.T) (bin, basedir string) {
 	t.Helper()
-	root, err := filepath.Abs(filepath.Join("..", "..", ".servers"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if real, err := filepath.EvalSymlinks(root); err == nil {
-		root = real
-	}
-	root = filepath.Join(root, "mariadb")
+	root := testtier.ServerDir(t, "mariadb")
 	if exists(filepath.Join(root, "bin", "mariadbd")) {
 		return filepath.Join(root, "bin"), filepath.Join(root, "root", "usr")
 	}

@@ -11,11 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestUnfitFileSystems looks at a real one: with room, full, without an inode and
 // read-only. Two of the server's directories on it are one finding.
 func TestUnfitFileSystems(t *testing.T) {
+	testtier.Integration(t)
 	if os.Geteuid() != 0 { // in a user namespace everybody may mount
 		alone := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestUnfitFileSystems$") //nolint:gosec // this very test
 		alone.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,

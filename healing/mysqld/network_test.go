@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // TestSameNetwork: a login from another network than the server's own tells
 // nothing of the server's.
 func TestSameNetwork(t *testing.T) {
+	testtier.Integration(t)
 	if !sameNetwork(os.Getpid()) || sameNetwork(1<<30) {
 		t.Error("this process, and none")
 	}

@@ -172,7 +172,7 @@ func swapOf(t tb, p datadir.Place, parts ...Part) *Swap {
 	return &Swap{ID: "r1", Live: p.Live.Ref, Copy: mustRef(t, p.Path(datadir.NameNew)), Parts: parts, Note: func(List) error { return nil }, At: func(string) {}}
 }
 
-// seed chooses among too many cases; make test has one for each revision.
+// seed chooses among too many cases.
 func seed() int {
 	n, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
 	return n

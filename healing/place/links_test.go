@@ -12,9 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/datadir"
-
 	"golang.org/x/sys/unix"
+
+	"resilver/healing/datadir"
+	"resilver/watchdog/testtier"
 )
 
 // canary is a tree of another user's. Its names are those that the attacked
@@ -174,6 +175,7 @@ var attacked = []string{
 // datadir, in the staging area or in a directory elsewhere, and at whatever
 // moment, nothing outside of them is changed, and nothing waits for it.
 func TestPlantedLinksLeadNowhere(t *testing.T) {
+	testtier.Integration(t)
 	kinds := slices.Sorted(maps.Keys(plants))
 	first := seed() % len(kinds)
 	t.Logf("begins with a %s", kinds[first])

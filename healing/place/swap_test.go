@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"resilver/healing/datadir"
+	"resilver/watchdog/testtier"
 )
 
 // layout is where a server has its files.
@@ -293,6 +294,7 @@ func everySwap(t *testing.T, test func(t *testing.T, l layout, order string, fre
 // TestInvariant5ForwardFromAnywhere: cut off between any two renames, or on either side of a note,
 // the next process ends with exactly the new files in service, and all old ones beside them.
 func TestInvariant5ForwardFromAnywhere(t *testing.T) {
+	testtier.Integration(t)
 	everySwap(t, func(t *testing.T, l layout, order string, fresh func() *node) {
 		whole := fresh()
 		was, files := whole.sets()[0], len(whole.files(true))+len(whole.files(false))
@@ -322,6 +324,7 @@ func TestInvariant5ForwardFromAnywhere(t *testing.T) {
 // and cut off anywhere itself, ends with exactly the old files in service and none of the new
 // ones lost. What the old server makes then stays.
 func TestInvariant5BackFromAnywhere(t *testing.T) {
+	testtier.Integration(t)
 	everySwap(t, func(t *testing.T, l layout, order string, fresh func() *node) {
 		for point, stopped := 1, true; stopped; point++ {
 			n := fresh()

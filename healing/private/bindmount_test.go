@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // shellIn runs a script on a thread with covers.
@@ -30,6 +32,7 @@ func shellIn(t *testing.T, covers []Cover, writable []string, script string) str
 // that; covers may lie in each other, and a link is not followed. Without the
 // right to do so, none is promised.
 func TestInvariant16Covers(t *testing.T) {
+	testtier.Integration(t)
 	if os.Geteuid() != 0 {
 		if CheckCover() == nil {
 			t.Fatal("covers without root")

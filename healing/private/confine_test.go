@@ -14,11 +14,14 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/watchdog/testtier"
 )
 
 // TestInvariant16Confined: a confined process changes what lies in its own
 // directories, and nothing else on disk, though it may read it.
 func TestInvariant16Confined(t *testing.T) {
+	testtier.Integration(t)
 	if err := CheckConfined(); err != nil {
 		t.Fatal(err) // the kernels that this is tested on have it
 	}

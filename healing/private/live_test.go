@@ -20,6 +20,7 @@ import (
 
 	"resilver/healing/asuser"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/testtier"
 )
 
 // holdCommand makes the test binary boot a scratch server and wait to be
@@ -62,24 +63,18 @@ func hold(area, bin string) int {
 
 // mysqld finds a real server on PATH or among those that the project fetches.
 // There is no test without one.
-func mysqld() (string, error) {
-	root, err := filepath.Abs(filepath.Join("..", "..", ".servers"))
-	if err != nil {
-		return "", err
-	}
-	if real, err := filepath.EvalSymlinks(root); err == nil {
-		root = real // in a folder that mysqld's user can enter
-	}
-	root = filepath.Join(root, "mysql")
+func mysqld(t *testing.T) string {
+	t.Helper()
+	root := testtier.ServerDir(t, "mysql")
 	fetched := filepath.Join(root, "bin", "mysqld")
 	if _, err := os.Stat(fetched); err == nil {
-		return fetched, nil
+		return fetched
 	}
 	found, err := exec.LookPath("mysqld")
 	if err != nil {
-		return "", errors.New("no mysqld on PATH and none fetched: run make lab")
+		t.Fatal("no mysqld on PATH and none fetched: run make lab")
 	}
-	return found, nil
+	return found
 }
 
 // optionsFor are the options of private servers in area; they run as daemon
@@ -119,10 +114,7 @@ func libraryPaths(bin string) map[string]string {
 // newArea makes a staging area that the servers' user owns.
 func newArea(t *testing.T, under string) Options {
 	t.Helper()
-	bin, err := mysqld()
-	if err != nil {
-		t.Fatal(err)
-	}
+	bin := mysqld(t)
 	dir, err := os.MkdirTemp("/tmp", "private-test-")
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	_ "github.com/go-sql-driver/mysql"
 
 	"resilver/watchdog/replica"
+	"resilver/watchdog/testtier"
 )
 
 // mariaPaths is what a MariaDB with everything outside its datadir shows.
@@ -121,14 +122,7 @@ type maria struct {
 // There is no test without them.
 func mariaBin(t *testing.T) (bin, base string) {
 	t.Helper()
-	root, err := filepath.Abs(filepath.Join("..", "..", ".servers"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if real, err := filepath.EvalSymlinks(root); err == nil {
-		root = real
-	}
-	root = filepath.Join(root, "mariadb")
+	root := testtier.ServerDir(t, "mariadb")
 	if _, err := os.Stat(filepath.Join(root, "bin", "mariadbd")); err == nil {
 		return filepath.Join(root, "bin"), filepath.Join(root, "root", "usr")
 	}

@@ -37,10 +37,7 @@ func TestOptionFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte("[mysqld]\nsuper_read_only\nport = 1\n[mysqld]\ntmpdir=/srv/my data - it's/50%h $$/tmp\nread-only=ON\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	mysql, err := mysqld()
-	if err != nil {
-		t.Fatal(err)
-	}
+	mysql := mysqld(t)
 	maria, _ := mariaBin(t)
 	for _, program := range []string{mysql, filepath.Join(maria, "mariadbd")} {
 		p := Program{Prefix: []string{program}, Args: []string{"--defaults-file=" + file, "--datadir=/nowhere"}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}

@@ -11,10 +11,7 @@ import (
 // TestTryWrite: the programs of both engines write where they may, leave nothing,
 // and are believed where they may not.
 func TestTryWrite(t *testing.T) {
-	mine, err := mysqld()
-	if err != nil {
-		t.Fatal(err)
-	}
+	mine := mysqld(t)
 	maria, base := mariaBin(t)
 	for flavor, bin := range map[string]string{"mysql": mine, "mariadb": filepath.Join(maria, "mariadbd")} {
 		o := newArea(t, "data.resilver")

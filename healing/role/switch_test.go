@@ -17,6 +17,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -55,6 +56,7 @@ func inWorld(t *testing.T, semiSync, opens bool, test func(*testing.T, *world)) 
 // TestSwitchWithAMishapAtEachStep: never are two servers open, or one that lacks an acknowledged
 // row, and the cluster is whole afterwards. The command says that it has switched only where it has.
 func TestSwitchWithAMishapAtEachStep(t *testing.T) {
+	testtier.Integration(t)
 	for _, newer := range []bool{false, true} { // with semi-sync, and every server starts closed
 		steps, runs, switched := 0, 0, 0
 		inWorld(t, newer, newer, func(t *testing.T, w *world) {

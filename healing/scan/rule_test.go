@@ -16,6 +16,7 @@ import (
 	"resilver/healing/repair"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestOneRule: whatever rows are missing, others or too many, on this replica, on the other one
@@ -23,6 +24,7 @@ import (
 // primary's, and every other row is as it was. So it is after a repair, too, where nothing else
 // is compared by itself.
 func TestOneRule(t *testing.T) {
+	testtier.Integration(t)
 	for seed := range uint64(20) {
 		repaired := seed%2 == 0
 		scanned(t, seed, func(t *testing.T, m *model, s *Scanner) {

@@ -13,6 +13,7 @@ import (
 	"resilver/healing/compare/comparetest"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // scanned has a case run beside the steady writes of the model.
@@ -53,6 +54,7 @@ func (m *model) equal(surplus ...int) {
 // primary's values, rows that only it has stay until an operator wants them removed, and rows
 // that are written to all the time never count.
 func TestDifferencesAreRepaired(t *testing.T) {
+	testtier.Integration(t)
 	for seed := range uint64(15) {
 		scanned(t, seed, func(t *testing.T, m *model, s *Scanner) {
 			later()

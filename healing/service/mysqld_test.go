@@ -15,25 +15,21 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/healing/datadir"
+	"resilver/watchdog/testtier"
 )
 
 // mysqldProgram finds a real server: the one that the project fetched, or the
 // machine's. There is always one, or the tests fail.
 func mysqldProgram(t *testing.T) (program string, options []string) {
 	t.Helper()
-	root, err := filepath.Abs("../../.servers")
-	must(t, err)
-	if real, err := filepath.EvalSymlinks(root); err == nil {
-		root = real // in a folder that mysqld's user can enter
-	}
-	root = filepath.Join(root, "mysql")
+	root := testtier.ServerDir(t, "mysql")
 	program = filepath.Join(root, "bin", "mysqld")
 	if exists(program) {
 		share := filepath.Join(root, "root", "usr", "share", "mysql")
 		return program, []string{"--lc-messages-dir=" + share, "--character-sets-dir=" + filepath.Join(share, "charsets"),
 			"--plugin-dir=" + filepath.Join(root, "root", "usr", "lib", "mysql", "plugin")}
 	}
-	program, err = exec.LookPath("mysqld")
+	program, err := exec.LookPath("mysqld")
 	if err != nil {
 		t.Fatal("no mysqld: neither on PATH nor in .servers; `make lab` gets one")
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"resilver/healing/statedir"
+	"resilver/watchdog/testtier"
 )
 
 // stateDirSays is the one finding as a line: verdict, text and cure.
@@ -55,6 +56,7 @@ func TestStateDir(t *testing.T) {
 // TestStateDirOnASmallDisk: a real file system with room, nearly full, full, without
 // inodes and read-only. The trial leaves nothing behind.
 func TestStateDirOnASmallDisk(t *testing.T) {
+	testtier.Integration(t)
 	if os.Geteuid() != 0 { // in a user namespace everybody may mount
 		alone := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$") //nolint:gosec // this very test
 		alone.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,

@@ -4,9 +4,13 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
-func TestAlreadyHasRows(t *testing.T) { already(t, &lab.pair) }
+func TestAlreadyHasRows(t *testing.T) {
+	testtier.Integration(t)
+	already(t, &lab.pair)
+}
 
 func TestMariaDBAlreadyHasRows(t *testing.T) { already(t, mariaPair(t)) }
 

@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestCascadesAhead: where the log has what foreign keys have changed, the replica gets all
 // rows at once that the next transactions expect; elsewhere, as it stops for them.
 func TestCascadesAhead(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	_, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY)",

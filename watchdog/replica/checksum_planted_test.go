@@ -12,7 +12,7 @@ type difference struct{ name, table, plant, back string }
 
 // planted: each difference is found, in its table and in one chunk alone.
 func planted(t *testing.T, p *pair, source, private *Server) {
-	batch := ask(t, source, everywhere(), 7)
+	batch := askAll(t, source, everywhere(), 7)
 	if differ := differing(t, private, batch); len(differ) > 0 {
 		t.Fatalf("before anything was planted: %+v", differ)
 	}
@@ -88,7 +88,7 @@ func randomChunks(t *testing.T, source, private *Server) {
 		for i := range walks {
 			walks[i].Random = true
 		}
-		batch := ask(t, source, walks, 5)
+		batch := askAll(t, source, walks, 5)
 		if batch.Ended != len(walks) || len(batch.Chunks) != len(walks) {
 			t.Fatalf("%d chunks of %d walks, %d through", len(batch.Chunks), len(walks), batch.Ended)
 		}

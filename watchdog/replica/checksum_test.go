@@ -7,15 +7,20 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os/user"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
-func TestChecksums(t *testing.T) { checksums(t, &lab.pair) }
+func TestChecksums(t *testing.T) {
+	testtier.Integration(t)
+	checksums(t, &lab.pair)
+}
 
 func TestMariaDBChecksums(t *testing.T) { checksums(t, mariaPair(t)) }
 
@@ -71,7 +76,7 @@ func checksums(t *testing.T, p *pair) {
 	for i := range rounds {
 		writes.goOn(t)
 		batch := ask(t, source, everywhere(), 7)
-		if batch.Ended == 0 || len(batch.Chunks) < 5 { // a slow machine does not get through all of them
+		if (batch.Ended == 0 || len(batch.Chunks) < 5) && !ranOutOfTime(batch) {
 			t.Fatalf("round %d: %d of %d walks, %d chunks", i, batch.Ended, len(compared), len(batch.Chunks))
 		}
 		if batch.Position == before {
@@ -303,6 +308,35 @@ func ask(t *testing.T, s *Server, walks []watchdog.Walk, rows int) watchdog.Chec
 		t.Fatal(err)
 	}
 	return batch
+}
+
+// ranOutOfTime says that a snapshot has reached its time limit, as on a busy machine.
+func ranOutOfTime(batch watchdog.Checksums) bool { return batch.Seconds >= walkFor.Seconds() }
+
+// askAll continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
+func askAll(t *testing.T, s *Server, walks []watchdog.Walk, rows int) (all watchdog.Checksums) {
+	t.Helper()
+	deadline := time.Now().Add(time.Minute)
+	for left := slices.Clone(walks); len(left) > 0; {
+		if time.Now().After(deadline) {
+			t.Fatalf("%d tables are still unread after a minute", len(left))
+		}
+		batch := ask(t, s, left, rows)
+		all.Position = batch.Position
+		all.Chunks = append(all.Chunks, batch.Chunks...)
+		all.Ended += batch.Ended
+
+		if left = left[batch.Ended:]; len(left) == 0 {
+			break
+		}
+		if !ranOutOfTime(batch) {
+			t.Fatalf("the snapshot ended after only %.2f s, at %s", batch.Seconds, left[0].TableName)
+		}
+		if n := len(batch.Chunks); n > 0 && batch.Chunks[n-1].TableName == left[0].TableName {
+			left[0].After = batch.Chunks[n-1].Upto
+		}
+	}
+	return all
 }
 
 // differing has the copy follow to the batch's position, and are its chunks

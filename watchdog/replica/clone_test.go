@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // rootNode is a server of this test that is spoken to as root.
@@ -198,6 +199,7 @@ func attachCopy(t *testing.T, n *node) *Server {
 
 // A clone whose line stands still ends soon after its context.
 func TestCloneEndsWithItsContext(t *testing.T) {
+	testtier.Integration(t)
 	empty := scratch(t, "scratch2")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -262,6 +264,7 @@ func TestMayHoldAndMissingForDonor(t *testing.T) {
 }
 
 func TestPathsAndProtection(t *testing.T) {
+	testtier.Integration(t)
 	s, ctx := lab.replica.own, t.Context()
 	paths, err := s.Paths(ctx)
 	if err != nil {

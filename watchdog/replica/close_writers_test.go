@@ -3,9 +3,12 @@ package replica
 import (
 	"errors"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 func TestCloseToWriters(t *testing.T) {
+	testtier.Integration(t)
 	n := ownServer(t, "former")
 	n.closesToWriters(t, "super_read_only")
 }

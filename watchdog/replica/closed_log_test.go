@@ -11,11 +11,13 @@ import (
 	"testing"
 
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/testtier"
 )
 
 // TestClosedEncryptedLogs: a log that was open when the server died is told from one that it
 // has closed, though no event can be read here.
 func TestClosedEncryptedLogs(t *testing.T) {
+	testtier.Integration(t)
 	for engine, encrypting := range map[string]func(*testing.T) *node{"MySQL": withKeyring, "MariaDB": withKeyFile} {
 		t.Run(engine, func(t *testing.T) {
 			n := encrypting(t)

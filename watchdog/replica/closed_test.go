@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 func TestCloseToClients(t *testing.T) {
+	testtier.Integration(t)
 	lab.closeAndUndo(t, func() {
 		if obs := lab.replica.own.Observe(t.Context()); !obs.OfflineMode {
 			t.Errorf("closed, but: %+v", obs)
@@ -46,6 +48,7 @@ func (p *pair) closeAndUndo(t *testing.T, look func()) {
 // A promoter with every privilege opens a closed server: even so its write
 // waits, and undoing leaves the server as the promoter wants it.
 func TestPromotedWhileClosed(t *testing.T) {
+	testtier.Integration(t)
 	lab.promotedWhileClosed(t)
 	lab.replica.must(t, "START REPLICA")
 	healthy(t)
@@ -80,6 +83,7 @@ func (p *pair) promotedWhileClosed(t *testing.T) {
 // A server that was promoted since it was looked at stays as open as its promoter
 // wants it, whether it was to be closed or to be opened.
 func TestPromotedBeforeClosing(t *testing.T) {
+	testtier.Integration(t)
 	lab.promotedBeforeClosing(t)
 	lab.replica.must(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
 	healthy(t)

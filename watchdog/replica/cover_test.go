@@ -4,9 +4,12 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 func TestCoverGTIDs(t *testing.T) {
+	testtier.Integration(t)
 	const uuid = "cccccccc-0000-0000-0000-000000000001"
 	healthy(t)
 	set := uuid + ":1-3:7"
@@ -35,6 +38,7 @@ func TestCoverGTIDs(t *testing.T) {
 }
 
 func TestCoverGTIDsDoesNotWaitForABackup(t *testing.T) {
+	testtier.Integration(t)
 	const gtid = "cccccccc-0000-0000-0000-000000000002:1"
 	healthy(t)
 	backup, err := lab.replica.root.Conn(t.Context())

@@ -7,9 +7,13 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
-func TestRepairDisturbed(t *testing.T) { repairDisturbed(t, &lab.pair) }
+func TestRepairDisturbed(t *testing.T) {
+	testtier.Integration(t)
+	repairDisturbed(t, &lab.pair)
+}
 
 func TestMariaDBRepairDisturbed(t *testing.T) { repairDisturbed(t, mariaPair(t)) }
 

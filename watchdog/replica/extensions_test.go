@@ -3,6 +3,8 @@ package replica
 import (
 	"errors"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // unlogged says of statements that change schema mysql whether they come to a
@@ -34,6 +36,7 @@ func unlogged(t *testing.T, n *node, list map[string]bool) {
 }
 
 func TestOwnIsWhatIsNotReplicated(t *testing.T) {
+	testtier.Integration(t)
 	n := rootNode(t, "own", 3)
 	if err := errors.Join(copyTree(lab.dir+"/template", n.datadir), n.start("--skip-networking")); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // fault is one thing that breaks a replica, injected for real.
@@ -73,7 +74,10 @@ var mysqlFaults = []fault{
 		state.ClassDivergent, state.AccountMismatch, 1410, []string{"CREATE USER u1"}},
 }
 
-func TestApplierFaults(t *testing.T) { lab.applierFaults(t, mysqlFaults) }
+func TestApplierFaults(t *testing.T) {
+	testtier.Integration(t)
+	lab.applierFaults(t, mysqlFaults)
+}
 
 // applierFaults injects one fault after the other, those of both engines first.
 func (p *pair) applierFaults(t *testing.T, own []fault) {
@@ -140,7 +144,10 @@ func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state
 	}
 }
 
-func TestLockWaitIsNotDivergence(t *testing.T) { lab.lockWait(t, "replica_transaction_retries") }
+func TestLockWaitIsNotDivergence(t *testing.T) {
+	testtier.Integration(t)
+	lab.lockWait(t, "replica_transaction_retries")
+}
 
 // lockWait has a session of the replica hold a row for longer than the
 // applier waits and tries again; retries is the variable for that.
@@ -172,6 +179,7 @@ func (p *pair) lockWait(t *testing.T, retries string) {
 }
 
 func TestStoppedThreads(t *testing.T) {
+	testtier.Integration(t)
 	lab.stoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
 }
 
@@ -215,6 +223,7 @@ func TestPromotedStaysStopped(t *testing.T) {
 }
 
 func TestWrongPassword(t *testing.T) {
+	testtier.Integration(t)
 	lab.wrongPassword(t, 13120, func() {
 		// After its retries MySQL gives up; the fault is the same.
 		until(t, "the receiver to give up", func() bool {

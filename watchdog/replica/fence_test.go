@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 // semiSyncMariaDB is a primary whose commits wait for a replica that does not exist.
@@ -50,6 +52,7 @@ func fenceWithin(t *testing.T, n *node) error {
 }
 
 func TestMariaDBWithWaitingCommits(t *testing.T) {
+	testtier.Integration(t)
 	n, ctx := semiSyncMariaDB(t), t.Context()
 	acknowledged := write(t, n, 8)
 	for range maxSessions + 1 {
@@ -75,6 +78,7 @@ func TestMariaDBWithWaitingCommits(t *testing.T) {
 }
 
 func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
+	testtier.Integration(t)
 	n := semiSyncMariaDB(t)
 	app, ended := n.as(t, "app"), make(chan error, 1)
 	go func() { _, err := app.ExecContext(t.Context(), "UPDATE t.a SET id = 1 + SLEEP(60)"); ended <- err }()
@@ -91,6 +95,7 @@ func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
 
 // TestFenceWithWaitingCommits: MySQL becomes read-only without being killed, and no client receives an OK.
 func TestFenceWithWaitingCommits(t *testing.T) {
+	testtier.Integration(t)
 	n := ownServer(t, "fence")
 	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
 		"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",

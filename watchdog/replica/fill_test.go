@@ -6,11 +6,15 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestFill: a row that the log has in part comes from the primary, as it is there now; and
 // none comes where that has removed it since.
-func TestFill(t *testing.T) { partOfRow(t, &lab.pair) }
+func TestFill(t *testing.T) {
+	testtier.Integration(t)
+	partOfRow(t, &lab.pair)
+}
 
 func TestMariaDBFill(t *testing.T) { partOfRow(t, mariaPair(t)) }
 

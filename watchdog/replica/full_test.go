@@ -5,11 +5,15 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestFull: a server with no connection left is up, and said to be full: by a session
 // that is in, and where the watchdog itself gets none.
-func TestFull(t *testing.T) { lab.full(t) }
+func TestFull(t *testing.T) {
+	testtier.Integration(t)
+	lab.full(t)
+}
 
 func TestMariaDBFull(t *testing.T) { mariaPair(t).full(t) }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 // chore is something that the sidecar's account must be able to do, tried on a
@@ -130,6 +132,7 @@ func stopReplica(ctx context.Context, s *Server) error {
 
 // The grants are enough for everything, and none of them can be left out.
 func TestEveryGrantIsNeeded(t *testing.T) {
+	testtier.Integration(t)
 	n := scratch(t, "grants", "--event-scheduler=OFF", "--skip-replica-start")
 	n.must(t, "CREATE DATABASE t", "CREATE USER gone@localhost", "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=1, SOURCE_USER='x', SOURCE_AUTO_POSITION=1",
 		"CREATE DEFINER=gone@localhost EVENT t.e1 ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE EVENT t.e2 ON SCHEDULE EVERY 1 DAY DO SELECT 1",

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"resilver/config/secret"
+	"resilver/watchdog/testtier"
 )
 
 func pw(text string) secret.Secret { return secret.New(text) }
@@ -20,6 +21,7 @@ func strangers() string {
 }
 
 func TestGTIDFunctions(t *testing.T) {
+	testtier.Integration(t)
 	const a, b = "11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"
 	s, ctx := lab.source.own, t.Context()
 	for _, c := range []struct{ name, left, right, minus, union string }{

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/watchdog/testtier"
 )
 
 // TestInstall: an administrator makes accounts in one server alone, also where nobody
 // may write, and it is as closed afterwards as it was.
 func TestInstall(t *testing.T) {
+	testtier.Integration(t)
 	n := lab.replica
 	healthy(t) // what other tests have left is applied
 	ctx := t.Context()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -24,6 +25,7 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // node is one real server of these tests.
@@ -65,6 +67,11 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
+	flag.Parse()
+	if testing.Short() {
+		return m.Run()
+	}
+
 	if err := setUp(); err != nil {
 		fmt.Fprintln(os.Stderr, "set up servers:", err)
 		tearDown()
@@ -389,6 +396,7 @@ func until(t *testing.T, what string, ok func() bool) {
 // healthy waits until the replica has applied all that the source has.
 func healthy(t *testing.T) state.Observation {
 	t.Helper()
+	testtier.Integration(t)
 	return lab.healthy(t)
 }
 

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 // stranger answers at a source's address, and does as an attacker would: its
@@ -120,6 +122,7 @@ func (s *stranger) learns(t *testing.T, password string) bool {
 // TestStrangerLearnsNoPassword: another host that answers at the source's address
 // is not told the password where the server's own client would not tell it either.
 func TestStrangerLearnsNoPassword(t *testing.T) {
+	testtier.Integration(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -172,6 +175,7 @@ func TestStrangerLearnsNoPassword(t *testing.T) {
 // TestUnverifiedLearnsNoPassword: nor is it told over TLS where the server would verify that
 // by the password alone.
 func TestUnverifiedLearnsNoPassword(t *testing.T) {
+	testtier.Integration(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)

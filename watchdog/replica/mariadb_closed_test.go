@@ -6,6 +6,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 func TestMariaDBCloseToClients(t *testing.T) {
@@ -100,6 +102,7 @@ func TestMariaDBCloseToClientsHangs(t *testing.T) {
 
 // What the option files say is known until a statement says something.
 func TestMariaDBStartsReadOnly(t *testing.T) {
+	testtier.Integration(t)
 	for _, c := range []struct {
 		line string
 		set  []string

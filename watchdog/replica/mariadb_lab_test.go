@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/testtier"
 )
 
 // maria is the one pair of MariaDB, started by the first test that asks.
@@ -27,6 +28,7 @@ const ownPassword = "own-secret"
 
 func mariaPair(t *testing.T) *pair {
 	t.Helper()
+	testtier.Integration(t)
 	maria.once.Do(func() { maria.err = setUpMaria() })
 	if maria.err != nil {
 		t.Fatal("set up MariaDB:", maria.err)

@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 // TestMendKeepsSurplus: rows that only the replica has stay, and so does a range in whose way
 // one of them stands; all others are repaired.
 func TestMendKeepsSurplus(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20), (3, 30), (4, 40)")

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 // hard are values that are easily written as others, by the type of their column.
@@ -44,7 +45,10 @@ func setMembers(n int) string {
 	return strings.Join(out, ",")
 }
 
-func TestMendHardValues(t *testing.T) { mendsHardValues(t, &lab.pair, flavorMySQL) }
+func TestMendHardValues(t *testing.T) {
+	testtier.Integration(t)
+	mendsHardValues(t, &lab.pair, flavorMySQL)
+}
 
 func TestMariaDBMendHardValues(t *testing.T) { mendsHardValues(t, mariaPair(t), flavorMariaDB) }
 
@@ -90,6 +94,7 @@ func mendsHardValues(t *testing.T, p *pair, flavor string) {
 
 // TestMendRefusesJSON: a date in JSON does not silently become a text.
 func TestMendRefusesJSON(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.doc (id INT PRIMARY KEY, v JSON)")
@@ -116,6 +121,7 @@ func TestMendRefusesJSON(t *testing.T) {
 // TestMendInTurns: rows that have exchanged what is unique are mended although each lies in
 // a range of its own.
 func TestMendInTurns(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20)")

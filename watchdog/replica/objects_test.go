@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // made are objects of every kind, by the statement that makes each.
@@ -56,6 +58,7 @@ func listsObjects(t *testing.T, n *node) {
 }
 
 func TestObjects(t *testing.T) {
+	testtier.Integration(t)
 	n := scratch(t, "objects", "--event-scheduler=OFF")
 	listsObjects(t, n)
 	structured(t, n)

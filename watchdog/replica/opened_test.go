@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // Who opened a server tells one that is being promoted from an old primary that was
 // merely started again.
 func TestWhoOpenedTheServer(t *testing.T) {
+	testtier.Integration(t)
 	n := ownServer(t, "opened")
 	n.opened(t, "since its start", true, false)
 	n.must(t, "SET GLOBAL super_read_only=ON")

@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"resilver/config/secret"
+	"resilver/watchdog/testtier"
 )
 
 // TestHasPassword: what keeps an account out for another reason is not taken for another password,
 // nor the other way round. One that has expired is to be given anew.
 func TestHasPassword(t *testing.T) {
+	testtier.Integration(t)
 	password := secret.New("it's kept")
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
 		n, flavor := p.replica, flavorMySQL

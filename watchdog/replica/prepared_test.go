@@ -5,11 +5,15 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestPreparedGone: a transaction that XA PREPARE left open, and that somebody has ended
 // here, is missed when the source commits it.
-func TestPreparedGone(t *testing.T) { lab.preparedGone(t) }
+func TestPreparedGone(t *testing.T) {
+	testtier.Integration(t)
+	lab.preparedGone(t)
+}
 
 func TestMariaDBPreparedGone(t *testing.T) { mariaPair(t).preparedGone(t) }
 

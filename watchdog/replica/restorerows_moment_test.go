@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestRestoreBesideTagged: of a transaction whose GTID has a tag it is not known whether it
 // is applied already. Its rows are no obstacle then.
 func TestRestoreBesideTagged(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	if !p.source.tags() {
 		t.Skip("this series has no tags")
@@ -31,7 +33,10 @@ func TestRestoreBesideTagged(t *testing.T) {
 
 // TestRestoreOfPromoted: nothing is written on a server that was made the primary meanwhile,
 // and its old source's transactions are not applied.
-func TestRestoreOfPromoted(t *testing.T) { restoresPromoted(t, &lab.pair) }
+func TestRestoreOfPromoted(t *testing.T) {
+	testtier.Integration(t)
+	restoresPromoted(t, &lab.pair)
+}
 
 func TestMariaDBRestoreOfPromoted(t *testing.T) { restoresPromoted(t, mariaPair(t)) }
 

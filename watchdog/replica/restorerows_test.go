@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // rowFault is a fault of rows: what both have, what the replica does behind replication's
@@ -92,7 +93,10 @@ func uniqueText(name, key, only string) rowFault {
 		source: []string{"UPDATE cmp.t SET v = 2 WHERE id = 1", "UPDATE cmp.t SET v = 2 WHERE id = 2", "INSERT INTO cmp.t (id, x, v) VALUES (5, 'def', 2)", "DELETE FROM cmp.t WHERE id = 1"}, removed: 2, added: 2, kept: "'def', 0"}
 }
 
-func TestRestore(t *testing.T) { restores(t, &lab.pair, flavorMySQL) }
+func TestRestore(t *testing.T) {
+	testtier.Integration(t)
+	restores(t, &lab.pair, flavorMySQL)
+}
 
 func TestMariaDBRestore(t *testing.T) { restores(t, mariaPair(t), flavorMariaDB) }
 

@@ -4,11 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // TestRestoreHardValues: rows that are lost come back to the last bit, whatever their types
 // are.
-func TestRestoreHardValues(t *testing.T) { restoresHardValues(t, &lab.pair, flavorMySQL) }
+func TestRestoreHardValues(t *testing.T) {
+	testtier.Integration(t)
+	restoresHardValues(t, &lab.pair, flavorMySQL)
+}
 
 func TestMariaDBRestoreHardValues(t *testing.T) {
 	restoresHardValues(t, mariaPair(t), flavorMariaDB)
@@ -52,7 +57,10 @@ var keyed = []struct{ definition, values string }{
 }
 
 // TestRestoreKeys: rows that are there are found by what is unique in them, of any type.
-func TestRestoreKeys(t *testing.T) { restoresKeys(t, &lab.pair) }
+func TestRestoreKeys(t *testing.T) {
+	testtier.Integration(t)
+	restoresKeys(t, &lab.pair)
+}
 
 func TestMariaDBRestoreKeys(t *testing.T) { restoresKeys(t, mariaPair(t)) }
 
@@ -83,6 +91,7 @@ func restoresKeys(t *testing.T, p *pair) {
 // TestRestoreGeneratedKey: the key that MySQL has generated for a table is one, also where the
 // server does not show it.
 func TestRestoreGeneratedKey(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	_, replica := repairer(t, p)
 	const shows = "SET GLOBAL show_gipk_in_create_table_and_information_schema = "

@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"resilver/watchdog/testtier"
 )
 
 // TestKeepsUntil: the log that a replica must go on in is found among several, and
 // goes by its own age.
 func TestKeepsUntil(t *testing.T) {
+	testtier.Integration(t)
 	n := scratch(t, "keeps", "--binlog-expire-logs-seconds=3600")
 	old := keepsUntil(t, n, "gtid_executed")
 	n.must(t, "SET GLOBAL binlog_expire_logs_auto_purge=OFF")

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // ownedDir makes a directory for the server's user.
@@ -25,6 +27,7 @@ func ownedDir(t *testing.T, path string) string {
 // TestScattered: only what lies at a path of its own is listed. A clone wants
 // to write to that very path: where files are there, it fails.
 func TestScattered(t *testing.T) {
+	testtier.Integration(t)
 	n := rootNode(t, "scattered", 5)
 	if err := copyTree(filepath.Join(lab.dir, "template"), n.datadir); err != nil {
 		t.Fatal(err)

@@ -4,11 +4,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // What was set for replication is set again on a server that has forgotten it, and
 // what else was is named.
 func TestSetAgain(t *testing.T) {
+	testtier.Integration(t)
 	for name, c := range map[string]struct {
 		node func(t *testing.T) *node
 		set  Setting

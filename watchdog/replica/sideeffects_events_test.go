@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestRepairOpensToNoEvent: MySQL's super_read_only is off while rows are written. An event of
 // the replica's own that would run then is a reason to write none, and no other is.
 func TestRepairOpensToNoEvent(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	_, replica := repairer(t, p)
 	users := "plain@localhost, harmless@localhost, admin@localhost, 'by role'@localhost"
@@ -83,6 +85,7 @@ func (p *pair) wroteNothing(t *testing.T) func(when string) {
 
 // TestRepairWaitsForEvents: writing ends long before an event is due, and begins again after it.
 func TestRepairWaitsForEvents(t *testing.T) {
+	testtier.Integration(t)
 	p := &lab.pair
 	_, replica := repairer(t, p)
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")

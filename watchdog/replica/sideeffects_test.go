@@ -10,6 +10,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // applies is how a replica applies rows of a log, and whether a repair may write some then.
@@ -43,7 +44,10 @@ func (p *pair) strictly(t *testing.T) {
 	}
 }
 
-func TestLostRowsRunNoTriggers(t *testing.T) { lostRowsRunNoTriggers(t, &lab.pair) }
+func TestLostRowsRunNoTriggers(t *testing.T) {
+	testtier.Integration(t)
+	lostRowsRunNoTriggers(t, &lab.pair)
+}
 
 func TestMariaDBLostRowsRunNoTriggers(t *testing.T) { lostRowsRunNoTriggers(t, mariaPair(t)) }
 
@@ -75,7 +79,10 @@ func lostRowsRunNoTriggers(t *testing.T, p *pair) {
 	}
 }
 
-func TestRemovedRowsRunNoTriggers(t *testing.T) { removedRowsRunNoTriggers(t, &lab.pair) }
+func TestRemovedRowsRunNoTriggers(t *testing.T) {
+	testtier.Integration(t)
+	removedRowsRunNoTriggers(t, &lab.pair)
+}
 
 func TestMariaDBRemovedRowsRunNoTriggers(t *testing.T) { removedRowsRunNoTriggers(t, mariaPair(t)) }
 
@@ -95,7 +102,10 @@ func removedRowsRunNoTriggers(t *testing.T, p *pair) {
 	p.same(t, "cmp")
 }
 
-func TestWrittenRowsLeaveOthersAlone(t *testing.T) { writtenRowsLeaveOthersAlone(t, &lab.pair) }
+func TestWrittenRowsLeaveOthersAlone(t *testing.T) {
+	testtier.Integration(t)
+	writtenRowsLeaveOthersAlone(t, &lab.pair)
+}
 
 func TestMariaDBWrittenRowsLeaveOthersAlone(t *testing.T) {
 	writtenRowsLeaveOthersAlone(t, mariaPair(t))

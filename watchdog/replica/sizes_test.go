@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // notCarried are files of a datadir that no copy brings, or that each server
@@ -16,6 +18,7 @@ var notCarried = regexp.MustCompile(`^(binlog\.|ib_logfile|aria_log|ibtmp|#innod
 // TestSizeOfManySmallTables: most of a small table's file is not in whole
 // extents, and counts all the same.
 func TestSizeOfManySmallTables(t *testing.T) {
+	testtier.Integration(t)
 	for engine, start := range map[string]func(*testing.T) *node{"mysql": emptyMySQL, "mariadb": emptyMariaDB} {
 		t.Run(engine, func(t *testing.T) {
 			n := start(t)

@@ -12,6 +12,7 @@ import (
 	"resilver/config/secret"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 func TestSourceConfigAndAttach(t *testing.T) {
@@ -117,6 +118,7 @@ func TestAttachNeverShowsThePassword(t *testing.T) {
 }
 
 func TestScrub(t *testing.T) {
+	testtier.Integration(t)
 	_, err := lab.source.root.Exec("SELECT nonsense FROM 'my-secret' WHERE")
 	if err == nil || !strings.Contains(err.Error(), "my-secret") {
 		t.Fatal(err)

@@ -14,9 +14,11 @@ import (
 	"resilver/config/quote"
 	"resilver/config/quote/quotetest"
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 func TestSQLFiles(t *testing.T) {
+	testtier.Integration(t)
 	n := scratch(t, "files", "--event-scheduler=OFF")
 	path, err := filepath.Abs("../../.servers/mysql/bin/mysql")
 	if found, wrong := exec.LookPath("mysql"); wrong == nil {

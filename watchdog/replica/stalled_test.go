@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // wire is a connection between two servers that can go dead without a word.
@@ -67,6 +68,7 @@ func (l *wire) accept() {
 // TestStalled: a receiver whose connection is dead runs, and says that nothing is amiss. What
 // the primary has tells otherwise, and connecting anew ends it.
 func TestStalled(t *testing.T) {
+	testtier.Integration(t)
 	for name, c := range map[string]struct {
 		pair  *pair
 		words *words

@@ -6,9 +6,13 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
-func TestTrace(t *testing.T) { traces(t, &lab.pair) }
+func TestTrace(t *testing.T) {
+	testtier.Integration(t)
+	traces(t, &lab.pair)
+}
 
 func TestMariaDBTrace(t *testing.T) { traces(t, mariaPair(t)) }
 

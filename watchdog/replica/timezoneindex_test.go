@@ -6,10 +6,14 @@ import (
 	"testing"
 
 	"resilver/watchdog"
+	"resilver/watchdog/testtier"
 )
 
 // TestZonedIndex: rows are not written where an index depends on the session's time zone.
-func TestZonedIndex(t *testing.T) { zonedIndex(t, &lab.pair) }
+func TestZonedIndex(t *testing.T) {
+	testtier.Integration(t)
+	zonedIndex(t, &lab.pair)
+}
 
 func TestMariaDBZonedIndex(t *testing.T) { zonedIndex(t, mariaPair(t)) }
 

@@ -9,9 +9,13 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/replica/rowlog"
+	"resilver/watchdog/testtier"
 )
 
-func TestUndo(t *testing.T) { ownServer(t, "undo").undoes(t) }
+func TestUndo(t *testing.T) {
+	testtier.Integration(t)
+	ownServer(t, "undo").undoes(t)
+}
 
 func TestMariaDBUndo(t *testing.T) {
 	n := mariaNode(t, "undo", 8)

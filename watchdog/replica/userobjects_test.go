@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"resilver/watchdog/testtier"
 )
 
 // findsUserObjects: an initialised server with resilver's accounts holds nothing of
@@ -47,6 +49,7 @@ func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 }
 
 func TestUserObjects(t *testing.T) {
+	testtier.Integration(t)
 	findsUserObjects(t, scratch(t, "foreign", "--event-scheduler=OFF"))
 }
 

@@ -24,6 +24,7 @@ import (
 	"resilver/healing/mysqld"
 	"resilver/healing/statedir"
 	"resilver/watchdog/replica"
+	"resilver/watchdog/testtier"
 )
 
 func TestMain(m *testing.M) {
@@ -84,6 +85,7 @@ func (c *kept) wanted() accounts.Passwords {
 }
 
 func newKept(t *testing.T, engine string) *kept {
+	testtier.Integration(t)
 	dir, err := lab.NewDir("accounts")
 	must(t, err)
 	release, err := lab.Tether(dir)

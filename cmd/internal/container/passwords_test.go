@@ -19,6 +19,7 @@ import (
 	"resilver/healing/retry"
 	"resilver/healing/service"
 	"resilver/healing/tool"
+	"resilver/watchdog/testtier"
 )
 
 // openDir is one that the server's user can enter, with a server that runs as that user.
@@ -38,6 +39,7 @@ func openDir(t *testing.T) (string, *server) {
 // with, or has logged of it, after its first start and after a crash. It is MariaDB, whose binary
 // log has statements as they were given, with a plugin that checks passwords.
 func TestNoPasswordForFile(t *testing.T) {
+	testtier.Integration(t)
 	real, err := lab.Servers(t.Context(), lab.MariaDB, "", t.Output())
 	must(t, err)
 	dir, s := openDir(t)

@@ -8,6 +8,7 @@ import (
 
 	"resilver/config/quote/quotetest"
 	"resilver/healing/service"
+	"resilver/watchdog/testtier"
 )
 
 func textOf(files []file, path string) string {
@@ -49,6 +50,7 @@ func TestDropIns(t *testing.T) {
 // TestDropInsOfNastyPaths: systemd reads the paths as they are, and where it cannot
 // nothing is written.
 func TestDropInsOfNastyPaths(t *testing.T) {
+	testtier.Integration(t)
 	const live, logs = "/srv/my data/100%h $$ ${HOME} \"it's\" \\/mysql", "/logs of db1"
 	files, err := dropIns("/opt/my tools/bin/resilver", "mariadb.service", "/var/lib/resilver", live, []string{filepath.Dir(live), logs}, false)
 	if err != nil {

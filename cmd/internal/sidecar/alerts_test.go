@@ -19,6 +19,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 var deployed = filepath.Join("..", "..", "..", "deploy")
@@ -234,6 +235,7 @@ func promtool(t *testing.T, stdin []byte, args ...string) {
 // TestPromtool: Prometheus takes the rules, the example and the dashboard's queries,
 // the alerts fire when they should, and the metrics are named as is usual.
 func TestPromtool(t *testing.T) {
+	testtier.Integration(t)
 	dir := filepath.Join(deployed, "prometheus")
 	promtool(t, nil, "check", "config", filepath.Join(dir, "scrape.example.yml")) // and the rules that it names
 	promtool(t, nil, "test", "rules", filepath.Join(dir, "resilver.rules.test.yml"))

@@ -21,6 +21,7 @@ import (
 	"resilver/healing/boot"
 	"resilver/healing/retry"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/testtier"
 )
 
 const (
@@ -103,6 +104,7 @@ func statusSays(t *testing.T, c *admin.Client, text string) {
 // TestSecretIsChanged: from a simple one, which begins no cluster, while db3 has the old one alone.
 // It is shut out, is told why, and comes back once its file has the new one.
 func TestSecretIsChanged(t *testing.T) {
+	testtier.Integration(t)
 	t.Parallel()
 	ctx := t.Context()
 	var nodes [3]contained

@@ -22,6 +22,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // Memberlist waits for the answer to its last ping for up to a second after its end.
@@ -83,6 +84,7 @@ func TestEveryServiceKindIsBuilt(t *testing.T) {
 // TestWithoutMysqld: the daemon beside a mysqld that does not answer says so,
 // refuses to rebuild, and ends in order.
 func TestWithoutMysqld(t *testing.T) {
+	testtier.Integration(t)
 	t.Parallel()
 	cfg := alone(t)
 	s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})

@@ -26,11 +26,13 @@ import (
 	"resilver/watchdog/replica"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // bare starts servers that replicate, without sidecars.
 func bare(t *testing.T, engine string, nodes int) *lab.Cluster {
 	t.Helper()
+	testtier.Integration(t)
 	dir, err := lab.NewDir("bare")
 	must(t, err)
 	release, err := lab.Tether(dir)

@@ -2,10 +2,9 @@
 // that everything else is left alone. It has no code but its tests, which run on
 // clusters of ../lab; lab_test.go starts those, and has what all tests share.
 //
-//   - `make test`: the files without a build tag; begin with TestHeal in smoke_test.go
-//   - `make proof`: proof_*_test.go, a subject each; the Makefile finds them by that name
-//   - `make chaos`: proof_matrix*_test.go, the crashes in the middle of rebuilds
-//   - `make faults`: faults_test.go; record_test.go notes what servers say of each fault
-//   - `make hiccups`, `make divergence`: hiccups*_test.go; proof_divergence_test.go with divergence_*_test.go
-//   - `make systemd`: the packages systemd and containers below, which need docker
+//   - `make test` runs TestHeal in smoke_test.go on MySQL. Read that test first.
+//   - `make integration` runs the files without a build tag.
+//   - `make proof` runs every test with the build tag proof, including those of the
+//     packages systemd and containers, which need docker.
+//   - record_test.go is a tool that records what servers report for each fault.
 package e2e

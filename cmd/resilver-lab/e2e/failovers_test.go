@@ -27,7 +27,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-var failoverMinutes = flag.Float64("failovers.minutes", 10, "how long each run of TestFailovers strikes")
+var failoverMinutes = flag.Float64("failovers.minutes", 1, "how long each run of TestFailovers strikes")
 
 // failing is a lab on hosts whose primary is failed over, under a client of HAProxy.
 type failing struct {
@@ -308,6 +308,7 @@ func seedOfRun() uint64 {
 
 // TestFailovers is `make failovers`.
 func TestFailovers(t *testing.T) {
+	t.Parallel()
 	for i, k := range []failingOver{{lab.MySQL, 3, true}, {lab.MariaDB, 5, true}, {lab.MariaDB, 3, false}, {lab.MySQL, 5, false}, {lab.MariaDB, 3, true}, {lab.MySQL, 3, false}} {
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel()

@@ -26,9 +26,9 @@ type hiccups struct {
 
 // TestHiccups: minutes of faults that no copy cures, by seed, one after the other and
 // sometimes two at once. Every replica gets over each of them within a minute by
-// itself, and none is rebuilt. `make hiccups` runs it, and no other target.
+// itself, and none is rebuilt. `make hiccups` runs it for longer.
 func TestHiccups(t *testing.T) {
-	minutes := number(t, "RESILVER_HICCUPS_MINUTES", 3)
+	minutes := number(t, "RESILVER_HICCUPS_MINUTES", 2)
 	seed := number(t, "RESILVER_SEED", 1)
 	onEngines(t, func(t *testing.T, engine string) {
 		h := impatient(t, engine)

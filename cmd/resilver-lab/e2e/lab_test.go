@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // binary is the resilver under test, built once.
@@ -31,6 +33,11 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
+	flag.Parse()
+	if testing.Short() { // no test starts a cluster
+		return m.Run()
+	}
+
 	dir, err := os.MkdirTemp("", "resilver-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
@@ -76,6 +83,7 @@ func trim(p []byte) string {
 
 // onEngines runs a proof on each engine, side by side.
 func onEngines(t *testing.T, proof func(t *testing.T, engine string)) {
+	testtier.Integration(t)
 	t.Parallel()
 	for _, engine := range lab.Engines() {
 		t.Run(engine, func(t *testing.T) {
@@ -113,6 +121,7 @@ const brokenFor = 2 * time.Second
 // upWith does so with more of the lab's options.
 func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	t.Helper()
+	testtier.Integration(t)
 	base, err := lab.DefaultDir()
 	if err != nil {
 		t.Fatal(err)

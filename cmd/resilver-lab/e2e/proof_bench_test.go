@@ -24,11 +24,10 @@ func TestBench(t *testing.T) {
 }
 
 // TestBenchRepair: a row that a replica has lost is repaired, at every size sooner than
-// all is copied. One engine is enough for a revision; the last bits of the seed have
-// already chosen the proofs to run.
+// all is copied. The seed selects the engine.
 func TestBenchRepair(t *testing.T) {
 	t.Parallel()
-	engine := lab.Engines()[number(t, "RESILVER_SEED", 0)>>4%2]
+	engine := lab.Engines()[number(t, "RESILVER_SEED", 0)%2]
 	r, err := bench.Run(t.Context(), bench.OfRepair, bench.Options{Engine: engine, DataMB: 60, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
 		Idle: time.Second, Binary: binary, Command: t.Name(), Out: logWriter{t}})
 	must(t, err)
@@ -85,11 +84,11 @@ func checkBench(t *testing.T, r *bench.Result) {
 }
 
 // TestBenchRejoin: old primaries come back by themselves in each way that is measured, with
-// policy.errant: archive. How long that took says nothing here. One engine is enough for a
-// revision.
+// policy.errant: archive. How long that took says nothing here. It runs on the engine
+// that TestBenchRepair leaves out.
 func TestBenchRejoin(t *testing.T) {
 	t.Parallel()
-	engine := lab.Engines()[number(t, "RESILVER_SEED", 0)>>5%2]
+	engine := lab.Engines()[1-number(t, "RESILVER_SEED", 0)%2]
 	r, err := bench.Run(t.Context(), bench.OfRejoin, bench.Options{Engine: engine, DataMB: 20, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
 		Idle: time.Second, Binary: binary, Command: t.Name(), Out: logWriter{t}})
 	must(t, err)

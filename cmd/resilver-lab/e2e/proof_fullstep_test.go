@@ -61,7 +61,7 @@ func fullAtSteps(t *testing.T, engine string) {
 	restartWith(t, n, strings.Join(points, ","))
 	together(t, c)
 	underLoad(t, c)
-	seed, _ := strconv.ParseUint(os.Getenv("RESILVER_SEED"), 10, 64) // make proof has one for each revision
+	seed, _ := strconv.ParseUint(os.Getenv("RESILVER_SEED"), 10, 64) // an odd seed swaps the engines
 	broken := false
 	for _, f := range fullSteps {
 		if (f.engine == engine) != (seed%2 == 0) {

@@ -1,4 +1,4 @@
-//go:build proof
+//go:build proof && record
 
 package e2e
 
@@ -53,6 +53,7 @@ var parallel = []string{"row-missing", "applier-killed", "worker-killed", "erran
 // TestRecordFaults is no proof: it brings about every fault of the lab, and
 // appends to the file that RESILVER_OBSERVED names what the product sees of
 // each. With that, tests of the diagnosis have the words of real servers.
+// Run it with -tags proof,record.
 func TestRecordFaults(t *testing.T) {
 	path := os.Getenv("RESILVER_OBSERVED")
 	if path == "" {

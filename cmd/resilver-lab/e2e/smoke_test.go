@@ -15,12 +15,14 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // TestHeal takes one cluster of each server through what resilver is for: its
 // primary is never rebuilt, a broken replica heals itself, and so does one
 // whose sidecar dies in the worst moment.
 func TestHeal(t *testing.T) {
+	testtier.Integration(t)
 	t.Parallel()
 	for _, server := range []struct{ engine, series string }{{lab.MySQL, ""}, {lab.MariaDB, "10.11"}, {lab.MariaDB, "11.8"}} {
 		t.Run(server.engine+server.series, func(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"resilver/watchdog/testtier"
 )
 
 // testWriter shows the lab's progress as the test's log.
@@ -47,6 +49,7 @@ func tethered(dir string) {
 // TestLab takes one lab of each engine through everything that can be done to
 // it; each part but the last leaves it whole.
 func TestLab(t *testing.T) {
+	testtier.Integration(t)
 	for _, engine := range Engines() {
 		t.Run(engine, func(t *testing.T) {
 			c := bareLab(t, engine)
@@ -309,6 +312,7 @@ func startsAgain(t *testing.T, c *Cluster) {
 
 // However the process of a tethered lab ends, no server outlives it.
 func TestTetheredLabDiesWithItsProcess(t *testing.T) {
+	testtier.Integration(t)
 	dir, err := NewDir("t")
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/testtier"
 )
 
 // These tests hold the watchdog's error table against the programs themselves, so that
@@ -26,6 +27,7 @@ type program struct {
 
 func programs(t *testing.T) []program {
 	t.Helper()
+	testtier.Integration(t)
 	var all []program
 	for _, want := range [][2]string{{MySQL, ""}, {MariaDB, "10.11"}, {MariaDB, "11.8"}} {
 		s, err := Servers(t.Context(), want[0], want[1], testWriter{t})

@@ -1,0 +1,20 @@
+package replica
+
+import "testing"
+
+func TestFindSkip(t *testing.T) {
+	for name, c := range map[string]struct{ logged, position, applied, correct string }{
+		"in step":                     {logged: "0-1-90", position: "0-1-90"},
+		"the log was read later":      {logged: "0-1-91", position: "0-1-90"},
+		"restored from a backup":      {position: "0-1-90"},
+		"restored, then a local GTID": {logged: "0-2-91", position: "0-1-90"},
+		"skipped":                     {logged: "0-1-90", position: "0-1-999", applied: "0-1-90", correct: "0-1-90"},
+		"skipped, with a local GTID":  {logged: "0-1-90,0-2-91", position: "0-1-999", applied: "0-1-90,0-2-91", correct: "0-1-90"},
+		"skipped in one domain":       {logged: "0-1-90", position: "0-1-999,5-1-7", applied: "0-1-90,5-1-7", correct: "0-1-90,5-1-7"},
+	} {
+		got, err := findSkip(c.logged, c.position)
+		if err != nil || got.Applied != c.applied || got.Correct != c.correct {
+			t.Errorf("%s: got %+v, %v", name, got, err)
+		}
+	}
+}
