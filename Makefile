@@ -27,7 +27,7 @@ endef
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-9s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # Without cgo: static programs, and 1.7 MB less of resident memory. Users and
 # groups are then those of /etc/passwd and /etc/group.
@@ -91,7 +91,7 @@ image: docker build ## make the image of deploy/compose.yaml from a database's: 
 lab: build ## get the database servers that tests and demo run on
 	bin/resilver-lab fetch
 
-# All that the quick tests run on, both series of MariaDB among it. What takes the
+# All that the integration tests run on, both series of MariaDB among it. What takes the
 # network and what takes the processor go side by side. The server that tests take
 # where they name no series is mostly one of the two.
 .PHONY: series
@@ -139,38 +139,34 @@ bench: build $(if $(filter scan,$(PARTS)),percona) $(if $(filter switch,$(PARTS)
 cc:
 	$(call need,echo '#include <stdlib.h>' | cc -E -,gcc libc6-dev,the race detector needs a C compiler)
 
-# $(call slowest,LOG): the ten tests of a verbose log that took longest, less
-# those that only hold others, and what the whole run took.
-slowest = awk '/^ *--- (PASS|FAIL): / {n = $$3; took[n] = substr($$4, 2); while (sub(/\/[^\/]*$$/, "", n)) holds[n]} \
-	END {for (n in took) if (! (n in holds)) printf "%7.1f s  %s\n", took[n], n}' $(1) | sort -rn | sed -n 1,10p; echo "=== $$SECONDS s in all"
+e2e = ./cmd/resilver-lab/e2e
 
-# What the failed tests of a verbose log said, each by itself, less the ends of
-# the servers' logs: tests that run side by side speak in turns.
-said = /^=== / {name = $$3; next} /^    [^ ]/ {log_end = /=== the end of/} ! log_end {lines[name] = lines[name] $$0 "\n"} \
-	/--- FAIL: / {failed[$$3]} /DATA RACE|^panic:/ {print} END {for (name in failed) print "=== " name "\n" lines[name]}
+.PHONY: test
+test: build ## run the unit tests and heal one real replica, about 3 minutes
+	@.ci/gotest test -short -p $(packages_at_once) ./...
+	bin/resilver-lab fetch mysql
+	@.ci/gotest test-heal -run '^TestHeal$$/^mysql$$' $(e2e)
 
-# What a test tries of too many cases to try all is others at another revision,
-# and the same ones again at the same.
-test crash proof: export RESILVER_SEED ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
+# Many tests wait for a server or a timer, so there is room for more packages than cores.
+packages_at_once = $(shell echo $$(($$(nproc) + 2)))
+# Packages start in the order given, and the longest must not start last.
+longest = ./watchdog/replica $(e2e) ./healing/method
+# These simulations and the tests of healing/place check sequential code, so the race
+# detector would only slow them down.
+sequential = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOfFive)$$
+
+.PHONY: integration
+integration: series crash ## run all tests without a build tag, on real servers and with the race detector
+	$(call need,test -x /lib/systemd/systemd,systemd,tests have it read the units that install writes)
+	@.ci/gotest simulations -run '$(sequential)' ./watchdog
+	@.ci/gotest place ./healing/place
+	@packages=$$(go list ./... | grep -vE '/healing/(crash|place)$$'); \
+		.ci/gotest integration -race -timeout 20m -p $(packages_at_once) -skip '$(sequential)' $(longest) $$packages
 
 # Without the race detector, which would only slow down its hundreds of processes.
 .PHONY: crash
 crash: ## disturb a modelled rebuild at every point, in two minutes; RESILVER_SEED=7 in other ways
-	@mkdir -p .lab
-	RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 go test -trimpath -count=1 ./healing/crash
-
-# Packages are tested in this order; the longest must not begin last.
-longest := ./cmd/resilver-lab/e2e ./watchdog/replica ./healing/method
-
-.PHONY: test
-test: series crash ## run the tests, on real servers, with the race detector
-	$(call need,test -x /lib/systemd/systemd,systemd,tests have it read the units that install writes)
-	@mkdir -p .lab
-	@echo "go test -race ./...  (all of its output goes to .lab/test.log)"
-	@go test -race -v -timeout 11m $(longest) $$(go list ./... | grep -v '/healing/crash$$') > >(tee .lab/test.log | grep --line-buffered -E '^(ok|FAIL|--- FAIL|panic:)|DATA RACE|servers?: m') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/test.log:"; awk '$(said)' .lab/test.log; \
-		.ci/again .lab/test.log -race -timeout 11m; }; \
-		sleep 1; $(call slowest,.lab/test.log)
+	@RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 .ci/gotest crash -trimpath ./healing/crash
 
 .PHONY: debootstrap
 debootstrap:
@@ -190,13 +186,6 @@ disks:
 	@[ "$$(id -u)" = 0 ] || { echo "the long proofs mount file systems, fill them and cut their power: run them as root" >&2; exit 1; }
 	$(call need,command -v mkfs.ext4 && command -v mount,e2fsprogs mount,the long proofs mount file systems)
 
-# The quick tests of the package, which make test runs, are none of the proofs. One
-# is in every part: all others have networks that are whole.
-PART ?= 1/1
-proofs = $(sort TestCutAtStop $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/resilver-lab/e2e/proof_*_test.go | cut -c 6- | sort | \
-	awk -v part=$(PART) 'BEGIN {split(part, p, "/")} NR % p[2] == p[1] % p[2]'))
-empty :=
-
 .PHONY: networks
 networks:
 	$(call need,command -v ip && command -v nft && command -v nsenter,iproute2 nftables util-linux,the long proofs cut networks of their own)
@@ -205,118 +194,69 @@ networks:
 clients:
 	$(call need,command -v haproxy && command -v chromium,haproxy chromium,some of the long proofs look at a cluster as its clients do)
 
-seen = $(filter TestPrimaryDies TestWritesFollowThePrimary TestBalancerFile TestReadsGoOnThroughABalancer TestStatusPage TestPageShowsTextAsText,$(proofs))
-
+PART ?=
 .PHONY: proof
-proof: disks networks $(if $(seen),clients) cc lab ## run the long proofs on real clusters: faults, crashes, refusals; PART=2/3 for a third of them
-	@mkdir -p .lab
-	@echo "$(words $(proofs)) proofs, part $(PART)  (all of their output goes to .lab/proof.log)"
-	@go test -race -tags proof -timeout 50m -parallel 4 -count=1 -v -run '^($(subst $(empty) ,|,$(strip $(proofs))))$$' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/proof.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^--- |DATA RACE') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/proof.log:"; awk '$(said)' .lab/proof.log; \
-		.ci/again .lab/proof.log -race -tags proof -timeout 50m; }; \
-		sleep 1; $(call slowest,.lab/proof.log)
+proof: ## run all tests with the build tag proof, as root, in parts of at most 15 minutes; PART=list names them, PART=upgrade or PART=2/3 selects, RACE=1 adds the race detector
+	@.ci/proof $(PART)
+
+# The following targets each run one group of make proof's tests, the random ones for longer.
 
 .PHONY: faults
 faults: build cc lab ## bring about every fault of the lab on both engines, and see what the sidecars make of it
-	@mkdir -p .lab
-	@echo "TestFaults  (all of its output goes to .lab/faults.log)"
-	@go test -race -tags proof -timeout 15m -count=1 -v -run '^TestFaults$$' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/faults.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/faults.log:"; awk '$(said)' .lab/faults.log; exit 1; }; \
-		sleep 1; $(call slowest,.lab/faults.log)
+	@.ci/gotest faults -race -tags proof -timeout 30m -run '^TestFaults$$' $(e2e)
 
 .PHONY: cures
 cures: build cc lab ## bring about the conditions that have a command for a cure, run that as status prints it, and see them end
-	@mkdir -p .lab
-	@echo "TestCures  (all of its output goes to .lab/cures.log)"
-	@go test -race -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestCures$$' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/cures.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/cures.log:"; awk '$(said)' .lab/cures.log; exit 1; }
+	@.ci/gotest cures -race -tags proof -timeout 30m -parallel 4 -run '^TestCures$$' $(e2e)
 
 .PHONY: upgrade
-upgrade: build cc lab ## build the released commits, and update real clusters of them to this tree; needs the history
-	@mkdir -p .lab
-	@echo "TestUpgrade  (all of its output goes to .lab/upgrade.log)"
-	@go test -race -tags proof -timeout 15m -parallel 4 -count=1 -v -run '^TestUpgrade' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/upgrade.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/upgrade.log:"; awk '$(said)' .lab/upgrade.log; exit 1; }
+upgrade: disks networks cc lab ## build the released commits, and update real clusters of them to this tree; needs the history
+	@.ci/gotest upgrade -race -tags proof -timeout 30m -parallel 4 -run '^TestUpgrade' $(e2e)
 
 .PHONY: switches
 switches: lab ## switch the primary a hundred times under writes, and kill each program at each step; ENGINES=mariadb for that alone
-	@mkdir -p .lab
-	@echo "TestSwitches  (all of its output goes to .lab/switches.log)"
-	@go test -tags proof -timeout 20m -parallel 4 -count=1 -v -run '^TestSwitches/$(ENGINES)' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/switches.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE|writes rested|check: ') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/switches.log:"; awk '$(said)' .lab/switches.log; exit 1; }
+	@SHOW='writes rested|check: ' \
+		.ci/gotest switches -tags proof -timeout 30m -parallel 4 -run '^TestSwitches/$(ENGINES)' $(e2e)
 
 .PHONY: failovers
 failovers: disks networks clients lab ## fail the primary over amid kills, cuts, frozen programs and full disks: six clusters for MINUTES=10 each, three at a time; SEED=7 for other blows, ENGINES=mariadb for those alone
-	@mkdir -p .lab
-	@echo "TestFailovers  (all of its output goes to .lab/failovers.log)"
-	@RESILVER_SEED=$(SEED) go test -tags proof -timeout 0 -parallel 3 -count=1 -v -run '^TestFailovers$$/$(ENGINES)' ./cmd/resilver-lab/e2e -failovers.minutes $(MINUTES) \
-		> >(tee .lab/failovers.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|writes rested|check: ') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/failovers.log:"; awk '$(said)' .lab/failovers.log; exit 1; }
+	@SHOW='writes rested|check: ' RESILVER_SEED=$(SEED) \
+		.ci/gotest failovers -tags proof -timeout 0 -parallel 3 -run '^TestFailovers$$/$(ENGINES)' $(e2e) -failovers.minutes $(MINUTES)
 
 CASES ?=
 .PHONY: incidents
 incidents: disks networks lab ## run failures under 16 clients, and check what they were told; CASES='L1|L3' for those alone, ENGINES=mariadb for that one, COUNT=10 to repeat
-	@mkdir -p .lab
-	@echo "TestIncidents  (all of its output goes to .lab/incidents.log)"
-	@go test -tags proof -timeout 0 -parallel 2 -count=$(or $(COUNT),1) -v -run '^TestIncidents$$/($(CASES))/$(ENGINES)' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/incidents.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|no tests to run|rows acknowledged') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/incidents.log:"; awk '$(said)' .lab/incidents.log; exit 1; }
+	@SHOW='rows acknowledged' \
+		.ci/gotest incidents -tags proof -timeout 0 -parallel 2 -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e)
 
 .PHONY: deaths
 deaths: disks networks lab ## cross each replica fault of the lab with the primary's death; CASES='row-missing|purged' for those alone
-	@mkdir -p .lab
-	@echo "TestFaultAndDeath  (all of its output goes to .lab/deaths.log)"
-	@go test -tags proof -timeout 0 -parallel 3 -count=1 -v -run '^TestFaultAndDeath$$/($(CASES))' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/deaths.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|no tests to run|commits resumed on') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/deaths.log:"; awk '$(said)' .lab/deaths.log; exit 1; }
+	@SHOW='commits resumed on' \
+		.ci/gotest deaths -tags proof -timeout 0 -parallel 3 -run '^TestFaultAndDeath$$/($(CASES))' $(e2e)
 
-# Other cells at another revision, and the same ones again at the same.
+# The long random runs try other cases at each commit; make proof has fixed seeds.
 SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
 CELLS   ?=
 MINUTES ?= 10
 .PHONY: chaos
 chaos: disks build cc lab ## kill programs and cut the power in the middle of real rebuilds, for MINUTES=10; SEED=7 for other points, CELLS='mysql swap' for these; writes docs/reliability.md (full disks: make proof)
-	@mkdir -p .lab
-	@grep -qsF '"$(VERSION)"' .lab/crash.json || $(MAKE) --no-print-directory crash
-	@echo "some of the crash matrix, for $(MINUTES) minutes  (all of its output goes to .lab/chaos.log)"
-	@failed=0; RESILVER_CHAOS=$(CURDIR)/.lab/chaos.jsonl RESILVER_CHAOS_REVISION=$(VERSION) RESILVER_CHAOS_SEED=$(SEED) RESILVER_CHAOS_CELLS='$(CELLS)' RESILVER_CHAOS_MINUTES=$(MINUTES) \
-		go test -race -tags proof -timeout $$(($(MINUTES) + 30))m -count=1 -v -run TestInvariant5CrashMatrix ./cmd/resilver-lab/e2e \
-		> >(tee .lab/chaos.log | grep --line-buffered -E '^(ok|FAIL|panic:)|--- FAIL|DATA RACE|cells to choose from|back in service after|cells are left') 2>&1 || failed=$$?; \
+	@grep -qsF '"$(VERSION)"' .lab/crash.json || $(MAKE) --no-print-directory crash RESILVER_SEED=$(SEED)
+	@failed=0; SHOW='cells to choose from|back in service after|cells are left' \
+		RESILVER_CHAOS=$(CURDIR)/.lab/chaos.jsonl RESILVER_CHAOS_REVISION=$(VERSION) RESILVER_CHAOS_SEED=$(SEED) RESILVER_CHAOS_CELLS='$(CELLS)' RESILVER_CHAOS_MINUTES=$(MINUTES) \
+		.ci/gotest chaos -race -tags proof -timeout $$(($(MINUTES) + 30))m -run TestInvariant5CrashMatrix $(e2e) || failed=$$?; \
 		bin/resilver-lab reliability --from .lab/chaos.jsonl --markdown docs/reliability.md; exit $$failed
 
 .PHONY: hiccups
 hiccups: networks cc lab ## see that no replica is rebuilt for nothing: MINUTES=10 of cuts, restarts, locks and the like on real clusters; SEED=7 for others
-	@mkdir -p .lab
-	@echo "hiccups for $(MINUTES) minutes  (all of their output goes to .lab/hiccups.log)"
-	@RESILVER_HICCUPS_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
-		go test -race -tags proof -timeout $$(($(MINUTES) + 20))m -count=1 -v -run '^TestHiccups$$' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/hiccups.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^ *--- |DATA RACE|^ +[0-9.]+ s  db|for nothing') 2>&1
+	@SHOW='^ +[0-9.]+ s  db|for nothing' RESILVER_HICCUPS_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
+		.ci/gotest hiccups -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^TestHiccups$$' $(e2e)
 
 .PHONY: divergence
 divergence: cc lab ## change replicas behind replication's back, and see that they get the primary's rows again: MINUTES=10 on random tables; SEED=7 for others
-	@mkdir -p .lab
-	@echo "diverging replicas for $(MINUTES) minutes  (all of their output goes to .lab/divergence.log)"
-	@RESILVER_DIVERGENCE_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
-		go test -race -tags proof -timeout $$(($(MINUTES) + 20))m -count=1 -v -run '^Test(Divergence|Scan)$$' ./cmd/resilver-lab/e2e \
-		> >(tee .lab/divergence.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^ *--- |DATA RACE|RESILVER_SEED=| rounds: |again after|rows differ|never had') 2>&1
+	@SHOW='RESILVER_SEED=| rounds: |again after|rows differ|never had' RESILVER_DIVERGENCE_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
+		.ci/gotest divergence -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^Test(Divergence|Scan)$$' $(e2e)
 
-# The tests of each suite, and the system that its machines have. One takes 3 to 7
-# minutes alone, on two cores.
-suite_bookworm = TestSetupBookworm|TestPackage|TestSystemd
-suite_trixie   = TestSetupTrixie
-suite_mysql    = TestSetupMySQL
-suite_hand     = TestHeal
-suite_containers = TestContainersMariaDB|TestContainersMySQL
-suite_secret   = TestSecretMariaDB
-suite_secret-mysql = TestSecretMySQL
-of_containers  = ./cmd/resilver-lab/e2e/containers
-of_secret      = $(of_containers)
-of_secret-mysql = $(of_containers)
+# A suite is a part of make proof. These are the systems that its machines run.
 system_hand       = bookworm
 system_containers = (trixie|mysql)
 system_secret     = trixie
@@ -329,14 +269,8 @@ images: docker debootstrap ## make the systems that make systemd starts, ahead o
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
-systemd: docker cc debootstrap rpm ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers, secret or secret-mysql for those of docker compose
-	@[ -z '$(SUITE)' ] || [ -n '$(suite_$(SUITE))' ] || { echo "there is no SUITE=$(SUITE): bookworm, trixie, mysql, hand, containers, secret, secret-mysql" >&2; exit 2; }
-	@mkdir -p .lab
-	@echo "go test $(or $(of_$(SUITE)),./cmd/resilver-lab/e2e/systemd) $(SUITE)  (all of its output goes to .lab/systemd.log)"
-	@go test -race -tags proof -timeout 25m -parallel 3 -count=1 -v $(if $(SUITE),-run '^($(suite_$(SUITE)))$$') $(or $(of_$(SUITE)),./cmd/resilver-lab/e2e/systemd) \
-		> >(tee .lab/systemd.log | grep --line-buffered -E '^(ok|FAIL|panic:)|^ *--- |DATA RACE') 2>&1 || { \
-		sleep 1; echo "=== what failed, from .lab/systemd.log:"; awk '$(said)' .lab/systemd.log; \
-		.ci/again .lab/systemd.log -race -tags proof -timeout 25m; }
+systemd: ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers, secret or secret-mysql for those of docker compose
+	@RACE=1 .ci/proof $(or $(SUITE),bookworm trixie mysql hand)
 
 .PHONY: lint
 lint: ## check format, go vet and the linters of .golangci.yml
@@ -344,7 +278,7 @@ lint: ## check format, go vet and the linters of .golangci.yml
 		if [ -n "$$files" ]; then echo "gofmt would change:"; echo "$$files"; exit 1; fi
 	go vet ./...
 	go vet -tags proof ./...
-	$(LINT) run --allow-parallel-runners --build-tags proof,mysql80 ./...
+	$(LINT) run --allow-parallel-runners --build-tags proof,record,mysql80 ./...
 
 .PHONY: screenshots
 screenshots: clients cc lab ## take the manual's pictures of the status page anew, from a real rebuild
