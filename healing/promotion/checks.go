@@ -65,6 +65,8 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 
 func startReplica(obs *state.Observation) string { return forConnection("START REPLICA", obs) }
 
+func stopReplica(obs *state.Observation) string { return forConnection("STOP REPLICA", obs) }
+
 // forConnection names the connection on MariaDB, where the statement otherwise does nothing for it.
 func forConnection(statement string, obs *state.Observation) string {
 	if src := obs.Source(); obs.Flavor == "mariadb" && src != nil && src.Channel != "" {
@@ -183,11 +185,11 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 func (*planner) checkPosition(c *Candidate) Finding {
 	switch {
 	case c.Skipped.Applied != "":
-		stop, start := forConnection("STOP REPLICA", &c.Observation), startReplica(&c.Observation)
+		obs := &c.Observation
 		return Finding{
 			Value:  "skipped",
 			Reason: "gtid_slave_pos on " + c.Name + " skips transactions that it never applied",
-			Fix:    "run `" + stop + "; SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct) + "; " + start + "` on " + c.Name,
+			Fix:    "run `" + stopReplica(obs) + "; SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct) + "; " + startReplica(obs) + "` on " + c.Name,
 		}
 	case c.Skipped.CheckError != "":
 		return Finding{
