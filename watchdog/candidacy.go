@@ -20,6 +20,8 @@ type SkippedPosition struct {
 	// Applied are the GTIDs that it really has, and Correct is the gtid_slave_pos that matches them.
 	Applied string `json:"applied,omitempty"`
 	Correct string `json:"correct,omitempty"`
+	// StrictConflict says that gtid_strict_mode rejects Correct, because the binary log has a later GTID.
+	StrictConflict bool `json:"strict_conflict,omitempty"`
 	// CheckError is why the position could not be checked. The other fields are empty then.
 	CheckError string `json:"check_error,omitempty"`
 }

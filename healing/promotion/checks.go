@@ -65,8 +65,6 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 
 func startReplica(obs *state.Observation) string { return forConnection("START REPLICA", obs) }
 
-func stopReplica(obs *state.Observation) string { return forConnection("STOP REPLICA", obs) }
-
 // forConnection names the connection on MariaDB, where the statement otherwise does nothing for it.
 func forConnection(statement string, obs *state.Observation) string {
 	if src := obs.Source(); obs.Flavor == "mariadb" && src != nil && src.Channel != "" {
@@ -185,11 +183,10 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 func (*planner) checkPosition(c *Candidate) Finding {
 	switch {
 	case c.Skipped.Applied != "":
-		obs := &c.Observation
 		return Finding{
 			Value:  "skipped",
 			Reason: "gtid_slave_pos on " + c.Name + " skips transactions that it never applied",
-			Fix:    "run `" + stopReplica(obs) + "; SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct) + "; " + startReplica(obs) + "` on " + c.Name,
+			Fix:    "run `" + correctPosition(c) + "` on " + c.Name,
 		}
 	case c.Skipped.CheckError != "":
 		return Finding{
@@ -199,6 +196,15 @@ func (*planner) checkPosition(c *Candidate) Finding {
 		}
 	}
 	return Finding{}
+}
+
+// correctPosition returns the statements that set gtid_slave_pos to what the replica has applied.
+func correctPosition(c *Candidate) string {
+	set := "SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct)
+	if c.Skipped.StrictConflict {
+		set = "SET GLOBAL gtid_strict_mode = OFF; " + set + "; SET GLOBAL gtid_strict_mode = ON"
+	}
+	return forConnection("STOP REPLICA", &c.Observation) + "; " + set + "; " + startReplica(&c.Observation)
 }
 
 // others are the servers that have answered, and that would be replicas of a candidate.

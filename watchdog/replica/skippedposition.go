@@ -23,7 +23,11 @@ func (s *Server) SkippedPosition(ctx context.Context) (watchdog.SkippedPosition,
 		if err != nil {
 			return none, err
 		}
-		skipped, err := findSkip(logged, position)
+		strict, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_strict_mode AS answer")
+		if err != nil {
+			return none, err
+		}
+		skipped, err := findSkip(logged, position, strict == "1")
 		if err != nil || skipped == none {
 			return none, err
 		}
@@ -41,7 +45,7 @@ func (s *Server) SkippedPosition(ctx context.Context) (watchdog.SkippedPosition,
 
 // findSkip trusts gtid_slave_pos for a domain and server_id that the binary log lacks, because a
 // replica that was restored from a backup begins that way.
-func findSkip(binlogState, slavePos string) (none watchdog.SkippedPosition, err error) {
+func findSkip(binlogState, slavePos string, strict bool) (none watchdog.SkippedPosition, err error) {
 	logged, err := parseGTIDs(binlogState)
 	if err != nil {
 		return none, err
@@ -60,5 +64,21 @@ func findSkip(binlogState, slavePos string) (none watchdog.SkippedPosition, err 
 	if !skipped {
 		return none, nil
 	}
-	return watchdog.SkippedPosition{Applied: logged.plus(position).String(), Correct: position.String()}, nil
+
+	return watchdog.SkippedPosition{
+		Applied:        logged.plus(position).String(),
+		Correct:        position.String(),
+		StrictConflict: strict && logIsAhead(logged, position),
+	}, nil
+}
+
+// logIsAhead says that the binary log has a GTID past the position, or in a domain that the position
+// lacks. With gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
+func logIsAhead(logged, position gtids) bool {
+	for w, n := range logged {
+		if reached, _ := position.until(w.domain); reached < n {
+			return true
+		}
+	}
+	return false
 }

@@ -108,7 +108,16 @@ var promotionIncidents = []incident{
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
 		before:   func(r *incidentRun) { r.stopReceiving(r.db3) },
-		event:    onlyAcknowledgerSkipsAndPrimaryDies,
+		event:    func(r *incidentRun) { onlyAcknowledgerSkipsAndPrimaryDies(r, false) },
+		want:     outcome{newPrimary: true, downtime: time.Minute},
+		after:    startStoppedReceivers,
+	},
+	{
+		name:     "replica-ahead-with-a-local-gtid", // gtid_strict_mode rejects the correct position
+		engines:  []string{lab.MariaDB},
+		semiSync: true,
+		before:   func(r *incidentRun) { r.stopReceiving(r.db3) },
+		event:    func(r *incidentRun) { onlyAcknowledgerSkipsAndPrimaryDies(r, true) },
 		want:     outcome{newPrimary: true, downtime: time.Minute},
 		after:    startStoppedReceivers,
 	},
@@ -225,13 +234,20 @@ func replicaGetsAheadUnobserved(r *incidentRun) {
 }
 
 // onlyAcknowledgerSkipsAndPrimaryDies requires the failover to wait until db2's position is corrected.
-func onlyAcknowledgerSkipsAndPrimaryDies(r *incidentRun) {
+func onlyAcknowledgerSkipsAndPrimaryDies(r *incidentRun, withLocalGTID bool) {
 	must(r.t, r.db2.StopSidecar(r.ctx))
 	release := r.hold(r.db1, readLock)
 	position, err := r.db1.Value(r.ctx, "SELECT @@gtid_binlog_pos")
 	must(r.t, err)
 
-	r.sql(r.db2, "DO MASTER_GTID_WAIT('"+position+"')", "STOP REPLICA", "SET GLOBAL gtid_slave_pos = '0-1-999999'", "START REPLICA")
+	r.sql(r.db2, "DO MASTER_GTID_WAIT('"+position+"')")
+	fix := "SET GLOBAL gtid_slave_pos = '" + position + "'"
+	if withLocalGTID {
+		r.sql(r.db2, "FLUSH SLOW LOGS")
+		fix = "SET GLOBAL gtid_strict_mode = OFF; " + fix + "; SET GLOBAL gtid_strict_mode = ON"
+	}
+
+	r.sql(r.db2, "STOP REPLICA", "SET GLOBAL gtid_slave_pos = '0-1-999999'", "START REPLICA")
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "db1 to refuse db2", func(ctx context.Context) (bool, string) {
 		status, err := r.db2.Replica(ctx)
 		return status["Last_IO_Errno"] == "1236", fmt.Sprint(status, err)
@@ -240,7 +256,7 @@ func onlyAcknowledgerSkipsAndPrimaryDies(r *incidentRun) {
 	_ = release() // the session has died with its server
 
 	must(r.t, r.db2.StartSidecar())
-	r.followAdvice("STOP REPLICA; SET GLOBAL gtid_slave_pos = '" + position + "'; START REPLICA")
+	r.followAdvice("STOP REPLICA; " + fix + "; START REPLICA")
 }
 
 func rejoinReplicaThatWasAhead(r *incidentRun) {
