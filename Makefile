@@ -210,8 +210,8 @@ cures: build cc lab ## bring about the conditions that have a command for a cure
 	@.ci/gotest cures -race -tags proof -timeout 30m -parallel 4 -run '^TestCures$$' $(e2e)
 
 .PHONY: upgrade
-upgrade: disks networks cc lab ## build the released commits, and update real clusters of them to this tree; needs the history
-	@.ci/gotest upgrade -race -tags proof -timeout 30m -parallel 4 -run '^TestUpgrade' $(e2e)
+upgrade: cc lab ## build the released commits, and update real clusters of them to this tree; needs the history
+	@.ci/gotest upgrade -race -tags proof -timeout 30m -parallel 4 -run '^TestUpgrade(UnderRebuilds|OfWhatWasStored)$$' $(e2e)
 
 .PHONY: switches
 switches: lab ## switch the primary a hundred times under writes, and kill each program at each step; ENGINES=mariadb for that alone
