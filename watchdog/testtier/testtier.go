@@ -8,7 +8,7 @@ import (
 )
 
 // Integration leaves the test to `make integration`. Call it in a test that needs a database server,
-// an additional program or a namespace, or that takes more than a few seconds.
+// an additional binary or a namespace, or that takes more than a few seconds.
 func Integration(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
