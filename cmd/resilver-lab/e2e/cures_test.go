@@ -385,5 +385,7 @@ func curesAfterFailover(p patient) {
 	hostDies(p.t, db2)
 	takeOver(p.t, db1, db3)
 	comesBack(p.t, db2)
+	// If db2 was the Raft leader, the promotion is recorded only after an election.
+	must(p.t, p.c.WaitRecorded(p.t.Context(), db1, time.Minute))
 	p.on(db3).both(state.Ahead, state.AheadOfPrimary, "resilver rejoin")
 }
