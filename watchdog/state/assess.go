@@ -65,6 +65,7 @@ type Memory struct {
 	was         []Condition // of the last pass
 	run         run
 	promotion   promotion
+	stranded    stranded
 	ackWait     ackWait
 	catchingUp  bool // from a healed rebuild until the replica is in time
 }
@@ -91,6 +92,7 @@ func Assess(was Memory, in Looks, now time.Time) (State, Memory) {
 	m := was
 	m.run = m.run.next(&in.Last, &in.Own, in.Booted)
 	m.promotion.follow(in.View, in.Group.Former, &in.Own, in.Fresh)
+	m.stranded = m.stranded.next(&in)
 
 	role := RoleOf(in.View, in.View.Self, in.Fresh)
 	seen, left := in.Own.leading(role.Role)

@@ -19,7 +19,7 @@ func (m *Memory) station(in *Looks, role Role, now time.Time) []Condition {
 	case obs.Writable():
 		c = v.open(in.Group, obs, m.promotion.overtaken(in.Group), in.Fresh)
 	default:
-		c = v.shut(in.Group, obs, now.Sub(m.replication.fault.Time), in.Fresh)
+		c = v.shut(in.Group, obs, m.stranded, now.Sub(m.replication.fault.Time), in.Fresh)
 	}
 	if c.ID == "" {
 		c = v.astray(obs, in.Fresh)
@@ -110,7 +110,7 @@ func succeeded(v View, l Group, obs *Observation) bool {
 
 // shut is the condition of a server that accepts no writes. A chain of replicas that works is
 // somebody's plan, and replication that an operator has stopped stays so.
-func (v View) shut(l Group, obs *Observation, lasted time.Duration, fresh time.Duration) Condition {
+func (v View) shut(l Group, obs *Observation, left stranded, lasted time.Duration, fresh time.Duration) Condition {
 	if len(obs.Sources) > 1 || !v.PrimaryServes(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
 		return Condition{}
 	}
@@ -121,7 +121,7 @@ func (v View) shut(l Group, obs *Observation, lasted time.Duration, fresh time.D
 		}
 		return Condition{}
 	}
-	s := v.below(l, src, fresh)
+	s := v.below(l, src, left, fresh)
 	if s.ID != Detached && !obs.NeverStarted() && src.StoppedByOperator(lasted) {
 		return Condition{}
 	}
@@ -130,7 +130,7 @@ func (v View) shut(l Group, obs *Observation, lasted time.Duration, fresh time.D
 
 // below is the condition of a replica by its source, from which it may get nothing more: that is
 // another primary's replica, or the primary, or only out of reach where it has none.
-func (v View) below(l Group, src *SourceStatus, fresh time.Duration) Condition {
+func (v View) below(l Group, src *SourceStatus, left stranded, fresh time.Duration) Condition {
 	source, known := sourceOf(v, v.Nodes[v.Self])
 	receives := src.Receiver.Running == ThreadRunning
 	former := slices.Contains(l.Former, src.UUID)
@@ -149,7 +149,7 @@ func (v View) below(l Group, src *SourceStatus, fresh time.Duration) Condition {
 		}
 	case !receives && (!source.Fresh(fresh) && !source.Alive || source.Fresh(fresh) && source.Told().Is(Dead)):
 		s.ID = Orphaned
-	case former && source.Fresh(fresh) && source.Reachable && source.Channels == 0 && !source.Writable:
+	case former && source.readOnlyWithoutSource(fresh), source.Node == left.below:
 		s.ID = BelowClosed
 	}
 	return s

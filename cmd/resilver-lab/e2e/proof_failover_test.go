@@ -237,3 +237,29 @@ func equalButArchived(t *testing.T, c *lab.Cluster) {
 		}
 	}
 }
+
+// TestReplicaDownDuringRejoin: a replica whose server is down while the old primary rejoins must not
+// stay behind as a replica of that one.
+func TestReplicaDownDuringRejoin(t *testing.T) {
+	onEngines(t, func(t *testing.T, engine string) {
+		c := upWith(t, lab.Options{Engine: engine, DataMB: 2})
+		db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
+		must(t, c.WaitRecorded(t.Context(), db1, time.Minute))
+		caughtUp(t, c)
+
+		must(t, db3.StopServer(t.Context()))
+		must(t, db1.StopServer(t.Context()))
+		takeOver(t, db2)
+		must(t, c.WaitRecorded(t.Context(), db2, time.Minute))
+
+		must(t, db1.StartServer(t.Context()))
+		must(t, db1.WaitReplicating(t.Context(), time.Minute))
+		must(t, db3.StartServer(t.Context()))
+
+		must(t, lab.WaitFor(t.Context(), time.Minute, "all replicas to replicate from db2", func(ctx context.Context) (bool, string) {
+			s, err := db1.Status(ctx)
+			return err == nil && oneLeads(ctx, c, &s), statusText(ctx, c)
+		}))
+		equal(t, c)
+	})
+}

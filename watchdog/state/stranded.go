@@ -1,0 +1,38 @@
+package state
+
+import (
+	"slices"
+	"time"
+)
+
+// stranded remembers that this replica still pointed at a former primary which had not rejoined yet.
+// Once that node rejoins, the two look like a chain that an operator has set up, and such a chain
+// is left alone. Without this memory, a replica that was down or slow to start would stay in it.
+type stranded struct {
+	below string // the former primary's node; empty: the replica is not stranded
+}
+
+// next also works while this node's server is down, because its report keeps the last known source.
+func (s stranded) next(in *Looks) stranded {
+	v := in.View
+	self := v.Nodes[v.Self]
+	source, known := sourceOf(v, self)
+
+	switch {
+	case !in.Follows, self.Channels == 0:
+		return stranded{}
+	case !known:
+		return s
+	case v.Primary.Names(source):
+		return stranded{}
+	case slices.Contains(in.Group.Former, source.ServerUUID) && v.PrimaryServes(in.Fresh) && source.readOnlyWithoutSource(in.Fresh):
+		return stranded{below: source.Node}
+	case source.Node != s.below:
+		return stranded{}
+	}
+	return s
+}
+
+func (n *NodeView) readOnlyWithoutSource(fresh time.Duration) bool {
+	return n.Fresh(fresh) && n.Reachable && n.Channels == 0 && !n.Writable
+}
