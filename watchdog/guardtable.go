@@ -143,7 +143,7 @@ var guardTable = []guardRow{
 		passes: "the primary is the same, and its own sidecar, asked from here, finds it writable",
 		cure:   "passes by itself when the primary answers; under another one the copy is given up"},
 	{id: "still-broken", want: "a thread that stands", asked: BeforeClosing | Closed,
-		passes: "the fault is still there, or an operator asked",
+		passes: "the fault is still there, or an operator asked for the rebuild while mysqld was running",
 		cure:   "nothing is to be healed: the copy is given up after a minute of that, or now by `resilver cancel`"},
 	{id: "copy-fits", want: "all that the primary has purged, and nothing that it lacks", asked: BeforeClosing | Closed, voids: true, ends: atOnce,
 		passes: "the copy has all that the primary has purged, and nothing that the primary lacks",

@@ -92,6 +92,13 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	}
 	facts := l.o.Gatherer.Gather(ctx, l.o.Cluster.View(), w)
 	in = l.input()
+	if w.Manual && facts.Self.Reachable && in.State.Is(state.Dead) {
+		// mysqld has started since the last probe. With that probe's cause on record, the
+		// rebuild would count as one for a dead server and be cancelled once replication runs.
+		probe, cancel := context.WithTimeout(ctx, l.o.Timeout)
+		_, in.State = l.lookAgain(probe)
+		cancel()
+	}
 	in.Facts, in.Wish = &facts, w
 	in.Policy = in.Policy.Archiving(w.Archive)
 	in.Override = in.granted() // raft asks some of these guards again at the grant
