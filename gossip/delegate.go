@@ -49,7 +49,7 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 func (d delegate) LocalState(bool) []byte {
 	b, err := d.g.reports.all(time.Now())
 	if err != nil {
-		d.g.log.Error("encode the reports", "err", err)
+		d.g.log.Error("cannot encode health reports", "err", err)
 		return nil
 	}
 	return b

@@ -62,10 +62,10 @@ type Options struct {
 func (o *Options) check() error {
 	var errs []error
 	if o.Name == "" || o.Cluster == "" {
-		errs = append(errs, errors.New("want a node name and a cluster name"))
+		errs = append(errs, errors.New("a node name and a cluster name are required"))
 	}
 	if o.Logger == nil || o.Registerer == nil {
-		errs = append(errs, errors.New("want a logger and a registerer"))
+		errs = append(errs, errors.New("a logger and a registerer are required"))
 	}
 	return errors.Join(errs...)
 }
@@ -223,9 +223,9 @@ func (g *Gossip) Publish(rep state.Report) {
 	b, err := g.reports.publish(rep)
 	switch {
 	case err != nil:
-		g.log.Error("publish a report", "err", err)
+		g.log.Error("cannot publish health report", "err", err)
 	case b == nil:
-		g.log.Warn("report is too long for a packet: it travels with full exchanges only")
+		g.log.Warn("health report is too large for a UDP packet; it is sent only with full state exchanges")
 	case !g.reports.repeats(rep, time.Now()):
 		g.broadcast(g.opts.Name, b)
 	}
@@ -257,7 +257,7 @@ func (g *Gossip) meetTwin(address string) {
 	g.lastTwin = now
 	g.mu.Unlock()
 	if first {
-		g.log.Error("another node goes by this node's name", "name", g.opts.Name, "address", address)
+		g.log.Error("another node uses the same node.name", "name", g.opts.Name, "address", address)
 	}
 }
 

@@ -41,14 +41,14 @@ func ParseKeys(text []byte) ([][]byte, error) {
 		return nil, fmt.Errorf("read the gossip key file: %w", err)
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("gossip key file holds no key")
+		return nil, errors.New("gossip key file contains no key")
 	}
 	return keys, nil
 }
 
 func checkKey(key []byte) error {
 	if n := len(key); n != 16 && n != 24 && n != 32 {
-		return fmt.Errorf("key of %d bytes: want 16, 24 or 32", n)
+		return fmt.Errorf("key has %d bytes: expected 16, 24 or 32", n)
 	}
 	return nil
 }

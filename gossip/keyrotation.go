@@ -76,7 +76,7 @@ func (g *Gossip) turnLoop(ctx context.Context, held *memberlist.Keyring) {
 			continue
 		}
 		if err := turn(held, want); err != nil {
-			g.log.Error("change the gossip keys", "err", err)
+			g.log.Error("cannot rotate the gossip keys", "err", err)
 			continue
 		}
 		g.log.Info("gossip keys changed", "understood", len(want))

@@ -17,13 +17,13 @@ const quiet = 30 * time.Second
 
 // hints say what lines of memberlist's mean that do not explain themselves.
 var hints = []struct{ part, hint string }{
-	{"unacceptable label", "a node of another cluster: compare cluster.name, and the addresses in cluster.join"},
-	{"label header", "a node of another cluster: compare cluster.name, and the addresses in cluster.join"},
-	{"installed keys could decrypt", "a node with another gossip key: compare cluster.gossip_key_file"},
+	{"unacceptable label", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
+	{"label header", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
+	{"installed keys could decrypt", "the other node uses a different gossip key: compare cluster.gossip_key_file"},
 	{"remote state is encrypted", "the other node has a gossip key and this one has none: compare cluster.gossip_key_file"},
 	{"encryption is configured but remote state is not", "the other node has no gossip key: compare cluster.gossip_key_file"},
-	{"read/write on closed pipe", "the other node closed the connection: perhaps another cluster.name or gossip key"},
-	{"Conflicting address", "two nodes go by one name: compare node.name"},
+	{"read/write on closed pipe", "the other node closed the connection: its cluster.name or gossip key may differ"},
+	{"Conflicting address", "two nodes have the same name: compare node.name"},
 	{"UDP probes failed", "TCP works and UDP does not: open the gossip port for UDP too"},
 }
 

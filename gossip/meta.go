@@ -19,10 +19,10 @@ type meta struct {
 func (m meta) encode() ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
-		return nil, fmt.Errorf("encode what gossip says of this node: %w", err)
+		return nil, fmt.Errorf("encode gossip metadata: %w", err)
 	}
 	if len(b) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("peer address, raft id and version take %d bytes together: at most %d fit into gossip",
+		return nil, fmt.Errorf("peer address, raft id and version total %d bytes: gossip metadata is limited to %d",
 			len(b), memberlist.MetaMaxSize)
 	}
 	return b, nil

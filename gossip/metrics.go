@@ -15,11 +15,11 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, g *Gossip) (metrics, error) {
 	m := metrics{
 		reports: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_gossip_reports_total",
-			Help: "Health reports that arrived, by what they were."}, []string{"kind"}),
+			Help: "Health reports received, by kind."}, []string{"kind"}),
 		conflicts: prometheus.NewCounter(prometheus.CounterOpts{Name: "resilver_gossip_self_conflicts_total",
-			Help: "Times another node was met that goes by this node's name."}),
+			Help: "Number of times another node was seen using this node's name."}),
 		rejoins: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_gossip_joins_total",
-			Help: "Tries to join a configured node that was not a live member, by result."}, []string{"result"}),
+			Help: "Attempts to join a configured node that was not a live member, by result."}, []string{"result"}),
 	}
 	for _, kind := range []string{"fresh", "known", "malformed"} {
 		m.reports.WithLabelValues(kind)
@@ -28,7 +28,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) (metrics, error) {
 		m.rejoins.WithLabelValues(result)
 	}
 	members := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_gossip_members",
-		Help: "Sidecars alive, this one included."}, func() float64 { return float64(g.alive()) })
+		Help: "Number of live sidecars, including this one."}, func() float64 { return float64(g.alive()) })
 	var errs []error
 	for _, c := range []prometheus.Collector{m.reports, m.conflicts, m.rejoins, members} {
 		errs = append(errs, reg.Register(c))

@@ -47,7 +47,7 @@ func (g *Gossip) beside(asks ...func(*memberlist.Memberlist)) error {
 	defer g.life.Unlock()
 	list := g.life.list
 	if g.life.stopped || list == nil {
-		return errors.New("gossip does not run")
+		return errors.New("gossip is not running")
 	}
 	for _, ask := range asks {
 		g.wg.Go(func() { ask(list) })
@@ -55,7 +55,7 @@ func (g *Gossip) beside(asks ...func(*memberlist.Memberlist)) error {
 	return nil
 }
 
-var errNoAnswer = errors.New("no answer")
+var errNoAnswer = errors.New("no response")
 
 // connected is what went wrong after a connection had come about.
 type connected struct{ error }

@@ -107,7 +107,7 @@ func TestManyConditionsFitAPacket(t *testing.T) {
 		rep.Conditions = append(rep.Conditions, state.Condition{ID: id, Since: since, Node: long, Quoted: long})
 	}
 	for range 2 {
-		if got := sent(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Say().Detail, "a row that its source has added") {
+		if got := sent(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Say().Detail, "replication stopped at a duplicate key") {
 			t.Errorf("%+v", got)
 		}
 		r.take(said{Report: state.Report{Node: "db1"}}, time.Now())

@@ -60,7 +60,7 @@ func (g *Gossip) joinSeed(ctx context.Context, list *memberlist.Memberlist, seed
 	if err != nil {
 		g.metrics.rejoins.WithLabelValues("failed").Inc()
 		if ctx.Err() == nil {
-			g.log.Debug("join a configured node", "seed", seed, "err", err)
+			g.log.Debug("cannot join a configured node", "seed", seed, "err", err)
 		}
 		return
 	}

@@ -130,6 +130,6 @@ func (g *Gossip) Stop() {
 	g.life.stop()
 	g.wg.Wait()
 	if err := g.life.list.Shutdown(); err != nil {
-		g.log.Warn("stop gossip", "err", err)
+		g.log.Warn("cannot stop gossip", "err", err)
 	}
 }

@@ -155,8 +155,8 @@ func (l *Limit) change(do func()) {
 	l.mu.Unlock()
 	for _, c := range out {
 		l.told.Do(func() {
-			l.o.Logger.Warn("connections are closed that hold too much of a port", "port", l.o.Port, "from", c.from,
-				"cure", "end the program there that makes them, or shut it out by a firewall")
+			l.o.Logger.Warn("closing connections from a client that exceeds the port's limits", "port", l.o.Port, "from", c.from,
+				"cure", "stop the process that opens these connections, or block it with a firewall")
 		})
 	}
 }

@@ -35,8 +35,8 @@ type entry struct {
 }
 
 // errGap is said of a copy that the others are ahead of at the same place in the log.
-var errGap = errors.New("this node's log lacks a part of what the sidecars have agreed on, as after a time under an earlier release: " +
-	"stop its sidecar, remove raft/ from its state_dir, and start it again")
+var errGap = errors.New("the local Raft log is missing part of the cluster state, which can happen after running an older release: " +
+	"stop the affected sidecar, remove raft/ from its state_dir, and start it again")
 
 // take applies the write at that index of the log, and says whether it counts.
 func (d *document) take(index uint64, w *write) (bool, error) {
@@ -103,7 +103,7 @@ func (s *ledger) values() (values, error) {
 	}
 	rest.History, rest.Seen = nil, nil
 	if err := errors.Join(recode(rest, &out), recode(lists, &out)); err != nil {
-		return nil, fmt.Errorf("write what the group agrees on: %w", err)
+		return nil, fmt.Errorf("encode the cluster state: %w", err)
 	}
 	maps.DeleteFunc(out, isNull)
 	return out, nil
@@ -126,7 +126,7 @@ func ledgerOf(keys values) (*ledger, error) {
 		}
 	}
 	if err := errors.Join(append(errs, recode(rest, s))...); err != nil {
-		return nil, fmt.Errorf("this sidecar cannot read what the others have agreed on, update it: %w", err)
+		return nil, fmt.Errorf("the sidecar cannot read the cluster state and must be upgraded: %w", err)
 	}
 	return s, nil
 }

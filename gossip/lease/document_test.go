@@ -214,7 +214,7 @@ func TestValueThatCannotBeRead(t *testing.T) {
 		t.Fatal("not taken")
 	}
 	for _, m := range []*machine{m, restored(t, m)} {
-		if _, _, err := m.judge(command{Op: opTick}, time.Now); err == nil || !strings.Contains(err.Error(), "update") || m.check("", "c1", token, "db2") == nil {
+		if _, _, err := m.judge(command{Op: opTick}, time.Now); err == nil || !strings.Contains(err.Error(), "cannot read the cluster state and must be upgraded") || m.check("", "c1", token, "db2") == nil {
 			t.Errorf("it judges, or vouches for the token: %v", err)
 		}
 		m.Apply(logOf(11, entry{&write{Was: 10, Set: values{"lease": lease}}}))

@@ -39,7 +39,7 @@ const (
 
 // standstill is what an earlier release finds in the place of the change-over, and of a later
 // snapshot. It does not know what is agreed on since, and so must grant nothing.
-var standstill = watchdog.Pause{By: "resilver", Reason: "the sidecars have changed to a log that this release cannot read: update it, and do not resume"}
+var standstill = watchdog.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
 
 // earlierEntry is a command as the log has it. With Begin it is the change-over.
 type earlierEntry struct {
@@ -199,7 +199,7 @@ func (m *machine) entryBefore(c command) (earlierEntry, error) {
 	}
 	s := newLedger()
 	if err := recode(m.state, s); err != nil {
-		return earlierEntry{}, fmt.Errorf("change over: %w", err)
+		return earlierEntry{}, fmt.Errorf("upgrade the Raft log format: %w", err)
 	}
 	for i := range s.Seen {
 		s.Seen[i].Serial = uint64(i)
@@ -248,7 +248,7 @@ func (n *Node) changeOver(ctx context.Context, inst *instance, all map[raft.Serv
 	switch first := inst.machine.waitsFor(opPrimary); {
 	case least >= documents && !silent && founded == 0:
 		if n.propose(ctx, inst, command{Op: opChange}) {
-			n.log.Info("the group has changed over, and keeps sidecars of earlier releases out")
+			n.log.Info("upgraded the Raft log format; sidecars of older releases can no longer join")
 		}
 	case least >= lastRules && (first && !silent || !first && (behind || n.removed.keyWaits())):
 		n.propose(ctx, inst, command{Op: opAmend, Edition: lastRules, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
@@ -308,7 +308,7 @@ func (n *Node) letIn(node string, earlier bool) error {
 		return nil
 	}
 	if time.Since(n.laggards.keptOut[node]) >= keptOutFor {
-		n.log.Warn("a sidecar of an earlier release is kept out of the group: update it", "member", node)
+		n.log.Warn("rejected a sidecar that runs an older release; upgrade it", "member", node)
 	}
 	n.laggards.keptOut[node] = time.Now()
 	return errors.New(state.KeptOutText(node))
@@ -322,5 +322,5 @@ func (n *Node) notYet(o op) error {
 	if inst == nil || len(awaited) == 0 || !inst.machine.waitsFor(o) {
 		return nil
 	}
-	return fmt.Errorf("not yet: %s", state.AwaitedText(awaited))
+	return fmt.Errorf("not available yet: %s", state.AwaitedText(awaited))
 }

@@ -284,7 +284,7 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 				t.Errorf("the leader hands over to it: %v", err)
 			}
 		}
-		const says = "the sidecar of db3 is of an earlier release, and the others have changed to a log that it cannot read: update it"
+		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
 		if err := errors.Join(g.node("db1").Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id", By: "ann"}, nil), g.node("db3").Confirm(t.Context())); err != nil {
 			t.Fatal(err)
 		}

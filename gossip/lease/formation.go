@@ -33,10 +33,10 @@ func (n *Node) join(ctx context.Context, inst *instance) {
 	var nextAll time.Time // gossip in plain text may show a member that has removed this node as alive
 	for pause := formTick; sleep(ctx, pause); {
 		if err := relayBallast(n.opts.StateDir); err != nil {
-			n.log.Debug("no ballast", "err", err)
+			n.log.Debug("cannot reserve disk space for the Raft log", "err", err)
 		}
 		if err := n.removed.save(); err != nil {
-			n.log.Warn("the state directory cannot be written", "err", err)
+			n.log.Warn("cannot write to the state directory", "err", err)
 		}
 		if inst.memberNow() && time.Since(inst.heard()) < forgottenAfter {
 			pause = joinedTick
@@ -50,7 +50,7 @@ func (n *Node) join(ctx context.Context, inst *instance) {
 		pause = formTick
 		why := n.seek(ctx, inst)
 		if why != nil && quote.News(&said, why.Error()) {
-			n.log.Info("in touch with no group", "reason", said)
+			n.log.Info("not connected to a Raft cluster", "reason", said)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func (n *Node) seek(ctx context.Context, inst *instance) error {
 		}
 	}
 	if !self.Empty {
-		return errors.New("this node has the state of a group, and no live member belongs to one")
+		return errors.New("local Raft state exists, but no reachable node belongs to a Raft cluster")
 	}
 	means, missing := named(n.opts.Join, members, n.matches(ctx))
 	n.means.Store(&means)
@@ -96,7 +96,7 @@ func (n *Node) seek(ctx context.Context, inst *instance) error {
 	case missing != nil:
 		return missing
 	case len(silent) > 0:
-		return fmt.Errorf("no answer from %v", silent)
+		return fmt.Errorf("no response from %v", silent)
 	}
 	config, agreed, err := formation(n.opts.Name, answers)
 	if err != nil {
@@ -107,17 +107,17 @@ func (n *Node) seek(ctx context.Context, inst *instance) error {
 	}
 	switch since := time.Since(inst.touch.since); {
 	case len(config.Servers) == 1 && since < aloneFor:
-		return errors.New("this node alone is in its join list: others that know it are awaited")
+		return errors.New("cluster.join lists only the local node: waiting in case other nodes contact it")
 	case !agreed && since < settled:
-		return errors.New("the join lists differ: the others are awaited whom only some of them may name")
+		return errors.New("cluster.join differs between nodes: waiting for nodes that only some of them may list")
 	}
 	if first := nameOf(config.Servers[0].ID); first != n.opts.Name {
-		return fmt.Errorf("%s forms the group", first)
+		return fmt.Errorf("waiting for %s to bootstrap the Raft cluster", first)
 	}
 	if err := inst.await(ctx, inst.raft.BootstrapCluster(config)); err != nil {
-		return fmt.Errorf("form the group: %w", err)
+		return fmt.Errorf("bootstrap the Raft cluster: %w", err)
 	}
-	n.log.Info("group formed", "members", len(config.Servers))
+	n.log.Info("bootstrapped the Raft cluster", "members", len(config.Servers))
 	return nil
 }
 
@@ -155,9 +155,9 @@ func (n *Node) askIn(ctx context.Context, s *status) error {
 	case err != nil:
 		return err
 	case r.NotLeader:
-		return errors.New("the group has no leader")
+		return errors.New("the cluster has no Raft leader")
 	case r.Error != "":
-		return fmt.Errorf("the leader does not add this node: %s", r.Error)
+		return fmt.Errorf("the Raft leader refused the join request: %s", r.Error)
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func named(join []string, members []Member, matches func(entry, address string) 
 	for _, entry := range join {
 		i := slices.IndexFunc(members, func(m Member) bool { return m.Alive && matches(entry, m.GossipAddress) })
 		if i < 0 {
-			return nil, fmt.Errorf("no live member at %s yet", entry)
+			return nil, fmt.Errorf("no sidecar is reachable at %s yet", entry)
 		}
 		names = append(names, members[i].Name)
 	}
@@ -214,13 +214,13 @@ func formation(self string, answers map[string]*status) (config raft.Configurati
 		s := answers[name]
 		switch {
 		case s.Cluster != mine.Cluster:
-			return none, false, fmt.Errorf("%s is of cluster %s", name, s.Cluster)
+			return none, false, fmt.Errorf("%s belongs to cluster %s", name, s.Cluster)
 		case nameOf(raft.ServerID(s.RaftID)) != name:
-			return none, false, fmt.Errorf("%s calls itself %s", name, s.RaftID)
+			return none, false, fmt.Errorf("%s identifies itself as %s", name, s.RaftID)
 		case s.Edition < lastRules: // which does not say whom it finds
-			return none, false, fmt.Errorf("the sidecar of %s is of an earlier release: update it first", name)
+			return none, false, fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", name)
 		case len(s.Means) == 0:
-			return none, false, fmt.Errorf("%s does not find everybody in its join list yet: %v", name, s.Join)
+			return none, false, fmt.Errorf("%s cannot reach every node in its cluster.join yet: %v", name, s.Join)
 		}
 		agreed = agreed && slices.Equal(s.Means, names)
 		id := raft.ServerID(s.RaftID)

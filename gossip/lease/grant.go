@@ -47,7 +47,7 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 	case s.ClusterID == "":
 		return no("lease", "the cluster has no id yet")
 	case s.Founded != 0:
-		return no("lease", "the group was formed anew, and a lease from before may be in force: this passes by itself within lease.ttl")
+		return no("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
 	case s.Lease != nil:
 		return no("lease", "held by %s for rebuild %s from %s, %s",
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)

@@ -29,7 +29,7 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 		return nil, fmt.Errorf("read lease request: %w", err)
 	}
 	if q.Cluster != n.opts.Cluster {
-		return nil, fmt.Errorf("lease request for cluster %q, this is %q", cut(q.Cluster), n.opts.Cluster)
+		return nil, fmt.Errorf("lease request for cluster %q, expected %q", cut(q.Cluster), n.opts.Cluster)
 	}
 	// One that is kept out still hears of the primary: load balancers go by it there.
 	listens := q.Ask == askStatus || q.Command != nil && confirms(*q.Command)
@@ -51,7 +51,7 @@ func (n *Node) reply(ctx context.Context, caller string, q question) (reply, err
 	switch {
 	case q.Ask == askCommand && q.Command != nil:
 		if !slices.Contains(fromMembers, q.Command.Op) || q.Command.Node != caller {
-			return reply{}, fmt.Errorf("lease request %q of %s not allowed", q.Command.Op, caller)
+			return reply{}, fmt.Errorf("lease request %q from %s not allowed", q.Command.Op, caller)
 		}
 	case q.Ask == askJoin && q.Join != nil:
 		if nameOf(raft.ServerID(q.Join.RaftID)) != caller {
@@ -61,7 +61,7 @@ func (n *Node) reply(ctx context.Context, caller string, q question) (reply, err
 		return reply{}, fmt.Errorf("unknown lease request %q", cut(q.Ask))
 	}
 	if inst == nil {
-		return reply{Error: "raft is not running here", NotLeader: true}, nil
+		return reply{Error: "Raft is not running on " + n.opts.Name, NotLeader: true}, nil
 	}
 	if q.Ask == askStatus {
 		return reply{Status: n.status(inst)}, nil
@@ -70,7 +70,7 @@ func (n *Node) reply(ctx context.Context, caller string, q question) (reply, err
 		return reply{NotLeader: true, Leader: inst.leaderPeer()}, nil
 	}
 	if q.Ask == askCommand && !inst.has(caller) {
-		return reply{Error: caller + " is no member"}, nil
+		return reply{Error: caller + " is not a cluster member"}, nil
 	}
 	if q.Ask == askJoin {
 		return n.admit(ctx, inst, *q.Join), nil
@@ -112,12 +112,12 @@ func (n *Node) admit(ctx context.Context, inst *instance, j joiner) reply {
 		return m.Alive && m.RaftID == j.RaftID && m.PeerAddress == j.PeerAddress
 	})
 	if !known {
-		return reply{Error: "gossip does not know this incarnation yet"}
+		return reply{Error: "gossip has not announced the node's Raft id yet"}
 	}
 	id := raft.ServerID(j.RaftID)
 	servers := inst.servers()
 	if len(servers) == 0 {
-		return reply{Error: "no membership yet"}
+		return reply{Error: "the Raft cluster has no members yet"}
 	}
 	if slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id }) {
 		return reply{}

@@ -148,7 +148,7 @@ func (h *held) renewOnce(ctx context.Context) {
 	sent := h.node.opts.clock()
 	a, _, err := h.node.submit(ctx, command{Op: opRenew, Token: h.token})
 	if err != nil {
-		h.node.log.Debug("lease not renewed", "token", h.token, "err", err)
+		h.node.log.Debug("cannot renew the rebuild lease", "token", h.token, "err", err)
 		return
 	}
 	h.mu.Lock()
@@ -215,7 +215,7 @@ func (h *held) Release(ctx context.Context, rec watchdog.Record) error {
 		return fmt.Errorf("release lease: %w", err)
 	}
 	if a.Code == codeStale {
-		h.node.log.Warn("lease had ended before its release", "token", h.token, "rebuild", h.id)
+		h.node.log.Warn("rebuild lease had already ended when it was released", "token", h.token, "rebuild", h.id)
 	}
 	h.end(true)
 	h.node.forget(h)

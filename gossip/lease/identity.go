@@ -48,14 +48,14 @@ func incarnation(dir string) (string, error) {
 	}
 	inc := strings.TrimSpace(string(b))
 	if !incarnationForm.MatchString(inc) {
-		return "", damaged(dir, fmt.Errorf("%s holds no node id", path))
+		return "", damaged(dir, fmt.Errorf("%s contains no node id", path))
 	}
 	return inc, nil
 }
 
 // damaged says what to do about state that cannot be used.
 func damaged(dir string, err error) error {
-	return fmt.Errorf("raft state damaged: remove %s to join the cluster anew: %w", dir, err)
+	return fmt.Errorf("raft state damaged: remove %s to join the cluster as a new member: %w", dir, err)
 }
 
 // A raft server's id is NAME#INCARNATION, and its address ID@HOST:PORT: so

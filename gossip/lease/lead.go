@@ -78,7 +78,7 @@ func (n *Node) takeOffice(ctx context.Context, inst *instance, term uint64) bool
 		}
 	}
 	if err := n.finishFounding(ctx, inst); err != nil {
-		n.log.Warn("the new group does not know of the lost nodes yet", "err", err)
+		n.log.Warn("cannot record the lost nodes in the re-formed cluster yet", "err", err)
 		return false
 	}
 	if inst.raft.State() != raft.Leader || inst.raft.CurrentTerm() != term {
@@ -86,7 +86,7 @@ func (n *Node) takeOffice(ctx context.Context, inst *instance, term uint64) bool
 	}
 	inst.leads.Store(term)
 	n.wake()
-	n.log.Info("this node leads the group", "term", term, "cluster_id", inst.machine.clusterID())
+	n.log.Info("became the Raft leader", "term", term, "cluster_id", inst.machine.clusterID())
 	return true
 }
 
@@ -108,7 +108,7 @@ func (n *Node) expireLease(ctx context.Context, inst *instance) {
 		return
 	}
 	if n.propose(ctx, inst, c) {
-		n.log.Warn("lease not renewed in time", "op", c.Op, "holder", g.Holder, "token", g.Token, "rebuild", g.ID)
+		n.log.Warn("rebuild lease not renewed in time", "op", c.Op, "holder", g.Holder, "token", g.Token, "rebuild", g.ID)
 	}
 }
 
@@ -139,7 +139,7 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 		if time.Since(last.at) >= yieldPatience {
 			return nil
 		}
-		return errors.New("yield leadership: the voter asked has not taken over yet")
+		return errors.New("transfer Raft leadership: the chosen node has not taken over yet")
 	}
 	to, ok := n.nextLeader(ctx, inst)
 	if !ok {
@@ -148,9 +148,9 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 	if !n.firstTransfer(term) { // another caller was quicker
 		return n.awaitLeader(ctx, inst)
 	}
-	n.log.Info("leadership handed over", "to", to.ID)
+	n.log.Info("transferred Raft leadership", "to", to.ID)
 	if err := inst.await(ctx, inst.raft.LeadershipTransferToServer(to.ID, to.Address)); err != nil {
-		return fmt.Errorf("yield leadership to %s: %w", nameOf(to.ID), err)
+		return fmt.Errorf("transfer Raft leadership to %s: %w", nameOf(to.ID), err)
 	}
 	return n.awaitLeader(ctx, inst)
 }
@@ -211,7 +211,7 @@ func (n *Node) awaitLeader(ctx context.Context, inst *instance) error {
 		default:
 		}
 		if !sleep(ctx, retryMin) {
-			return fmt.Errorf("yield leadership: no other leader yet: %w", context.Cause(ctx))
+			return fmt.Errorf("transfer Raft leadership: no new leader yet: %w", context.Cause(ctx))
 		}
 	}
 }

@@ -52,12 +52,12 @@ func (n *Node) Acquire(ctx context.Context, req watchdog.Request) (watchdog.Leas
 		return nil, a.Refusal
 	}
 	if a.Code != codeOK || a.Lease == nil {
-		return nil, fmt.Errorf("acquire lease: answer %q", a.Code)
+		return nil, fmt.Errorf("acquire lease: unexpected response %q", a.Code)
 	}
 	deadline := sent + holderSpan(a.Lease.TTL)
 	if n.opts.clock() >= deadline {
 		n.giveBack(c)
-		return nil, fmt.Errorf("acquire lease: the answer came too late: %w", watchdog.ErrLeaseLost)
+		return nil, fmt.Errorf("acquire lease: the response came too late: %w", watchdog.ErrLeaseLost)
 	}
 	return n.keep(*a.Lease, a.ClusterID, deadline)
 }
@@ -69,14 +69,14 @@ func (n *Node) keep(l watchdog.Holding, group string, deadline time.Duration) (w
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped || !n.started {
-		return nil, fmt.Errorf("acquire lease: %w: the node is stopped", watchdog.ErrNoQuorum)
+		return nil, fmt.Errorf("acquire lease: %w: the sidecar is stopped", watchdog.ErrNoQuorum)
 	}
 	old := n.held[l.Token]
 	if old != nil && old.usable() {
 		return old, nil
 	}
 	if n.spoiled[l.Token] || old != nil && old.isEnding() {
-		return nil, fmt.Errorf("acquire lease: %w: the grant is being given back", watchdog.ErrLeaseLost)
+		return nil, fmt.Errorf("acquire lease: %w: the lease is being released", watchdog.ErrLeaseLost)
 	}
 	h := n.hold(l, group, deadline)
 	n.held[l.Token] = h
@@ -118,7 +118,7 @@ func (n *Node) giveBack(c command) {
 		if err != nil || a.Code != codeOK || a.Lease == nil || !n.spoil(a.Lease.Token) {
 			return
 		}
-		rec := watchdog.Record{Outcome: watchdog.Cancelled, Error: "the grant was not heard in time", Untouched: true}
+		rec := watchdog.Record{Outcome: watchdog.Cancelled, Error: "the rebuild lease was not confirmed in time", Untouched: true}
 		_, _, _ = n.release(ctx, a.Lease.Token, rec) // else it expires
 	})
 }

@@ -34,14 +34,14 @@ type founding struct {
 func storedFounding(s raft.StableStore) (*founding, error) {
 	b, err := s.Get(foundingKey)
 	if err != nil && !absent(err) {
-		return nil, fmt.Errorf("read how the new group is formed: %w", err)
+		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
 	}
 	if len(b) == 0 {
 		return nil, nil
 	}
 	var f founding
 	if err := json.Unmarshal(b, &f); err != nil {
-		return nil, fmt.Errorf("read how the new group is formed: %w", err)
+		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
 	}
 	return &f, nil
 }
@@ -52,7 +52,7 @@ func (f *founding) save(s raft.StableStore) error {
 		err = s.Set(foundingKey, b)
 	}
 	if err != nil {
-		return fmt.Errorf("write how the new group is formed: %w", err)
+		return fmt.Errorf("write the quorum recovery record: %w", err)
 	}
 	return nil
 }
@@ -66,7 +66,7 @@ func refound(c *raft.Config, i *instance, snaps raft.SnapshotStore) error {
 	}
 	alone := raft.Configuration{Servers: []raft.Server{{ID: c.LocalID, Address: raft.ServerAddress(i.layer.address)}}}
 	if err := raft.RecoverCluster(c, newMachine(newRemembered(&removals{})), i.store, i.store, snaps, i.trans, alone); err != nil {
-		return fmt.Errorf("form a new group: %w", err)
+		return fmt.Errorf("re-form the cluster: %w", err)
 	}
 	f.Formed = true
 	return f.save(i.store)
@@ -106,7 +106,7 @@ func (s *ledger) lose(serial uint64, c command) answer {
 // gossip key from then on.
 func (n *Node) Found(ctx context.Context, lost []watchdog.Removal, key string) error {
 	if !n.founding.CompareAndSwap(false, true) { // which the others are told
-		return errors.New("a new group is being formed already")
+		return errors.New("the cluster is already being re-formed")
 	}
 	defer n.founding.Store(false)
 	f := founding{Req: "found/" + randomHex(8)}
@@ -114,7 +114,7 @@ func (n *Node) Found(ctx context.Context, lost []watchdog.Removal, key string) e
 		f.Removed = append(f.Removed, removal{Removal: r})
 	}
 	if len(lost) == 0 {
-		return errors.New("name the nodes that are lost for good")
+		return errors.New("specify the nodes that are permanently lost")
 	}
 	f.Removed[len(lost)-1].Key = key
 	if err := n.beginFounding(ctx, &f); err != nil {
@@ -125,14 +125,14 @@ func (n *Node) Found(ctx context.Context, lost []watchdog.Removal, key string) e
 			return nil
 		}
 	}
-	return fmt.Errorf("the new group is not there yet; it is formed all the same: %w", context.Cause(ctx))
+	return fmt.Errorf("the cluster is still being re-formed; this continues in the background: %w", context.Cause(ctx))
 }
 
 func (n *Node) beginFounding(ctx context.Context, f *founding) error {
 	inst, done := n.instance()
 	defer done()
 	if inst == nil {
-		return errors.New("raft is not running here: look at the log of this sidecar")
+		return errors.New("raft is not running on " + n.opts.Name + ": check its sidecar's log")
 	}
 	var names []string
 	for _, r := range f.Removed {
@@ -144,7 +144,7 @@ func (n *Node) beginFounding(ctx context.Context, f *founding) error {
 	if err := f.save(inst.store.backend); err != nil {
 		return err
 	}
-	inst.fail(errors.New("it forms a new group, as a majority of the old one was lost"))
+	inst.fail(errors.New("re-forming the cluster after a permanent loss of quorum"))
 	return nil
 }
 
@@ -161,7 +161,7 @@ func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) erro
 		case s.ID == n.id:
 		case slices.Contains(lost, name):
 			if is.answers || slices.ContainsFunc(n.opts.Members(), func(m Member) bool { return m.Alive && m.Name == name }) {
-				return fmt.Errorf("%s is alive, or was some seconds ago: name it once it has been silent for longer", name)
+				return fmt.Errorf("%s is alive, or was a few seconds ago: retry when it has been unreachable for longer", name)
 			}
 		case !is.answers && s.Suffrage == raft.Voter:
 			silent = append(silent, name)
@@ -175,11 +175,11 @@ func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) erro
 	}
 	switch {
 	case !inst.memberNow():
-		return errors.New("this node was never a member of the group: run it on one that was")
+		return errors.New(n.opts.Name + " was never a cluster member: run the command on a node that was")
 	case n.majority(inst, all):
-		return errors.New("a majority of the sidecars answers: `resilver node remove NODE`, without --majority-lost, removes a node")
+		return errors.New("the cluster still has quorum: run `resilver node remove NODE` without --majority-lost")
 	case len(silent) > 0:
-		return fmt.Errorf("%s does not answer either: start its sidecar, or name it, too, if it is lost for good", strings.Join(silent, ", "))
+		return fmt.Errorf("cannot reach %s either: start its sidecar, or add it to the command if it is permanently lost", strings.Join(silent, ", "))
 	}
 	return nil
 }
@@ -188,13 +188,13 @@ func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) erro
 func (s *status) forbidsFounding(own *status) error {
 	switch {
 	case s.Leader != "":
-		return fmt.Errorf("%s knows a leader: this node joins its group by itself", s.Name)
+		return fmt.Errorf("%s has a Raft leader: the remaining nodes join its cluster automatically", s.Name)
 	case s.Founding:
-		return fmt.Errorf("%s is forming a new group: this node joins it by itself", s.Name)
+		return fmt.Errorf("%s is already re-forming the cluster: the remaining nodes join it automatically", s.Name)
 	case s.Edition < lastRules:
-		return fmt.Errorf("the sidecar of %s is of an earlier release: update it first", s.Name)
+		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", s.Name)
 	case s.LastTerm > own.LastTerm || s.LastTerm == own.LastTerm && s.LastIndex > own.LastIndex:
-		return fmt.Errorf("%s has a newer copy of what the group agreed on: run the command there", s.Name)
+		return fmt.Errorf("%[1]s has more recent cluster state: run the command on %[1]s", s.Name)
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func TestLostMajorityThatReturns(t *testing.T) {
 			t.Fatal("two of five have a leader")
 		}
 		by, other := "db1", "db2"
-		if err := g.found(by, "db3", "db4", "db5"); err != nil && strings.Contains(err.Error(), "newer copy") {
+		if err := g.found(by, "db3", "db4", "db5"); err != nil && strings.Contains(err.Error(), "more recent cluster state") {
 			by, other = other, by
 			err = g.found(by, "db3", "db4", "db5")
 			if err != nil {
@@ -130,15 +130,15 @@ func TestFoundingIsRefused(t *testing.T) {
 				t.Errorf("without %v: %v, want %q", names, err, want)
 			}
 		}
-		refused("name the nodes", "db1")
-		refused("db5 does not answer either", "db1", "db3", "db4")
+		refused("specify the nodes", "db1")
+		refused("cannot reach db5 either", "db1", "db3", "db4")
 		refused("db2 is alive", "db1", "db2", "db3", "db4", "db5")
 		g.node("db2").founding.Store(true)
-		refused("is forming a new group", "db1", "db3", "db4", "db5")
+		refused("is already re-forming the cluster", "db1", "db3", "db4", "db5")
 		g.node("db2").founding.Store(false)
 		g.start("db3")
 		refused("db3 is alive", "db1", "db3", "db4", "db5")
-		refused("a majority of the sidecars answers", "db1", "db4", "db5")
+		refused("the cluster still has quorum", "db1", "db4", "db5")
 	})
 }
 
@@ -162,7 +162,7 @@ func TestNewestSurvivorFoundsTheGroup(t *testing.T) {
 		time.Sleep(time.Minute) // db2 may lead, and goes on telling the others for a while
 		g.start("db1")
 		time.Sleep(time.Minute)
-		if err := g.found("db1", "db3", "db4", "db5"); err == nil || !strings.Contains(err.Error(), "db2 has a newer copy") {
+		if err := g.found("db1", "db3", "db4", "db5"); err == nil || !strings.Contains(err.Error(), "db2 has more recent cluster state") {
 			t.Errorf("db1 forms a group: %v", err)
 		}
 		if err := g.found("db2", "db3", "db4", "db5"); err != nil {

@@ -161,7 +161,7 @@ func (n *Node) keepMembers(ctx context.Context, inst *instance, r *roll) {
 		return inst.raft.AddNonvoter(id, m.address, prev, d)
 	})
 	if err != nil {
-		n.log.Warn("raft membership not changed", "change", m.kind, "member", m.server.ID, "err", err)
+		n.log.Warn("cannot change raft membership", "change", m.kind, "member", m.server.ID, "err", err)
 		return
 	}
 	n.log.Info("raft membership changed", "change", m.kind, "member", m.server.ID)
@@ -237,7 +237,7 @@ func (n *Node) survey(ctx context.Context, inst *instance, silent bool) map[raft
 	}
 	for id, is := range out {
 		if is.removed != "" && inst.outcast.CompareAndSwap(nil, &outcast{is.removed, id, time.Now()}) {
-			n.log.Warn("this node was removed, and takes no part in the group", "by", id, "reason", is.removed)
+			n.log.Warn("this node was removed from the cluster and no longer participates", "by", id, "reason", is.removed)
 		}
 	}
 	return out

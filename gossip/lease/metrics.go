@@ -17,16 +17,16 @@ func (n *Node) register(reg prometheus.Registerer) error {
 	}
 	restarts := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "resilver_raft_restarts_total",
-		Help: "Times raft was fenced and restarted in this process, because of its disk or a wedged transfer.",
+		Help: "Number of times this process restarted Raft because of a disk error or a stuck leadership transfer.",
 	}, func() float64 { return float64(n.restarts.Load()) })
 	for _, err := range []error{
-		gauge("resilver_raft_leader", "Whether this node leads the raft group.",
+		gauge("resilver_raft_leader", "1 if this node is the Raft leader.",
 			func() float64 { return truth(n.State().IsLeader) }),
-		gauge("resilver_raft_quorum", "Whether this node knows a raft leader.",
+		gauge("resilver_raft_quorum", "1 if this node has quorum, that is, knows a Raft leader.",
 			func() float64 { return truth(n.State().Quorum) }),
-		gauge("resilver_raft_applied_index", "Index of the last log entry handed to this node's copy of the machine.",
+		gauge("resilver_raft_applied_index", "Index of the last Raft log entry applied on this node.",
 			func() float64 { return float64(n.State().Applied) }),
-		gauge("resilver_breaker_open", "Whether the breaker is open and stops all rebuilds.",
+		gauge("resilver_breaker_open", "1 if the circuit breaker is open, which blocks all rebuilds.",
 			func() float64 { return truth(n.State().Breaker.Open) }),
 		reg.Register(restarts),
 	} {

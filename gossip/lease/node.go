@@ -58,7 +58,7 @@ func New(opts Options) (*Node, error) {
 	}
 	opts.fill()
 	if err := os.MkdirAll(opts.StateDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make raft directory: %w", err)
+		return nil, fmt.Errorf("create raft directory: %w", err)
 	}
 	inc, err := incarnation(opts.StateDir)
 	if err != nil {
@@ -90,7 +90,7 @@ func (n *Node) Start(context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped {
-		return errors.New("start lease: it was stopped")
+		return errors.New("start lease: already stopped")
 	}
 	if n.started {
 		return nil
@@ -186,7 +186,7 @@ func (n *Node) serve(ctx context.Context, inst *instance) {
 	select {
 	case <-ctx.Done():
 	case <-inst.failed:
-		n.log.Error("raft fenced, it takes no part in the group until it works again", "err", inst.reason)
+		n.log.Error("raft suspended; this node does not count towards quorum until raft restarts", "err", inst.reason)
 	}
 	cancel()
 	loops.Wait()

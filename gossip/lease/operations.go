@@ -66,7 +66,7 @@ func (s *ledger) release(_ uint64, c command) answer {
 	case rec.Outcome == watchdog.RolledBack:
 		s.open(fmt.Sprintf("the rebuild of %s was rolled back: %s", node, cut(rec.Error)))
 	case rec.Outcome == watchdog.Failed && critical && !rec.Untouched:
-		s.open(fmt.Sprintf("%s is not well after its rebuild: %s", node, cut(rec.Error)))
+		s.open(fmt.Sprintf("%s is unhealthy after its rebuild: %s", node, cut(rec.Error)))
 	}
 	s.openAfterFailures(node)
 	return answer{Code: codeOK}
@@ -150,7 +150,7 @@ func (w work) overdue() string {
 
 func (s *ledger) pause(_ uint64, c command) answer {
 	if c.Pause == nil {
-		return invalid("pause without its text")
+		return invalid("pause request is empty")
 	}
 	p := *c.Pause
 	p.By, p.Reason, p.Node = cut(p.By), cut(p.Reason), cut(p.Node)

@@ -83,7 +83,7 @@ func (o *Options) check() error {
 	_, _, err := net.SplitHostPort(o.PeerAddress)
 	bad(err != nil, "peer address %q: not host:port", o.PeerAddress)
 	bad(o.Heartbeat < 0, "negative heartbeat")
-	bad(o.TTL < leastBeats*o.heartbeat(), "lease ttl %s: at least five times the heartbeat of %s", o.TTL, o.heartbeat())
+	bad(o.TTL < leastBeats*o.heartbeat(), "lease ttl %s: must be at least five times the heartbeat of %s", o.TTL, o.heartbeat())
 	bad(o.CriticalMax <= 0, "critical_max must be positive")
 	bad(o.Members == nil, "no list of members")
 	bad(o.Call == nil, "no way to call other nodes")

@@ -33,7 +33,7 @@ func (p *primacy) place() uint64 {
 // appoint records another primary. It counts only after the record that its asker saw.
 func (s *ledger) appoint(serial uint64, c command) answer {
 	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
-		return invalid("no server that is the primary")
+		return invalid("no primary specified")
 	}
 	if c.Was != s.Primary.place() {
 		return answer{Code: codeStale}
@@ -75,7 +75,7 @@ func (s *ledger) advance(serial uint64, c command) answer {
 	case was == nil || c.Was != was.Epoch || was.Node != c.Node && !was.failsOverTo(next):
 		return answer{Code: codeStale}
 	case next.Stage() == state.StageClosing && (s.Lease != nil || s.Founded != 0):
-		return refused("lease", "a node may be being rebuilt")
+		return refused("lease", "a rebuild may be in progress")
 	case next.Node != was.Node && s.Lease != nil && s.Lease.Holder == next.Node && !state.Drill(s.Lease.Trigger):
 		return refused("lease", next.Node+" is being rebuilt")
 	}
@@ -165,27 +165,27 @@ func (n *Node) movePrimary(ctx context.Context, inst *instance) {
 	c := command{Op: opPrimary, Was: was.place(), Primary: &primacy{PrimaryRecord: *next}}
 	c.Primary.By = ""
 	if n.propose(ctx, inst, c) {
-		n.log.Info("the group has a new primary", "primary", next.Node, "server", next.Server)
+		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.Server)
 	}
 }
 
 // Appoint implements watchdog.Leases.
 func (n *Node) Appoint(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error {
 	if p.By == "" {
-		return errors.New("appoint a primary: nobody says so")
+		return errors.New("record the primary: no operator specified")
 	}
 	c := command{Op: opPrimary, Primary: &primacy{PrimaryRecord: p, Former: beside}}
 	if was != nil {
 		c.Was = was.Epoch
 	}
-	return n.operate(ctx, "appoint "+p.Node, c)
+	return n.operate(ctx, "record the new primary "+p.Node, c)
 }
 
 // Advance has the group record the next stage of a switch, or another lease, if the record is of that epoch still;
 // else watchdog.ErrChanged. After either Primary is as a majority has it. After any other error it
 // may yet be recorded.
 func (n *Node) Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error {
-	return n.operate(ctx, "record the switch", command{Op: opSwitch, Was: was, Primary: &primacy{PrimaryRecord: next}})
+	return n.operate(ctx, "record the change of primary", command{Op: opSwitch, Was: was, Primary: &primacy{PrimaryRecord: next}})
 }
 
 // Confirm implements watchdog.Leases, by a command that changes nothing, which leaders of

@@ -171,7 +171,7 @@ func (i *instance) commit(ctx context.Context, c command) (answer, error) {
 	case i.turn <- struct{}{}:
 		defer func() { <-i.turn }()
 	case <-ctx.Done():
-		return answer{}, fmt.Errorf("wait for the command before: %w", context.Cause(ctx))
+		return answer{}, fmt.Errorf("wait for the previous command: %w", context.Cause(ctx))
 	}
 	for {
 		if c.term = i.raft.CurrentTerm(); i.leads.Load() != c.term || c.Op == opChange {

@@ -67,7 +67,7 @@ func (s *ledger) remove(serial uint64, c command) answer {
 	}
 	r := c.Removed[0]
 	if l := s.Lease; l != nil && r.Node != "" && (l.Holder == r.Node || l.Donor == r.Node) {
-		return refused("lease", fmt.Sprintf("rebuild %s of %s, copied from %s, is under way", l.ID, l.Holder, cmp.Or(l.Donor, "nowhere")))
+		return refused("lease", fmt.Sprintf("rebuild %s of %s (donor: %s) is in progress", l.ID, l.Holder, cmp.Or(l.Donor, "none")))
 	}
 	s.takeOff(serial, c)
 	return answer{Code: codeOK}
@@ -95,7 +95,7 @@ type removals struct {
 func readRemovals(dir string) (*removals, error) {
 	r := &removals{path: filepath.Join(dir, removedFile), saved: true}
 	if _, err := statedir.Load(r.path, &r.known); err != nil {
-		return nil, fmt.Errorf("read which nodes were removed: %w; without that file they are learnt from the others", err)
+		return nil, fmt.Errorf("read the list of removed nodes: %w; delete that file to fetch the list from the other nodes", err)
 	}
 	return r, nil
 }
@@ -124,7 +124,7 @@ func (r *removals) save() error {
 		return nil
 	}
 	if err := statedir.Store(r.path, known); err != nil {
-		return fmt.Errorf("keep which nodes were removed: %w", err)
+		return fmt.Errorf("save the list of removed nodes: %w", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -137,7 +137,7 @@ func (r *removals) save() error {
 func (n *Node) Refuse(node string, issued time.Time) error {
 	for _, r := range latest(n.removed.all(), 0) {
 		if r.Node == node && issued.Before(r.At.Truncate(time.Second)) {
-			return fmt.Errorf("%s %w at %s, by %s, and its certificate is from before, %s by the clock where it was made: `resilver setup --cluster %s --add %s=ADDRESS` makes a new one",
+			return fmt.Errorf("%s %w at %s by %s, and its certificate was issued before that (%s by the issuer's clock): run `resilver setup --cluster %s --add %s=ADDRESS` to issue a new one",
 				node, watchdog.ErrRemoved, r.At, r.By, state.StampOf(issued), n.opts.Cluster, node)
 		}
 	}

@@ -81,7 +81,7 @@ func (n *Node) Configure(ctx context.Context, set map[string]*string, by string)
 	defer cancel()
 	for {
 		_, was := n.Settings()
-		err := n.operate(ctx, "set it for all nodes", command{Op: opConfigure, Set: set, Reason: by, Was: was})
+		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Was: was})
 		if _, now := n.Settings(); !errors.Is(err, watchdog.ErrChanged) || now == was && !sleep(ctx, time.Second) {
 			return err
 		}

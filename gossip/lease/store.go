@@ -133,7 +133,7 @@ func (s *guardedStore) write(do func() error) error {
 	select {
 	case err = <-result:
 	case <-time.After(writeDeadline):
-		err = fmt.Errorf("no answer from the disk for %s", writeDeadline)
+		err = fmt.Errorf("the disk did not respond for %s", writeDeadline)
 	}
 	if err == nil {
 		return nil
@@ -180,7 +180,7 @@ func relayBallast(dir string) error {
 	}
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("ask for free space: %w", err)
+		return fmt.Errorf("check free disk space: %w", err)
 	}
 	if fs.Bavail*uint64(fs.Bsize) < 64*ballastBytes {
 		return nil

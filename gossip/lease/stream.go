@@ -150,7 +150,7 @@ func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := conn.Write(append([]byte{byte(len(id))}, id...)); err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("greet raft peer %s: %w", id, err)
+		return nil, fmt.Errorf("handshake with raft peer %s: %w", id, err)
 	}
 	_ = conn.SetDeadline(time.Time{})
 	return l.bind(conn, ""), nil

@@ -24,7 +24,7 @@ const (
 )
 
 // errNotLeader says that nothing was done.
-var errNotLeader = errors.New("not the leader")
+var errNotLeader = errors.New("not the Raft leader")
 
 // attempt remembers, over the tries of one command, where the leader was said
 // to be, and whether any try may have been committed.
@@ -46,7 +46,7 @@ func (n *Node) submit(ctx context.Context, c command) (a answer, unsure bool, er
 	for {
 		a, err = n.try(ctx, c, &at)
 		if err == nil && a.Code == codeInvalid { // which no caller can act on
-			return a, false, fmt.Errorf("the leader does not take the command: %s", a.Reason)
+			return a, false, fmt.Errorf("the Raft leader rejected the command: %s", a.Reason)
 		}
 		if err == nil {
 			return a, false, nil
@@ -97,7 +97,7 @@ func (n *Node) try(ctx context.Context, c command, at *attempt) (answer, error) 
 		target = n.nextMember(at)
 	}
 	if target == "" {
-		return answer{}, errors.New("no leader known")
+		return answer{}, errors.New("no Raft leader known")
 	}
 	r, err := n.ask(ctx, target, question{Ask: askCommand, Command: &c})
 	switch {
@@ -112,7 +112,7 @@ func (n *Node) try(ctx context.Context, c command, at *attempt) (answer, error) 
 	case r.Unknown != "":
 		return answer{}, fmt.Errorf("%w: %s", errUnknownOutcome, r.Unknown)
 	}
-	return answer{}, fmt.Errorf("ask the leader: %s", r.Error)
+	return answer{}, fmt.Errorf("ask the Raft leader: %s", r.Error)
 }
 
 // applyHere proposes as the leader, and has raft restarted where an unfinished
@@ -137,7 +137,7 @@ func (n *Node) applyHere(ctx context.Context, inst *instance, c command, at *att
 	if at.wedged.IsZero() {
 		at.wedged = time.Now()
 	} else if time.Since(at.wedged) > wedgedAfter {
-		inst.fail(errors.New("a transfer of leadership never ended"))
+		inst.fail(errors.New("a Raft leadership transfer is stuck"))
 	}
 	return a, err
 }
@@ -171,7 +171,7 @@ func (n *Node) ask(ctx context.Context, peer string, q question) (reply, error) 
 	q.Cluster, q.Edition = n.opts.Cluster, n.opts.edition
 	body, err := json.Marshal(q)
 	if err != nil {
-		return reply{}, fmt.Errorf("write question: %w", err)
+		return reply{}, fmt.Errorf("encode request: %w", err)
 	}
 	b, err := n.opts.Call(ctx, peer, body)
 	var said interface{ Answer() string }
@@ -185,10 +185,10 @@ func (n *Node) ask(ctx context.Context, peer string, q question) (reply, error) 
 	}
 	var r reply
 	if len(b) > maxBody {
-		return reply{}, fmt.Errorf("ask %s: answer of %d bytes", peer, len(b))
+		return reply{}, fmt.Errorf("ask %s: response of %d bytes is too large", peer, len(b))
 	}
 	if err := json.Unmarshal(b, &r); err != nil {
-		return reply{}, fmt.Errorf("read answer of %s: %w", peer, err)
+		return reply{}, fmt.Errorf("read response from %s: %w", peer, err)
 	}
 	return r, nil
 }

@@ -50,7 +50,7 @@ func (p *Port) admit(who bearer, joins bool) error {
 		return err
 	}
 	if !joins && !(*membership).Member(who.node) {
-		return fmt.Errorf("%s %w: start its sidecar, which joins by itself", who.node, watchdog.ErrNoMember)
+		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", who.node, watchdog.ErrNoMember)
 	}
 	return nil
 }

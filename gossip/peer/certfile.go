@@ -20,7 +20,7 @@ func loadCA(dir, cluster string) (*tls.Certificate, error) {
 	c, node, err := names(ca.Leaf)
 	switch {
 	case err == nil && (!ca.Leaf.IsCA || node != ""):
-		err = errors.New("it is the certificate of a node")
+		err = errors.New("found a node certificate instead of a CA certificate")
 	case err == nil && c != cluster:
 		err = &NameError{What: "cluster", Want: cluster, Seen: c}
 	}
@@ -59,7 +59,7 @@ func copyCA(dir, outDir string) error {
 	case err == nil && bytes.Equal(have, text):
 		return nil
 	case err == nil:
-		return fmt.Errorf("write %s: %w, and is another CA's", file, os.ErrExist)
+		return fmt.Errorf("write %s: %w and belongs to a different CA", file, os.ErrExist)
 	case !errors.Is(err, os.ErrNotExist):
 		return fmt.Errorf("write %s: %w", file, err)
 	}

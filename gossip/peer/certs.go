@@ -76,7 +76,7 @@ func InitCA(dir, cluster string) error {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the directory of the CA: %w", err)
+		return fmt.Errorf("create the CA directory: %w", err)
 	}
 	template, err := newTemplate("resilver CA of "+cluster, caValidity)
 	if err != nil {
@@ -135,7 +135,7 @@ func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 		return err
 	}
 	if validity <= 0 {
-		return fmt.Errorf("validity %s of a certificate: want more than 0", validity)
+		return fmt.Errorf("certificate validity %s must be positive", validity)
 	}
 	ca, err := loadCA(dir, cluster)
 	if err != nil {
@@ -164,7 +164,7 @@ func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 		return err
 	}
 	if err := os.MkdirAll(outDir, 0o700); err != nil {
-		return fmt.Errorf("make the directory of the certificates: %w", err)
+		return fmt.Errorf("create the certificate directory: %w", err)
 	}
 	if err := copyCA(dir, outDir); err != nil {
 		return err
@@ -195,7 +195,7 @@ func Show(file string) (Info, error) {
 func newTemplate(common string, validity time.Duration) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make a serial number: %w", err)
+		return nil, fmt.Errorf("generate a serial number: %w", err)
 	}
 	now := time.Now()
 	return &x509.Certificate{
@@ -216,7 +216,7 @@ func sign(template *x509.Certificate, ca *tls.Certificate, key crypto.Signer) (k
 	if key == nil {
 		made, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		if err != nil {
-			return keyPair{}, fmt.Errorf("make a key: %w", err)
+			return keyPair{}, fmt.Errorf("generate a key: %w", err)
 		}
 		key = made
 	}

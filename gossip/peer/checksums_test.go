@@ -40,7 +40,7 @@ func TestChecksums(t *testing.T) {
 		t.Errorf("a stale token: %v", err)
 	}
 	order.Token, order.Rows = 7, 0
-	if _, err := a.Client().Checksums(ctx, "b", order); err == nil || !strings.Contains(err.Error(), "not whole") {
+	if _, err := a.Client().Checksums(ctx, "b", order); err == nil || !strings.Contains(err.Error(), "incomplete") {
 		t.Errorf("an answer without a position: %v", err)
 	}
 }

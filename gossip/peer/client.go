@@ -90,10 +90,10 @@ func (c *Client) addressOf(node string) (string, error) {
 	}
 	if gone := c.port.opts.Gone; gone != nil {
 		if since := gone(node); !since.IsZero() {
-			return "", fmt.Errorf("%s is not alive by gossip since %s", node, since)
+			return "", fmt.Errorf("%s has been unreachable by gossip since %s", node, since)
 		}
 	}
-	return "", fmt.Errorf("no node %q is known by gossip", node)
+	return "", fmt.Errorf("node %q is not a known gossip member", node)
 }
 
 // Call sends a request of the lease's own protocol to the node at a peer
@@ -128,10 +128,10 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 	}
 	out, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
 	if err != nil {
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("read the response: %w", err)
 	}
 	if int64(len(out)) > most {
-		return nil, fmt.Errorf("answer is longer than %d bytes", most)
+		return nil, fmt.Errorf("response is longer than %d bytes", most)
 	}
 	return out, nil
 }

@@ -78,7 +78,7 @@ func (id *identity) stampAll() ([3]fileStamp, error) {
 	for i, f := range []string{id.ca, id.cert, id.key} {
 		s, err := stampFile(f)
 		if err != nil {
-			return out, fmt.Errorf("look at the certificates: %w", err)
+			return out, fmt.Errorf("check the certificate files: %w", err)
 		}
 		out[i] = s
 	}
@@ -110,7 +110,7 @@ func (id *identity) read() error {
 		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
 			return fmt.Errorf("read %s: not signed by %s: %w", id.cert, id.ca, err)
 		}
-		return fmt.Errorf("read %s: it is valid from %s to %s only: issue a new one", id.cert,
+		return fmt.Errorf("read %s: the certificate is only valid from %s to %s: issue a new one", id.cert,
 			pair.Leaf.NotBefore.UTC().Format(time.RFC3339), pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
 	id.pair, id.roots = &pair, roots
@@ -130,7 +130,7 @@ func rootsOf(text []byte) (roots *x509.CertPool, authorities []string) {
 	return roots, authorities
 }
 
-var errGivenUp = errors.New("the authority of the certificate at the other end is not trusted any more")
+var errGivenUp = errors.New("the CA of the peer's certificate is no longer trusted")
 
 // trusts says why an authority that was trusted is not now.
 func (id *identity) trusts(authority string) error {
@@ -150,12 +150,12 @@ func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
 	case err == nil:
 		if err = id.read(); err == nil {
 			id.stamps = stamps
-			id.log.Info("certificates read again", "not_after", id.pair.Leaf.NotAfter.UTC())
+			id.log.Info("certificates reloaded", "not_after", id.pair.Leaf.NotAfter.UTC())
 		}
 	}
 	if err != nil && stamps != id.failed {
 		id.failed = stamps
-		id.log.Warn("certificates changed but cannot be used: the former ones stay in force", "err", err)
+		id.log.Warn("certificates changed but cannot be used; keeping the previous ones", "err", err)
 	}
 	if left := time.Until(id.pair.Leaf.NotAfter); left < RenewBefore && time.Since(id.lastExpiryAlarm) > 6*time.Hour {
 		id.lastExpiryAlarm = time.Now()
@@ -212,7 +212,7 @@ func (id *identity) clientConfig(proto, node string) *tls.Config {
 // verifyChain returns the fingerprint of the root that vouches for the first certificate.
 func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) (authority string, err error) {
 	if len(certs) == 0 {
-		return "", errors.New("no certificate shown")
+		return "", errors.New("the peer presented no certificate")
 	}
 	between := x509.NewCertPool()
 	for _, c := range certs[1:] {

@@ -18,7 +18,7 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-
 // CheckName says whether a cluster's or node's name can stand in a certificate.
 func CheckName(what, name string) error {
 	if !namePattern.MatchString(name) || strings.Contains(name, "..") {
-		return fmt.Errorf("%q is no name for a %s: want 1 to 63 letters, digits, dots, hyphens and underscores, "+
+		return fmt.Errorf("%q is not a valid %s name: use 1 to 63 letters, digits, dots, hyphens and underscores, "+
 			"beginning and ending with a letter or digit", name, what)
 	}
 	return nil
@@ -46,7 +46,7 @@ func names(cert *x509.Certificate) (cluster, node string, err error) {
 		found = u
 	}
 	if found == nil {
-		return "", "", errors.New("certificate names no node: it was not made by resilver certs")
+		return "", "", errors.New("certificate names no node: it was not issued by resilver certs")
 	}
 	return found.Host, strings.TrimPrefix(found.Path, "/"), nil
 }
@@ -58,7 +58,7 @@ type NameError struct {
 }
 
 func (e *NameError) Error() string {
-	return fmt.Sprintf("certificate of %s %q, want %q", e.What, e.Seen, e.Want)
+	return fmt.Sprintf("certificate is for %s %q, expected %q", e.What, e.Seen, e.Want)
 }
 
 // checkPeer verifies that a certificate belongs to the cluster and, where

@@ -40,11 +40,11 @@ type party struct {
 func (c *Client) Party(node string) watchdog.Party { return party{c, node} }
 
 func (p party) Switch(ctx context.Context, o watchdog.SwitchOrder) (watchdog.Switched, error) {
-	return question[watchdog.Switched]{path: switchPath, what: "to switch"}.ask(ctx, p.c, p.node, o)
+	return question[watchdog.Switched]{path: switchPath, what: "to perform the switchover"}.ask(ctx, p.c, p.node, o)
 }
 
 func (p party) Standing(ctx context.Context, next string) (watchdog.Standing, error) {
-	return question[watchdog.Standing]{path: standingPath, what: "how it stands"}.ask(ctx, p.c, p.node, asking{Next: next})
+	return question[watchdog.Standing]{path: standingPath, what: "whether it is ready for a switchover"}.ask(ctx, p.c, p.node, asking{Next: next})
 }
 
 func (p party) Await(ctx context.Context, position string, within time.Duration) error {
@@ -53,15 +53,15 @@ func (p party) Await(ctx context.Context, position string, within time.Duration)
 }
 
 func (p party) Move(ctx context.Context) (time.Duration, error) {
-	return question[time.Duration]{path: movePath, what: "to do its part"}.ask(ctx, p.c, p.node, asking{})
+	return question[time.Duration]{path: movePath, what: "to apply the change of primary"}.ask(ctx, p.c, p.node, asking{})
 }
 
 func (p party) Testify(ctx context.Context) (watchdog.Testimony, error) {
-	return question[watchdog.Testimony]{path: testifyPath, what: "what it knows of the primary"}.ask(ctx, p.c, p.node, nil)
+	return question[watchdog.Testimony]{path: testifyPath, what: "for its view of the primary"}.ask(ctx, p.c, p.node, nil)
 }
 
 func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
-	_, err := question[bool]{path: fetchPath, what: "to fetch from " + from}.ask(ctx, p.c, p.node, asking{Epoch: epoch, From: from})
+	_, err := question[bool]{path: fetchPath, what: "to fetch transactions from " + from}.ask(ctx, p.c, p.node, asking{Epoch: epoch, From: from})
 	return err
 }
 
@@ -73,7 +73,7 @@ func (c *Client) Renew(ctx context.Context, node, address string, r watchdog.Ren
 		body, err = c.do(ctx, c.byAddr, http.MethodPost, address, renewPath, body)
 	}
 	if err == nil && string(body) != node {
-		err = fmt.Errorf("another node answers at %s", address)
+		err = fmt.Errorf("a different node responds at %s", address)
 	}
 	return err
 }

@@ -189,10 +189,10 @@ func TestAPI(t *testing.T) {
 	if got, err := a.Client().Call(ctx, b.Address(), []byte("\x00raw")); err != nil || string(got) != "db1:\x00raw" {
 		t.Errorf("call: %q, %v", got, err)
 	}
-	if _, err := a.Client().State(ctx, "db9"); err == nil || !strings.Contains(err.Error(), "known by gossip") {
+	if _, err := a.Client().State(ctx, "db9"); err == nil || !strings.Contains(err.Error(), "not a known gossip member") {
 		t.Errorf("unknown node: %v", err)
 	}
-	if _, err := a.Client().State(ctx, "db8"); err == nil || !strings.Contains(err.Error(), "db8 is not alive by gossip since 2026-01-02T03:04:05.000Z") {
+	if _, err := a.Client().State(ctx, "db8"); err == nil || !strings.Contains(err.Error(), "db8 has been unreachable by gossip since 2026-01-02T03:04:05.000Z") {
 		t.Errorf("a dead node: %v", err)
 	}
 	if _, err := a.Client().GTIDSubtract(ctx, "db2", strings.Repeat("x", maxRequest+1), ""); err == nil {

@@ -35,7 +35,7 @@ const (
 )
 
 var (
-	errNoProtocol = errors.New("no protocol of resilver agreed on (ALPN)")
+	errNoProtocol = errors.New("no resilver protocol negotiated (ALPN)")
 	errPortClosed = fmt.Errorf("peer port closed: %w", net.ErrClosed)
 )
 
@@ -69,7 +69,7 @@ func (o *Options) check() error {
 		}
 	}
 	need(o.Address != "", "no address to listen on")
-	need(o.CAFile != "" && o.CertFile != "" && o.KeyFile != "", "certificate files missing: make them with resilver certs")
+	need(o.CAFile != "" && o.CertFile != "" && o.KeyFile != "", "certificate files missing: create them with resilver certs")
 	need(o.Nodes != nil, "no Nodes function")
 	need(o.Logger != nil, "no logger")
 	errs = append(errs, CheckName("cluster", o.Cluster), CheckName("node", o.Node))
@@ -181,7 +181,7 @@ func (p *Port) acceptLoop() {
 			return
 		}
 		if err != nil {
-			log.Warn("accept on the peer port", "err", err)
+			log.Warn("cannot accept a connection on the peer port", "err", err)
 			select {
 			case <-time.After(pause):
 			case <-p.ctx.Done():
@@ -206,7 +206,7 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil { // a port scan, a health check, one too many
 			level = slog.LevelDebug
 		}
-		log.Log(p.ctx, level, "peer refused", "from", raw.RemoteAddr().String(), "err", err)
+		log.Log(p.ctx, level, "rejected a peer connection", "from", raw.RemoteAddr().String(), "err", err)
 		_ = raw.Close()
 		return
 	}
@@ -219,7 +219,7 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 		err = p.admit(who, false)
 	}
 	if err != nil && state.NegotiatedProtocol != protoPeer { // that one is told why
-		log.Debug("peer refused", "from", raw.RemoteAddr().String(), "err", err)
+		log.Debug("rejected a peer connection", "from", raw.RemoteAddr().String(), "err", err)
 		_ = raw.Close()
 		return
 	}

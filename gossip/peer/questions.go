@@ -106,7 +106,7 @@ func (q question[A]) ask(ctx context.Context, c *Client, node string, given any)
 		err = json.Unmarshal(body, &answer)
 	}
 	if err == nil && q.whole != nil && !q.whole(answer) {
-		err = errors.New("the answer is not whole")
+		err = errors.New("the response is incomplete")
 	}
 	if no, is := errors.AsType[*RemoteError](err); is && no.Status == http.StatusNotFound {
 		err = watchdog.ErrOlder
@@ -125,7 +125,7 @@ func (c *Client) State(ctx context.Context, node string) (watchdog.PeerState, er
 // Account asks the named node by which account its server replicates. Neither the answer nor
 // an error of it may be logged.
 func (c *Client) Account(ctx context.Context, node string) (watchdog.Account, error) {
-	return question[watchdog.Account]{path: "/v1/account", what: "how it replicates"}.ask(ctx, c, node, nil)
+	return question[watchdog.Account]{path: "/v1/account", what: "for its replication account"}.ask(ctx, c, node, nil)
 }
 
 // Config asks the named node for the keys that can be set for all nodes.
@@ -135,14 +135,14 @@ func (c *Client) Config(ctx context.Context, node string) (watchdog.Settings, er
 
 // Checkup asks the named node how it sees the way back, and what its server is set to.
 func (c *Client) Checkup(ctx context.Context, node string) (watchdog.Checkup, error) {
-	return question[watchdog.Checkup]{checkupPath, "for a checkup",
+	return question[watchdog.Checkup]{checkupPath, "for its doctor checks",
 		func(a watchdog.Checkup) bool { return !a.Time.IsZero() }}.ask(ctx, c, node, nil)
 }
 
 // Login has the named node log in at this one's server as a replica of it would; nil where
 // there is no call for that.
 func (c *Client) Login(ctx context.Context, node string) (*watchdog.Login, error) {
-	return question[*watchdog.Login]{path: "/v1/login", what: "to log in here"}.ask(ctx, c, node, nil)
+	return question[*watchdog.Login]{path: "/v1/login", what: "to test its replication login"}.ask(ctx, c, node, nil)
 }
 
 // inventory is what was made by SQL.
@@ -160,7 +160,7 @@ func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 // Origin asks the named node when a transaction was made that is in its binary logs. Where
 // it is not, the answer is the first one there of the same server.
 func (c *Client) Origin(ctx context.Context, node, gtid string) (watchdog.Origin, error) {
-	return question[watchdog.Origin]{path: "/v1/origin", what: "when " + gtid + " was made"}.ask(ctx, c, node, watchdog.Origin{GTID: gtid})
+	return question[watchdog.Origin]{path: "/v1/origin", what: "when " + gtid + " was committed"}.ask(ctx, c, node, watchdog.Origin{GTID: gtid})
 }
 
 // Checksums asks the named node for checksums of its tables, under the lease.

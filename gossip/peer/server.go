@@ -120,7 +120,7 @@ func caller(r *http.Request) string {
 
 func (s *apiServer) serve() {
 	if err := s.http.Serve(s.listener); err != nil && s.ctx.Err() == nil {
-		s.log.Error("peer api ended", "err", err)
+		s.log.Error("peer API stopped", "err", err)
 	}
 }
 
@@ -159,7 +159,7 @@ func (s *apiServer) leave() {
 func (s *apiServer) bounded(question answering) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !s.enter() {
-			s.refuse(w, r, fmt.Errorf("too many requests at once: %w", errNotReady))
+			s.refuse(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
 			return
 		}
 		defer s.leave()
@@ -202,7 +202,7 @@ func (s *apiServer) answer(w http.ResponseWriter, status int, v any) {
 		kind = "application/json"
 		var err error
 		if body, err = json.Marshal(v); err != nil {
-			s.log.Error("encode an answer", "err", err)
+			s.log.Error("cannot encode a response", "err", err)
 			status, body = http.StatusInternalServerError, []byte(`{"code":"failed","error":"encode the answer"}`)
 		}
 	}

@@ -48,7 +48,7 @@ func structureOf(is watchdog.Structure) structure {
 // Structure asks the named node how all that was made by SQL there is defined
 // (watchdog.Peers).
 func (c *Client) Structure(ctx context.Context, node string) (watchdog.Structure, error) {
-	is, err := question[structure]{structurePath, "for its structure", func(a structure) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
+	is, err := question[structure]{structurePath, "for its schema", func(a structure) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
 	if err != nil {
 		return watchdog.Structure{}, err
 	}

@@ -62,7 +62,7 @@ var backingUp = upgrading{backupPath, backupProtocol,
 		parallel, err := strconv.Atoi(r.Header.Get(headerParallel))
 		tool := r.Header.Get(headerTool)
 		if err != nil || parallel < 0 || parallel > maxParallel || CheckName("tool", tool) != nil {
-			return nil, fmt.Errorf("%w: want %s and %s", errBadRequest, headerTool, headerParallel)
+			return nil, fmt.Errorf("%w: expected %s and %s", errBadRequest, headerTool, headerParallel)
 		}
 		return h.Backup(ctx, BackupRequest{TunnelRequest: lease, Tool: tool, Parallel: parallel})
 	}}
@@ -70,7 +70,7 @@ var backingUp = upgrading{backupPath, backupProtocol,
 // upgrade answers a request to upgrade: admitted first, then opened.
 func (s *apiServer) upgrade(w http.ResponseWriter, r *http.Request, u upgrading) {
 	if !s.enter() {
-		s.refuse(w, r, fmt.Errorf("too many requests at once: %w", errNotReady))
+		s.refuse(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
 		return
 	}
 	defer s.leave()
@@ -83,7 +83,7 @@ func (s *apiServer) upgrade(w http.ResponseWriter, r *http.Request, u upgrading)
 	// it holds what was opened for the stream.
 	conn, err := hijack(w, u.protocol)
 	if err != nil {
-		s.log.Warn("open a stream", "caller", caller(r), "path", u.path, "err", err)
+		s.log.Warn("cannot open a stream", "caller", caller(r), "path", u.path, "err", err)
 		conn = deadConn()
 	}
 	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
@@ -103,7 +103,7 @@ func (s *apiServer) admit(r *http.Request, u upgrading) (Serve, error) {
 	token, err := strconv.ParseUint(r.Header.Get(headerToken), 10, 64)
 	cluster := r.Header.Get(headerCluster)
 	if err != nil || cluster == "" || r.Header.Get("Upgrade") != u.protocol {
-		return nil, fmt.Errorf("%w: want an upgrade to %s with %s and %s", errBadRequest, u.protocol,
+		return nil, fmt.Errorf("%w: expected an upgrade to %s with %s and %s", errBadRequest, u.protocol,
 			headerCluster, headerToken)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), admitTimeout)
@@ -158,7 +158,7 @@ func (c *Client) Backup(ctx context.Context, node, clusterID string, token uint6
 	headers[headerTool], headers[headerParallel] = tool, strconv.Itoa(parallel)
 	conn, err := c.open(ctx, node, backingUp, headers)
 	if err != nil {
-		return nil, fmt.Errorf("open a backup stream of %s: %w", node, err)
+		return nil, fmt.Errorf("open a backup stream from %s: %w", node, err)
 	}
 	return conn, nil
 }
@@ -212,7 +212,7 @@ func ask(conn net.Conn, head *bufio.Reader, node string, u upgrading, headers ma
 	}
 	resp, err := http.ReadResponse(head, req)
 	if err != nil {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("read the response: %w", err)
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
 		return nil
