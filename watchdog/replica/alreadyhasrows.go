@@ -84,7 +84,7 @@ func (st *rowState) whole(image *rowlog.Image) (string, error) {
 			continue
 		}
 		if err != nil || !there {
-			return "", errors.Join(err, fmt.Errorf("the log does not have %s of %s", c.name, st))
+			return "", errors.Join(err, fmt.Errorf("the row event lacks column %s of %s", c.name, st))
 		}
 		name := quote.Identifier(c.name)
 		if text == nil {

@@ -28,9 +28,9 @@ func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
 		// Until it has ended: STOP would have it wait all the same, as it does where this fails.
 		_ = retry.Until(ctx, patient, followPause/5, func() (bool, error) {
-			rows, err := ss.query(ctx, "look for a transaction that was cut off", halfReceived)
+			rows, err := ss.query(ctx, "look for a partially received transaction", halfReceived)
 			for _, r := range rows {
-				err = errors.Join(err, ss.exec(ctx, closeLimit, "end the applier", "KILL CONNECTION ?", r.int("id")))
+				err = errors.Join(err, ss.exec(ctx, closeLimit, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")))
 			}
 			return err != nil || len(rows) == 0, err
 		})
@@ -68,7 +68,7 @@ func (s *Server) Follow(ctx context.Context, c SourceConfig) error {
 			return err
 		}
 		if ss.version.flavor == flavorMariaDB {
-			if err := ss.exec(ctx, slowLimit, "go on from what was executed", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos"); err != nil {
+			if err := ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos"); err != nil {
 				return err
 			}
 		}
@@ -79,7 +79,7 @@ func (s *Server) Follow(ctx context.Context, c SourceConfig) error {
 // configure does all of Attach but to start anything.
 func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 	if c.Host == "" || c.Port <= 0 || c.User == "" {
-		return errors.New("attach: host, port and user must be given")
+		return errors.New("configure replication: host, port and user are required")
 	}
 	d := ss.version
 	text, args, err := d.changeSource(c)
@@ -91,7 +91,7 @@ func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 	}
 	if err := ss.exec(ctx, slowLimit, "change replication source", text, args...); err != nil {
 		if errno(err) == 1064 { // its text quotes a part of the statement, perhaps half a password
-			return errors.New("change replication source: the server does not understand the statement (error 1064)")
+			return errors.New("change replication source: syntax error (error 1064)")
 		}
 		return scrub(err, c.Password)
 	}

@@ -59,7 +59,7 @@ func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
 			return out, nil
 		}
 		if err := w.pause(ctx, 500*time.Millisecond); err != nil {
-			return nil, fmt.Errorf("watch who holds locks: %w", err)
+			return nil, fmt.Errorf("monitor lock holders: %w", err)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (w *watch) blind(err error) bool {
 	if errno(err) == 0 && !errors.Is(err, ErrDenied) || errors.Is(err, ErrDown) {
 		return false
 	}
-	w.s.o.Logger.Debug("who is in the way cannot be told", "error", err)
+	w.s.o.Logger.Debug("could not list blocking sessions", "error", err)
 	return true
 }
 
@@ -130,7 +130,7 @@ const mysqlBlockers = `WITH RECURSIVE remains (name) AS (
 	ORDER BY seconds DESC`
 
 func (mySQL) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
-	rows, err := ss.query(ctx, "list who is in the way", mysqlBlockers)
+	rows, err := ss.query(ctx, "list blocking sessions", mysqlBlockers)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (mySQL) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
 		sleeps := r.text("command") == "Sleep"
 		switch {
 		case r.yes("backup"):
-			h.Doing, h.lock, h.stays = "a lock for a backup", strconv.FormatUint(h.ID, 10), true
+			h.Doing, h.lock, h.stays = "a backup lock", strconv.FormatUint(h.ID, 10), true
 		case r.yes("locks"):
 			h.Doing, h.lock = "locked tables", strconv.FormatUint(h.ID, 10)
 		case sleeps: // in a transaction: its tables are not open

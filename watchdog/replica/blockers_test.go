@@ -95,7 +95,7 @@ func blockers(t *testing.T) {
 		{keeper, []string{"SELECT SLEEP(60) FROM t.a LIMIT 1"}, "a statement (SELECT)"},
 		{n.root, []string{"LOCK TABLES t.a READ", "DO 1"}, "locked tables"},
 		{n.root, []string{"HANDLER t.a OPEN", "DO 1"}, "locked tables"},
-		{plain, []string{"LOCK INSTANCE FOR BACKUP", "DO 1"}, "a lock for a backup"},
+		{plain, []string{"LOCK INSTANCE FOR BACKUP", "DO 1"}, "a backup lock"},
 		{plain, []string{"SELECT SLEEP(60) FROM t.a LIMIT 1"}, ""},
 		{plain, []string{"LOCK TABLES t.a READ", "DO 1"}, ""},
 		{n.root, []string{"DO SLEEP(60)"}, ""},

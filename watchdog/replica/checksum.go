@@ -24,7 +24,7 @@ const (
 )
 
 // errNoTable is a table that is not there, or no base table.
-var errNoTable = errors.New("there is no such table")
+var errNoTable = errors.New("no such table")
 
 // ComparableTables lists the tables of user schemas that can be compared,
 // with about how many bytes each holds, and those that cannot. Needs SELECT and
@@ -49,7 +49,7 @@ func (s *Server) ComparableTables(ctx context.Context) (tables []watchdog.TableS
 		case kind != "BASE TABLE":
 			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
 		case engine != "InnoDB":
-			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "engine " + engine + " has no snapshots"})
+			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
 		default:
 			tables = append(tables, t)
 		}
@@ -61,7 +61,7 @@ func (s *Server) ComparableTables(ctx context.Context) (tables []watchdog.TableS
 func (ss *session) mayCompare(ctx context.Context) error {
 	for _, right := range []string{"SELECT", "REFERENCES"} {
 		if err := ss.mustHold(ctx, right); err != nil {
-			return fmt.Errorf("compare tables: %w: `resilver grants` gives it", err)
+			return fmt.Errorf("compare tables: %w; `resilver grants` prints the required GRANT statements", err)
 		}
 	}
 	r, err := ss.one(ctx, "read max_allowed_packet", "SELECT @@SESSION.max_allowed_packet AS n")
@@ -69,7 +69,7 @@ func (ss *session) mayCompare(ctx context.Context) error {
 		return err
 	}
 	if n := r.int("n"); r.err() == nil && n < packetLeast {
-		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows: set it to %d at least", n, packetLeast)
+		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows; set it to at least %d", n, packetLeast)
 	}
 	return r.err()
 }
@@ -155,7 +155,7 @@ func (ss *session) walk(ctx context.Context, l *layout, w watchdog.Walk, order w
 	}
 	if len(l.key) == 0 {
 		if w.After != nil || w.Upto != nil {
-			return false, fmt.Errorf("%s has no key to walk along: %w", w.TableName, watchdog.ErrOtherKey)
+			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, watchdog.ErrOtherKey)
 		}
 		large, err := ss.largerThan(ctx, l, wholeBytes)
 		if err == nil && large {
@@ -252,7 +252,7 @@ func (ss *session) somewhere(ctx context.Context, l *layout) (watchdog.Key, erro
 	if l.key[0].kind != wholeNumber {
 		return ss.end(ctx, l)
 	}
-	rows, err := ss.within(ctx, chunkLimit, "find the ends of "+l.String(),
+	rows, err := ss.within(ctx, chunkLimit, "find the key range of "+l.String(),
 		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", first, first, l.from()))
 	if err != nil {
 		return nil, err

@@ -108,7 +108,7 @@ func randomChunks(t *testing.T, source, private *Server) {
 func refusedKeys(t *testing.T, s *Server) {
 	for table, key := range map[string]string{"ints": "1 OR 1=1", "texts": "0x6b' OR 1", "times": "2020-01-01' OR '1", "bytes": "0x0"} {
 		w := watchdog.Walk{TableName: watchdog.TableName{Schema: "cmp", Table: table}, After: watchdog.Key{key}}
-		if _, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{w}}); err == nil || !strings.Contains(err.Error(), "is no value of the column") {
+		if _, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{w}}); err == nil || !strings.Contains(err.Error(), "is not a valid value for column") {
 			t.Errorf("%s after %q: %v", table, key, err)
 		}
 	}

@@ -34,7 +34,7 @@ const (
 )
 
 // noKey says why a table that is too large for one chunk is left out.
-const noKey = "no primary key that can be walked along, and larger than 64 MiB"
+const noKey = "larger than 64 MiB, with no primary key usable for chunking"
 
 // layoutAfter is layoutOf for ranges of tables, one after the other: of the same table it
 // is not read again, which takes MariaDB longer than a small range.
@@ -55,7 +55,7 @@ func (ss *session) showKeys(ctx context.Context, hash string) error {
 	if hash != watchdog.HashCRC {
 		value = "@@GLOBAL.show_gipk_in_create_table_and_information_schema"
 	}
-	return ss.exec(ctx, closeLimit, "have generated keys listed", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
+	return ss.exec(ctx, closeLimit, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
 }
 
 // layoutOf reads a table's columns, as who asks by a hash knows them. It names the table in each part of the join: without,

@@ -23,7 +23,7 @@ type CloneOrder struct {
 // the line it takes must be.
 func (s *Server) Clone(ctx context.Context, o CloneOrder) error {
 	if o.Host == "" || o.Port <= 0 || o.User == "" || !filepath.IsAbs(o.Dir) {
-		return errors.New("clone: host, port, user and an absolute directory must be given")
+		return errors.New("clone: host, port, user and an absolute directory are required")
 	}
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -31,7 +31,7 @@ func (s *Server) Clone(ctx context.Context, o CloneOrder) error {
 	}
 	defer ss.close()
 	if ss.version.flavor != flavorMySQL {
-		return fmt.Errorf("clone: %w: %s has no such statement", ErrVersion, ss.version.flavor)
+		return fmt.Errorf("clone: %w: %s has no CLONE statement", ErrVersion, ss.version.flavor)
 	}
 	list := fmt.Sprintf("%s:%d", o.Host, o.Port)
 	if err := ss.exec(ctx, s.o.Timeout, "set the donor list", "SET GLOBAL clone_valid_donor_list = ?", list); err != nil {
@@ -54,7 +54,7 @@ func (s *Server) Clone(ctx context.Context, o CloneOrder) error {
 	// The row of an earlier clone may still be there.
 	state, dir, began, number := r.text("state"), r.text("dir"), r.stamp("began"), r.int("errno")
 	if state != "Completed" || number != 0 || began.Before(start) || filepath.Clean(dir) != filepath.Clean(o.Dir) {
-		return fmt.Errorf("clone: the server reports %s into %s, begun %s, error %d %s",
+		return fmt.Errorf("clone: the server reports state %s for %s, started %s, error %d %s",
 			state, dir, began.Format(time.RFC3339), number, r.text("message"))
 	}
 	return r.err()

@@ -248,7 +248,7 @@ func TestMayHoldAndMissingForDonor(t *testing.T) {
 	if missing, err := s.MissingForDonor(ctx, "resilver_clone"); err != nil || len(missing) != 0 {
 		t.Errorf("%v, %v", missing, err)
 	}
-	for account, want := range map[string]string{"nobody": "no account", "resilver": "lacks BACKUP_ADMIN"} {
+	for account, want := range map[string]string{"nobody": "does not exist", "resilver": "lacks BACKUP_ADMIN"} {
 		if missing, err := s.MissingForDonor(ctx, account); err != nil || len(missing) != 1 || !strings.Contains(missing[0], want) {
 			t.Errorf("%s: %v, %v", account, missing, err)
 		}

@@ -12,7 +12,7 @@ import (
 const patient = 2 * time.Second
 
 // errOpened is a server that is left open.
-var errOpened = errors.New("a statement has opened this server to writers meanwhile: it stays open")
+var errOpened = errors.New("mysqld was made writable with SET GLOBAL in the meantime, so resilver leaves it writable")
 
 // CloseToWriters turns read_only on, on MySQL super_read_only as well, and ends the
 // sessions of clients, so that those who wrote here look for the primary. A server that a
@@ -66,7 +66,7 @@ func (ss *session) closeToWriters(ctx context.Context, limit time.Duration, open
 }
 
 func (ss *session) stillUnopened(ctx context.Context) error {
-	r, err := ss.one(ctx, "read who set read_only", "SELECT "+ss.version.words().byStatement+" AS by_statement")
+	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.words().byStatement+" AS by_statement")
 	if err == nil && r.yes("by_statement") {
 		err = errOpened
 	}
@@ -107,7 +107,7 @@ func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 		if r.err() != nil {
 			return nil, r.err()
 		}
-		err := ss.exec(ctx, closeLimit, "end a client's session", "KILL CONNECTION ?", id)
+		err := ss.exec(ctx, closeLimit, "kill a client session", "KILL CONNECTION ?", id)
 		if err != nil && errno(err) != 1094 { // ER_NO_SUCH_THREAD: it has gone by itself
 			return nil, err
 		}

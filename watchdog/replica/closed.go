@@ -81,8 +81,8 @@ func (s *Server) CloseToClients(ctx context.Context, before Openness) (*Closed, 
 func (c *Closed) close(ctx context.Context) error {
 	d := c.lock.version
 	if err := c.lock.run(ctx, closeLimit,
-		statement{what: "keep the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
-		statement{what: "stop receiver", text: d.words().stopReceiver}); err != nil {
+		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
+		statement{what: "stop the I/O thread", text: d.words().stopReceiver}); err != nil {
 		return err
 	}
 	if err := d.shut(ctx, c.lock, c.before); err != nil {
@@ -116,10 +116,10 @@ func (mySQL) shuts(now Openness) bool { return now.SuperReadOnly && now.OfflineM
 func (c *Closed) Check(ctx context.Context) error {
 	now, err := c.lock.openness(ctx)
 	if err != nil {
-		return fmt.Errorf("check that the server is closed: %w", err)
+		return fmt.Errorf("check that mysqld is still offline: %w", err)
 	}
 	if !c.lock.version.shuts(now) || now.ReceiverRunning {
-		return errors.New("check that the server is closed: it was opened again")
+		return errors.New("check that mysqld is still offline: it was put back in service")
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (s *Server) Reopen(ctx context.Context, before Openness) error {
 	now, err := s.leads(ctx)
 	if err == nil && !now {
 		err = s.retry(ctx, func(ss *session) error {
-			return ss.exec(ctx, closeLimit, "start receiver", ss.version.words().startReceiver)
+			return ss.exec(ctx, closeLimit, "start the I/O thread", ss.version.words().startReceiver)
 		})
 	}
 	return errors.Join(append(errs, err)...)

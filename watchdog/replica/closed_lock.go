@@ -88,14 +88,14 @@ func (c *Closed) endLate(ctx context.Context) {
 			if h.lock != "" {
 				kill = "KILL CONNECTION ?" // no statement holds it
 			}
-			log.Info("ending what began while the server was being closed", "session", h.Session, "doing", h.Doing)
-			if e := ss.exec(ctx, closeLimit, "end a late statement", kill, h.ID); errno(e) != 1094 { // ER_NO_SUCH_THREAD
+			log.Info("killing a statement or session that started while mysqld was being taken offline", "session", h.Session, "doing", h.Doing)
+			if e := ss.exec(ctx, closeLimit, "kill a blocking statement", kill, h.ID); errno(e) != 1094 { // ER_NO_SUCH_THREAD
 				err = errors.Join(err, e)
 			}
 		}
 		return err
 	})
 	if err != nil {
-		log.Warn("what keeps the global read lock waiting was not ended", "error", err)
+		log.Warn("could not kill the session that blocks the global read lock", "error", err)
 	}
 }

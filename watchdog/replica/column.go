@@ -168,7 +168,7 @@ func (c column) literal(value string) (string, error) {
 	form := map[valueKind]*regexp.Regexp{wholeNumber: numberText, codeValue: numberText, floatValue: floatText, timeValue: timeText, wordValue: wordText,
 		byteValue: hexText, blobValue: hexText, shapeValue: hexText, textValue: hexText, longText: hexText, jsonValue: hexText}[c.kind]
 	if form == nil || !form.MatchString(value) {
-		return "", fmt.Errorf("%q is no value of the column %s", value, c.name)
+		return "", fmt.Errorf("%q is not a valid value for column %s", value, c.name)
 	}
 	digits := strings.TrimPrefix(value, "0x")
 	switch c.kind {

@@ -125,7 +125,7 @@ type identified struct {
 // cannot be seen from here.
 func (s *Server) Listener(ctx context.Context) (int, error) {
 	pid, err := in(ctx, s, func(ss *session) (int, error) {
-		_, err := ss.query(ctx, "ask whether it answers", "SELECT 1")
+		_, err := ss.query(ctx, "ping mysqld", "SELECT 1")
 		return ss.line.listener, err
 	})
 	if err == nil {
@@ -186,5 +186,5 @@ func refuseLogsIn(ctx context.Context, conn *sql.Conn, variable string) error {
 	case err != nil:
 		return err
 	}
-	return fmt.Errorf("%w: its binary log is kept inside %s, and only classical ones can be read; such a log is not carried over, so take %s out of the replicas' option files first, restart them one by one, and make one of them the primary", ErrVersion, engine, variable)
+	return fmt.Errorf("%w: its binary log is stored in %s, and resilver reads only file-based binary logs; the existing log cannot be converted, so first remove %s from the replicas' option files, restart them one by one, and promote one of them", ErrVersion, engine, variable)
 }

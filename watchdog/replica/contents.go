@@ -96,7 +96,7 @@ func (ss *session) scattered(ctx context.Context) ([]string, error) {
 // beyondHomes lists paths, but for those of undo, and of the system and the
 // temporary tablespace, in the directory for it.
 func (ss *session) beyondHomes(ctx context.Context, text string) ([]string, error) {
-	const what = "list tablespaces elsewhere"
+	const what = "list external tablespaces"
 	dirs, err := ss.one(ctx, what, "SELECT @@global.innodb_undo_directory AS undo_dir, IFNULL(@@global.innodb_data_home_dir, '') AS home_dir")
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 			return 0, err
 		}
 		if len(rows) != 1 || rows[0].null("size") {
-			return 0, fmt.Errorf("%s: the server answered nothing", what)
+			return 0, fmt.Errorf("%s: the server returned no result", what)
 		}
 		return int64(rows[0].int("size")), rows.err()
 	})

@@ -33,7 +33,7 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 	}
 	switch plugin := r.text("plugin"); {
 	case r.null("plugin"):
-		missing = append(missing, fmt.Sprintf("there is no account %s@localhost: see resilver grants", account))
+		missing = append(missing, fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account))
 	case plugin != "auth_socket":
 		missing = append(missing, fmt.Sprintf("the account %s@localhost is identified by %s, not by auth_socket", account, plugin))
 	case r.yes("locked"):
@@ -59,7 +59,7 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 		return nil, err
 	}
 	if len(rows) == 0 {
-		return []string{fmt.Sprintf("there is no account %s@localhost: see resilver grants", account)}, nil
+		return []string{fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account)}, nil
 	}
 	var missing []string
 	if !rows[0].yes("socket") {

@@ -25,22 +25,22 @@ var (
 	ErrDown = errors.New("server is down")
 	// ErrHung means that a statement did not end by its deadline. What it was
 	// to change may or may not have changed.
-	ErrHung = errors.New("statement did not end in time")
+	ErrHung = errors.New("statement timed out")
 	// ErrDenied means that the account may not log in, or may not do this.
-	ErrDenied = errors.New("account may not do this")
+	ErrDenied = errors.New("access denied")
 	// ErrFull means that the server is up and has no connection left.
-	ErrFull = errors.New("server has as many connections as it may")
+	ErrFull = errors.New("server has reached its connection limit")
 	// ErrVersion means a server that is not supported, for its version or a setting.
 	ErrVersion = errors.New("this server is not supported")
 	// ErrNotReplica means that the server has no source configuration.
-	ErrNotReplica = errors.New("no source is configured")
+	ErrNotReplica = errors.New("no replication source is configured")
 	// ErrSourceInFile means a MySQL 8.0 with master_info_repository=FILE; see SourceInFile.
-	ErrSourceInFile = errors.New("this server keeps its source in a file, which cannot be read here")
+	ErrSourceInFile = errors.New("mysqld stores its replication settings in a file, which resilver cannot read")
 	// ErrManySources means more than one replication channel.
-	ErrManySources = errors.New("more than one source is configured")
+	ErrManySources = errors.New("more than one replication source is configured")
 	// ErrNotPrivate means that a method meant for private servers met one
 	// that listens on the network.
-	ErrNotPrivate = errors.New("server is not private: it listens on the network")
+	ErrNotPrivate = errors.New("not a temporary mysqld: it listens on the network")
 )
 
 // deniedErrnos are the server's refusals of an account: 1044, 1045, 1142,

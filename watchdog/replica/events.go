@@ -137,7 +137,7 @@ func (ss *session) eventDuties(ctx context.Context, d *watchdog.Duties) error {
 // schedulerFix says what an operator must do before StartScheduler can work; empty if nothing.
 func (ss *session) schedulerFix(ctx context.Context, setting string) (string, error) {
 	if strings.EqualFold(setting, "DISABLED") {
-		return "remove event_scheduler=DISABLED from its option file, and restart it", nil
+		return "remove event_scheduler=DISABLED from the option file and restart mysqld", nil
 	}
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
@@ -146,7 +146,7 @@ func (ss *session) schedulerFix(ctx context.Context, setting string) (string, er
 	if err != nil || len(lacks) == 0 {
 		return "", err
 	}
-	return "set event_scheduler=ON on it and in its option file; or run as root on the primary: " + lacks[0], nil
+	return "set event_scheduler=ON at runtime and in the option file; or run as root on the primary: " + lacks[0], nil
 }
 
 // StartScheduler turns the event scheduler on until the server's next start.

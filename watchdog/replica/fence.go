@@ -29,7 +29,7 @@ func (s *Server) Fence(ctx context.Context) error {
 	go func() {
 		defer closer.drop()
 		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
-		closed <- closer.exec(context.WithoutCancel(ctx), closeLimit, "close the primary", "SET GLOBAL "+closer.version.words().closes+" = ON")
+		closed <- closer.exec(context.WithoutCancel(ctx), closeLimit, "set the primary read-only", "SET GLOBAL "+closer.version.words().closes+" = ON")
 	}()
 	return s.with(ctx, func(ss *session) error {
 		for {

@@ -38,7 +38,7 @@ func (m *mending) last(ctx context.Context, want []watchdog.Chunk) error {
 			return err
 		}
 		if l.shape != c.Shape || len(c.Data) == 0 || !slices.Equal(l.keyFrom(c.Data[len(c.Data)-1]), c.Upto) {
-			return fmt.Errorf("a row of %s that the log has in part is gone at the primary", c.TableName)
+			return fmt.Errorf("a partially logged row of %s no longer exists on the primary", c.TableName)
 		}
 		ch := change{layout: l, chunk: c, new: c.Data[len(c.Data)-1:]}
 		if err := l.faithful(ch.new); err != nil {

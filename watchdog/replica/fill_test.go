@@ -39,7 +39,7 @@ func partOfRow(t *testing.T, p *pair) {
 		}
 		_, err = replica.Fill(t.Context(), batch.Chunks, keep)
 		if gone {
-			if err == nil || !strings.Contains(err.Error(), "gone at the primary") {
+			if err == nil || !strings.Contains(err.Error(), "no longer exists on the primary") {
 				t.Errorf("of a row that was removed since: %v", err)
 			}
 			p.behind(t, "INSERT INTO cmp.t VALUES (9, 9, 'z', 3)")

@@ -69,7 +69,7 @@ func (ss *session) setFilters(ctx context.Context, channel string, want []Filter
 		return err
 	}
 	if !slices.Equal(got, want) {
-		return errors.New("set replication filters: the server has others now")
+		return errors.New("set replication filters: the server reports different filters afterwards")
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func filterRule(f Filter) (string, error) {
 			return "(" + quote.Identifier(from) + ", " + quote.Identifier(to) + ")", ok
 		}
 	default:
-		return "", fmt.Errorf("filter %q is not known", f.Name)
+		return "", fmt.Errorf("unknown filter %q", f.Name)
 	}
 	if f.Rule == "" {
 		return "", nil

@@ -68,17 +68,17 @@ func Grants(o GrantsOptions) ([]string, error) {
 		rights = map[Account][]grant{AccountSidecar: sidecarGrants, AccountClone: {{"BACKUP_ADMIN", "*.*"}}}[o.Account]
 	case flavorMariaDB:
 		if o.OSUser != "" && o.OSUser != o.Name {
-			return nil, fmt.Errorf("grants: on MariaDB the account of system user %q must have its name, not %q", o.OSUser, o.Name)
+			return nil, fmt.Errorf("grants: on MariaDB, the account for system user %q must have the same name, not %q", o.OSUser, o.Name)
 		}
 		if o.OSUser != "" {
 			by = " IDENTIFIED VIA unix_socket"
 		}
 		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mariadbGrants), eventGrant, schedulerGrant), AccountBackup: backupGrants}[o.Account]
 	default:
-		return nil, fmt.Errorf("grants: flavour %q is not known", o.Flavor)
+		return nil, fmt.Errorf("grants: unknown flavor %q", o.Flavor)
 	}
 	if rights == nil {
-		return nil, fmt.Errorf("grants: account %q is not known on %s", o.Account, o.Flavor)
+		return nil, fmt.Errorf("grants: unknown account %q for %s", o.Account, o.Flavor)
 	}
 	if (o.Checksum || o.Repair) && o.Account == AccountSidecar {
 		rights = append(slices.Clone(rights), checksumGrant)

@@ -20,12 +20,12 @@ func (s *Server) GTIDSubtract(ctx context.Context, a, b string) (string, error) 
 // GTIDGone is what a server has lost of a set that it once had. A domain that
 // MariaDB has tidied away (DELETE_DOMAIN_ID) is not lost, while there are others.
 func (s *Server) GTIDGone(ctx context.Context, was, now string) (string, error) {
-	return s.count(ctx, "compare a gtid set with what it was", was, now, dialect.gone)
+	return s.count(ctx, "compare a gtid set with its earlier value", was, now, dialect.gone)
 }
 
 // GTIDUnion returns what is in a or in b.
 func (s *Server) GTIDUnion(ctx context.Context, a, b string) (string, error) {
-	return s.count(ctx, "unite gtid sets", a, b, dialect.unite)
+	return s.count(ctx, "merge gtid sets", a, b, dialect.unite)
 }
 
 // count has two sets counted, and refuses what is not a whole one.
@@ -94,7 +94,7 @@ func (s *Server) GTIDBeyond(ctx context.Context, set string, id uint32, primary 
 // transaction of each domain; restoring no more would leave the rebuilt server
 // without a word of those that other servers wrote before.
 func (s *Server) GTIDPast(ctx context.Context, position, history string) (string, error) {
-	return s.count(ctx, "extend the position of a copy", position, history, dialect.past)
+	return s.count(ctx, "extend the gtid position of a clone", position, history, dialect.past)
 }
 
 // Executed is the set of all transactions this server has applied.
@@ -126,7 +126,7 @@ func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
 	}
 	same, err := ss.same(ctx, now, set)
 	if err == nil && !same {
-		err = errors.New("restore gtids: the executed set is not the one that was set")
+		err = errors.New("restore gtids: the executed set differs from the requested one")
 	}
 	return err
 }
@@ -150,7 +150,7 @@ func (ss *session) scalar(ctx context.Context, what, text string, args ...any) (
 		return "", err
 	}
 	if r.null("answer") {
-		return "", fmt.Errorf("%s: the server answered NULL", what)
+		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
 	return r.gtids("answer"), r.err()
 }

@@ -77,7 +77,7 @@ func TestGTIDSetsOfServers(t *testing.T) {
 		t.Error(got)
 	}
 	// On a server that others can reach, nothing is reset.
-	if err := lab.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not private") {
+	if err := lab.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not a temporary mysqld") {
 		t.Error(err)
 	}
 	if err := lab.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {

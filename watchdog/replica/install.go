@@ -41,7 +41,7 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 			// From the next start on an option loads it; a server that has it in its
 			// table as well logs an error at each.
 			list = append(list, statement{what: "load the plugin " + name, text: "INSTALL PLUGIN " + name + " SONAME " + quote.Literal(pluginFiles[name])},
-				statement{what: "leave the plugin " + name + " to the option", text: "DELETE FROM mysql.plugin WHERE name = " + quote.Literal(name)})
+				statement{what: "remove the plugin " + name + " from mysql.plugin", text: "DELETE FROM mysql.plugin WHERE name = " + quote.Literal(name)})
 		}
 		for _, o := range e.Accounts {
 			o.Version = ss.version.number
@@ -50,7 +50,7 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 				return err
 			}
 			for _, text := range texts {
-				list = append(list, statement{what: "make the account " + o.Name + "@localhost", text: text})
+				list = append(list, statement{what: "create the account " + o.Name + "@localhost", text: text})
 			}
 		}
 		reopen, err := ss.openForRoot(ctx)
@@ -94,7 +94,7 @@ func (ss *session) openForRoot(ctx context.Context) (reopen func() error, err er
 			return ss.exec(ctx, closeLimit, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
 		})
 	}
-	if err := ss.exec(ctx, closeLimit, "end super_read_only for a moment", "SET GLOBAL super_read_only = OFF"); err != nil {
+	if err := ss.exec(ctx, closeLimit, "turn off super_read_only temporarily", "SET GLOBAL super_read_only = OFF"); err != nil {
 		return nil, errors.Join(err, restore())
 	}
 	return restore, nil

@@ -28,7 +28,7 @@ var (
 	ErrRefused = errors.New("the source refuses the account")
 	// ErrUntried means that nothing speaks against a login, and that only the server
 	// itself can try it: see ReceiverLogin.
-	ErrUntried = errors.New("only the server itself can try it")
+	ErrUntried = errors.New("only mysqld itself can test this login")
 )
 
 // loginLimit bounds one attempt to log in, all in all.
@@ -66,7 +66,7 @@ func TryLogin(ctx context.Context, c SourceConfig) error {
 		err = fmt.Errorf("%w: %w", ErrUntried, err)
 	}
 	if err != nil {
-		return fmt.Errorf("log in at %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, scrub(err, c.Password))
+		return fmt.Errorf("log in to %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, scrub(err, c.Password))
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	if Answers(err) {
 		return offers, nil
 	}
-	return false, fmt.Errorf("ask %s for TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))
+	return false, fmt.Errorf("check whether %s offers TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))
 }
 
 // login has ask put its questions, and says whether it was over TLS. Where plaintext will
@@ -123,14 +123,14 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 	var raw net.Conn
 	defer func() { // the driver trusts the lengths in what it reads, and the kind of a key
 		if p := recover(); p != nil {
-			err = fmt.Errorf("what answers there is no source: %v", p)
+			err = fmt.Errorf("invalid MySQL protocol response: %v", p)
 			if raw != nil {
 				_ = raw.Close()
 			}
 		}
 	}()
 	if c.NetworkNamespace != "" || c.Host == "localhost" { // which the server's client takes for a socket
-		return false, errors.New("only the server itself reaches its source")
+		return false, errors.New("the source is reachable only from mysqld itself")
 	}
 	conf := mysql.NewConfig()
 	conf.Net, conf.Addr = "tcp", net.JoinHostPort(c.Host, strconv.Itoa(c.Port))
@@ -151,7 +151,7 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 	if c.Bind != "" {
 		ip := net.ParseIP(c.Bind)
 		if ip == nil {
-			return false, fmt.Errorf("SOURCE_BIND %q is no address", c.Bind)
+			return false, fmt.Errorf("SOURCE_BIND %q is not an IP address", c.Bind)
 		}
 		dialer.LocalAddr = &net.TCPAddr{IP: ip}
 	}
@@ -180,7 +180,7 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 		case plain == nil || !plain.held:
 			return overTLS, err
 		case plain.wanted && !overTLS && c.PublicKeyPath == "":
-			return false, fmt.Errorf("%w: caching_sha2_password wants TLS or GET_SOURCE_PUBLIC_KEY for this password, or it is wrong", ErrRefused)
+			return false, fmt.Errorf("%w: the password is wrong, or caching_sha2_password requires TLS or GET_SOURCE_PUBLIC_KEY", ErrRefused)
 		}
 		return overTLS, errKeyless
 	}
@@ -189,11 +189,11 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 	}
 	defer func() { _ = conn.Close() }()
 	if below != nil && !plaintext && below.offered&clientMySQL != 0 {
-		return overTLS, errors.New("the server is to verify a MySQL without a CA")
+		return overTLS, errors.New("certificate verification is on for a MySQL source, but no CA is configured")
 	}
 	q, ok := conn.(driver.QueryerContext)
 	if !ok {
-		return overTLS, errors.New("the driver cannot ask")
+		return overTLS, errors.New("the driver does not support queries")
 	}
 	return overTLS, ask(ctx, q)
 }
@@ -206,11 +206,11 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		return nil, nil
 	}
 	if c.TLSCAPath+c.TLSCRL+c.TLSCRLPath+c.TLSCipher != "" || c.TLSCiphersuites != nil {
-		return nil, errors.New("its TLS options are the server's own")
+		return nil, errors.New("the channel uses TLS options that only mysqld supports")
 	}
 	for _, path := range []string{c.TLSCA, c.TLSCert, c.TLSKey} {
 		if path != "" && !filepath.IsAbs(path) {
-			return nil, fmt.Errorf("%s is relative to the server's own directory", path)
+			return nil, fmt.Errorf("%s is relative to mysqld's working directory", path)
 		}
 	}
 	// What a server without SOURCE_SSL_VERIFY_SERVER_CERT does not verify is not verified here.
@@ -230,7 +230,7 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		}
 		conf.RootCAs = x509.NewCertPool()
 		if !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s holds no certificate", c.TLSCA)
+			return nil, fmt.Errorf("%s contains no certificate", c.TLSCA)
 		}
 		conf.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s, conf.RootCAs) }
 	}
@@ -291,7 +291,7 @@ func judgeGrants(grants []string) error {
 		}
 	}
 	if len(grants) == 0 {
-		return errors.New("read grants: none are shown")
+		return errors.New("read grants: the server returned none")
 	}
 	return fmt.Errorf("%w: it lacks REPLICATION SLAVE ON *.*", ErrRefused)
 }

@@ -27,7 +27,7 @@ type keyless struct {
 	held    bool // something was not sent
 }
 
-var errKeyless = errors.New("the password would be encrypted with a key of the answering host, and is not sent")
+var errKeyless = errors.New("password not sent: it would be encrypted with an unverified key from the remote host")
 
 // clientSSL is the flag, in an answer to the greeting, that TLS follows.
 const clientSSL = 1 << 11

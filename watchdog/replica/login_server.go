@@ -35,13 +35,13 @@ func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Obse
 	for ran := false; ; {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the receiver's login: %w", context.Cause(ctx))
+			return fmt.Errorf("wait for the I/O thread to log in: %w", context.Cause(ctx))
 		case <-pace.C:
 		}
 		obs := observe(ctx)
 		src := obs.Source()
 		if src == nil {
-			return errors.New("the receiver's login is not seen: " + obs.Err)
+			return errors.New("cannot read the I/O thread's status: " + obs.Err)
 		}
 		runs := src.Receiver.Running == state.ThreadRunning
 		switch refusal := state.Refused(obs); {
@@ -53,7 +53,7 @@ func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Obse
 		case src.Receiver.Errno == logsRefusedMariaDB || src.Receiver.Errno == logsRefusedMySQL:
 			return nil
 		case src.Receiver.Errno != 0:
-			return errors.New("the receiver does not get to its login: " + src.Receiver.Message)
+			return errors.New("the I/O thread failed before logging in: " + src.Receiver.Message)
 		}
 		ran = runs
 	}

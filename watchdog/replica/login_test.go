@@ -62,7 +62,7 @@ func TestTryLogin(t *testing.T) {
 			t.Errorf("nobody, as at a knock: %v", err)
 		}
 	}
-	lab.login(t, "cold cache, neither TLS nor key", c, "wants TLS or GET_SOURCE_PUBLIC_KEY")
+	lab.login(t, "cold cache, neither TLS nor key", c, "requires TLS or GET_SOURCE_PUBLIC_KEY")
 	c.PublicKeyPath = "/nowhere/key.pem"
 	lab.login(t, "a key that the server has", c, "?")
 	c.PublicKeyPath, c.GetSourcePublicKey = "", true
@@ -70,7 +70,7 @@ func TestTryLogin(t *testing.T) {
 	c.GetSourcePublicKey = false
 	lab.login(t, "warm cache", c, "")
 	c.Password = pw("not-this")
-	lab.login(t, "warm cache, wrong password", c, "or it is wrong")
+	lab.login(t, "warm cache, wrong password", c, "the password is wrong")
 	lab.tryLogin(t, "expired")
 	lab.source.must(t, "CREATE ROLE r", "GRANT REPLICATION SLAVE ON *.* TO r", "REVOKE REPLICATION SLAVE ON *.* FROM cold@'%'", "GRANT r TO cold@'%'")
 	defer lab.source.must(t, "DROP ROLE r")

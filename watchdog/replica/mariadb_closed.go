@@ -46,7 +46,7 @@ func (mariaDB) startsReadOnly(ctx context.Context, ss *session) (string, error) 
 	if err != nil || p.ByOptionFile() {
 		return "", err
 	}
-	return "no option file says read_only=ON: add that line under [mariadbd]", nil
+	return "no option file sets read_only=ON; add that line under [mariadbd]", nil
 }
 
 // persistClosed has nowhere to write to.
@@ -56,7 +56,7 @@ func (mariaDB) persistClosed(context.Context, *session, func(Persisted) error) (
 
 func (d mariaDB) openForClients(ctx context.Context, ss *session, before Persisted, _ bool) error {
 	if len(before) > 0 {
-		return errors.New("open for clients: MariaDB persists no variables, and these were persisted")
+		return errors.New("bring mysqld online: cannot restore persisted variables on MariaDB")
 	}
 	return d.stillReadOnly(ctx, ss)
 }

@@ -109,9 +109,9 @@ func TestMariaDBStartsReadOnly(t *testing.T) {
 		want string
 	}{
 		{"read_only=ON", nil, ""},
-		{"read_only=OFF", nil, "no option file says read_only=ON: add that line under [mariadbd]"},
-		{"", nil, "no option file says read_only=ON: add that line under [mariadbd]"},
-		{"read_only=ON", []string{"SET GLOBAL read_only=ON"}, "no option file says read_only=ON: add that line under [mariadbd]"},
+		{"read_only=OFF", nil, "no option file sets read_only=ON; add that line under [mariadbd]"},
+		{"", nil, "no option file sets read_only=ON; add that line under [mariadbd]"},
+		{"read_only=ON", []string{"SET GLOBAL read_only=ON"}, "no option file sets read_only=ON; add that line under [mariadbd]"},
 	} {
 		n := mariaNode(t, "reads", 3, c.line, "skip_networking=ON")
 		if err := n.fill(); err != nil {

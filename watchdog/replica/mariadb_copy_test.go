@@ -238,7 +238,7 @@ func TestMariaDBSetsOfServers(t *testing.T) {
 		t.Error(got)
 	}
 	// On a server that others can reach, nothing is reset.
-	if err := p.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not private") {
+	if err := p.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not a temporary mysqld") {
 		t.Error(err)
 	}
 	if err := p.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {

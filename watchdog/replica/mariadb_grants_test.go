@@ -101,7 +101,7 @@ func TestMariaDBMissingForDonor(t *testing.T) {
 	}
 	p.source.must(t, "CREATE USER half@localhost IDENTIFIED VIA mysql_native_password OR unix_socket", "GRANT RELOAD, PROCESS ON *.* TO half@localhost")
 	p.healthy(t)
-	for account, want := range map[string]string{"nobody": "no account nobody@localhost", "half": "lacks BINLOG MONITOR|lacks SLAVE MONITOR",
+	for account, want := range map[string]string{"nobody": "nobody@localhost does not exist", "half": "lacks BINLOG MONITOR|lacks SLAVE MONITOR",
 		"resilver": "is not identified by unix_socket"} {
 		missing, err := s.MissingForDonor(ctx, account)
 		got := strings.Join(missing, "|")

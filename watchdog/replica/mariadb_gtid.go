@@ -117,7 +117,7 @@ func (mariaDB) head(ctx context.Context, ss *session) (gtids, error) {
 			return r.set("pos"), r.err()
 		}
 	}
-	return nil, fmt.Errorf("%s: the server answered NULL", what)
+	return nil, fmt.Errorf("%s: the server returned NULL", what)
 }
 
 // setExecuted sets both halves of the set. With gtid_slave_pos alone a replica

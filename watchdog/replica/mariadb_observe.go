@@ -66,7 +66,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
 	logged, replicated := r.set("state"), r.set("pos")
 	if r.null("uptime") {
-		r.fail(errors.New("no uptime in the answer"))
+		r.fail(errors.New("no uptime in the result"))
 	}
 	if r.err() != nil {
 		return r.err()

@@ -25,7 +25,7 @@ func (mariaDB) loggedBefore(ctx context.Context, ss *session, log string) (strin
 		return "", err
 	}
 	if r.null("pos") {
-		return "", fmt.Errorf("%s: the server answered NULL", what)
+		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
 	before, logged := r.set("pos"), r.set("state")
 	for w := range before {

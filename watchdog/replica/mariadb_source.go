@@ -135,7 +135,7 @@ func (d mariaDB) filters(ctx context.Context, ss *session, channel string) ([]Fi
 			}
 		}
 		if line := mariadbFilterLine(r); channel != "" && len(out) == 0 && line != "" {
-			return nil, fmt.Errorf("read replication filters: connection %q has filters (%s), and whether a statement or an option file set them cannot be told", channel, line)
+			return nil, fmt.Errorf("read replication filters: connection %q has filters (%s), and resilver cannot tell whether a statement or an option file set them", channel, line)
 		}
 	}
 	if channel != "" || rows.err() != nil {
@@ -152,7 +152,7 @@ func (mariaDB) setFilter(_ string, f Filter) (statement, error) {
 	case slices.Contains(idFilters, f.Name):
 		return statement{}, nil
 	case !slices.Contains(variableFilters, f.Name):
-		return statement{}, fmt.Errorf("filter %q is not known", f.Name)
+		return statement{}, fmt.Errorf("unknown filter %q", f.Name)
 	}
 	return statement{"set replication filter", "SET GLOBAL " + f.Name + " = ?", []any{f.Rule}}, nil
 }

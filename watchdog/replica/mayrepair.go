@@ -41,7 +41,7 @@ func (ss *session) mayNotWrite(ctx context.Context) (string, error) {
 		next, err := ss.nextEvent(ctx)
 		return next.refusal(), err
 	}
-	return fmt.Sprintf("the account %s lacks %s on *.*: `resilver grants` gives them", ss.s.o.User, strings.Join(lacks, ", ")), nil
+	return fmt.Sprintf("the account %s lacks %s on *.*; `resilver grants` prints the required GRANT statements", ss.s.o.User, strings.Join(lacks, ", ")), nil
 }
 
 // hinders says in words why the rows of a table cannot be repaired; empty: they can.
@@ -61,7 +61,7 @@ func (ss *session) hinders(ctx context.Context, t watchdog.TableName) (string, e
 	n, err := ss.scalar(ctx, "read the engine of a table",
 		"SELECT COUNT(*) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND ENGINE = 'InnoDB'", t.Schema, t.Table)
 	if err == nil && n == "0" {
-		return t.String() + " is no table of InnoDB", nil
+		return t.String() + " is not an InnoDB table", nil
 	}
 	if err != nil {
 		return "", err
@@ -76,7 +76,7 @@ func (ss *session) mustTakeSQL(ctx context.Context, l *layout) error {
 		return errors.Join(err, asError(why))
 	}
 	if is, err := ss.zoned(ctx, l); is || err != nil {
-		return errors.Join(err, fmt.Errorf("%s has an index that depends on the time zone of who writes", l.TableName))
+		return errors.Join(err, fmt.Errorf("%s has an index that depends on the session time zone", l.TableName))
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 // ErrNotEqual means that rows were written as they should be, and are not the same
 // afterwards. Nothing was changed.
-var ErrNotEqual = errors.New("the rows would not be the same afterwards")
+var ErrNotEqual = errors.New("the rows would still differ after the repair")
 
 // Mended says how many rows were changed.
 type Mended struct {
@@ -30,7 +30,7 @@ const (
 
 // ErrInTheWay means that a row which only the replica has, and keeps, has the same value in a
 // unique key as one that it lacks. Ranges without such a row were repaired.
-var ErrInTheWay = errors.New("a row that only this replica has is in the way, with the same value in a unique key")
+var ErrInTheWay = errors.New("an extra row on the replica conflicts on a unique key")
 
 // Mend gives ranges of a replica, which stands at a position, the rows that the primary has
 // there, in one transaction that is in no binary log. It first hands record what it will
@@ -112,7 +112,7 @@ func (m *mending) compare(ctx context.Context) error {
 			return err
 		}
 		if l.shape != c.Shape {
-			return fmt.Errorf("%s has other columns at the primary", c.TableName)
+			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
 		own, more, err := m.own(ctx, l, c)
 		if err != nil {

@@ -10,23 +10,23 @@ import (
 
 // MendedHead begins a file of what Mend hands to record. Its settings are those with which the rows
 // were read.
-const MendedHead = `-- Rows that a repair of this replica has removed, as statements, and those of the primary
--- that it has written, behind "now". To have an old row back, run its statement at the
--- primary, after the SET; run here, it makes the replica differ again. REPLACE also removes
--- other rows that have the same value in a unique key.
+const MendedHead = `-- Row repair log. The statements hold the rows that resilver removed from this replica.
+-- Comments marked "now" hold the primary's rows that it wrote. To restore a removed row, run
+-- the SET below and the row's statement on the primary. On the replica, it would make the data
+-- differ again. REPLACE also deletes other rows that have the same value in a unique key.
 ` + readWith
 
 // OnlyHereHead begins a file of what OnlyHere returns.
-const OnlyHereHead = `-- Rows that this replica had and the primary did not, from before a copy of the primary's data
--- took their place. Run this file at the primary, and all nodes have them. Rows that the
--- primary had deleted since replication broke here may be among them.
+const OnlyHereHead = `-- Extra rows: before it was rebuilt, this replica had these rows and the primary did not.
+-- To restore them on all nodes, run this file on the primary. Review it first: it may
+-- include rows that were deleted on the primary after replication broke.
 ` + readWith
 
 // DifferHead begins a file of what Hold returns.
-const DifferHead = `-- Rows of this replica that are not the primary's. Nothing was changed. Those that the
--- primary does not have are statements: run this file at the primary, and it has them
--- again. Of those with other values both versions are comments: "here", and "now" at the
--- primary. To correct one there, run the statement behind "here" at the primary.
+const DifferHead = `-- Rows that differ between this replica and the primary. resilver has changed nothing.
+-- The statements hold rows that the primary lacks: run this file on the primary to restore them.
+-- Rows with different values are comments: "here" is the replica's version, "now" the primary's.
+-- To keep the replica's version, run the statement marked "here" on the primary.
 ` + readWith
 
 const readWith = `SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES';
@@ -85,7 +85,7 @@ func (l *layout) faithful(rows []watchdog.Row) error {
 	for _, row := range rows {
 		for i, v := range row {
 			if v != nil && i < len(l.columns) && l.columns[i].kind == jsonValue && strings.HasPrefix(*v, beyondText) {
-				return fmt.Errorf("%s has JSON in %s with dates, bytes or decimals, which a text does not keep", l.TableName, l.columns[i].name)
+				return fmt.Errorf("%s has JSON in %s with dates, binary values or decimals, which cannot be copied exactly as text", l.TableName, l.columns[i].name)
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func (l *layout) is(row watchdog.Row) (string, error) { return l.at(l.keyFrom(ro
 // at is the condition for the row of a key.
 func (l *layout) at(key watchdog.Key) (string, error) {
 	if len(key) != len(l.key) {
-		return "", fmt.Errorf("a row of %s has no whole key", l.TableName)
+		return "", fmt.Errorf("a row of %s has an incomplete key", l.TableName)
 	}
 	all := make([]string, len(key))
 	for i, k := range l.key {

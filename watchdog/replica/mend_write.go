@@ -14,7 +14,7 @@ const writeBytes = 256 << 10
 // Sessions write into a read-only replica, in no binary log; values are taken as the
 // primary has them, and rows of other tables are left alone.
 var mendSettings = []statement{
-	{what: "set how rows are written", text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"},
+	{what: "configure the session for row repair", text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"},
 }
 
 func (m *mending) write(ctx context.Context) error {
@@ -34,7 +34,7 @@ func (m *mending) write(ctx context.Context) error {
 // more settings. It ends before an event of the server's own could write.
 func (ss *session) unlogged(ctx context.Context, more []statement, change func(context.Context) error) (err error) {
 	if ss.version.flavor == flavorMariaDB { // where a constraint may have come after its rows
-		more = append([]statement{{what: "leave constraints to the primary", text: "SET SESSION check_constraint_checks = 0"}}, more...)
+		more = append([]statement{{what: "disable CHECK constraints", text: "SET SESSION check_constraint_checks = 0"}}, more...)
 	}
 	if err := ss.run(ctx, closeLimit, append(mendSettings[:1:1], more...)...); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (m *mending) stillAtPosition(ctx context.Context) error {
 	}
 	there, err := m.ss.version.atPosition(ctx, m.ss, m.position)
 	if err == nil && !there {
-		err = fmt.Errorf("%w: somebody has started replication", ErrPosition)
+		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
 	}
 	return err
 }
@@ -88,7 +88,7 @@ func (m *mending) replace(ctx context.Context) error {
 	err := m.all(ctx, m.add)
 	if errno(err) == 1062 { // ER_DUP_ENTRY
 		m.Added = 0
-		return m.ss.exec(ctx, copyLimit, "go back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
+		return m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
 	}
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (m *mending) fitting(ctx context.Context) error {
 		if len(fits) == len(m.changes) {
 			return m.all(ctx, m.equal)
 		}
-		if err := m.ss.exec(ctx, copyLimit, "go back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
+		if err := m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
 			return err
 		}
 		m.changes, m.Mended = fits, Mended{}
@@ -132,7 +132,7 @@ func (m *mending) tryAll(ctx context.Context) (fits []change, err error) {
 		err := m.add(ctx, ch)
 		if errno(err) == 1062 {
 			m.inTheWay = err
-			err = m.ss.exec(ctx, copyLimit, "go back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
+			err = m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
 		} else if err == nil {
 			fits = append(fits, ch)
 		}

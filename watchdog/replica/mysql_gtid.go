@@ -22,7 +22,7 @@ func (mySQL) unite(ctx context.Context, ss *session, a, b string) (string, error
 	if a != "" && b != "" {
 		a += ","
 	}
-	return ss.scalar(ctx, "unite gtid sets", "SELECT GTID_SUBTRACT(?, ?) AS answer", a+b, "")
+	return ss.scalar(ctx, "merge gtid sets", "SELECT GTID_SUBTRACT(?, ?) AS answer", a+b, "")
 }
 
 func (mySQL) subset(ctx context.Context, ss *session, a, b string) (bool, error) {
@@ -31,7 +31,7 @@ func (mySQL) subset(ctx context.Context, ss *session, a, b string) (bool, error)
 		return false, err
 	}
 	if answer != "0" && answer != "1" {
-		return false, fmt.Errorf("compare gtid sets: the server answered %q", answer)
+		return false, fmt.Errorf("compare gtid sets: the server returned %q", answer)
 	}
 	return answer == "1", nil
 }

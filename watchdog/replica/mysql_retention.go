@@ -11,7 +11,7 @@ func (mySQL) lost(ctx context.Context, ss *session) (string, error) {
 
 // loggedBefore is in the second event of each log.
 func (mySQL) loggedBefore(ctx context.Context, ss *session, log string) (string, error) {
-	const what = "read what precedes a binary log"
+	const what = "read the previous GTIDs of a binary log"
 	rows, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 2", log)
 	if err != nil {
 		return "", err
@@ -21,7 +21,7 @@ func (mySQL) loggedBefore(ctx context.Context, ss *session, log string) (string,
 			return r.gtids("Info"), r.err()
 		}
 	}
-	return "", fmt.Errorf("%s: %s does not say", what, log)
+	return "", fmt.Errorf("%s: not found in %s", what, log)
 }
 
 func (d mySQL) reaches(ctx context.Context, ss *session, set, past string) (bool, error) {

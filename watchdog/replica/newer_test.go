@@ -39,8 +39,8 @@ func TestLogsInAnEngine(t *testing.T) {
 	if err := refuseLogsIn(t.Context(), conn, logEngine); err != nil {
 		t.Errorf("a classical one: %v", err)
 	}
-	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "inside InnoDB") || troubleOf(err) != state.TroubleVersion {
-		t.Errorf("kept inside InnoDB: %v", err)
+	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "stored in InnoDB") || troubleOf(err) != state.TroubleVersion {
+		t.Errorf("kept stored in InnoDB: %v", err)
 	}
 	if !series.Has(flavorMariaDB, 120302, series.Variable, logEngine) || series.Has(flavorMariaDB, 110809, series.Variable, logEngine) {
 		t.Error("servers that may do that are not asked, or others are")

@@ -111,7 +111,7 @@ func defined(flavor string, o Object, text string) string {
 	if flavor == flavorMariaDB { // MySQL prepares no program
 		return quote.Prepared(use) + quote.Prepared(text)
 	}
-	out := quote.Comment("run this by hand, in schema " + o.Schema + ": a client may find commands of its own in it")
+	out := quote.Comment("run this manually in schema " + o.Schema + ": the mysql client could interpret parts of it as client commands")
 	for line := range strings.Lines(text) {
 		out += quote.Comment(strings.TrimRight(line, "\r\n"))
 	}

@@ -138,7 +138,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 		ReplicaEnabled: isYes(values[replicaSide+"enabled"]),
 	}
 	if src := obs.Source(); obs.StartsReplica && src != nil && src.Halted() {
-		hands, err := ss.query(ctx, "read who stopped replication", `SHOW GLOBAL STATUS
+		hands, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
 			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)
 		if err != nil {
 			return err

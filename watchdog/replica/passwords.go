@@ -118,13 +118,13 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 		return err
 	}
 	defer ss.drop() // nobody else gets a session that is logged
-	if err := ss.exec(ctx, closeLimit, "log this session", "SET SESSION sql_log_bin = 1"); err != nil {
+	if err := ss.exec(ctx, closeLimit, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
 		return err
 	}
 	for _, text := range MakeReplicationAccount(ss.version.flavor, user, password) {
 		switch err := ss.mustBeReplica(ctx); {
 		case err == nil:
-			return errors.New("write the account " + user + ": this server is closed to writers")
+			return errors.New("write the account " + user + ": the server is read-only")
 		case !errors.Is(err, errPromoted):
 			return err
 		}
@@ -155,7 +155,7 @@ func (ss *session) identifies(ctx context.Context, what, text string) error {
 	if unknown != nil || !isYes(strict) { // it is refused for something else
 		return errors.Join(err, unknown)
 	}
-	err = ss.run(ctx, closeLimit, statement{what: "let a hash pass for a moment", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
+	err = ss.run(ctx, closeLimit, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
 	ctx = context.WithoutCancel(ctx)
 	return errors.Join(err, ss.s.with(ctx, func(ss *session) error {
 		return ss.exec(ctx, closeLimit, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
@@ -182,7 +182,7 @@ func (s *Server) EndSessions(ctx context.Context, ids []uint64) error {
 	const noSuchThread = 1094
 	return s.with(ctx, func(ss *session) error {
 		for _, id := range ids {
-			if err := ss.exec(ctx, closeLimit, "end a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
+			if err := ss.exec(ctx, closeLimit, "kill a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
 				return err
 			}
 		}

@@ -74,7 +74,7 @@ func (s *Server) Resign(ctx context.Context) (watchdog.Resigned, error) {
 		return nil, err
 	}
 	// The server gives up by itself, too: this process may not be there to kill the statement.
-	err = ss.exec(ctx, closeLimit, "bound the wait for locks", "SET SESSION lock_wait_timeout = ?", int(2*patient.Seconds()))
+	err = ss.exec(ctx, closeLimit, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*patient.Seconds()))
 	if lock := ss.version.words().lockFirst; err == nil && lock != "" {
 		err = ss.exec(ctx, patient, "take the global read lock", lock)
 	}
@@ -98,17 +98,17 @@ func (s *Server) longest(ctx context.Context) string {
 	rows, _ := in(ctx, s, func(ss *session) (answer, error) { // the failure is told in any case
 		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+clients+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
 	})
-	const why = "; a statement that writes, a lock, or a commit that no replica acknowledges is in the way"
+	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
 	if len(rows) == 0 {
 		return why
 	}
-	return fmt.Sprintf("%s: the oldest statement is that of session %d (%s), for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
+	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
 }
 
 func (r resigned) Position(ctx context.Context) (string, error) {
 	now, err := r.ss.version.openness(ctx, r.ss)
 	if err == nil && !now.SuperReadOnly {
-		err = errors.New("somebody has opened the server again")
+		err = errors.New("the server was made writable again outside resilver")
 	}
 	if err != nil {
 		return "", err
@@ -119,7 +119,7 @@ func (r resigned) Position(ctx context.Context) (string, error) {
 // Release first ends who has come since: the lock may be all that holds their statements back.
 func (r resigned) Release(ctx context.Context) {
 	if err := r.ss.endClients(ctx); err != nil {
-		r.ss.s.o.Logger.Debug("clients of the old primary are not ended", "error", err)
+		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
 	}
 	r.ss.drop()
 }
@@ -127,7 +127,7 @@ func (r resigned) Release(ctx context.Context) {
 // StopReceiver leaves the appliers running, and so the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "stop the receiver", ss.version.words().stopReplica+" IO_THREAD")
+		return ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReplica+" IO_THREAD")
 	})
 }
 
@@ -149,7 +149,7 @@ func (s *Server) OpenToWriters(ctx context.Context, semiSync map[string]string, 
 		if err := may(); err != nil {
 			return err
 		}
-		return ss.exec(ctx, closeLimit, "end read_only", "SET GLOBAL read_only = OFF")
+		return ss.exec(ctx, closeLimit, "turn off read_only", "SET GLOBAL read_only = OFF")
 	})
 }
 

@@ -27,7 +27,7 @@ const instanceLocks = `SELECT t.PROCESSLIST_ID AS id, l.OBJECT_TYPE = 'GLOBAL' A
 	WHERE l.OBJECT_TYPE IN ('GLOBAL', 'BACKUP LOCK') AND l.LOCK_TYPE = 'SHARED' ORDER BY blocks_writes DESC LIMIT 1`
 
 func (ss *session) findInstanceLock(ctx context.Context) (watchdog.Lock, error) {
-	rows, err := ss.query(ctx, "look for the locks of backups", instanceLocks)
+	rows, err := ss.query(ctx, "look for backup locks", instanceLocks)
 	if err != nil || len(rows) == 0 {
 		return watchdog.Lock{}, err
 	}

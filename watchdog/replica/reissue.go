@@ -58,17 +58,17 @@ func WayPast(set string, primary state.Observation) (string, error) {
 	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b writer) int { return int(a.domain) - int(b.domain) }) {
 		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
 		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && until > 0 {
-			waits = fmt.Sprintf("once the primary has written %d more in domain %d; where it is idle, each `%s` there counts as one", own[w]-until, w.domain, loggedNothing)
+			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", own[w]-until, w.domain, loggedNothing)
 		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
 			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))
 		}
 	}
 	if len(ways) == 0 {
-		return "passes by itself " + waits, nil
+		return "wait: this clears automatically " + waits, nil
 	}
-	way := "at the primary, whose own domain is another, run once in a session that you end then: " + strings.Join(ways, ", ") + "; no application may write in that domain meanwhile"
+	way := "the primary writes to a different GTID domain, so run this once on the primary and then disconnect: " + strings.Join(ways, ", ") + "; no application may write to that domain in the meantime"
 	if waits != "" {
-		way += "; the rest passes " + waits
+		way += "; the rest clears " + waits
 	}
 	return way, nil
 }

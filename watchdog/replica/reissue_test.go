@@ -40,14 +40,14 @@ func TestReissuable(t *testing.T) {
 // set by hand.
 func TestWayPast(t *testing.T) {
 	for name, c := range map[string]struct{ set, executed, domain, says, never string }{
-		"the primary's domain":  {"0-2-12", "0-1-9", "0", "passes by itself once the primary has written 3 more in domain 0", "gtid_seq_no"},
-		"a domain of its own":   {"99-2-2", "0-1-9", "0", "gtid_domain_id=99; SET gtid_seq_no=2;", "passes"},
-		"one that it has left":  {"99-2-7", "0-1-9,99-1-2", "0", "gtid_domain_id=99; SET gtid_seq_no=7;", "passes"},
-		"a new primary's":       {"1-2-7", "1-2-5", "1", "passes by itself once the primary has written 2 more", "gtid_seq_no"},
-		"both":                  {"0-2-12,99-2-2", "0-1-9", "0", "gtid_seq_no=2;", "passes by itself"},
-		"an older sidecar":      {"0-2-12", "0-1-9", "", "passes by itself", "gtid_seq_no"},
-		"just promoted":         {"0-2-12", "0-3-9", "", "passes by itself", "gtid_seq_no"},
-		"which never was there": {"99-2-2", "0-1-9", "", "gtid_seq_no=2;", "passes"},
+		"the primary's domain":  {"0-2-12", "0-1-9", "0", "clears automatically once the primary has written 3 more transaction(s) in domain 0", "gtid_seq_no"},
+		"a domain of its own":   {"99-2-2", "0-1-9", "0", "gtid_domain_id=99; SET gtid_seq_no=2;", "clears"},
+		"one that it has left":  {"99-2-7", "0-1-9,99-1-2", "0", "gtid_domain_id=99; SET gtid_seq_no=7;", "clears"},
+		"a new primary's":       {"1-2-7", "1-2-5", "1", "clears automatically once the primary has written 2 more", "gtid_seq_no"},
+		"both":                  {"0-2-12,99-2-2", "0-1-9", "0", "gtid_seq_no=2;", "clears automatically"},
+		"an older sidecar":      {"0-2-12", "0-1-9", "", "clears automatically", "gtid_seq_no"},
+		"just promoted":         {"0-2-12", "0-3-9", "", "clears automatically", "gtid_seq_no"},
+		"which never was there": {"99-2-2", "0-1-9", "", "gtid_seq_no=2;", "clears"},
 	} {
 		got, err := WayPast(c.set, state.Observation{ServerID: 1, Executed: c.executed, Domain: c.domain})
 		if err != nil || !strings.Contains(got, c.says) || strings.Contains(got, c.never) {

@@ -36,7 +36,7 @@ func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) 
 		}
 
 		if o.LeaveApplierStopped {
-			return ss.exec(ctx, slowLimit, "start the receiver", ss.version.words().startReceiver)
+			return ss.exec(ctx, slowLimit, "start the I/O thread", ss.version.words().startReceiver)
 		}
 		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startChannel, c.Channel)
 	})
@@ -53,7 +53,7 @@ func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
 		return ss.configure(ctx, c)
 	}
 
-	if err := ss.exec(ctx, slowLimit, "stop the receiver", ss.version.words().stopReceiver); err != nil {
+	if err := ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReceiver); err != nil {
 		return err
 	}
 	err = ss.exec(ctx, slowLimit, "change replication source",
@@ -79,7 +79,7 @@ func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o Repoint
 	if r.set("replicated").String() == r.set("executed").String() {
 		return r.err()
 	}
-	return ss.exec(ctx, slowLimit, "go on from what was executed", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
+	return ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
 }
 
 // blockedAppliers are MariaDB's applier threads that wait for a metadata, table or row lock.
@@ -98,7 +98,7 @@ func (ss *session) stopDespiteLocks(ctx context.Context) error {
 	watcher.Go(func() {
 		for retry.Wait(watching, blockedPoll) == nil {
 			if err := ss.s.killBlockedAppliers(ctx); err != nil {
-				ss.s.o.Logger.Debug("cannot kill a blocked applier", "error", err)
+				ss.s.o.Logger.Debug("cannot kill a blocked SQL thread", "error", err)
 			}
 		}
 	})
@@ -109,13 +109,13 @@ func (ss *session) stopDespiteLocks(ctx context.Context) error {
 
 func (s *Server) killBlockedAppliers(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
-		rows, err := ss.query(ctx, "look for a blocked applier", blockedAppliers)
+		rows, err := ss.query(ctx, "look for a blocked SQL thread", blockedAppliers)
 		if err != nil {
 			return err
 		}
 		for _, r := range rows {
-			s.o.Logger.Warn("killing an applier thread that waits for a lock, to repoint this replica", "thread", r.int("id"))
-			if err := ss.exec(ctx, closeLimit, "kill the applier", "KILL CONNECTION ?", r.int("id")); err != nil {
+			s.o.Logger.Warn("killing a SQL thread that is waiting for a lock, to repoint this replica", "thread", r.int("id"))
+			if err := ss.exec(ctx, closeLimit, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")); err != nil {
 				return err
 			}
 		}

@@ -99,7 +99,7 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 		return errors.New(watchdog.Few(r.foreign))
 	}
 	if len(r.states) == 0 {
-		return fmt.Errorf("%w: the log has no rows of it", ErrNotOfRows)
+		return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotOfRows)
 	}
 	return nil
 }
@@ -125,11 +125,11 @@ func (r *restoring) write(ctx context.Context) error {
 // writingRows are the settings of a session that writes rows of a log of that format.
 func (ss *session) writingRows(format string) []statement {
 	settings := []statement{
-		{what: "see what was committed", text: "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"},
-		{what: "say how rows are written", text: "BINLOG '" + format + "'"},
+		{what: "set the isolation level", text: "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"},
+		{what: "send the binary log format description", text: "BINLOG '" + format + "'"},
 	}
 	if ss.version.flavor == flavorMySQL { // which takes a log's word for what comes next
-		settings = append(settings, statement{what: "name transactions by itself", text: "SET SESSION gtid_next = 'AUTOMATIC'"})
+		settings = append(settings, statement{what: "reset gtid_next", text: "SET SESSION gtid_next = 'AUTOMATIC'"})
 	}
 	return settings
 }
@@ -199,7 +199,7 @@ func (r *restoring) insert(ctx context.Context) error {
 	if err := r.record(r.RestoredRows, ""); err != nil || len(whole) == 0 {
 		return err
 	}
-	if err := r.ss.exec(ctx, closeLimit, "take the applier's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {
+	if err := r.ss.exec(ctx, closeLimit, "use the SQL thread's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {
 		return err
 	}
 	return r.ss.writeLogged(ctx, whole)

@@ -82,7 +82,7 @@ func (ss *session) stateOf(ctx context.Context, t watchdog.TableName) (*rowState
 		}
 		at := slices.IndexFunc(st.all, func(p place) bool { return p.name == r.text("part_of") })
 		if at < 0 {
-			return nil, fmt.Errorf("%s has a unique key %s of an expression", t, name)
+			return nil, fmt.Errorf("%s has a unique key %s on an expression", t, name)
 		}
 		last := &st.unique[len(st.unique)-1]
 		last.columns, last.parts = append(last.columns, at), append(last.parts, r.int("part"))
@@ -114,7 +114,7 @@ func (st *rowState) take(c rowlog.Change) error {
 			return err
 		}
 		if own = e.keys[0]; own == "" {
-			return errors.New("the log has a row without its primary key")
+			return errors.New("a row event lacks the primary key")
 		}
 		if !st.named["0 "+own] {
 			st.there = append(st.there, e)
@@ -151,7 +151,7 @@ func (st *rowState) expect(image *rowlog.Image) (e expected, err error) {
 		}
 	}
 	if n := len(image.Table.Columns); n < len(st.all) || n > len(st.all)+hidden {
-		return e, fmt.Errorf("it has %d columns here, and %d at the primary", len(st.all), n)
+		return e, fmt.Errorf("it has %d columns on the replica and %d on the primary", len(st.all), n)
 	}
 	e.image = image
 	var whole []string

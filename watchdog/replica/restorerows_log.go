@@ -33,7 +33,7 @@ const duplicate = 1062 // ER_DUP_ENTRY
 var rowErrors = []int{1032, duplicate}
 
 // ErrNotOfRows means that an applier has stopped at something else, or not at all.
-var ErrNotOfRows = errors.New("the applier has not stopped at a row that is missing or there already")
+var ErrNotOfRows = errors.New("the SQL thread did not stop on a missing or duplicate row")
 
 // Passes says of an error that another try may well go: somebody has started replication, or
 // holds a lock, or an event is to be over first.
@@ -42,7 +42,7 @@ func Passes(err error) bool {
 }
 
 // ErrRuns is an applier that somebody has started again, or that has no error.
-var ErrRuns = fmt.Errorf("%w: it runs", ErrNotOfRows)
+var ErrRuns = fmt.Errorf("%w: it is running", ErrNotOfRows)
 
 func (ss *session) failure(ctx context.Context) (f failure, err error) {
 	var obs state.Observation
@@ -63,7 +63,7 @@ func (ss *session) failure(ctx context.Context) (f failure, err error) {
 	if !slices.Contains(rowErrors, src.Applier.Errno) {
 		return f, fmt.Errorf("%w: error %d", ErrNotOfRows, src.Applier.Errno)
 	}
-	paths, err := ss.one(ctx, "read where relay logs are", "SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
+	paths, err := ss.one(ctx, "read the relay log location", "SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
 	if err != nil {
 		return f, err
 	}
@@ -84,7 +84,7 @@ func (ss *session) failure(ctx context.Context) (f failure, err error) {
 // failed: the server names the transaction.
 func (mySQL) failed(_ context.Context, _ *session, gtid string, f *failure) error {
 	if gtid == "" {
-		return errors.New("the server does not say at which transaction it failed")
+		return errors.New("the server does not report which transaction failed")
 	}
 	f.first = func(g string) bool { return g == gtid }
 	f.done = func(g string) bool { return state.Holds(f.executed, g) }
@@ -109,7 +109,7 @@ func (mariaDB) failed(ctx context.Context, ss *session, _ string, f *failure) er
 }
 
 // errNotLogged: a receiver that starts anew throws relay logs away.
-var errNotLogged = errors.New("the relay logs do not have that transaction in full")
+var errNotLogged = errors.New("the relay logs do not contain the complete transaction")
 
 // changes are those of the failed transaction, and, as far as so many bytes reach, of those
 // behind it that are to be applied yet, up to one that does more than change rows.
@@ -156,7 +156,7 @@ func (f *failure) still(ctx context.Context, ss *session) error {
 	}
 	now, err := ss.version.executed(ctx, ss)
 	if err == nil && now != f.executed {
-		err = fmt.Errorf("%w: somebody has started replication", ErrPosition)
+		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
 	}
 	return err
 }

@@ -139,7 +139,7 @@ func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image)
 		value := c.padded(*text)
 		if c.kind == wordValue { // of which it has the bytes
 			if value, err = c.literal(value); err == nil {
-				value, err = ss.scalar(ctx, "write a value as text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
+				value, err = ss.scalar(ctx, "convert a value to text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
 			}
 			if err != nil {
 				return nil, err
@@ -157,7 +157,7 @@ func (st *rowState) alone(ctx context.Context, ss *session, key watchdog.Key) (w
 	if err != nil {
 		return walk, err
 	}
-	rows, err := ss.queryWithin(ctx, copyLimit, "look for the row before", "SELECT "+st.keys()+st.from()+" WHERE "+before+
+	rows, err := ss.queryWithin(ctx, copyLimit, "look for the preceding row", "SELECT "+st.keys()+st.from()+" WHERE "+before+
 		" ORDER BY "+st.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
 	if err != nil || len(rows) == 0 {
 		return walk, err

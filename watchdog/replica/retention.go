@@ -20,7 +20,7 @@ import (
 func (s *Server) KeepsUntil(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
 	err = s.with(ctx, func(ss *session) error {
 		until, kept, err = ss.keepsUntil(ctx, oneLine(executed))
-		return named("find out how long binary logs are kept", err)
+		return named("determine binary log retention", err)
 	})
 	return until, kept, err
 }
@@ -85,7 +85,7 @@ func (p purging) any() bool { return p.age > 0 || p.bytes > 0 }
 // purging asks for variables of which no version has all. (MySQL reference 9.7;
 // MariaDB 10.11 and 11.8 by their --help: there days are the same rule as seconds.)
 func (ss *session) purging(ctx context.Context) (purging, error) {
-	rows, err := ss.query(ctx, "read how long logs are kept", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
+	rows, err := ss.query(ctx, "read the binary log retention settings", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
 		'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'max_binlog_total_size',
 		'binlog_space_limit', 'slave_connections_needed_for_purge')`)
 	if err != nil {
@@ -123,7 +123,7 @@ func (p purging) purges(logs answer, place int, now time.Time) (until time.Time,
 	written := func(place int) (time.Time, error) {
 		info, err := os.Stat(filepath.Join(filepath.Dir(p.base), filepath.Base(logs[place].text("Log_name"))))
 		if err != nil {
-			return time.Time{}, fmt.Errorf("look at a binary log: %w", err)
+			return time.Time{}, fmt.Errorf("inspect a binary log: %w", err)
 		}
 		return info.ModTime(), nil
 	}

@@ -22,7 +22,7 @@ func (ss *session) mustHold(ctx context.Context, privilege string) error {
 		}
 	}
 	if !held || revoked {
-		return fmt.Errorf("%w: it needs %s on *.*, without partial revokes", ErrDenied, privilege)
+		return fmt.Errorf("%w: the account needs %s on *.*, without partial revokes", ErrDenied, privilege)
 	}
 	return nil
 }

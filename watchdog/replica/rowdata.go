@@ -20,11 +20,11 @@ const (
 // writable says why the rows of a table cannot be carried over.
 func (l *layout) writable() error {
 	if len(l.key) == 0 {
-		return fmt.Errorf("%s has no primary key that can be walked along", l.TableName)
+		return fmt.Errorf("%s has no primary key usable for chunking", l.TableName)
 	}
 	for _, c := range l.columns {
 		if c.kind == unknownKind {
-			return fmt.Errorf("%s has a column %s of a type that is not known here", l.TableName, c.name)
+			return fmt.Errorf("%s has a column %s of an unsupported type", l.TableName, c.name)
 		}
 	}
 	return nil

@@ -60,7 +60,7 @@ func (r *row) null(name string) bool { return !r.cells[name].Valid }
 func (r *row) text(name string) string {
 	c, ok := r.cells[name]
 	if !ok {
-		r.fail(fmt.Errorf("no column %s in the answer", name))
+		r.fail(fmt.Errorf("no column %s in the result", name))
 	}
 	return c.String
 }

@@ -126,7 +126,7 @@ func (s *Server) begin(session bool) error {
 	case s.gone:
 		return fmt.Errorf("%w: disconnected", ErrDown)
 	case session && s.opening >= maxSessions:
-		return fmt.Errorf("%w: earlier attempts still hang", ErrHung)
+		return fmt.Errorf("%w: earlier connection attempts are still hanging", ErrHung)
 	case session:
 		s.opening++
 	}

@@ -75,7 +75,7 @@ func (s *Server) connect() (*session, error) {
 		return nil, err
 	case err != nil:
 		discard(conn)
-		return nil, fmt.Errorf("ask for the version: %w", s.classify(err))
+		return nil, fmt.Errorf("read the server version: %w", s.classify(err))
 	}
 	return &session{s: s, conn: conn, identified: known}, nil
 }
@@ -153,7 +153,7 @@ func (ss *session) exec(ctx context.Context, limit time.Duration, what, text str
 // the caller has gone on, or is undoing.
 func (ss *session) do(ctx context.Context, limit, grace time.Duration, what string, run func(context.Context) error) error {
 	if ss.lost {
-		return fmt.Errorf("%s: %w: an earlier statement of this session did not end", what, ErrHung)
+		return fmt.Errorf("%s: %w: an earlier statement in this session is still running", what, ErrHung)
 	}
 	if limit > 0 {
 		var cancel context.CancelFunc
@@ -204,6 +204,6 @@ func (ss *session) giveUp(what string, done <-chan error) {
 		ss.s.o.Logger.Debug("kill statement", "statement", what, "error", ss.s.classify(err))
 	}
 	err := <-done
-	ss.s.o.Logger.Debug("late statement ended", "statement", what, "error", ss.s.classify(err))
+	ss.s.o.Logger.Debug("timed-out statement finished", "statement", what, "error", ss.s.classify(err))
 	discard(ss.conn)
 }

@@ -25,7 +25,7 @@ func (ss *session) sqlChangesMore(ctx context.Context, t watchdog.TableName) (st
 	if err != nil || name == "" {
 		return "", err
 	}
-	return fmt.Sprintf("trigger %s of %s would run, and may change other rows", name, t), nil
+	return fmt.Sprintf("trigger %s on %s would fire and may change other rows", name, t), nil
 }
 
 // logChangesMore says the same of rows that are written as a log has them. MySQL runs no
@@ -34,12 +34,12 @@ func (ss *session) logChangesMore(ctx context.Context, t watchdog.TableName) (st
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
 	}
-	how, err := ss.one(ctx, "read how rows of a log are applied", "SELECT @@GLOBAL.slave_run_triggers_for_rbr = 'ENFORCE' AS enforced, @@GLOBAL.slave_exec_mode <> 'STRICT' AS replaces")
+	how, err := ss.one(ctx, "read how row events are applied", "SELECT @@GLOBAL.slave_run_triggers_for_rbr = 'ENFORCE' AS enforced, @@GLOBAL.slave_exec_mode <> 'STRICT' AS replaces")
 	if err != nil {
 		return "", err
 	}
 	if how.yes("replaces") {
-		return "slave_exec_mode is not STRICT, so that rows of a log may replace others", how.err()
+		return "slave_exec_mode is not STRICT, so row events may overwrite other rows", how.err()
 	}
 	if !how.yes("enforced") || how.err() != nil {
 		return "", how.err()
@@ -66,7 +66,7 @@ func (ss *session) writeLogged(ctx context.Context, changes []rowlog.Change) err
 		}
 	}
 	for _, text := range rowlog.Statements(changes, writeBytes) {
-		if err := ss.exec(ctx, copyLimit, "write rows of the log", "BINLOG '"+text+"'"); err != nil {
+		if err := ss.exec(ctx, copyLimit, "apply row events", "BINLOG '"+text+"'"); err != nil {
 			return err
 		}
 	}

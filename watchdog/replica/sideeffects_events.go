@@ -12,7 +12,7 @@ import (
 const leastMoment = 10 * time.Second
 
 // errEvent passes: it is over soon, or it runs.
-var errEvent = errors.New("an event of this server's own may write")
+var errEvent = errors.New("a scheduled event on the replica may write")
 
 // nextEvent is the event of a server's own that could write first if super_read_only were off.
 type nextEvent struct {
@@ -47,9 +47,9 @@ func (ss *session) nextEvent(ctx context.Context) (nextEvent, error) {
 			next = e
 		}
 	}
-	runs, err := ss.scalar(ctx, "look for events that run", "SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
+	runs, err := ss.scalar(ctx, "look for running events", "SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
 	if err == nil && runs != "0" {
-		next = nextEvent{name: "that runs"}
+		next = nextEvent{name: "currently running"}
 	}
 	return next, err
 }
@@ -81,7 +81,7 @@ func (e nextEvent) refusal() string {
 	if !e.stays {
 		return ""
 	}
-	return fmt.Sprintf("event %s of this replica's own would run whenever super_read_only is off for a repair: SET GLOBAL event_scheduler = OFF here until it is repaired", e.name)
+	return fmt.Sprintf("scheduled event %s would run while super_read_only is off for a row repair; run SET GLOBAL event_scheduler = OFF on the replica until it is repaired", e.name)
 }
 
 // betweenEvents waits for a moment in which no event may write, and says until when rows may be

@@ -14,7 +14,7 @@ import (
 const snapshotFor = 4 * time.Second
 
 // errBusy means that no snapshot could be taken whose set is known.
-var errBusy = errors.New("transactions end too fast to know the executed set of a snapshot")
+var errBusy = errors.New("transactions commit too fast to determine the snapshot's GTID set")
 
 // snapshot begins a transaction and returns the executed set that it sees.
 func (ss *session) snapshot(ctx context.Context) (string, error) {
@@ -62,7 +62,7 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return "", err
 	}
-	const what = "read the place of a snapshot"
+	const what = "read the binary log position of a snapshot"
 	rows, err := ss.query(ctx, what, "SHOW STATUS LIKE 'Binlog_snapshot_%'")
 	if err != nil {
 		return "", err
@@ -73,7 +73,7 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	}
 	file, at := place["Binlog_snapshot_file"], place["Binlog_snapshot_position"]
 	if _, err := strconv.ParseUint(at, 10, 64); err != nil || file == "" {
-		return "", errors.New("the server has no place in its binary log for it: log_bin must be on")
+		return "", errors.New("the snapshot has no binary log position: log_bin must be on")
 	}
 	if set, err := ss.endOfLog(ctx, file, at); err != nil || set != "" {
 		return set, err
@@ -83,7 +83,7 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 		return "", err
 	}
 	if r.null("answer") {
-		return "", fmt.Errorf("%w; nor is it read from %s, which may have an event larger than max_allowed_packet", errBusy, file)
+		return "", fmt.Errorf("%w; it also cannot be read from %s, which may have an event larger than max_allowed_packet", errBusy, file)
 	}
 	return r.gtids("answer"), r.err()
 }
@@ -133,5 +133,5 @@ func (ss *session) within(ctx context.Context, limit time.Duration, what, text s
 	if err != nil {
 		return nil, err
 	}
-	return rows, ss.exec(ctx, closeLimit, "go back to a savepoint", "ROLLBACK TO SAVEPOINT chunk")
+	return rows, ss.exec(ctx, closeLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT chunk")
 }

@@ -88,12 +88,12 @@ func (c SourceConfig) Changes(was SourceConfig) []string {
 			continue
 		}
 		if field.Type == reflect.TypeFor[secret.Secret]() {
-			out = append(out, strings.ToLower(field.Name)+" is another")
+			out = append(out, strings.ToLower(field.Name)+" changed")
 			continue
 		}
 		from, _ := json.Marshal(old) // of texts, numbers and their lists
 		to, _ := json.Marshal(is)
-		out = append(out, fmt.Sprintf("%s was %s, is %s", field.Tag.Get("json"), from, to))
+		out = append(out, fmt.Sprintf("%s changed from %s to %s", field.Tag.Get("json"), from, to))
 	}
 	return out
 }
@@ -158,7 +158,7 @@ func SourceInFile(replicates, superReadOnly bool) error {
 	if replicates {
 		before, after = "STOP REPLICA; "+before, after+"; START REPLICA"
 	}
-	return fmt.Errorf("%w; take the option out of its option files, and run there: %sSET GLOBAL master_info_repository='TABLE'%s", ErrSourceInFile, before, after)
+	return fmt.Errorf("%w; remove master_info_repository from its option files, and run on that server: %sSET GLOBAL master_info_repository='TABLE'%s", ErrSourceInFile, before, after)
 }
 
 // applierConfig is the stored configuration of an applier, or the one in memory: after
@@ -221,7 +221,7 @@ func connectionConfig(r *row) (SourceConfig, error) {
 	// Refused by the server where gtid_mode is on (error 3139), so it could
 	// not be set again. The list is written with its length before it.
 	if ids := r.text("Ignored_server_ids"); ids != "0" && ids != "" {
-		r.fail(fmt.Errorf("server ids are ignored (%s): that cannot be set again with GTIDs", ids))
+		r.fail(fmt.Errorf("IGNORE_SERVER_IDS is set (%s), which cannot be restored with GTIDs", ids))
 	}
 	return c, r.err()
 }

@@ -57,7 +57,7 @@ func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
 			return err
 		}
 		if was.Host != c.Host || was.Port != c.Port || was.User != c.User || stoppedByHand(was.Receiver) {
-			return errors.New("somebody has taken replication in hand meanwhile")
+			return errors.New("replication was stopped or reconfigured manually in the meantime")
 		}
 		closed = ss.mustBeReplica(ctx) == nil
 		applies := was.Applier.Running != state.ThreadStopped
@@ -93,9 +93,9 @@ func stoppedByHand(t state.ThreadStatus) bool {
 
 // changePassword stops what must stand for it, and starts nothing.
 func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies bool) error {
-	const what = "change the password for the source"
+	const what = "change the replication password"
 	words := ss.version.words()
-	if err := ss.exec(ctx, stopLimit, "stop the receiver", words.stopReceiver); err != nil {
+	if err := ss.exec(ctx, stopLimit, "stop the I/O thread", words.stopReceiver); err != nil {
 		return err
 	}
 	if ss.version.flavor != flavorMariaDB {
@@ -137,7 +137,7 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 	case err != nil:
 		return err
 	case !src.AutoPosition:
-		return errors.New("the replica does not go by GTIDs, so that its relay logs cannot be fetched anew")
+		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
 	case waiting == "":
 		return nil
 	}
@@ -150,9 +150,9 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 		reached, err = ss.version.subset(ctx, ss, before, executed)
 	}
 	if err == nil && (!there || !reached) {
-		err = errors.New("the source has not all of that in its binary logs")
+		err = errors.New("the source's binary logs do not contain all of them")
 	}
-	return named("the relay logs would be thrown away, and have "+waiting+", which is not applied yet", err)
+	return named("this would discard relay logs with unapplied transactions ("+waiting+")", err)
 }
 
 // sourceLogs asks the source, as its replica would log in, what it has executed, and what came
@@ -181,5 +181,5 @@ func sourceLogs(ctx context.Context, c SourceConfig, flavor, log string) (has, b
 		has, before = oneLine(fmt.Sprintf("%s", cells[0])), oneLine(fmt.Sprintf("%s", cells[1]))
 		return nil
 	})
-	return has, before, named("ask the source", scrub(err, c.Password))
+	return has, before, named("query the source", scrub(err, c.Password))
 }

@@ -212,7 +212,7 @@ func TestSourceInAFile(t *testing.T) {
 	if !errors.Is(err, ErrSourceInFile) || errors.Is(err, ErrNotReplica) {
 		t.Fatalf("its source is in a file: %v", err)
 	}
-	advice := strings.Replace(strings.Split(err.Error(), "run there: ")[1], intoTable, cure, 1)
+	advice := strings.Replace(strings.Split(err.Error(), "run on that server: ")[1], intoTable, cure, 1)
 	n.must(t, append([]string{"SET SESSION sql_log_bin=0"}, append(strings.Split(advice, "; "), "SET SESSION sql_log_bin=1")...)...)
 	if got, err := n.own.SourceConfig(ctx); err != nil || len(got.Changes(want)) > 0 || !n.own.Observe(ctx).SuperReadOnly {
 		t.Errorf("after %s: %v, %v", advice, got.Changes(want), err)

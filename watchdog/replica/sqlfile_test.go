@@ -120,7 +120,7 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 		if err != nil {
 			t.Errorf("%q: %v", o, err)
 		}
-		if strings.Contains(text, "-- run this by hand") {
+		if strings.Contains(text, "-- run this manually") {
 			byHand = append(byHand, o.String())
 		}
 		objects += quote.Comment(o.String()) + text + "\n"

@@ -22,7 +22,7 @@ type Persisted map[string]*string
 // MariaDB has no such file, and nothing is done: there only the option files
 // can close a server that starts; see StartsReadOnly.
 func (s *Server) PersistClosed(ctx context.Context) (Persisted, error) {
-	return inPrivate(ctx, s, "persist closed", func(ss *session) (Persisted, error) {
+	return inPrivate(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
 		return ss.version.persistClosed(ctx, ss, func(Persisted) error { return nil })
 	})
 }
@@ -62,7 +62,7 @@ func (mySQL) persistClosed(ctx context.Context, ss *session, note func(Persisted
 	}
 	for name, v := range all {
 		if now[name] != v {
-			return nil, fmt.Errorf("persist closed: %s was %q in mysqld-auto.cnf and is %q now", name, v, now[name])
+			return nil, fmt.Errorf("persist the offline settings: %s was %q in mysqld-auto.cnf and is %q now", name, v, now[name])
 		}
 	}
 	return before, nil
@@ -113,7 +113,7 @@ func (s *Server) OpenForClients(ctx context.Context, before Persisted, wasOfflin
 func (mySQL) openForClients(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
 	for name := range before {
 		if !slices.Contains(closedVariables, name) {
-			return fmt.Errorf("open for clients: %s is not a variable that closing changes", name)
+			return fmt.Errorf("bring mysqld online: unexpected persisted variable %s", name)
 		}
 	}
 	if err := ss.exec(ctx, closeLimit, "set super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only"); err != nil {
@@ -123,7 +123,7 @@ func (mySQL) openForClients(ctx context.Context, ss *session, before Persisted, 
 		text := "RESET PERSIST IF EXISTS " + name
 		if v != nil {
 			if *v != "ON" && *v != "OFF" {
-				return fmt.Errorf("open for clients: %s was persisted as %q", name, *v)
+				return fmt.Errorf("bring mysqld online: %s was persisted as %q", name, *v)
 			}
 			text = "SET PERSIST_ONLY " + name + " = " + *v
 		}
@@ -141,7 +141,7 @@ func (mySQL) openForClients(ctx context.Context, ss *session, before Persisted, 
 		return err
 	}
 	if !now.SuperReadOnly || now.OfflineMode && !wasOffline {
-		return fmt.Errorf("open for clients: super_read_only is %t and offline_mode %t afterwards", now.SuperReadOnly, now.OfflineMode)
+		return fmt.Errorf("bring mysqld online: super_read_only is %t and offline_mode %t afterwards", now.SuperReadOnly, now.OfflineMode)
 	}
 	return nil
 }
@@ -199,5 +199,5 @@ func (mySQL) startsReadOnly(ctx context.Context, ss *session) (string, error) {
 	if err != nil || p.ByOptionFile() {
 		return "", err
 	}
-	return "persisted_globals_load is OFF, and no option file says super_read_only=ON", nil
+	return "persisted_globals_load is OFF, and no option file sets super_read_only=ON", nil
 }

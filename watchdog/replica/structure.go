@@ -18,7 +18,7 @@ const structureLimit = 100 * time.Second
 // tables.
 // Not read, and so never compared: how views are defined, partitions, table options, and accounts.
 func (s *Server) Structure(ctx context.Context) (watchdog.Structure, error) {
-	const what = "read the structure"
+	const what = "read the schema definitions"
 	return in(ctx, s, func(ss *session) (watchdog.Structure, error) {
 		out := watchdog.Structure{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Defined: map[watchdog.Definition]string{}}
 		if err := ss.mustSeeAll(ctx, what); err != nil {

@@ -16,12 +16,12 @@ func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]str
 		return nil, nil
 	}
 	return in(ctx, s, func(ss *session) ([]string, error) {
-		rows, err := ss.query(ctx, "look for commits that wait", ss.version.words().stuckCommit, int(lasting.Seconds()))
+		rows, err := ss.query(ctx, "look for waiting commits", ss.version.words().stuckCommit, int(lasting.Seconds()))
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}
 		r := rows[0]
-		text := fmt.Sprintf("the commit of session %d (%s) has waited for %s for a semi-sync acknowledgement, and a copy would wait for it: let a replica acknowledge, or turn semi-sync off here",
+		text := fmt.Sprintf("the commit of session %d (%s) has waited %s for a semi-sync acknowledgement and would block a clone; connect a semi-sync replica, or turn semi-sync off on the donor",
 			r.unsigned("id"), r.text("user"), time.Duration(r.int("seconds"))*time.Second)
 		return []string{text}, rows.err()
 	})

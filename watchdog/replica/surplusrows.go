@@ -30,10 +30,10 @@ func (s *Server) OnlyHere(ctx context.Context, there []watchdog.Chunk, write fun
 			return err
 		}
 		if l.shape != c.Shape {
-			return fmt.Errorf("%s has other columns at the primary", c.TableName)
+			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
 		if err := ss.onlyIn(ctx, l, c, write); err != nil {
-			return fmt.Errorf("read the rows of %s that only this replica has: %w", c.TableName, err)
+			return fmt.Errorf("read the extra rows of %s: %w", c.TableName, err)
 		}
 	}
 	return nil

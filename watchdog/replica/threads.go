@@ -32,7 +32,7 @@ func (s *Server) StartApplier(ctx context.Context) error {
 			return err
 		}
 		start := ss.version.words().startReplica
-		return ss.run(ctx, slowLimit, statement{what: "start the applier", text: start + " SQL_THREAD"}, statement{what: "start the receiver", text: start + " IO_THREAD"})
+		return ss.run(ctx, slowLimit, statement{what: "start the SQL thread", text: start + " SQL_THREAD"}, statement{what: "start the I/O thread", text: start + " IO_THREAD"})
 	})
 }
 
@@ -41,10 +41,10 @@ func (s *Server) StartApplier(ctx context.Context) error {
 func (s *Server) Reconnect(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
 		words := ss.version.words()
-		if err := ss.exec(ctx, slowLimit, "stop the receiver", words.stopReplica+" IO_THREAD"); err != nil {
+		if err := ss.exec(ctx, slowLimit, "stop the I/O thread", words.stopReplica+" IO_THREAD"); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start the receiver", words.startReplica+" IO_THREAD")
+		return ss.exec(ctx, slowLimit, "start the I/O thread", words.startReplica+" IO_THREAD")
 	})
 }
 
@@ -73,19 +73,19 @@ func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
 	if err != nil {
 		return err
 	}
-	if err := ss.exec(ctx, slowLimit, "throw the relay logs away", words.discardRelayLogs, channel); err != nil || words.delayAgain == "" {
+	if err := ss.exec(ctx, slowLimit, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.delayAgain == "" {
 		return err
 	}
 	for _, r := range rows {
 		if src := sourceStatus(r); src.Channel == channel && src.Delay > 0 {
-			return ss.exec(ctx, slowLimit, "set the delay again", words.delayAgain, int(src.Delay/time.Second), channel)
+			return ss.exec(ctx, slowLimit, "restore the replication delay", words.delayAgain, int(src.Delay/time.Second), channel)
 		}
 	}
 	return nil
 }
 
 // errPromoted: a server that is promoted has its replication stopped on purpose.
-var errPromoted = errors.New("this server was made writable meanwhile: its replication stays stopped")
+var errPromoted = errors.New("mysqld was made writable in the meantime, so resilver leaves replication stopped")
 
 // again stops threads that run, and starts both after what comes between. It does not
 // end half-way with ctx: the threads would look as if an operator had stopped them.
@@ -115,7 +115,7 @@ func (s *Server) again(ctx context.Context, threads string, between func(context
 // apply, empty where there is none. Its data may lack rows then, without an error.
 func (s *Server) Forgives(ctx context.Context) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) {
-		rows, err := ss.query(ctx, "read what the applier forgives", `SHOW GLOBAL VARIABLES WHERE
+		rows, err := ss.query(ctx, "read which errors the SQL thread ignores", `SHOW GLOBAL VARIABLES WHERE
 			Variable_name IN ('replica_skip_errors', 'slave_skip_errors') AND Value NOT IN ('', 'OFF') OR
 			Variable_name IN ('replica_exec_mode', 'slave_exec_mode') AND Value = 'IDEMPOTENT'`)
 		if err != nil || len(rows) == 0 {

@@ -19,7 +19,7 @@ const followPause = 50 * time.Millisecond
 // PrepareToFollow configures a private server to replicate as c says, and starts
 // nothing.
 func (s *Server) PrepareToFollow(ctx context.Context, c SourceConfig) error {
-	_, err := inPrivate(ctx, s, "follow the source", func(ss *session) (struct{}, error) { return struct{}{}, ss.configure(ctx, c) })
+	_, err := inPrivate(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) { return struct{}{}, ss.configure(ctx, c) })
 	return err
 }
 
@@ -58,7 +58,7 @@ func (f *following) run(ctx context.Context, stall time.Duration) error {
 			at = time.Now()
 		}
 		if time.Since(at) > stall {
-			return fmt.Errorf("follow the source: %w within %s: %s", ErrStalled, stall, seen)
+			return fmt.Errorf("replicate to a position: %w within %s: %s", ErrStalled, stall, seen)
 		}
 		select {
 		case <-ctx.Done():
@@ -118,10 +118,10 @@ func (f *following) send(ctx context.Context) (there bool, err error) {
 		err = f.ss.mustBePrivate(ctx)
 	}
 	if err != nil {
-		return false, fmt.Errorf("follow the source: %w", err)
+		return false, fmt.Errorf("replicate to a position: %w", err)
 	}
 	if err := d.wholeSet(f.position); err != nil || f.position == "" {
-		return false, errors.Join(fmt.Errorf("follow the source: %q is no position", f.position), err)
+		return false, errors.Join(fmt.Errorf("replicate to a position: %q is not a valid position", f.position), err)
 	}
 	if there, err = d.atPosition(ctx, f.ss, f.position); err != nil || there {
 		return there, err
@@ -166,13 +166,13 @@ func (f *following) leave() {
 var ErrStalled = errors.New("no progress")
 
 // ErrPosition means that a server that was to stop at a position did not.
-var ErrPosition = errors.New("the server did not stop exactly at the position it was to follow its source to")
+var ErrPosition = errors.New("the server did not stop exactly at the requested replication position")
 
 // ApplierError is what kept a server from following its source.
 type ApplierError struct{ Reason string }
 
 func (e *ApplierError) Error() string {
-	return "the server cannot follow the primary: " + e.Reason
+	return "the server cannot replicate from the primary: " + e.Reason
 }
 
 // progress says whether the applier has stopped, or else how far it is.
@@ -182,7 +182,7 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 		return false, "", err
 	}
 	if len(obs.Sources) != 1 {
-		return false, "", fmt.Errorf("follow the source: %d channels", len(obs.Sources))
+		return false, "", fmt.Errorf("replicate to a position: %d channels", len(obs.Sources))
 	}
 	executed, err := ss.version.executed(ctx, ss)
 	if err != nil {
@@ -194,7 +194,7 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 		return false, "", &ApplierError{fmt.Sprintf("error %d: %s", src.Applier.Errno, src.Applier.Message)}
 	}
 	if src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0 {
-		seen = fmt.Sprintf("receiver: error %d: %s", src.Receiver.Errno, src.Receiver.Message)
+		seen = fmt.Sprintf("I/O thread: error %d: %s", src.Receiver.Errno, src.Receiver.Message)
 	} else {
 		seen = src.Retrieved + " " + executed
 	}
@@ -205,14 +205,14 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 // MySQL 8.0 applies by a single thread under UNTIL SQL_AFTER_GTIDS, which takes longer behind a busy source.
 func (d mySQL) follow(channel, position string) []statement {
 	return []statement{
-		{"start the receiver", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},
-		{"start the applier", "START REPLICA SQL_THREAD UNTIL SQL_AFTER_GTIDS = ? FOR CHANNEL ?", []any{position, channel}},
+		{"start the I/O thread", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},
+		{"start the SQL thread", "START REPLICA SQL_THREAD UNTIL SQL_AFTER_GTIDS = ? FOR CHANNEL ?", []any{position, channel}},
 	}
 }
 
 // halt is for a receiver that runs on.
 func (mySQL) halt(channel string) statement {
-	return statement{"stop the applier", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
+	return statement{"stop the SQL thread", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
 }
 
 // atPosition leaves out what the server has committed by itself, which its source does not send.

@@ -45,26 +45,26 @@ func (s *Server) MayUndo(ctx context.Context, tables []Changed) (string, error) 
 			return why, err
 		}
 		if ss.version.flavor == flavorMariaDB { // also of one phase, and in the log, where it has died right behind them
-			rows, err := ss.query(ctx, "read which transactions are prepared", "XA RECOVER")
+			rows, err := ss.query(ctx, "list prepared transactions", "XA RECOVER")
 			if err != nil || len(rows) > 0 {
-				return "prepared transactions hold rows: XA RECOVER lists them", err
+				return "prepared transactions hold row locks: XA RECOVER lists them", err
 			}
 		}
 		for _, t := range tables {
-			n, err := ss.scalar(ctx, "read what a table is", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
+			n, err := ss.scalar(ctx, "read the engine of a table", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
 				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'`, t.Schema, t.Table)
 			if err != nil || n == "0" {
-				return t.String() + " is no table of InnoDB", err
+				return t.String() + " is not an InnoDB table", err
 			}
-			n, err = ss.scalar(ctx, "read who refers to a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+			n, err = ss.scalar(ctx, "read the foreign keys that reference a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
 				WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
 				AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
 				AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, t.Schema, t.Table, t.Cascades)
 			if err != nil || n != "0" {
-				return "a foreign key changes rows of others with those of " + t.String() + ", which may be in no log", err
+				return "a foreign key cascades changes from " + t.String() + " to other rows, which the binary log may not record", err
 			}
 			if lacks, err := ss.lacks(ctx, t); lacks || err != nil {
-				return "the log does not have all columns of rows of " + t.String() + " (binlog_row_image)", err
+				return "the binary log lacks full row images for " + t.String() + " (binlog_row_image)", err
 			}
 			if why, err := ss.logChangesMore(ctx, t.TableName); why != "" || err != nil {
 				return why, err
@@ -83,7 +83,7 @@ func (ss *session) lacks(ctx context.Context, t Changed) (bool, error) {
 	if err := ss.showKeys(ctx, watchdog.HashCRC); err != nil {
 		return false, err
 	}
-	rows, err := ss.query(ctx, "read which columns are made from others", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS
+	rows, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS
 		WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.Schema, t.Table)
 	if err != nil {
 		return false, err
@@ -92,10 +92,10 @@ func (ss *session) lacks(ctx context.Context, t Changed) (bool, error) {
 }
 
 // errOnlyTried ends a transaction that is not to last.
-var errOnlyTried = errors.New("only tried")
+var errOnlyTried = errors.New("dry run")
 
 // ErrUnsure means that it cannot be told whether changes were taken back already.
-var ErrUnsure = errors.New("it cannot be told whether that was done already")
+var ErrUnsure = errors.New("cannot tell whether the changes were already rolled back")
 
 // Undo takes changes back that this server has made, the last first, in one transaction that
 // is in no binary log; log is one of its files. The server is closed, and has executed just
@@ -115,7 +115,7 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 	}
 	err = s.change(ctx, format, executed, rowlog.Inverse(changes), nil)
 	if !slices.Contains(rowErrors, int(errno(err))) {
-		return named("take changes back", err)
+		return named("roll back changes", err)
 	}
 	// A row is not as the last change has left it: where all of them can be made anew, they
 	// are taken back already.
@@ -123,7 +123,7 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 	if errors.Is(anew, errOnlyTried) {
 		return nil
 	}
-	return fmt.Errorf("take changes back: %w", errors.Join(err, anew))
+	return fmt.Errorf("roll back changes: %w", errors.Join(err, anew))
 }
 
 // tellsRows refuses rows of a table that has no primary key: taken back twice, others of the
@@ -179,7 +179,7 @@ func (ss *session) mustFollowNobody(ctx context.Context, executed string) error 
 	}
 	now, err := ss.version.executed(ctx, ss)
 	if err == nil && (len(rows) > 0 || now != executed) {
-		err = fmt.Errorf("%w: it has a source, or has executed more", ErrPosition)
+		err = fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrPosition)
 	}
 	return err
 }
@@ -197,13 +197,13 @@ func (d mySQL) before(ctx context.Context, ss *session, executed, own string, _ 
 // before: the server knows what comes before a place in each domain. Of who wrote its own
 // nothing else is left.
 func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at rowlog.Place) (string, error) {
-	r, err := ss.one(ctx, "read the position before its own transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.At)
+	r, err := ss.one(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.At)
 	if err != nil {
 		return "", err
 	}
 	position := r.set("pos")
 	if r.null("pos") || r.err() != nil {
-		return "", errors.Join(errors.New("the server does not know that place in its logs"), r.err())
+		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
 	return two(executed, own, func(all, mine gtids) gtids {
 		for w := range mine {

@@ -174,7 +174,7 @@ func (n *node) undoes(t *testing.T) {
 	for _, c := range []struct {
 		table        string
 		silent, want string // where cascades are in no log, and where they are
-	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "no table of InnoDB", "no table of InnoDB"}} {
+	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "not an InnoDB table", "not an InnoDB table"}} {
 		for cascades, want := range map[bool]string{false: c.silent, true: c.want} {
 			why, err := n.own.MayUndo(ctx, []Changed{{TableName: watchdog.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
 			if err != nil || (why == "") != (want == "") || !strings.Contains(why, want) {

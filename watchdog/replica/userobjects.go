@@ -32,7 +32,7 @@ func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, 
 // systemTables are the tables in the server's own schemas that are not its own.
 // Its own are known by a list: one that a later version brings counts as a user's, and refuses --provision.
 func (ss *session) systemTables(ctx context.Context) ([]Object, error) {
-	const what = "list tables of the server's own schemas"
+	const what = "list tables in the system schemas"
 	rows, err := ss.queryWithin(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES
 		WHERE TABLE_SCHEMA IN ('mysql', 'sys') AND TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') ORDER BY 1, 2`)
 	if err != nil {
@@ -40,7 +40,7 @@ func (ss *session) systemTables(ctx context.Context) ([]Object, error) {
 	}
 	own := strings.Fields(commonTables + ss.version.words().ownTables)
 	if len(rows) < len(strings.Fields(commonTables)) {
-		return nil, fmt.Errorf("%s: only %d are shown", what, len(rows))
+		return nil, fmt.Errorf("%s: only %d are visible", what, len(rows))
 	}
 	var out []Object
 	for _, r := range rows {

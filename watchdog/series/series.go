@@ -97,13 +97,13 @@ func Refusal(flavor string, version int) string {
 	versions := Versions(flavor)
 	switch {
 	case len(versions) == 0:
-		return fmt.Sprintf("servers of kind %q are not known", flavor)
+		return fmt.Sprintf("unknown server type %q", flavor)
 	case flavor == mysql && version >= 80000 && version < 80037:
-		return "before 8.0.37 MySQL's CLONE wants the same patch release at both ends: upgrade this server to the last 8.0"
+		return "before MySQL 8.0.37, CLONE requires the same patch release on donor and recipient: upgrade this server to the latest 8.0"
 	case flavor == mysql && version >= 80100 && version < 80400:
 		return "8.1 to 8.3 are no longer maintained: upgrade this server to 8.4"
 	case version < slices.Min(versions):
-		return fmt.Sprintf("the oldest that is supported is %s", Name(flavor, slices.Min(versions)))
+		return fmt.Sprintf("the oldest supported version is %s", Name(flavor, slices.Min(versions)))
 	}
 	return ""
 }

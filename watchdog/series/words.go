@@ -130,7 +130,7 @@ func parseSpans(text string) ([]span, error) {
 				s.last, err = Parse(fields[3])
 			}
 		default:
-			err = fmt.Errorf("%q is no range of series", part)
+			err = fmt.Errorf("%q is not a range of release series", part)
 		}
 		if err != nil {
 			return nil, err
@@ -145,11 +145,11 @@ func Parse(series string) (int, error) {
 	major, minor, _ := strings.Cut(series, ".")
 	a, err := strconv.Atoi(major)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no series", series)
+		return 0, fmt.Errorf("%q is not a release series", series)
 	}
 	b, err := strconv.Atoi(minor)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no series", series)
+		return 0, fmt.Errorf("%q is not a release series", series)
 	}
 	return a*100 + b, nil
 }

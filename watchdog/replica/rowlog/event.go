@@ -87,7 +87,7 @@ func Begins(head []byte) error {
 	case "\xfdbin": // MySQL's
 		return ErrEncrypted
 	}
-	return errors.New("it is no binary log")
+	return errors.New("not a binary log")
 }
 
 // errDone ends the reading of a file without an error.
@@ -137,7 +137,7 @@ func readEvents(r *bufio.Reader, left int64, show func(event) error, kinds []byt
 		}
 		length := int64(binary.LittleEndian.Uint32(head[LengthAt:]))
 		if length < HeadSize || length > LargestEvent {
-			return fmt.Errorf("an event of %d bytes", length)
+			return fmt.Errorf("invalid event size of %d bytes", length)
 		}
 		if left -= length; left < 0 {
 			return nil

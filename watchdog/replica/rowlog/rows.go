@@ -39,7 +39,7 @@ func rowsOf(e event, tables map[uint64]*Table) ([]Change, error) {
 		}
 	}
 	if n := c.number(); c.bad || t == nil || n != len(t.Columns) {
-		return nil, fmt.Errorf("%w, or its table was not described", errShort)
+		return nil, fmt.Errorf("%w, or its table map is missing", errShort)
 	}
 	t.v1 = e.kind < writeRowsV2
 	bitmap := (len(t.Columns) + 7) / 8

@@ -62,7 +62,7 @@ const (
 	kindVarcharPacked = 141
 )
 
-var errShort = errors.New("an event is shorter than it says")
+var errShort = errors.New("an event is truncated")
 
 // cursor reads an event; after a read past its end all others are of no use, and bad.
 type cursor struct {
@@ -130,13 +130,13 @@ func tableOf(e event) (id uint64, t *Table, err error) {
 			column.meta = binary.BigEndian.Uint16(metas.take(2))
 		case kindTiny, kindShort, kindLong, kindNull, kindTimestamp, kindLongLong, kindInt24, kindDate, kindTime, kindDatetime, kindYear, kindNewDate:
 		default:
-			return id, t, fmt.Errorf("%s.%s has a column of a kind that is not known here: %d", t.Schema, t.Name, kind)
+			return id, t, fmt.Errorf("%s.%s has a column of unsupported type %d", t.Schema, t.Name, kind)
 		}
 		if kind == kindString {
 			column = fixedString(column.meta)
 		}
 		if !column.sound() {
-			return id, t, fmt.Errorf("%s.%s has a column of kind %d, %d", t.Schema, t.Name, column.kind, column.meta)
+			return id, t, fmt.Errorf("%s.%s has a column of type %d with invalid metadata %d", t.Schema, t.Name, column.kind, column.meta)
 		}
 		t.Columns = append(t.Columns, column)
 	}

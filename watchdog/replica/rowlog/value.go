@@ -12,7 +12,7 @@ import (
 
 // ErrNoKey means that the value of a column is of a kind that the log has in a form of its own,
 // as JSON: it makes no key here.
-var ErrNoKey = errors.New("a value of a kind that is not compared")
+var ErrNoKey = errors.New("values of this type cannot be compared")
 
 // Text is the value of a column as a watchdog.Key has it: numbers and times as text, and
 // the bytes of strings in hexadecimal digits. A NULL is nil; there is false where the image
