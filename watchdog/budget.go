@@ -100,11 +100,11 @@ type Bound struct {
 func (b Bound) Words(node string) string {
 	switch b.Guard {
 	case "budget-node":
-		return fmt.Sprintf("%d of %d rebuilds of %s begun within a day", b.Used, b.Most, node)
+		return fmt.Sprintf("%d of %d allowed rebuilds of %s started within the last day", b.Used, b.Most, node)
 	case "budget-cluster":
-		return fmt.Sprintf("%d of %d rebuilds begun in the cluster within an hour", b.Used, b.Most)
+		return fmt.Sprintf("%d of %d allowed rebuilds started in the cluster within the last hour", b.Used, b.Most)
 	}
-	return fmt.Sprintf("%s cools down until %s", node, b.Until)
+	return fmt.Sprintf("%s is in its rebuild cooldown until %s", node, b.Until)
 }
 
 const day = 24 * time.Hour

@@ -7,19 +7,19 @@ import (
 )
 
 // ErrTooSlow means that a chunk was not read in time: ask for a smaller one.
-var ErrTooSlow = errors.New("a chunk was not read in time")
+var ErrTooSlow = errors.New("timed out reading a chunk")
 
 // ErrTooLarge means that one answer does not hold the rows of a chunk: ask for fewer.
-var ErrTooLarge = errors.New("the rows are too large for one answer")
+var ErrTooLarge = errors.New("the rows are too large for one response")
 
 // ErrOtherKey means that a table has no such range: it was altered since.
-var ErrOtherKey = errors.New("the table has another key")
+var ErrOtherKey = errors.New("the table's primary key has changed")
 
 // ErrNoRows means that the rows of a table cannot be told or written one by one.
 var ErrNoRows = errors.New("rows cannot be repaired")
 
 // ErrNotPrimary means that a node was asked as the primary, and accepts no writes.
-var ErrNotPrimary = errors.New("this node is not the primary")
+var ErrNotPrimary = errors.New("the queried node is not the primary")
 
 // TableName is a table of a user schema.
 type TableName struct {
@@ -187,5 +187,5 @@ func (c *Compared) Omit(o LeftOut) {
 }
 
 func (c *Compared) String() string {
-	return fmt.Sprintf("%d rows in %d chunks of %d tables are as at %s (%s); %d tables left out", c.Rows, c.Chunks, c.Tables, c.With, c.Mode, c.Omitted)
+	return fmt.Sprintf("%d rows in %d chunks of %d tables match %s (%s); %d tables skipped", c.Rows, c.Chunks, c.Tables, c.With, c.Mode, c.Omitted)
 }

@@ -56,7 +56,7 @@ func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 		in := broken()
 		in.State = once(o).State
 		in.Facts = nil
-		text, way := line(said(looping(in, Decide(in, now)))), in.State.Chief().Cure()
+		text, way := line(said(looping(in, Decide(in, now)))), in.State.Chief().CureOn(in.View.Self)
 		if strings.Contains(text, "`resilver rebuild`") || way == "" || !strings.Contains(text, way) {
 			t.Errorf("%s: %q", name, text)
 		}

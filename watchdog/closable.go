@@ -21,12 +21,12 @@ func (g *guards) closable() {
 		return
 	}
 	if len(c.Kill) == 0 {
-		guard.Cure = "passes by itself when that ends; which session it is this server does not tell, so look for the backup, and end no other"
+		guard.Cure = "wait for the backup on " + g.node() + " to finish, or stop it; mysqld does not report which session holds the lock, so do not kill sessions by guessing"
 		return
 	}
 	kills := make([]string, len(c.Kill))
 	for i, id := range c.Kill {
 		kills[i] = fmt.Sprintf("`KILL %d`", id)
 	}
-	guard.Cure = "passes by itself when that ends; " + strings.Join(kills, ", ") + " at this node's server ends it now"
+	guard.Cure = "wait for it to finish, or run " + strings.Join(kills, ", ") + " on " + g.node()
 }

@@ -18,8 +18,8 @@ func TestNothingIsCopiedForAServerThatCannotBeClosed(t *testing.T) {
 	}{
 		"nothing":        {found: Closable{Answer: none}, verdict: Pass},
 		"not asked":      {verdict: Unknown, cure: "KILL"},
-		"known session":  {found: Closable{Answer: AnswerOf(held, nil), Kill: []uint64{81, 90}}, verdict: Fail, cure: "`KILL 81`, `KILL 90` at this node's server"},
-		"one of several": {found: Closable{Answer: AnswerOf(held, nil)}, verdict: Fail, cure: "end no other"},
+		"known session":  {found: Closable{Answer: AnswerOf(held, nil), Kill: []uint64{81, 90}}, verdict: Fail, cure: "`KILL 81`, `KILL 90` on db2"},
+		"one of several": {found: Closable{Answer: AnswerOf(held, nil)}, verdict: Fail, cure: "do not kill sessions by guessing"},
 		"drill":          {found: Closable{Answer: AnswerOf(held, nil)}, drill: true},
 	} {
 		in := broken()

@@ -70,4 +70,4 @@ type Curer interface {
 }
 
 // ErrNotYet means that the cause of a fault is still there.
-var ErrNotYet = errors.New("not yet")
+var ErrNotYet = errors.New("the cause of the fault persists")

@@ -69,19 +69,19 @@ func earlier(a, b state.Stamp) state.Stamp {
 }
 
 func (c *CutOff) String() string {
-	who := "no leader of the group answers"
+	who := "no Raft leader is reachable"
 	if c.Leader {
-		who = "no other sidecar answers"
+		who = "no other sidecar is reachable"
 	}
 	if c.Refused != "" {
-		return "cut off since " + c.Since.String() + ": " + c.Refused
+		return "isolated since " + c.Since.String() + ": " + c.Refused
 	}
 	var ways []string
 	if len(c.Reached) > 0 {
-		ways = append(ways, "reached: "+strings.Join(c.Reached, ", "))
+		ways = append(ways, "reachable: "+strings.Join(c.Reached, ", "))
 	}
 	if len(c.Unreached) > 0 {
-		ways = append(ways, "not reached: "+strings.Join(c.Unreached, ", "))
+		ways = append(ways, "unreachable: "+strings.Join(c.Unreached, ", "))
 	}
-	return "cut off since " + c.Since.String() + ": " + who + "; nothing can be rebuilt; " + strings.Join(ways, ", ")
+	return "isolated since " + c.Since.String() + ": " + who + "; rebuilds are blocked; " + strings.Join(ways, ", ")
 }

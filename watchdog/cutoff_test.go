@@ -25,16 +25,16 @@ func TestCutOff(t *testing.T) {
 		{"an election after the leader died", gone(8 * time.Second), alive, LeaseState{Heard: ago(14 * time.Second)}, ""},
 		{"never a leader", alive, alive, LeaseState{}, ""},
 		{"a minority", gone(50 * time.Second), alive, LeaseState{Heard: ago(time.Minute)},
-			"cut off since 2026-03-01T02:59:00.000Z: no leader of the group answers; nothing can be rebuilt; reached: db3, not reached: db1"},
+			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1"},
 		{"nobody agrees", alive, alive, LeaseState{Heard: ago(time.Minute)},
-			"cut off since 2026-03-01T02:59:00.000Z: no leader of the group answers; nothing can be rebuilt; reached: db1, db3"},
+			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db1, db3"},
 		{"alone", gone(5 * time.Second), gone(4 * time.Second), LeaseState{Heard: ago(10 * time.Second)},
-			"cut off since 2026-03-01T02:59:50.000Z: no leader of the group answers; nothing can be rebuilt; not reached: db1, db3"},
+			"isolated since 2026-03-01T02:59:50.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},
 		{"alone, and raft has not noticed", gone(5 * time.Second), gone(4 * time.Second), LeaseState{Quorum: true, Heard: ago(0)},
-			"cut off since 2026-03-01T02:59:56.000Z: no other sidecar answers; nothing can be rebuilt; not reached: db1, db3"},
+			"isolated since 2026-03-01T02:59:56.000Z: no other sidecar is reachable; rebuilds are blocked; unreachable: db1, db3"},
 		{"the others are restarted", gone(5 * time.Second), gone(time.Second), LeaseState{Quorum: true, Heard: ago(0)}, ""},
 		{"alone since its start", state.NodeView{}, state.NodeView{}, LeaseState{Heard: ago(time.Minute), Voters: voters},
-			"cut off since 2026-03-01T02:59:00.000Z: no leader of the group answers; nothing can be rebuilt; not reached: db1, db3"},
+			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},
 		{"just started", state.NodeView{}, state.NodeView{}, LeaseState{Heard: ago(time.Second), Voters: voters}, ""},
 	} {
 		v := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db2": alive}}
@@ -65,7 +65,7 @@ func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 	change(in.View, "db1", func(n *state.NodeView) { n.Alive = false })
 	d := Decide(in, now)
 	for _, g := range Failing(d.Guards) {
-		if g.ID == "lease" && (g.Verdict != Unknown || !strings.HasPrefix(g.Reason, "cut off since 2026-03-01T02:59:00.000Z: ") || !strings.Contains(g.Reason, "not reached: db1")) {
+		if g.ID == "lease" && (g.Verdict != Unknown || !strings.HasPrefix(g.Reason, "isolated since 2026-03-01T02:59:00.000Z: ") || !strings.Contains(g.Reason, "unreachable: db1")) {
 			t.Errorf("the guard says %+v", g)
 		}
 		if g.ID == "donor-not-backuping" {

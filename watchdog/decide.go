@@ -91,11 +91,11 @@ func Decide(in Input, now time.Time) Decision {
 		d.Unlogged, d.Own = in.unloggedAt(ownRole.Primary), in.Facts.own()
 		d.Already = in.already() && len(systemic(in, now)) > 0
 		if d.Repairs, d.Copies = in.repairs(); d.Copies != "" {
-			d.Warnings = append(d.Warnings, "all data are copied, for single rows that are not repaired: "+d.Copies)
+			d.Warnings = append(d.Warnings, "a full rebuild is needed because row repair is not possible: "+d.Copies)
 		}
 		var why string
 		if d.Rewinds, why = in.rewinds(); why != "" {
-			d.Warnings = append(d.Warnings, "all data are copied: "+why)
+			d.Warnings = append(d.Warnings, "a full rebuild is needed: "+why)
 		}
 	}
 	g := guards{in: in, now: now, ownRole: ownRole}
@@ -133,7 +133,7 @@ func Decide(in Input, now time.Time) Decision {
 	d.Guards = overridden(g.out, in.granted())
 	switch { // no lease is without a donor
 	case d.Repairs:
-		d.Guards, d.Donor = spared(d.Guards, "to repair rows"), cmp.Or(d.Donor, ownRole.Primary)
+		d.Guards, d.Donor = spared(d.Guards, "for row repair"), cmp.Or(d.Donor, ownRole.Primary)
 	case d.Rewinds:
 		but := []string{"service", "source-account"}
 		if in.Facts.Self.Flavor == "mysql" { // which is started anew
@@ -142,7 +142,7 @@ func Decide(in Input, now time.Time) Decision {
 		if in.wantsProof() != "" {
 			but = append(but, "versions")
 		}
-		d.Guards, d.Donor = spared(d.Guards, "without a copy", but...), cmp.Or(d.Donor, ownRole.Primary)
+		d.Guards, d.Donor = spared(d.Guards, "without a clone", but...), cmp.Or(d.Donor, ownRole.Primary)
 	}
 	d.WouldAct = d.Rung == state.RungRebuild && len(Failing(d.Guards)) == 0 && in.Facts != nil
 	return d
@@ -229,7 +229,7 @@ func systemic(in Input, now time.Time) []string {
 	for _, r := range in.Lease.History {
 		c := r.Cause.State().Divergence()
 		if since := cmp.Or(c.Since, r.Started); r.Node != in.View.Self && c.ID != "" && near(r.Node, since) && found[r.Node] == "" {
-			found[r.Node] = fmt.Sprintf("%s (%s since %s, rebuilt since %s)", r.Node, c.ID, since, r.Started)
+			found[r.Node] = fmt.Sprintf("%s (%s since %s, rebuild started %s)", r.Node, c.ID, since, r.Started)
 		}
 	}
 	out := make([]string, 0, len(found))

@@ -203,16 +203,16 @@ func TestDonors(t *testing.T) {
 		{"lag unknown", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Lag.Known = false }, "db1", "lag is unknown"},
 		{"threads off", func(in *Input) {
 			in.Facts.Donors[1].State.Observation.Sources[0].Applier.Running = state.ThreadStopped
-		}, "db1", "applier is stopped"},
+		}, "db1", "SQL thread is stopped"},
 		{"delayed", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Delay = time.Minute }, "db1", "delayed"},
-		{"filtered", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Filters = "REPLICATE_DO_DB=a" }, "db1", "not whole"},
+		{"filtered", func(in *Input) { in.Facts.Donors[1].State.Observation.Sources[0].Filters = "REPLICATE_DO_DB=a" }, "db1", "incomplete"},
 		{"other engines", func(in *Input) { in.Facts.Donors[1].State.Contents.Engines = []string{"a.t (MyISAM)"} }, "db1", "a.t (MyISAM)"},
 		{"other engines, overridden", func(in *Input) {
 			in.Facts.Donors[1].State.Contents.Engines, in.Override = []string{"a.t (MyISAM)"}, []string{"engines"}
 		}, "db3", ""},
 		{"empty", func(in *Input) { in.Facts.Donors[1].State.Observation.Executed = "" }, "db1", "empty"},
-		{"errant", func(in *Input) { in.Facts.Donors[1].Errant.Text = "u:1" }, "db1", "does not have"},
-		{"errant unknown", func(in *Input) { in.Facts.Donors[1].Errant.Err = "no answer" }, "db1", "unknown"},
+		{"errant", func(in *Input) { in.Facts.Donors[1].Errant.Text = "u:1" }, "db1", "has errant transactions: u:1"},
+		{"errant unknown", func(in *Input) { in.Facts.Donors[1].Errant.Err = "no answer" }, "db1", "cannot tell"},
 		{"stale", func(in *Input) { in.Facts.Donors[1].Missing.Text = "u:9" }, "", "lacks"},
 		{"no clone plugin", func(in *Input) { in.Facts.Donors[1].State.Contents.Lacks = []string{"the clone plugin is not active"} }, "db1", "clone plugin"},
 		{"offline", func(in *Input) { in.Facts.Donors[1].State.Observation.OfflineMode = true }, "db1", "offline"},
@@ -238,16 +238,16 @@ func TestDonors(t *testing.T) {
 		}, "db1", "being rebuilt"},
 		{"in a drill", func(in *Input) {
 			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "d", Trigger: state.TriggerDrill, Step: state.StepStage}
-		}, "db1", "being drilled"},
+		}, "db1", "a drill"},
 		{"removes the copy of its drill", func(in *Input) {
 			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "d", Trigger: state.TriggerDrill, Step: state.StepSettle}
 		}, "db3", ""},
 		{"configured out", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { n.MayDonate = false }) }, "db1", "never"},
-		{"no answer", func(in *Input) { in.Facts.Donors[1] = DonorFacts{Node: "db3", Err: "timeout"} }, "db1", "did not answer"},
+		{"no answer", func(in *Input) { in.Facts.Donors[1] = DonorFacts{Node: "db3", Err: "timeout"} }, "db1", "did not respond"},
 		{"primary never", func(in *Input) {
 			in.Policy.Donor.Primary = config.PrimaryNever
 			in.Facts.Donors[1].Errant.Text = "u:1"
-		}, "", "does not have"},
+		}, "", "has errant transactions: u:1"},
 		{"primary allowed but a replica is better", func(in *Input) { in.Policy.Donor.Primary = config.PrimaryAllowed }, "db3", ""},
 		{"the same zone before less lag", func(in *Input) {
 			change(in.View, "db2", func(n *state.NodeView) { n.Zone = "a" })

@@ -20,7 +20,7 @@ func TestNoWordIsSaidTwice(t *testing.T) {
 	}
 	in := broken()
 	in.State = inState(state.Configuration)
-	if got := firstReason(Decide(in, now).Guards); got != "a rebuild does not cure configuration" {
+	if got := firstReason(Decide(in, now).Guards); got != "a rebuild would not fix this: configuration" {
 		t.Errorf("refused with %q", got)
 	}
 }

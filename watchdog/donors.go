@@ -70,7 +70,7 @@ func demotePrimary(in Input, cs []Candidate, primary string) {
 			cs[i].Reasons = append(cs[i].Reasons, "is the primary (donor.primary: never)")
 		case in.Policy.Donor.Primary == config.PrimaryLastResort && replica != "" && in.From == "":
 			cs[i].Fit = false
-			cs[i].Reasons = append(cs[i].Reasons, fmt.Sprintf("is the primary, the last resort; %s comes first", replica))
+			cs[i].Reasons = append(cs[i].Reasons, fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))
 		}
 	}
 }

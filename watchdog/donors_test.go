@@ -48,7 +48,7 @@ func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 			t.Errorf("%s: donor %q, want %q; failing %+v", c.name, d.Donor, c.want, Failing(d.Guards))
 		}
 		for _, donor := range d.Donors {
-			if donor.Name == "db3" && !donor.Fit && !strings.Contains(strings.Join(donor.Reasons, " "), "left alone until 2026-03-01T") {
+			if donor.Name == "db3" && !donor.Fit && !strings.Contains(strings.Join(donor.Reasons, " "), "not used as a donor until 2026-03-01T") {
 				t.Errorf("%s: reasons %q", c.name, donor.Reasons)
 			}
 		}

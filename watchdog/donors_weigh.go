@@ -35,7 +35,7 @@ func (w *weighing) yet(format string, args ...any) {
 // earlier: a donor by whose fault a copy came to nothing is left alone for a while.
 func (w *weighing) earlier(donor string) {
 	if until, why := leftAlone(w.in.Lease.History, donor); until.After(w.now) {
-		w.no("left alone until %s: %s", state.StampOf(until), why)
+		w.no("not used as a donor until %s: %s", state.StampOf(until), why)
 	}
 }
 
@@ -89,11 +89,11 @@ func (w *weighing) node(n state.NodeView) {
 func (w *weighing) answered(f DonorFacts) bool {
 	switch {
 	case f.Err != "":
-		w.no("did not answer: %s", f.Err)
+		w.no("did not respond: %s", f.Err)
 	case f.State == nil:
-		w.no("was not asked")
+		w.no("was not queried")
 	case !w.in.Facts.known() || w.in.Facts.PrimaryErr != "":
-		w.no("nothing to compare it with (see the guards)")
+		w.no("cannot be evaluated until the other safety checks pass")
 	default:
 		return true
 	}
@@ -128,15 +128,15 @@ func (w *weighing) answer(n state.NodeView, s state.State, f DonorFacts) {
 	}
 	self := w.in.Facts.Self
 	if obs.Executed == "" {
-		w.no("is empty: it has executed nothing")
+		w.no("is empty: it has executed no transactions")
 	}
 	if obs.Flavor != self.Flavor || obs.VersionNumber/100 != self.VersionNumber/100 {
-		w.no("runs %s %s, this node %s %s", obs.Flavor, obs.Version, self.Flavor, self.Version)
+		w.no("runs %s %s, but %s runs %s %s", obs.Flavor, obs.Version, w.in.View.Self, self.Flavor, self.Version)
 	}
 	switch m := w.in.method(); {
 	case s.Is(state.OfData) && s.May(state.Give) == state.No: // which it says here, too, for earlier releases
 	case contents.Err != "":
-		w.yet("what it holds is not known: %s", contents.Err)
+		w.yet("its tables could not be inspected: %s", contents.Err)
 	case m == "clone" || m == "mariabackup":
 		for _, lack := range contents.Lacks {
 			w.no("%s", lack)
@@ -146,14 +146,14 @@ func (w *weighing) answer(n state.NodeView, s state.State, f DonorFacts) {
 		w.yet("%s", full)
 	}
 	if held := contents.Engines; len(held) > 0 && !slices.Contains(w.in.Override, "engines") {
-		w.no("has tables that a copy would bring over empty: %s", strings.Join(held, ", "))
+		w.no("has tables that would be empty in a clone: %s", strings.Join(held, ", "))
 	}
 	switch most := w.in.Policy.Donor.MaxLag; {
 	case s.Role == state.RolePrimary || s.May(state.Give) != state.Yes:
 	case !s.Lag.Known:
-		w.no("its lag is unknown")
+		w.no("its replication lag is unknown")
 	case s.Lag.Behind > most:
-		w.no("lags %s, more than %s", s.Lag.Behind, most)
+		w.no("lags by %s; the limit is %s", s.Lag.Behind, most)
 	}
 	w.sets(f)
 }
@@ -161,17 +161,17 @@ func (w *weighing) answer(n state.NodeView, s state.State, f DonorFacts) {
 // sets judges what it has executed: it may only have to catch up.
 func (w *weighing) sets(f DonorFacts) {
 	if !w.in.Drill { // which loses nothing
-		w.holds(f.Missing, "lacks what this node needs", w.yet)
+		w.holds(f.Missing, "lacks transactions that "+w.in.View.Self+" needs", w.yet)
 	}
 	if f.Node != w.primary {
-		w.holds(f.Purged, "lacks what the primary has purged", w.no)
-		w.holds(f.Errant, "has transactions that the primary does not have", w.no)
+		w.holds(f.Purged, "lacks transactions that the primary has purged", w.no)
+		w.holds(f.Errant, "has errant transactions", w.no)
 	}
 }
 
 func (w *weighing) holds(a Answer, what string, say func(string, ...any)) {
 	if a.Open() != "" {
-		w.no("%s? unknown: %s", what, a.Open())
+		w.no("cannot tell whether it %s: %s", what, a.Open())
 	} else if a.Text != "" {
 		say("%s: %s", what, a.Text)
 	}

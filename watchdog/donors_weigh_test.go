@@ -66,7 +66,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		}, "db1", "its copy differs"},
 		{"stalled", func(in *Input) {
 			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassTransient, Reason: state.Stalled}
-		}, "db1", "does not run"},
+		}, "db1", "is not running"},
 		{"further behind than its server says", func(in *Input) {
 			db3(in).Report = in.View.Nodes["db3"].Report
 			db3(in).Report.LagSeconds = new(3600.0)
@@ -76,12 +76,12 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 			db3(in).Observation.Connections, db3(in).Observation.MaxConnections = 150, 151
 			db3(in).Observation.OfflineMode = true
 		}, "db1", "offline"},
-		{"gave up a copy just now", fault(30*time.Second, 1), "db1", "left alone"},
+		{"gave up a copy just now", fault(30*time.Second, 1), "db1", "not used as a donor"},
 		{"gave up a copy a while ago", fault(61*time.Second, 1), "db3", ""},
-		{"gave up copies again and again", fault(9*time.Minute, 12), "db1", "left alone"},
+		{"gave up copies again and again", fault(9*time.Minute, 12), "db1", "not used as a donor"},
 		{"gave up the last of many copies a while ago", fault(11*time.Minute, 12), "db3", ""},
 		{"went away in the middle of a copy", copying(61*time.Second, 1), "db3", ""},
-		{"goes away in the middle of each copy", copying(11*time.Minute, 12), "db1", "left alone"},
+		{"goes away in the middle of each copy", copying(11*time.Minute, 12), "db1", "not used as a donor"},
 	} {
 		in := broken()
 		c.is(&in)
@@ -89,7 +89,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		if d.Donor != c.donor || d.WouldAct != (c.donor != "") {
 			t.Errorf("%s: donor %q, want %q: %+v", c.name, d.Donor, c.donor, d.Donors)
 		}
-		if failing := Failing(d.Guards); c.donor == "" && (!strings.Contains(failing[0].Reason, c.why) || !strings.HasPrefix(failing[0].Cure, "passes by itself")) {
+		if failing := Failing(d.Guards); c.donor == "" && (!strings.Contains(failing[0].Reason, c.why) || !strings.HasPrefix(failing[0].Cure, "wait for a donor")) {
 			t.Errorf("%s: refused by %+v", c.name, failing[0])
 		}
 		in.Waited = true

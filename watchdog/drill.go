@@ -17,11 +17,11 @@ func (r *Record) Drill() bool { return state.Drill(r.Trigger) }
 // of that is so.
 func GivesWay(v state.View, fresh time.Duration) string {
 	if s := state.RoleOf(v, v.Self, fresh); s.Role == state.RolePrimary {
-		return "this node is the primary: " + s.Why
+		return v.Self + " is the primary: " + s.Why
 	}
 	self := v.Nodes[v.Self]
 	if s := self.Told(); !s.Replicates() {
-		return fmt.Sprintf("this node is %s; a drill needs a replica that replicates", cmp.Or(string(self.Class), "not diagnosed yet"))
+		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", v.Self, cmp.Or(string(self.Class), "not diagnosed yet"))
 	}
 	return needsLease(v)
 }
@@ -31,7 +31,7 @@ func GivesWay(v state.View, fresh time.Duration) string {
 func needsLease(v state.View) string {
 	for _, name := range v.Names() {
 		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
-			return fmt.Sprintf("%s is %s and may need the lease for a rebuild", name, n.Class)
+			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, n.Class)
 		}
 	}
 	return ""

@@ -22,9 +22,9 @@ func (p Proven) Lacks(o *state.Observation) (what string, waits bool) {
 		return "", false
 	}
 	if takenFor != 0 {
-		return fmt.Sprintf("%s is newer than this resilver knows, and treated like %s", o.Version, series.Number(takenFor)), false
+		return fmt.Sprintf("%s is newer than this resilver release knows and is treated as %s", o.Version, series.Number(takenFor)), false
 	}
-	return "not proven yet on " + name, known == series.New
+	return "rebuilds are untested on " + name, known == series.New
 }
 
 // wantsProof says what a drill has to show before anything is done by itself that copies

@@ -20,9 +20,9 @@ func TestNewerServers(t *testing.T) {
 		like            string
 	}{
 		{"mysql", "9.7.4-2", 90704, ""},
-		{"mysql", "26.7.0", 260700, "like 9.7"},
+		{"mysql", "26.7.0", 260700, "treated as 9.7"},
 		{"mariadb", "11.8.9-MariaDB", 110809, ""},
-		{"mariadb", "13.0.1-MariaDB", 130001, "like 12.3"},
+		{"mariadb", "13.0.1-MariaDB", 130001, "treated as 12.3"},
 	} {
 		in := broken()
 		all := []*state.Observation{&in.Facts.Self}
@@ -80,16 +80,16 @@ func TestOnlyADrillProves(t *testing.T) {
 		acts bool
 		says string // guard versions
 	}{
-		"never drilled":           {old, false, "not proven yet on MySQL 8.0"},
-		"an operator's":           {by(func(in *Input) { in.Manual = true }), true, "not proven yet on MySQL 8.0"},
+		"never drilled":           {old, false, "rebuilds are untested on MySQL 8.0"},
+		"an operator's":           {by(func(in *Input) { in.Manual = true }), true, "rebuilds are untested on MySQL 8.0"},
 		"drilled":                 {by(func(in *Input) { in.Facts.Proven = Proven{"MySQL 8.0": "x"} }), true, ""},
-		"drilled on another":      {by(func(in *Input) { in.Facts.Proven = Proven{"MySQL 8.4": "x"} }), false, "not proven yet"},
-		"let in by older release": {server(80406, "8.4.6"), true, "not proven yet on MySQL 8.4"},
+		"drilled on another":      {by(func(in *Input) { in.Facts.Proven = Proven{"MySQL 8.4": "x"} }), false, "rebuilds are untested"},
+		"let in by older release": {server(80406, "8.4.6"), true, "rebuilds are untested on MySQL 8.4"},
 		"what the tests run on":   {server(90704, "9.7.4"), true, ""},
 	} {
 		d := Decide(c.in, now)
 		i := slices.IndexFunc(d.Guards, func(g Guard) bool { return g.ID == "versions" })
-		if g := d.Guards[i]; d.WouldAct != c.acts || (c.says == "") == strings.Contains(g.Value, "proven") || !strings.Contains(g.Value, c.says) ||
+		if g := d.Guards[i]; d.WouldAct != c.acts || (c.says == "") == strings.Contains(g.Value, "untested") || !strings.Contains(g.Value, c.says) ||
 			(g.Verdict == Pass) != c.acts || !c.acts && !strings.Contains(g.Cure, "resilver rebuild") {
 			t.Errorf("%s: acts %t, %+v", name, d.WouldAct, g)
 		}
@@ -107,7 +107,7 @@ func TestWantsProof(t *testing.T) {
 		t.Error("the primary wants a drill")
 	}
 	l.obs.Sources = []state.SourceStatus{{}}
-	if o := said(l); !l.WantsProof() || o.Cure != ProvesHow+" there" || !strings.Contains(o.Plain, "MySQL 8.0") {
+	if o := said(l); !l.WantsProof() || o.Cure != "run "+ProvesHow+" on "+l.o.Node || !strings.Contains(o.Plain, "MySQL 8.0") {
 		t.Errorf("it says %+v", o)
 	}
 	for ago, wants := range map[time.Duration]bool{time.Hour: false, 8 * 24 * time.Hour: true} {
@@ -117,7 +117,7 @@ func TestWantsProof(t *testing.T) {
 		}
 	}
 	l.lastSeen, l.state = l.obs, inState(state.RowMissing)
-	if o := said(l); !strings.Contains(o.Plain, "only on an operator's word") || !strings.Contains(o.Cure, "resilver rebuild") {
+	if o := said(l); !strings.Contains(o.Plain, "must be started manually") || !strings.Contains(o.Cure, "resilver rebuild") {
 		t.Errorf("of a broken node it says %+v", o)
 	}
 	if proven = (Proven{"MySQL 8.0": "a"}); l.WantsProof() || said(l).Cure != "" {

@@ -76,17 +76,17 @@ func (d Drills) try(ctx context.Context, said *string) (again bool) {
 		var no *Refusal
 		switch {
 		case err == nil:
-			d.Logger.Info("drill begun", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
+			d.Logger.Info("drill started", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
 			return false
 		case !errors.As(err, &no):
-			d.Logger.Warn("drill not begun", "error", err)
+			d.Logger.Warn("could not start the drill", "error", err)
 			return ctx.Err() == nil
 		}
 		failing = []Guard{{ID: no.Guard, Verdict: Fail, Reason: no.Reason}}
 	}
 	if again = len(failing) > 0 && !slices.ContainsFunc(failing, func(g Guard) bool { return !g.WorthWaiting() }); again {
 		if ids := guardIDs(failing); ids != *said {
-			d.Logger.Info("drill waits", "guards", ids, "reason", failing[0].Reason)
+			d.Logger.Info("drill is waiting for safety checks", "guards", ids, "reason", failing[0].Reason)
 			*said = ids
 		}
 		return true

@@ -30,7 +30,7 @@ func (s Strays) Spared() bool { return s.GTIDs != "" && s.Harmless && s.Waits ==
 func (s Strays) words() string {
 	what := Few(s.What)
 	if s.Harmless {
-		what = "without data (" + what + ")"
+		what = "no data changes (" + what + ")"
 	}
 	return s.GTIDs + ": " + what
 }
@@ -43,7 +43,7 @@ func (s Strays) Doubt(primary string, since state.Stamp) *state.Condition {
 	}
 	what := s.words()
 	if s.Err != "" {
-		what = s.GTIDs + "; what they do is not known: " + s.Err
+		what = s.GTIDs + "; their contents are unknown: " + s.Err
 	}
 	return &state.Condition{ID: state.OwnTransactions, Since: since, Node: primary, Quoted: what}
 }
@@ -69,17 +69,17 @@ func (g *guards) onlyHere() {
 		guard.Value = f.errant()
 		return
 	}
-	guard.Reason = "only this node has " + f.errant()
+	guard.Reason = g.node() + " has errant transactions: " + f.errant()
 	switch {
 	case f.Strays.Err != "":
-		guard.Reason += "; what they do is not known, so they count as data: " + f.Strays.Err
+		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + f.Strays.Err
 	case f.Strays.Waits != "" && f.Strays.Harmless: // data would be refused all the same
 		guard.Reason += "; " + f.Strays.Waits
 		guard.Cure = cmp.Or(f.Strays.WayOut, guard.Cure)
 	case g.in.Rejoin:
-		guard.Cure = fmt.Sprintf("`resilver rejoin` saves them in an archive for you to replay, undoes them here, and has this node follow %s; `policy.errant: archive` does that by itself", g.ownRole.Primary)
+		guard.Cure = rejoinFix(g.node(), g.ownRole.Primary)
 	case g.in.Rollback:
-		guard.Cure = "replay them at the primary under their own GTIDs (MySQL), or `resilver rebuild`; see docs/errant.md"
+		guard.Cure = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + g.node() + "; see docs/errant.md"
 	}
 }
 
@@ -97,4 +97,9 @@ func (g *guards) curable() bool {
 	return f.errant() != ""
 }
 
-const noneErrant = "the applier stands behind a transaction of this server's own, and none was found that the primary lacks"
+const noneErrant = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
+
+// rejoinFix is the advice for a node that errant transactions keep from rejoining.
+func rejoinFix(node, primary string) string {
+	return fmt.Sprintf("run `resilver rejoin` on %s to archive them for replay, roll them back and replicate from %s; `policy.errant: archive` does this automatically", node, primary)
+}

@@ -26,12 +26,12 @@ func TestStrays(t *testing.T) {
 		says, endsWith string
 	}{
 		"none":                           {"", Strays{}, Answer{}, Pass, "none", ""},
-		"without data":                   {"", idle, Answer{}, Pass, set + ": without data (ANALYZE TABLE lab.t, FLUSH TABLES)", ""},
-		"without data, by policy":        {"", idle, AnswerOf("", nil), Pass, "without data", ""},
-		"with data":                      {set, data, Answer{}, Fail, "only this node has " + set + ": CREATE TABLE lab.u, rows of lab.t", "policy.errant=archive"},
+		"without data":                   {"", idle, Answer{}, Pass, set + ": no data changes (ANALYZE TABLE lab.t, FLUSH TABLES)", ""},
+		"without data, by policy":        {"", idle, AnswerOf("", nil), Pass, "no data changes", ""},
+		"with data":                      {set, data, Answer{}, Fail, "db2 has errant transactions: " + set + ": CREATE TABLE lab.u, rows of lab.t", "policy.errant=archive"},
 		"with data, archived":            {set, data, AnswerOf("", nil), Pass, "rows of lab.t, to be archived", ""},
 		"with data, not to be archived":  {set, data, AnswerOf("purged", nil), Fail, "rows of lab.t cannot be archived: purged", "policy.errant=archive"},
-		"not read":                       {set, unread, Answer{}, Fail, "count as data: no mysqlbinlog", "policy.errant=archive"},
+		"not read":                       {set, unread, Answer{}, Fail, "assumes that they change data: no mysqlbinlog", "policy.errant=archive"},
 		"more than was looked into":      {set + ":7", idle, Answer{}, Fail, set + ":7", "policy.errant=archive"},
 		"its numbers would be reused":    {set, waits, Answer{}, Fail, "numbers twice", "number further"},
 		"those of data":                  {set, ahead, Answer{}, Fail, "rows of lab.t", "policy.errant=archive"},

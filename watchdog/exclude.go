@@ -27,5 +27,5 @@ func matches(pattern, name string) bool {
 
 // Exclusion says of a table that a pattern of verify.exclude has it left out.
 func (t TableName) Exclusion(pattern string) LeftOut {
-	return LeftOut{Table: t.String(), Reason: "verify.exclude has " + pattern}
+	return LeftOut{Table: t.String(), Reason: "matches the verify.exclude pattern " + pattern}
 }

@@ -80,7 +80,7 @@ func AnswerOf(obstacle string, err error) Answer {
 // Open says why the answer is not known, empty where it is.
 func (a Answer) Open() string {
 	if !a.Asked && a.Err == "" {
-		return "not asked"
+		return "not checked"
 	}
 	return a.Err
 }
@@ -95,7 +95,7 @@ type topic struct {
 func obstacle(topics ...topic) (why string, known bool) {
 	for _, t := range topics {
 		if open := t.Open(); open != "" {
-			return t.what + ": not known: " + open, false
+			return fmt.Sprintf("the check for %q was inconclusive: %s", t.what, open), false
 		}
 		if t.Text != "" {
 			return t.what + ": " + t.Text, true
@@ -131,7 +131,7 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 		out = append(out, c.Detail())
 	}
 	if f.Extensions.Err != "" {
-		out = append(out, "the copy keeps the donor's plugins: those that were installed here are not known: "+f.Extensions.Err)
+		out = append(out, "the clone keeps the donor's plugins, because those installed on "+in.View.Self+" could not be listed: "+f.Extensions.Err)
 	}
 	if f.Primary == nil {
 		return out
@@ -140,7 +140,7 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 	if format == "" || format == "ROW" {
 		return out
 	}
-	return append(out, fmt.Sprintf("%s logs statements (binlog_format=%s): a replica that lacks rows may go on without an error, and stops at temporary tables after a restart; binlog_format=ROW ends both", primary, format))
+	return append(out, fmt.Sprintf("%s logs statements (binlog_format=%s): replicas can lack rows without reporting an error, and can stop on temporary tables after a restart; set binlog_format=ROW to prevent both", primary, format))
 }
 
 // DonorFacts is what a candidate answered.

@@ -19,7 +19,7 @@ type FirstStart struct {
 
 // DataArrived is why a server does not start that has got data while it waited for some: nobody
 // but their user knows when they are complete.
-const DataArrived = "data were put into its datadir while it waited: once they are complete, restart this container"
+const DataArrived = "files appeared in its datadir while it was waiting; restart its container once they are complete"
 
 // ByFirstStart has asked for the copy by which a new container becomes a replica. Its trigger is
 // an operator's, as its guards are.
@@ -42,26 +42,26 @@ func FirstStartOf(v state.View, l LeaseState, unheard []string, fresh time.Durat
 	silent := silentOf(v, l, fresh)
 	switch has := v.Which(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
 	case len(leaders) > 1:
-		return wait("several nodes accept writes: %s; close all but the primary (`SET GLOBAL read_only=ON`)", strings.Join(leaders, ", "))
+		return wait("several nodes are writable: %s; run `SET GLOBAL read_only=ON` on all but the primary", strings.Join(leaders, ", "))
 	case v.Primary != nil && len(has)+len(silent) == 0:
-		return wait("no node has data any more: restore a backup into one volume, or remove the volumes of state_dir, too, to begin anew")
+		return wait("no node has data any more; restore a backup into one volume, or also remove the state_dir volumes to start from scratch")
 	case v.Primary != nil:
-		return wait("the primary was %s: start it, or make a replica the primary (`SET GLOBAL read_only=OFF` there); nothing is made anew", v.Primary.Node)
+		return wait("the primary was %s; start it, or promote a replica by running `SET GLOBAL read_only=OFF` on it; resilver does not initialize a new database", v.Primary.Node)
 	case len(has) == 1 && starts(has[0]):
-		return wait("%s starts for the first time, and is not the primary yet", has[0])
+		return wait("%s is starting for the first time and is not the primary yet", has[0])
 	case len(has) > 0:
-		return wait("%s may have the data, and is not the primary yet; where it does not become that, `resilver status` there says why", strings.Join(has, ", "))
+		return wait("%[1]s may have the data but is not the primary yet; if this persists, run `resilver status` on %[1]s to see why", strings.Join(has, ", "))
 	case len(silent)+len(unheard) > 0:
-		return wait("the cluster's first data are made once all its nodes are there: %s", notYet(silent, unheard, l))
+		return wait("the database is initialized once all nodes are up: %s", notYet(silent, unheard, l))
 	case !l.Quorum || len(l.Members) == 0 || !slices.Contains(l.Members, v.Self):
 		return wait(noGroup)
 	case !lacks(v.Self):
-		return wait("this node has data")
+		return wait("%s already has data", v.Self)
 	}
 	if first := v.Names()[0]; first != v.Self {
-		return wait("%s makes the cluster's first data", first)
+		return wait("%s initializes the database", first)
 	}
-	return FirstStart{state.RolePrimary, "no node of the cluster has data, and this is the first of them"}
+	return FirstStart{state.RolePrimary, "no node has data, and " + v.Self + " is first in name order"}
 }
 
 // AdoptionOf decides that for a node with data from before there was a cluster: moved in by a
@@ -76,26 +76,26 @@ func AdoptionOf(v state.View, l LeaseState, unheard []string, fresh time.Duratio
 	})
 	switch {
 	case len(leaders) > 0:
-		return FirstStart{state.RoleReplica, strings.Join(leaders, ", ") + " accepts writes already"}
+		return FirstStart{state.RoleReplica, strings.Join(leaders, ", ") + " is already writable"}
 	case v.Primary != nil && v.Primary.Node != v.Self:
 		return FirstStart{state.RoleReplica, "the primary was " + v.Primary.Node}
 	case v.Primary != nil:
-		return FirstStart{state.RolePrimary, "this node was the primary"}
+		return FirstStart{state.RolePrimary, v.Self + " was the primary"}
 	case len(rivals) > 0:
-		return FirstStart{state.RoleUnknown, fmt.Sprintf("%s may have data, too, and no server is started before one node alone has some: "+
-			"choose one, empty the datadir of the others (`find /var/lib/mysql -mindepth 1 -delete` in their containers), and restart these. "+
-			"Docker copies what an image has there into every new volume", strings.Join(rivals, ", "))}
+		return FirstStart{state.RoleUnknown, fmt.Sprintf("%s may also have data, and mysqld starts only when exactly one node has data. "+
+			"Choose one node, empty the datadirs of the others (run `find /var/lib/mysql -mindepth 1 -delete` in their containers) and restart those containers. "+
+			"Note that Docker copies the image's datadir into every new volume", strings.Join(rivals, ", "))}
 	case len(silent)+len(unheard) > 0:
-		return FirstStart{state.RoleUnknown, "its data become the cluster's once all nodes are there, and none has other data: " + notYet(silent, unheard, l)}
+		return FirstStart{state.RoleUnknown, "the cluster adopts the data of " + v.Self + " once all nodes are up and no other has data: " + notYet(silent, unheard, l)}
 	case !l.Quorum || !slices.Contains(l.Members, v.Self):
 		return FirstStart{state.RoleUnknown, noGroup}
 	}
-	return FirstStart{state.RolePrimary, "no other node has data from before there was a cluster"}
+	return FirstStart{state.RolePrimary, "no other node has pre-existing data"}
 }
 
 // noGroup lasts where a node that is left belongs to a group whose majority is lost.
-const noGroup = "the sidecars are about to form their group, which takes some seconds. It lasts only where most nodes of an older one lost their state_dir or are gone for good: " +
-	"stop these, name them all in `resilver node remove NODE... --majority-lost` on a node that has its own still, and start those that are left"
+const noGroup = "the sidecars are forming the Raft cluster, which takes a few seconds. If this persists, most nodes of an earlier cluster have lost their state_dir or are permanently gone: " +
+	"stop those nodes, list them all in `resilver node remove NODE... --majority-lost` on a node that still has its state_dir, then start the remaining nodes"
 
 // silentOf are the nodes that say nothing now, those among them that were never heard but are
 // members of the group.
@@ -112,9 +112,9 @@ func silentOf(v state.View, l LeaseState, fresh time.Duration) []string {
 // notYet names the nodes that are waited for, and what ends that where one is lost for good: a
 // member is taken out of the group, and any other out of the list that has it.
 func notYet(silent, unheard []string, l LeaseState) string {
-	way := "take it out of RESILVER_CLUSTER_JOIN on all others, and start these anew"
+	way := "remove it from RESILVER_CLUSTER_JOIN on all other nodes and restart them"
 	if i := slices.IndexFunc(silent, func(name string) bool { return slices.Contains(l.Members, name) }); i >= 0 {
-		way = "`resilver node remove " + quote.Shell(silent[i]) + "`"
+		way = "run `resilver node remove " + quote.Shell(silent[i]) + "`"
 	}
-	return strings.Join(append(silent, unheard...), ", ") + " not yet; where one is lost for good: " + way
+	return strings.Join(append(silent, unheard...), ", ") + " not up yet; if a node is permanently lost, " + way
 }

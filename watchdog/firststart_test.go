@@ -25,14 +25,14 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 		want state.Role
 		why  string
 	}{
-		{"all are there and empty", func(*state.View, *LeaseState, *[]string) {}, state.RolePrimary, "first of them"},
-		{"another is the first", func(v *state.View, _ *LeaseState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 makes"},
-		{"one was never heard", func(_ *state.View, _ *LeaseState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not yet; where one is lost for good: take it out of RESILVER_CLUSTER_JOIN"},
+		{"all are there and empty", func(*state.View, *LeaseState, *[]string) {}, state.RolePrimary, "first in name order"},
+		{"another is the first", func(v *state.View, _ *LeaseState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 initializes"},
+		{"one was never heard", func(_ *state.View, _ *LeaseState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
 		{"one is silent", func(v *state.View, _ *LeaseState, _ *[]string) {
 			change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
-		}, state.RoleUnknown, "db3 not yet"},
-		{"one is not known here", func(v *state.View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "db3 not yet; where one is lost for good: `resilver node remove db3`"},
-		{"that one was removed", func(v *state.View, l *LeaseState, _ *[]string) { delete(v.Nodes, "db3"); l.Members = l.Members[:2] }, state.RolePrimary, "first of them"},
+		}, state.RoleUnknown, "db3 not up yet"},
+		{"one is not known here", func(v *state.View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "db3 not up yet; if a node is permanently lost, run `resilver node remove db3`"},
+		{"that one was removed", func(v *state.View, l *LeaseState, _ *[]string) { delete(v.Nodes, "db3"); l.Members = l.Members[:2] }, state.RolePrimary, "first in name order"},
 		{"one has data that do not answer", func(v *state.View, _ *LeaseState, _ *[]string) {
 			change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
 		}, state.RoleUnknown, "db3 may have the data"},
@@ -46,9 +46,9 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 			v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1"}
 			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
 		}, state.RoleUnknown, "the primary was db1"},
-		{"no group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "form their group"},
-		{"no majority", func(_ *state.View, l *LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "form their group"},
-		{"not in the group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "form their group"},
+		{"no group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "forming the Raft cluster"},
+		{"no majority", func(_ *state.View, l *LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
+		{"not in the group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "forming the Raft cluster"},
 		{"there is a primary", func(v *state.View, _ *LeaseState, _ *[]string) {
 			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 		}, state.RoleReplica, "db2 is the primary"},
@@ -91,26 +91,26 @@ func TestOneNodeAloneBringsData(t *testing.T) {
 			for _, name := range []string{"db2", "db3"} {
 				change(*v, name, func(n *state.NodeView) { n.NoData = false })
 			}
-		}, state.RoleUnknown, "db2, db3 may have data, too"},
+		}, state.RoleUnknown, "db2, db3 may also have data"},
 		{"one other has data", func(v *state.View, _ *LeaseState, _ *[]string) {
 			change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
 		}, state.RoleUnknown, "-delete"},
 		{"one is silent", func(v *state.View, _ *LeaseState, _ *[]string) {
 			change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
-		}, state.RoleUnknown, "db3 not yet"},
+		}, state.RoleUnknown, "db3 not up yet"},
 		{"one machine of three is lost, and the state of all", func(v *state.View, l *LeaseState, u *[]string) {
 			delete(v.Nodes, "db3")
 			*l, *u = LeaseState{}, []string{"db3:7373"}
-		}, state.RoleUnknown, "db3:7373 not yet; where one is lost for good: take it out of RESILVER_CLUSTER_JOIN"},
+		}, state.RoleUnknown, "db3:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
 		{"the same, once it was taken out of that list", func(v *state.View, l *LeaseState, _ *[]string) {
 			delete(v.Nodes, "db3")
 			l.Members = l.Members[:2]
 		}, state.RolePrimary, "no other node"},
 		{"a member was not heard yet", func(v *state.View, _ *LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "`resilver node remove db3`"},
-		{"no group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "form their group"},
+		{"no group", func(_ *state.View, l *LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
 		{"there is a primary", func(v *state.View, _ *LeaseState, _ *[]string) {
 			change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
-		}, state.RoleReplica, "db2 accepts writes"},
+		}, state.RoleReplica, "db2 is already writable"},
 		{"there was another primary", func(v *state.View, _ *LeaseState, _ *[]string) { v.Primary = &state.PrimaryRecord{Node: "db3"} }, state.RoleReplica, "db3"},
 		{"it was the primary, and state_dir is lost", func(v *state.View, l *LeaseState, _ *[]string) {
 			v.Primary, l.Quorum = &state.PrimaryRecord{Node: "db1"}, false

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"strings"
 
 	"resilver/watchdog/state"
 )
@@ -11,21 +12,33 @@ import (
 // CureOf says what ends a guard's refusal, in words for a terminal: those of the
 // manual, with the names of its pages in the place of links, and the override
 // where there is one.
-func CureOf(id string) string {
+func CureOf(id string) string { return CureOn(id, affectedNode) }
+
+// CureOn is CureOf with the name of the node, because the advice is also shown on other hosts.
+func CureOn(id, node string) string {
 	row := rowOf(id)
 	cure := unlinked(row.cure)
 	if row.overridable && !row.byHand {
-		cure += fmt.Sprintf("; `resilver rebuild --override %s` goes on all the same", id)
+		cure += fmt.Sprintf("; to skip this check, run `resilver rebuild --override %s` on {node}", id)
 	}
-	return cure
+	return withNode(cure, node)
 }
+
+// affectedNode stands in for the name of the node if none is available, as in the manual.
+const affectedNode = "the affected node"
+
+// NameNode names the host in a fix that package state has worded without knowing the node.
+func NameNode(fix, node string) string { return strings.ReplaceAll(fix, affectedNode, node) }
+
+// withNode fills in the {node} placeholder of a fix.
+func withNode(fix, node string) string { return strings.ReplaceAll(fix, "{node}", node) }
 
 // passes says when a refusal ends by itself.
 func passes(at state.Stamp) string {
 	if at.IsZero() {
-		return "passes by itself"
+		return "wait: this clears automatically"
 	}
-	return fmt.Sprintf("passes by itself at %s", at)
+	return fmt.Sprintf("wait: this clears automatically at %s", at)
 }
 
 func unlinked(text string) string {

@@ -38,7 +38,7 @@ const (
 // String lists them, for the manual.
 func (m Moment) String() string {
 	var out []string
-	for i, name := range []string{"plan", "lease", "after a wait", "before closing", "closed"} {
+	for i, name := range []string{"plan", "lease", "after a wait", "before going offline", "offline"} {
 		if m&(1<<i) != 0 {
 			out = append(out, name)
 		}
@@ -129,7 +129,7 @@ type GuardText struct {
 func GuardTexts() []GuardText {
 	var out []GuardText
 	for _, r := range guardTable {
-		out = append(out, GuardText{r.id, r.passes, r.cure, r.overridable, r.asked})
+		out = append(out, GuardText{r.id, r.passes, withNode(r.cure, affectedNode), r.overridable, r.asked})
 	}
 	return out
 }

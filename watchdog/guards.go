@@ -18,6 +18,9 @@ type guards struct {
 	out     []Guard
 }
 
+// node is the name of the node being checked.
+func (g *guards) node() string { return g.in.View.Self }
+
 // add returns the guard, so that a decision can say more exactly what it wants,
 // or what ends a refusal.
 func (g *guards) add(id string, ok bool, value, reason string) *Guard {
@@ -35,7 +38,7 @@ func (g *guards) put(id string, v Verdict, value, reason string) *Guard {
 	row := rowOf(id)
 	cure := ""
 	if v != Pass {
-		cure = CureOf(id)
+		cure = CureOn(id, g.node())
 	}
 	g.out = append(g.out, Guard{id, v, value, row.want, reason, row.overridable, cure})
 	return &g.out[len(g.out)-1]
@@ -52,7 +55,7 @@ func (g *guards) answer(id string, a Answer) *Guard {
 // settings: what configuration and operators say of rebuilds.
 func (g *guards) settings() {
 	g.mode()
-	g.add("node-excluded", !g.in.Policy.Exclude, fmt.Sprint(g.in.Policy.Exclude), "node.rebuild is false")
+	g.add("node-excluded", !g.in.Policy.Exclude, fmt.Sprint(g.in.Policy.Exclude), "node.rebuild is false on "+g.node())
 	g.paused()
 }
 
@@ -61,12 +64,12 @@ func (g *guards) mode() {
 	if g.in.Policy.Observes() {
 		mode = "observe"
 	}
-	why := "policy.mode is observe: nothing is healed automatically"
+	why := "policy.mode is observe, so automatic healing is off"
 	if w := g.in.Policy.Waits; w != "" {
-		why = "this node was told to heal, and begins once `resilver doctor` finds nothing that keeps it from that: " + w
+		why = "heal mode was requested, but takes effect on " + g.node() + " only once `resilver doctor` passes: " + w
 	}
 	if guard := g.add("mode", !g.in.Policy.Observes() || g.in.Manual, mode, why); guard.Verdict == Fail && g.in.Policy.Waits != "" {
-		guard.Cure = "mend what `resilver doctor` finds; `resilver rebuild` acts at once"
+		guard.Cure = "on " + g.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
 	}
 }
 
@@ -77,7 +80,7 @@ func (g *guards) mild() {
 	g.paused()
 	g.known()
 	d, since := g.in.State.Turn, g.in.State.Since
-	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(since.Time)), "the fault may still clear by itself")
+	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(since.Time)), "the fault may be transient")
 	wait.Want = "until " + d.Due.String()
 	if wait.Verdict != Pass {
 		wait.Cure = passes(d.Due)
@@ -88,11 +91,11 @@ func (g *guards) mild() {
 func (g *guards) known() {
 	s := g.ownRole
 	if now := g.in.Recheck; now != nil && now.Self.Writable() { // which gossip may not have yet
-		g.add("not-primary", false, "writable", "it is writable: was it promoted?").Cure = "where it was not, set `read_only`"
+		g.add("not-primary", false, "writable", g.node()+" is writable and may have been promoted").Cure = "if it was not promoted, set `read_only` on " + g.node()
 		return
 	}
 	if s.Role == state.RoleUnknown {
-		way, self := CureOf("role-known"), g.in.View.Nodes[g.in.View.Self]
+		way, self := CureOn("role-known", g.node()), g.in.View.Nodes[g.in.View.Self]
 		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.PrimaryServes(fresh) && !g.in.View.Primary.Names(self) {
 			way = g.in.View.ClosingBeside(self, fresh)
 		}
@@ -101,7 +104,7 @@ func (g *guards) known() {
 		return
 	}
 	g.pass("role-known", string(s.Role))
-	g.add("not-primary", s.Role == state.RoleReplica, string(s.Role), "this node is the primary: "+s.Why)
+	g.add("not-primary", s.Role == state.RoleReplica, string(s.Role), g.node()+" is the primary: "+s.Why)
 }
 
 func (g *guards) paused() {
@@ -122,12 +125,12 @@ func (g *guards) role() {
 		return // the server stays up
 	}
 	attached := g.attached()
-	guard := g.add("no-replicas-attached", len(attached) == 0, orNone(attached), "would cut off its replicas: "+strings.Join(attached, ", "))
+	guard := g.add("no-replicas-attached", len(attached) == 0, orNone(attached), "rebuilding "+g.node()+" would disconnect its replicas: "+strings.Join(attached, ", "))
 	if guard.Verdict == Pass || !g.in.Rejoin {
 		return
 	}
 	if n, is := g.in.View.Nodes[attached[0]]; is && n.Alive { // these follow the primary first
-		guard.Cure = fmt.Sprintf("passes by itself once %s follows %s: `resilver rejoin` on %[1]s has it do that", attached[0], g.ownRole.Primary)
+		guard.Cure = fmt.Sprintf("wait until %s replicates from %s, or run `resilver rejoin` on %[1]s to repoint it", attached[0], g.ownRole.Primary)
 	}
 }
 
@@ -147,18 +150,18 @@ func (g *guards) attached() []string {
 func (g *guards) fault() {
 	s, down := g.in.State, g.in.Facts != nil && g.in.Facts.Down != nil
 	class := cmp.Or(string(s.Cause().Class), "not diagnosed yet")
-	why := "a rebuild does not cure " + cmp.Or(s.Cause().Words(), class)
+	why := "a rebuild would not fix this: " + cmp.Or(s.Cause().Words(), class)
 	if s.Fault().ID == state.Errant {
 		why = noneErrant
 	}
 	lost := down && !g.in.Facts.known() // whether it is dead is not known, and `resilver rebuild` refuses, too
-	way := s.MachineWay()
+	way := NameNode(s.MachineWay(), g.node())
 	if !lost && (down || s.Is(state.Dead)) && way == "" {
-		why = "automatic rebuild is disabled for a server that is down; run `resilver rebuild`"
+		why = "resilver does not rebuild automatically while mysqld is down; run `resilver rebuild` on " + g.node()
 	}
 	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.Underway) || g.in.Manual || g.in.Wiped != nil, class, why)
 	if lost && fixable.Verdict != Pass {
-		fixable.Cure = g.in.Facts.Self.Trouble.WayOut()
+		fixable.Cure = NameNode(g.in.Facts.Self.Trouble.WayOut(), g.node())
 	}
 	if way != "" && fixable.Verdict != Pass {
 		fixable.Cure = way
@@ -170,22 +173,22 @@ func (g *guards) fault() {
 	if !s.Since.IsZero() && s.Turn.Rung != state.RungNone {
 		lasted = g.now.Sub(s.Since.Time)
 	}
-	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may still clear by itself")
+	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may be transient")
 	long.Want = seconds(g.in.Policy.BrokenFor)
 	if long.Verdict != Pass {
 		long.Cure = passes(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
 	}
 	others := systemic(g.in, g.now)
-	g.add("not-systemic", len(others) == 0 || g.in.already(), orNone(others), "other replicas diverged too, so the cause is upstream: "+strings.Join(others, ", "))
+	g.add("not-systemic", len(others) == 0 || g.in.already(), orNone(others), "other replicas also diverged, so the cause is upstream: "+strings.Join(others, ", "))
 }
 
 // milder: a copy that would be for nothing is not made.
 func (g *guards) milder(fixable *Guard, a Answer) {
 	switch {
 	case a.Open() != "":
-		fixable.Verdict, fixable.Reason, fixable.Cure = Unknown, a.Open(), CureOf(fixable.ID)
+		fixable.Verdict, fixable.Reason, fixable.Cure = Unknown, a.Open(), CureOn(fixable.ID, g.node())
 	case a.Text != "":
-		fixable.Verdict, fixable.Reason, fixable.Cure = Fail, a.Text, CureOf(fixable.ID)
+		fixable.Verdict, fixable.Reason, fixable.Cure = Fail, a.Text, CureOn(fixable.ID, g.node())
 	}
 }
 
@@ -200,15 +203,15 @@ func (g *guards) server() {
 	seen := ""
 	switch d := f.Down; {
 	case d == nil:
-		g.pass(id, "answers")
+		g.pass(id, "responding")
 	case d.Dead.Open() != "":
-		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = cmp.Or(g.in.State.MachineWay(), f.Self.Trouble.WayOut())
+		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = NameNode(cmp.Or(g.in.State.MachineWay(), f.Self.Trouble.WayOut()), g.node())
 		return
 	case d.Untold && !g.in.Manual && g.in.Wiped == nil:
-		g.add(id, false, d.words(), d.words()+", and its manager cannot tell a crash from a deliberate stop; run `resilver rebuild`")
+		g.add(id, false, d.words(), d.words()+", and the service manager cannot tell a crash from a deliberate stop; run `resilver rebuild` on "+g.node())
 	default:
 		if dead := g.add(id, d.Dead.Text == "", d.words(), d.words()+": "+d.Dead.Text); dead.Verdict != Pass {
-			dead.Cure = cmp.Or(g.in.State.MachineWay(), state.TroubleDown.WayOut())
+			dead.Cure = NameNode(cmp.Or(g.in.State.MachineWay(), state.TroubleDown.WayOut()), g.node())
 		}
 		seen = ", as last seen"
 	}
@@ -217,30 +220,30 @@ func (g *guards) server() {
 	}
 	g.channels(seen)
 	if src := f.Self.Source(); src != nil {
-		g.add("not-delayed", src.Delay == 0, seconds(src.Delay)+seen, "the replica is delayed on purpose (SOURCE_DELAY)")
-		g.add("same-filters", src.Filters == "", orText(src.Filters)+seen, "a copy would bring what the replication filters keep out")
+		g.add("not-delayed", src.Delay == 0, seconds(src.Delay)+seen, g.node()+" is a delayed replica (SOURCE_DELAY)")
+		g.add("same-filters", src.Filters == "", orText(src.Filters)+seen, "a clone would include data that the replication filters on "+g.node()+" exclude")
 	}
 }
 
 func (g *guards) channels(seen string) {
 	f := g.in.Facts
 	n := len(f.Self.Sources)
-	why := "a rebuild restores one replication channel"
+	why := g.node() + " has several replication channels, and a rebuild restores only one"
 	if n == 0 {
-		why = "this node has no replication source: was it promoted?"
+		why = g.node() + " has no replication source and may have been promoted"
 	}
 	if !g.in.Provision { // guard provision wants none
 		g.add("single-source", n == 1 || n == 0 && g.in.Rejoin, fmt.Sprint(n)+seen, why)
 	}
-	g.add("asynchronous", !f.Self.GroupMember, fmt.Sprint(f.Self.GroupMember)+seen, "a member of Group Replication or Galera provisions itself")
+	g.add("asynchronous", !f.Self.GroupMember, fmt.Sprint(f.Self.GroupMember)+seen, g.node()+" is a Group Replication or Galera member")
 }
 
 // words say since when the server is down.
 func (d *Down) words() string {
 	if d.Since.IsZero() {
-		return "mysqld does not answer"
+		return "mysqld is not responding"
 	}
-	return "mysqld does not answer, last seen " + state.StampOf(d.Since).String()
+	return "mysqld is not responding, last seen " + state.StampOf(d.Since).String()
 }
 
 func (g *guards) cluster() {
@@ -249,7 +252,7 @@ func (g *guards) cluster() {
 	if b.Open {
 		value = "open"
 	}
-	g.add("breaker", !b.Open, value, "rebuilds are stopped until `resilver ack`: "+b.Reason)
+	g.add("breaker", !b.Open, value, "the circuit breaker blocks rebuilds until you run `resilver ack`: "+b.Reason)
 	g.keepServing()
 }
 
@@ -264,7 +267,7 @@ func (g *guards) lease() {
 	} else {
 		held, free := "free", l.Lease == nil || l.Lease.ID == g.in.Holding
 		if !free {
-			held = fmt.Sprintf("held by %s since %s", l.Lease.Holder, l.Lease.Since)
+			held = fmt.Sprintf("rebuild lease held by %s since %s", l.Lease.Holder, l.Lease.Since)
 			if state.Drill(l.Lease.Trigger) {
 				held += ", for a " + l.Lease.Trigger
 			}
@@ -273,7 +276,7 @@ func (g *guards) lease() {
 			held, free = l.Primary.Switch.Condition().Words(), false
 		}
 		if guard := g.add("lease", free, held, held); guard.Verdict != Pass {
-			guard.Cure = "passes by itself when that ends"
+			guard.Cure = "wait: this clears automatically when that operation finishes"
 		}
 	}
 }
@@ -281,7 +284,7 @@ func (g *guards) lease() {
 func (g *guards) keepServing() {
 	serving := g.serving()
 	g.add("keep-serving", len(serving) >= g.in.Policy.KeepServing, orNone(serving),
-		"too few healthy nodes would remain").Want = fmt.Sprintf("at least %d others", g.in.Policy.KeepServing)
+		"too few healthy nodes would remain").Want = fmt.Sprintf("at least %d other nodes", g.in.Policy.KeepServing)
 }
 
 // serving names the other nodes that are healthy and in service.

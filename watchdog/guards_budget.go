@@ -15,7 +15,7 @@ func (g *guards) bounds() {
 	}
 	if f, p := g.in.Facts, g.in.Policy; f != nil && p.MaxBytes > 0 {
 		g.add("size", f.DataBytes <= int64(p.MaxBytes) || g.in.Manual, size.Text(f.DataBytes),
-			"larger than policy.max_bytes; run `resilver rebuild`").Want = "at most " + size.Text(int64(p.MaxBytes))
+			"the clone would exceed policy.max_bytes; run `resilver rebuild` on "+g.node()).Want = "at most " + size.Text(int64(p.MaxBytes))
 	}
 }
 
@@ -36,17 +36,17 @@ func (g *guards) budgets() {
 		rule := g.add(b.Guard, !b.Full, value, b.Words(self))
 		switch b.Guard {
 		case "budget-node":
-			rule.Want = fmt.Sprintf("under %d a day", b.Most)
+			rule.Want = fmt.Sprintf("fewer than %d per day", b.Most)
 		case "budget-cluster":
-			rule.Want = fmt.Sprintf("under %d an hour", b.Most)
+			rule.Want = fmt.Sprintf("fewer than %d per hour", b.Most)
 		}
-		rule.until(b.Until)
+		rule.until(b.Until, self)
 	}
 }
 
 // until says when the refusal of an overridable guard passes by itself.
-func (g *Guard) until(at state.Stamp) {
+func (g *Guard) until(at state.Stamp, node string) {
 	if g.Verdict != Pass && !at.IsZero() {
-		g.Cure = fmt.Sprintf("%s; `resilver rebuild --override %s` begins at once", passes(at), g.ID)
+		g.Cure = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", passes(at), g.ID, node)
 	}
 }

@@ -29,7 +29,7 @@ func (g *guards) donors(cs []Candidate) {
 	}
 	donor := g.add("donor", false, "none", orText(strings.Join(why, " | ")))
 	if len(waits) > 0 {
-		donor.Cure = "passes by itself: another node is taken once it fits; or name one by `resilver rebuild --from NODE`"
+		donor.Cure = "wait for a donor to become eligible, or choose one with `resilver rebuild --from NODE` on " + g.node()
 	}
 	g.add("donor-not-backuping", len(waits) == 0, orNone(waits), strings.Join(waits, " | "))
 }
@@ -40,7 +40,7 @@ func (g *guards) retention(cs []Candidate) {
 	if g.in.Facts == nil {
 		return
 	}
-	worst := Answer{Err: "no candidate answered"}
+	worst := Answer{Err: "no donor candidate responded"}
 	for _, f := range g.in.Facts.Donors {
 		if len(cs) > 0 && cs[0].Fit && f.Node == cs[0].Name {
 			worst = f.Purged
@@ -64,9 +64,9 @@ func WrongDonor(v state.View, from string) string {
 	case from == "":
 		return ""
 	case from == v.Self:
-		return from + ": a node is never its own donor"
+		return from + ": a node cannot be its own donor"
 	case !known:
-		return from + ": no node of this cluster has that name; `resilver status` lists them"
+		return from + ": no such node in the cluster; `resilver status` lists the nodes"
 	}
 	return ""
 }
@@ -85,7 +85,7 @@ func (g *guards) facts() {
 	g.answer("staging-place", f.Staging)
 	g.answer("starts-read-only", f.Closed)
 	if guard := g.answer("encryption", f.Encrypted); guard.Verdict == Fail && f.Rejoin.Crash.Text != "" && f.Errant.Text == "" && f.Rejoin.Lacks.Text == "" {
-		guard.Cure = withoutCopy
+		guard.Cure = withNode(withoutCopy, g.node())
 	}
 	g.answer("engines", f.Engines)
 	g.answer("service", f.Service)
@@ -107,12 +107,12 @@ func (g *guards) primaryAlive() {
 		g.unknown(id, f.PrimaryErr)
 	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(state.HalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
 		c := state.Condition{ID: state.RepairAtPrimary, Node: g.ownRole.Primary, Quoted: f.Primary.Diagnosis.Detail}
-		g.put(id, Fail, string(state.HalfRepaired), c.Detail()).Cure = c.Cure()
+		g.put(id, Fail, string(state.HalfRepaired), c.Detail()).Cure = c.CureOn(g.ownRole.Primary)
 	case f.Primary != nil:
 		o := f.Primary.Observation
-		g.add(id, o.Writable(), fmt.Sprintf("reachable %t, writable %t", o.Reachable, o.Writable()), "the primary's own sidecar does not find it writable")
+		g.add(id, o.Writable(), fmt.Sprintf("reachable %t, writable %t", o.Reachable, o.Writable()), "the primary's sidecar reports that it is not writable")
 	default:
-		g.unknown(id, "no primary is known")
+		g.unknown(id, "the primary is unknown")
 	}
 }
 
@@ -123,21 +123,21 @@ func (g *guards) errant() {
 	f := g.in.Facts
 	set := f.errant()
 	if g.in.State.Chief().ID == state.OtherHistory && f.Errant.Open() == "" {
-		g.pass(id, orText(set)+", given up by an operator")
+		g.pass(id, orText(set)+", discarded by an operator")
 		return
 	}
 	if g.in.State.Has(state.Ahead) && !g.in.Manual && f.Errant.Text != "" && !state.WrittenBy(f.Errant.Text, f.Self.ServerUUID) {
-		g.add(id, false, set, "this node has what its source lacks, and did not write it itself: the source may have lost it: "+set).
-			Cure = fmt.Sprintf("`resilver rejoin` keeps it in an archive, and has this node follow %s without it; or promote this node", g.ownRole.Primary)
+		g.add(id, false, set, g.node()+" has replicated transactions that its source lacks, so the source may have lost them: "+set).
+			Cure = fmt.Sprintf("run `resilver rejoin` on %[1]s to archive them and replicate from %[2]s without them, or promote %[1]s", g.node(), g.ownRole.Primary)
 		return
 	}
 	if !g.in.Policy.Archives() || f.Errant.Open() != "" || f.Errant.Text == "" {
 		g.onlyHere()
 		return
 	}
-	const orArchive = "nothing that the primary lacks, or that it can be archived"
+	const orArchive = "no errant transactions, or all can be archived"
 	if why := f.Archive.Open(); why != "" {
-		g.unknown(id, fmt.Sprintf("%s: whether it can be archived is not known: %s", set, why)).Want = orArchive
+		g.unknown(id, fmt.Sprintf("cannot tell whether %s can be archived: %s", set, why)).Want = orArchive
 		return
 	}
 	guard := g.add(id, f.Archive.Text == "", set+", to be archived", fmt.Sprintf("%s cannot be archived: %s", set, f.Archive.Text))
@@ -154,7 +154,7 @@ func (g *guards) local() {
 	f := g.in.Facts
 	switch l := f.Local; {
 	case f.Down != nil:
-		g.pass(id, "not known: mysqld is down; they stay in the old datadir")
+		g.pass(id, "unknown because mysqld is down; any local objects stay in the old datadir")
 	case !l.Asked || l.Err != "":
 		g.unknown(id, orText(l.Err))
 	default:
@@ -180,9 +180,10 @@ func (g *guards) versions() {
 		value += "; " + unproven
 	}
 	if unproven := g.in.wantsProof(); unproven != "" {
-		guard := g.add("versions", false, value, unproven+": no drill has passed here")
-		if guard.Cure = ProvesHow; g.in.State.Is(state.NeedsCopy) { // a drill wants a replica that replicates
-			guard.Cure = "`resilver rebuild --follow` heals it now, and later faults then heal by themselves"
+		guard := g.add("versions", false, value, unproven+": no drill has passed on "+g.node())
+		guard.Cure = "run " + ProvesHow + " on " + g.node()
+		if g.in.State.Is(state.NeedsCopy) { // a drill wants a replica that replicates
+			guard.Cure = "run `resilver rebuild --follow` on " + g.node() + "; once that succeeds, later rebuilds are automatic"
 		}
 		return
 	}

@@ -44,7 +44,7 @@ func Ask(at Moment, in Input, now time.Time) []Guard {
 		g.role()
 	}
 	if s := in.Recheck; in.Provision && s != nil && len(s.Self.Attached) > 0 { // the facts are older, and closing drops them
-		g.add("provision", false, "refused", "other servers replicate from it: "+Few(s.Self.Attached))
+		g.add("provision", false, "refused", "other servers replicate from "+g.node()+": "+Few(s.Self.Attached))
 	}
 	return slices.DeleteFunc(overridden(g.out, in.granted()), func(g Guard) bool { return rowOf(g.ID).asked&at == 0 })
 }
@@ -54,16 +54,16 @@ func (g *guards) recheck() {
 	g.answer("copy", s.Copy)
 	primary := s.Replaced
 	if primary == AnswerOf("", nil) && g.ownRole.Primary != s.Primary {
-		primary.Err = "what this node is to follow is not known: " + cmp.Or(g.ownRole.Why, "it may be "+g.ownRole.Primary)
+		primary.Err = "cannot tell which node " + g.node() + " should replicate from: " + cmp.Or(g.ownRole.Why, "it may be "+g.ownRole.Primary)
 	}
 	if s.Silent != nil {
-		g.add("server", false, "does not answer", s.Silent.Error())
+		g.add("server", false, "not responding", s.Silent.Error())
 		g.answer("same-primary", primary)
 		return
 	}
 	g.answer("same-server", s.otherServer())
 	if runs := s.Self.BothRun(); s.Needless && !s.Wanted && !runs {
-		g.unknown("still-broken", "it has no fault now that a copy cures").Cure = "passes by itself when the fault shows again, as after `START REPLICA`; " + WaitingWays
+		g.unknown("still-broken", g.node()+" currently has no fault that a rebuild would fix").Cure = "wait for the fault to recur, for example after `START REPLICA`; or, on " + g.node() + ", " + WaitingWays
 	} else {
 		g.add("still-broken", s.Wanted || !runs, fmt.Sprint(!runs), RunsAgain)
 	}
@@ -72,30 +72,30 @@ func (g *guards) recheck() {
 	}
 	g.answer("copy-fits", s.Unfit)
 	if lost := g.answer("nothing-lost", s.Lost); lost.Verdict == Fail {
-		lost.Reason = "this node holds transactions that neither the copy nor the primary has: " + lost.Reason
-		lost.Cure = CureOf("errant")
+		lost.Reason = g.node() + " has transactions that neither the clone nor the primary has: " + lost.Reason
+		lost.Cure = CureOn("errant", g.node())
 	}
 }
 
 // WaitingWays is what an operator can do about a copy that waits.
-const WaitingWays = "`resilver rebuild` has it placed, `resilver cancel` gives it up"
+const WaitingWays = "run `resilver rebuild` to swap the clone in, or `resilver cancel` to discard it"
 
 // RunsAgain is why a rebuild is given up that nobody has asked for.
-const RunsAgain = "its replication runs again"
+const RunsAgain = "replication is running again"
 
 // otherServer is how the server is not the one that was found.
 func (s *Recheck) otherServer() Answer {
 	why, src := "", s.Self.Source()
 	switch {
 	case s.Self.ServerUUID != s.UUID:
-		why = "another server answers on its socket"
+		why = "a different mysqld is now listening on the socket"
 	case s.Source == "" && len(s.Self.Sources) > 0:
-		why = fmt.Sprintf("it replicates from %s meanwhile", s.Self.Sources[0].Address())
+		why = fmt.Sprintf("mysqld now replicates from %s", s.Self.Sources[0].Address())
 	case s.Source == "":
 	case src == nil:
-		why = fmt.Sprintf("this node has %d sources, it had one: was it promoted?", len(s.Self.Sources))
+		why = fmt.Sprintf("mysqld now has %d replication sources instead of one and may have been promoted", len(s.Self.Sources))
 	case src.Address() != s.Source:
-		why = fmt.Sprintf("its source is %s, it was %s", src.Address(), s.Source)
+		why = fmt.Sprintf("the replication source is now %s instead of %s", src.Address(), s.Source)
 	}
 	if why != "" {
 		return AnswerOf(why, nil)

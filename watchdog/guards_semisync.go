@@ -9,25 +9,25 @@ func (g *guards) semiSync() {
 	const id = "semi-sync"
 	p := g.in.Facts.Primary
 	if p == nil {
-		g.unknown(id, "the primary was not asked")
+		g.unknown(id, "the primary was not queried")
 		return
 	}
 	s, value := p.Observation.SemiSync, ""
 	left := s.Clients - 1
 	switch {
 	case !s.On:
-		value = "off at the primary"
+		value = "off on the primary"
 	case s.Lapsed:
-		value = "the primary goes on without acknowledgements"
+		value = "the primary has fallen back to asynchronous replication"
 	case !g.in.Facts.Self.SemiSync.Replica:
-		value = "this node acknowledges nothing now"
+		value = g.node() + " is not an active semi-sync replica"
 	case left >= s.Wants:
-		value = fmt.Sprintf("%d others acknowledge", left)
+		value = fmt.Sprintf("%d other semi-sync replicas", left)
 	}
 	if value != "" {
 		g.pass(id, value)
 		return
 	}
-	guard := g.add(id, false, fmt.Sprintf("%d others acknowledge", left), "without this node the primary's commits would wait for acknowledgements, each for as long as its time-out is")
+	guard := g.add(id, false, fmt.Sprintf("%d other semi-sync replicas", left), "without "+g.node()+", commits on the primary would block until the semi-sync timeout")
 	guard.Want = fmt.Sprintf("at least %d", s.Wants)
 }

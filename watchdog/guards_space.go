@@ -32,16 +32,16 @@ func (g *guards) space() {
 	room := f.room(g.in.Wish)
 	value := size.Text(f.Free) + " free" + f.SpaceAt
 	if room != f.Free {
-		value = size.Text(room) + " free once the old data are gone"
+		value = size.Text(room) + " free after wiping the datadir"
 	}
-	why := "not enough free space for a copy beside the live data: " + size.Text(f.Need-room) + " too little"
+	why := "not enough free space on " + g.node() + " for a clone next to the datadir: " + size.Text(f.Need-room) + " more is needed"
 	for _, old := range few(f.Kept) {
 		why += "; " + old.words(g.now)
 	}
 	guard := g.add(id, room >= f.Need, value, why)
 	guard.Want = "at least " + size.Text(f.Need)
 	if guard.Verdict == Fail && enough(f.Kept, f.Need-room) {
-		guard.Cure = cureOfKept(f.Kept)
+		guard.Cure = cureOfKept(f.Kept, g.node())
 	}
 }
 
@@ -61,26 +61,26 @@ func (o OldData) words(now time.Time) string {
 	if o.More {
 		takes = "more than " + takes
 	}
-	words := fmt.Sprintf("%s, old data kept for %s, takes %s", o.Path, ageText(now.Sub(o.Since)), takes)
+	words := fmt.Sprintf("old datadir %s, kept for %s, uses %s", o.Path, ageText(now.Sub(o.Since)), takes)
 	if o.Sole != "" {
-		words += ", and may be the only place of some data: " + o.Sole
+		words += " and may hold the only copy of some data: " + o.Sole
 	}
 	return words
 }
 
 // cureOfKept names what removes the old data that are in the way, now and the
 // next time.
-func cureOfKept(kept []OldData) string {
+func cureOfKept(kept []OldData, node string) string {
 	var paths []string
 	sole := ""
 	for _, old := range few(kept) {
 		paths = append(paths, old.Path)
 		if old.Sole != "" {
-			sole += fmt.Sprintf("; but look first: %s may be the only place of some data", quote.Shell(old.Path))
+			sole += fmt.Sprintf("; check first, because %s may hold the only copy of some data", quote.Shell(old.Path))
 		}
 	}
-	return fmt.Sprintf("`rm -rf %s`, if you will not want to go back to it (docs/files.md)%s. `quarantine.keep_last: false` lets such data go by themselves after a healthy day",
-		quote.Shell(paths...), sole)
+	return fmt.Sprintf("run `rm -rf %s` on %s if you do not need to roll back (docs/files.md)%s. With `quarantine.keep_last: false`, resilver removes old datadirs once the node has been healthy for a day",
+		quote.Shell(paths...), node, sole)
 }
 
 // few are the first of many: a line must stay one.

@@ -27,8 +27,8 @@ func TestOldDataInTheWayAreNamed(t *testing.T) {
 	g := space()
 	for text, wants := range map[string][]string{
 		g.Value: {"100.0 GiB free"}, g.Want: {"at least 135.0 GiB"},
-		g.Reason: {"35.0 GiB too little", "/old/r2, old data kept for 3 days, takes 101.0 GiB", "/old/r1, old data kept for 5 hours, takes more than 2.0 GiB, and may be the only place of some data: objects made there alone: table a.b"},
-		g.Cure: {"`rm -rf /var/lib/mysql.resilver/old/r2 /var/lib/mysql.resilver/old/r1`", "/old/r1 may be the only place of some data",
+		g.Reason: {"35.0 GiB more is needed", "/old/r2, kept for 3 days, uses 101.0 GiB", "/old/r1, kept for 5 hours, uses more than 2.0 GiB and may hold the only copy of some data: objects made there alone: table a.b"},
+		g.Cure: {"`rm -rf /var/lib/mysql.resilver/old/r2 /var/lib/mysql.resilver/old/r1`", "/old/r1 may hold the only copy of some data",
 			"quarantine.keep_last: false"},
 	} {
 		for _, want := range wants {
@@ -38,17 +38,17 @@ func TestOldDataInTheWayAreNamed(t *testing.T) {
 		}
 	}
 	in.Facts.Kept[0].Path, in.Facts.Kept[0].Sole = "/srv/my sql.resilver/old/r2", "transactions"
-	for _, want := range []string{"`rm -rf '/srv/my sql.resilver/old/r2' /var/", "/old/r2' may be the only place", "/old/r1 may be the only place"} {
+	for _, want := range []string{"`rm -rf '/srv/my sql.resilver/old/r2' /var/", "/old/r2' may hold the only copy", "/old/r1 may hold the only copy"} {
 		if g := space(); !strings.Contains(g.Cure, want) {
 			t.Errorf("%q lacks %q", g.Cure, want)
 		}
 	}
 	in.Facts.Need, in.Facts.Kept[1].More = 400<<30, false
-	if g := space(); g.Cure != CureOf("disk-space") || !strings.Contains(g.Reason, "/old/r2") {
+	if g := space(); g.Cure != CureOn("disk-space", "db2") || !strings.Contains(g.Reason, "/old/r2") {
 		t.Errorf("old data that are not enough: %+v", g)
 	}
 	in.Facts.Kept = nil
-	if g := space(); g.Verdict != Fail || g.Cure != CureOf("disk-space") || strings.Contains(g.Reason, ";") {
+	if g := space(); g.Verdict != Fail || g.Cure != CureOn("disk-space", "db2") || strings.Contains(g.Reason, ";") {
 		t.Errorf("without old data: %+v", g)
 	}
 	in.Facts.Free = in.Facts.Need

@@ -27,7 +27,7 @@ type Accepted struct {
 }
 
 func (a *Accepted) String() string {
-	return fmt.Sprintf("%s has accepted the data of %s at %s", a.By, a.Node, a.At)
+	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
 }
 
 // Doubt is what follows from a loss. Until an operator has decided nothing is

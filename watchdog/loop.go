@@ -164,7 +164,7 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 	case o.Interval <= 0 || o.Timeout <= 0:
 		return nil, errors.New("watchdog loop: interval and timeout must be positive")
 	case o.Policy == nil || o.Limits == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Curer == nil || o.Logger == nil:
-		return nil, errors.New("watchdog loop: a collaborator is missing")
+		return nil, errors.New("watchdog loop: a dependency is missing")
 	}
 	if o.Proven == nil {
 		o.Proven = func() Proven { return nil }
@@ -333,7 +333,7 @@ func (l *Loop) remember() {
 	obs := l.obs
 	l.lastSeen, l.lastState = obs, l.state
 	if what, _ := l.proven.Lacks(&obs); obs.Source() != nil && quote.News(&l.warned, what) && what != "" { // the primary is never rebuilt
-		l.o.Logger.Warn("no copy was ever rehearsed here on this series of servers", "detail", what+": try "+ProvesHow+" before it has to heal")
+		l.o.Logger.Warn("no clone has been test-started on this node with this server version", "detail", what+": run "+ProvesHow+" on "+l.o.Node+" before a real rebuild is needed")
 	}
 	if l.o.Remember != nil {
 		l.o.Remember(obs, l.state.Role)
@@ -386,7 +386,10 @@ func (l *Loop) Seen() state.Observation {
 func (l *Loop) Diagnosis() state.Diagnosis {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return state.Diagnose(l.state, l.outlook(time.Now()))
+
+	d := state.Diagnose(l.state, l.outlook(time.Now()))
+	d.Cure = NameNode(d.Cure, l.o.Node)
+	return d
 }
 
 // State is what this node is, as of the last pass.

@@ -19,14 +19,14 @@ func (l *Loop) cure(ctx context.Context, d Decision) {
 	l.attempting = false
 	if errors.Is(err, ErrNotYet) {
 		l.memory.Postponed(s.Fault().ID, now.Add(patience(s, now)))
-		l.o.Logger.Debug("no cure is tried yet", "rung", d.Rung, "reason", err)
+		l.o.Logger.Debug("recovery step postponed", "rung", d.Rung, "reason", err)
 		return
 	}
 	cause := s.Cause()
 	l.memory.Tried(d.Rung, now)
 	l.cures = l.cures.tried(l.o.Node, d.Rung, cause, err, now)
 	l.keepCures()
-	l.o.Logger.Info("cure tried", "rung", d.Rung, "class", cause.Class, "reason", cause.Reason, "error", err)
+	l.o.Logger.Info("recovery step attempted", "rung", d.Rung, "class", cause.Class, "reason", cause.Reason, "error", err)
 }
 
 // patience is the pause before the next look for the cause of a fault. A login that is

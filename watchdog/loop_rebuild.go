@@ -37,20 +37,20 @@ func (l *Loop) attempt(ctx context.Context) {
 	if d.WouldAct && d.Rung == state.RungFollow {
 		if l.joinsStill(ctx) {
 			if err := l.Follow(ctx, order); err != nil {
-				l.o.Logger.Warn("the primary is not followed yet", "primary", order.Primary, "error", err)
+				l.o.Logger.Warn("could not repoint to the primary yet", "primary", order.Primary, "error", err)
 			}
 		}
 	} else if d.WouldAct {
 		rec, err := l.o.Healer.Begin(ctx, order)
 		begun = err == nil
 		if err != nil {
-			l.o.Logger.Warn("rebuild not begun", "error", err)
+			l.o.Logger.Warn("could not start the rebuild", "error", err)
 		} else {
-			l.o.Logger.Info("rebuild begun", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
+			l.o.Logger.Info("rebuild started", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
 		}
 	} else if d.Copy != "" {
 		if err := l.o.Healer.Tend(ctx, d); err != nil {
-			l.o.Logger.Warn("the copy that waits is not looked after", "error", err)
+			l.o.Logger.Warn("could not process the waiting clone", "error", err)
 		}
 	}
 	l.mu.Lock()

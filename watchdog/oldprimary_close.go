@@ -39,8 +39,8 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	}
 	l.former.looks++
 	if !closes && l.former.looks == closeLooks {
-		said := l.state.Say()
-		l.o.Logger.Warn("a former primary accepts writes", "detail", said.Detail, "way_out", said.Cure)
+		said := l.state.SayOf(l.o.Node)
+		l.o.Logger.Warn("former primary is writable", "detail", said.Detail, "way_out", said.Cure)
 	}
 	if !closes || l.former.closes || l.former.looks < closeLooks {
 		return
@@ -55,7 +55,7 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 		l.former.closes, l.former.waits = false, ""
 		if err != nil {
 			l.former.waits = err.Error()
-			l.o.Logger.Warn("a former primary accepts writes, and is not closed yet", "error", err)
+			l.o.Logger.Warn("former primary is writable and could not be set read-only yet", "error", err)
 		}
 	})
 }
@@ -64,7 +64,7 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 // majority: one that was just started may still hold an older primary for the present one.
 func (l *Loop) closeNow(ctx context.Context) error {
 	if err := l.o.Leases.Confirm(ctx); err != nil {
-		return fmt.Errorf("ask the group who the primary is: %w", err)
+		return fmt.Errorf("confirm the primary with the cluster: %w", err)
 	}
 	obs, s := l.lookAgain(ctx)
 	primary := s.Find(state.Closes).Node
@@ -77,6 +77,6 @@ func (l *Loop) closeNow(ctx context.Context) error {
 	l.mu.Lock()
 	l.memory.Closed(obs)
 	l.mu.Unlock()
-	l.o.Logger.Warn("closed a former primary that accepted writes again", "primary", primary)
+	l.o.Logger.Warn("set the former primary read-only after it became writable again", "primary", primary)
 	return nil
 }

@@ -18,12 +18,12 @@ func looping(in Input, d Decision) *Loop {
 }
 
 // said is what `status` says of a loop's node.
-func said(l *Loop) state.Sentences { return l.state.Say(l.outlook(now)...) }
+func said(l *Loop) state.Sentences { return l.state.SayOf(l.o.Node, l.outlook(now)...) }
 
 // TestOutlook: `status` says in one line what is wrong with a node, why it is not being
 // rebuilt, and what ends that.
 func TestOutlook(t *testing.T) {
-	const fault = "a row of its source is missing; "
+	const fault = "replication stopped at a missing row; "
 	var last state.Observation
 	dies := func(in *Input, was state.Observation) { in.State, last = once(seen(down)).State, was }
 	for _, c := range []struct {
@@ -31,39 +31,39 @@ func TestOutlook(t *testing.T) {
 		spoil func(*Input)
 		want  string // all of it, but where it has …
 	}{
-		{"nothing in the way", func(*Input) {}, fault + "it is rebuilt in a moment"},
+		{"nothing in the way", func(*Input) {}, fault + "resilver is about to repair or rebuild it"},
 		{"healthy", func(in *Input) { in.State = inState("") }, ""},
-		{"lagging", func(in *Input) { in.State = inState("").With(state.Condition{ID: state.Behind, Lag: 90, Limit: 30}) }, "1m30s behind, allowed are 30s"},
-		{"too early", func(in *Input) { in.State.Since = state.StampOf(now) }, fault + "it is rebuilt at " + state.StampOf(now.Add(time.Minute)).String() + ", unless it recovers by itself"},
+		{"lagging", func(in *Input) { in.State = inState("").With(state.Condition{ID: state.Behind, Lag: 90, Limit: 30}) }, "replication is 1m30s behind (limit 30s)"},
+		{"too early", func(in *Input) { in.State.Since = state.StampOf(now) }, fault + "unless it recovers, resilver will repair or rebuild it at " + state.StampOf(now.Add(time.Minute)).String()},
 		{"too early, and a guard", func(in *Input) {
 			in.State.Since, in.Lease.Breaker = state.StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
-		}, fault + "not rebuilt: breaker: …db3 failed -> read `resilver history`, then `resilver ack`…"},
-		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "…(and 1 more, see `resilver plan` there)"},
-		{"no copy cures it", func(in *Input) { in.State = inState(state.ThreadsStopped) }, "both threads are stopped without an error -> `START REPLICA` lets it go on"},
-		{"it recovers", func(in *Input) { in.State = inState(state.Recovering) }, "threads run again… -> passes by itself"},
+		}, fault + "the rebuild is blocked by safety check breaker: …db3 failed -> find the cause in `resilver history`, then run `resilver ack`…"},
+		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "…(other failed checks: 1; see `resilver plan` on db2)"},
+		{"no copy cures it", func(in *Input) { in.State = inState(state.ThreadsStopped) }, "both replication threads are stopped without an error -> run `START REPLICA` on db2"},
+		{"it recovers", func(in *Input) { in.State = inState(state.Recovering) }, "replication is running again… -> no action is needed"},
 		{"a dead primary", func(in *Input) {
 			in.View.Self = "db1"
 			dies(in, state.Observation{Reachable: true})
-		}, "mysqld does not answer: connection refused; this is the primary, which is never rebuilt -> mend it, or make another node the primary first"},
-		{"a primary that hangs", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoAnswer) }, "…never rebuilt -> its error log and `SHOW PROCESSLIST`…"},
-		{"a closed primary", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoSource) }, "…this is the primary, which is never rebuilt -> `resilver open` there…"},
+		}, "mysqld is not responding: connection refused; resilver never rebuilds the primary -> fix mysqld on db1, or promote another node first"},
+		{"a primary that hangs", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoAnswer) }, "…never rebuilds the primary -> check the error log and `SHOW PROCESSLIST`…"},
+		{"a closed primary", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoSource) }, "…resilver never rebuilds the primary -> run `resilver open` on db1…"},
 		{"a half-repaired primary", func(in *Input) {
 			in.View.Self, in.State = "db1", inState(state.HalfRepaired)
 			in.State.Role = state.RolePrimary
-		}, "…then `resilver accept db1`"},
+		}, "…then run `resilver accept db1`"},
 		{"a former primary, by an older record", func(in *Input) {
 			in.View.Self, in.State = "db1", inState(state.FormerPrimary)
 			in.State.Turn = state.Turn{Rung: state.RungWait}
-		}, "…has no source -> `resilver rejoin` there…"},
+		}, "…not replicating -> run `resilver rejoin` on db1…"},
 		{"a dead former primary", func(in *Input) {
 			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			dies(in, state.Observation{Reachable: true})
-		}, "…-> start mysqld; where it does not come up, initialise an empty server…"},
-		{"a dead replica", func(in *Input) { dies(in, replicaObservation()) }, "…refused -> start mysqld; where it does not come up, `resilver rebuild`…"},
+		}, "…-> start mysqld on db2; if it does not start, initialise an empty datadir…"},
+		{"a dead replica", func(in *Input) { dies(in, replicaObservation()) }, "…refused -> start mysqld on db2; if it does not start, run `resilver rebuild`…"},
 		{"no room", func(in *Input) {
 			in.State = inState(state.Resource)
 			in.State.Turn = state.Turn{Rung: state.RungWait}
-		}, "…-> free some room"},
+		}, "…-> free disk space or memory on db2"},
 	} {
 		in := broken()
 		last = state.Observation{}
@@ -80,13 +80,13 @@ func TestOutlook(t *testing.T) {
 // cause all the same, unless a copy follows.
 func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 	for reason, want := range map[state.ID]string{
-		state.AccessDenied: "mend the replication account at the source", state.Stalled: "see what the source's error log says",
+		state.AccessDenied: "fix the replication account on the source", state.Stalled: "check the source's error log",
 		state.Interrupted: "", state.RelayLog: "",
 	} {
 		in := broken()
 		in.State = inState(reason)
 		l := looping(in, Decide(in, now))
-		if got := said(l); !strings.Contains(got.Detail, "replication is started again") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || l.Diagnosis().Cure != got.Cure {
+		if got := said(l); !strings.Contains(got.Detail, "resilver restarts replication") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || l.Diagnosis().Cure != got.Cure {
 			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, l.Diagnosis().Cure, want)
 		}
 	}
@@ -96,11 +96,11 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 // rebuilt is not said to need mending by hand before anything was decided.
 func TestOutlookOfAnOlderDecision(t *testing.T) {
 	in := broken()
-	if got := line(said(looping(in, Decision{}))); got != "a row of its source is missing; what is done about it is being decided" {
+	if got := line(said(looping(in, Decision{}))); got != "replication stopped at a missing row; resilver is choosing a recovery action" {
 		t.Error(got)
 	}
 	in.State = inState(state.Recovering)
-	if got := line(said(looping(in, Decision{Rung: state.RungRefetch}))); got != "threads run again; it is not proven yet that the fault is over -> passes by itself" {
+	if got := line(said(looping(in, Decision{Rung: state.RungRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
 		t.Error(got)
 	}
 }
@@ -125,7 +125,7 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 		}
 	}
 	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
-	if got, want := line(said(l)), "a row of its source is missing; it is tried again at "+state.StampOf(l.notBefore).String()+": the last rebuild was given up: a session is in the way"; got != want {
+	if got, want := line(said(l)), "replication stopped at a missing row; resilver will retry at "+state.StampOf(l.notBefore).String()+", because the last rebuild was aborted: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -36,7 +36,7 @@ func (l *Loop) confirm(ctx context.Context, attempts *sync.WaitGroup) {
 		if err == nil {
 			l.Confirmed(started)
 		} else {
-			l.o.Logger.Debug("the group does not say who the primary is", "error", err)
+			l.o.Logger.Debug("could not confirm the primary with the cluster", "error", err)
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()

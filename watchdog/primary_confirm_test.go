@@ -40,7 +40,7 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 		t.Errorf("the majority is lost later: %s", no)
 	}
 	f.obs.StartedAt = now.Add(time.Minute)
-	if no := f.answers(t, l); !strings.Contains(no, "no majority") {
+	if no := f.answers(t, l); !strings.Contains(no, "no quorum") {
 		t.Errorf("and mysqld is started: %q", no)
 	}
 	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Limits: l.o.Limits,
@@ -49,7 +49,7 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.obs = state.Observation{Trouble: state.TroubleFull}
-	if no := f.answers(t, again); !strings.Contains(no, "no majority") {
+	if no := f.answers(t, again); !strings.Contains(no, "no quorum") {
 		t.Errorf("a full server, whose start nobody can tell: %q", no)
 	}
 	f.obs = state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: now}

@@ -40,21 +40,21 @@ func (g *guards) provisions() {
 func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 	switch {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback || g.in.WipeFirst:
-		return "only a rebuild that an operator asks for may provision, and without --wipe-first", true
+		return "--provision requires a manual rebuild and cannot be combined with --wipe-first", true
 	case g.in.Wiped != nil:
-		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` without --provision", true
+		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` on " + g.node() + " without --provision", true
 	case f.Down != nil || !f.Self.Reachable:
-		return "mysqld does not answer, so whether it is empty is not known", true
+		return "mysqld is not responding, so resilver cannot check that it is empty", true
 	case len(f.Self.Sources) > 0:
-		return "it replicates from " + f.Self.Sources[0].Address() + ": a replica is rebuilt without --provision", true
+		return g.node() + " replicates from " + f.Self.Sources[0].Address() + "; rebuild a replica without --provision", true
 	case len(f.Self.Attached) > 0:
-		return "other servers replicate from it: " + strings.Join(f.Self.Attached, ", "), true
+		return "other servers replicate from " + g.node() + ": " + strings.Join(f.Self.Attached, ", "), true
 	case g.ownRole.Primary == "":
 		return g.ownRole.Why, false
 	}
 	return obstacle(
 		topic{"the server is not empty", f.Provision.UserObjects},
-		topic{"transactions that the primary lacks (if they are not needed, run RESET BINARY LOGS AND GTIDS here, on MySQL 8.0 and MariaDB RESET MASTER)", f.Errant})
+		topic{"errant transactions (if they are not needed, run RESET BINARY LOGS AND GTIDS on " + g.node() + ", or RESET MASTER on MySQL 8.0 and MariaDB)", f.Errant})
 }
 
 // primaryBeside is the one node that an empty one may follow, or why there is
@@ -65,10 +65,10 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 func primaryBeside(v state.View, p Policy) (primary, why string) {
 	self, ok := v.Nodes[v.Self]
 	if !ok || !self.Fresh(p.Fresh) {
-		return "", "no fresh report of this node itself"
+		return "", "no recent status report from " + v.Self
 	}
 	if self.Channels > 0 {
-		return "", "by its own report this node has a source, " + self.SourceAddress
+		return "", v.Self + " reports a replication source, " + self.SourceAddress
 	}
 	rest := state.View{Nodes: map[string]state.NodeView{}}
 	for _, name := range v.Names() {
@@ -77,9 +77,9 @@ func primaryBeside(v state.View, p Policy) (primary, why string) {
 		case name == v.Self:
 			continue
 		case n.Heard && n.ServerUUID != "" && n.ServerUUID == self.ServerUUID:
-			return "", fmt.Sprintf("%s has the same server_uuid, %s: give each server its own (MariaDB: server_id, in its option file too)", name, n.ServerUUID)
+			return "", fmt.Sprintf("%s has the same server_uuid, %s; give each server a unique one (on MariaDB a unique server_id, also in the option file)", name, n.ServerUUID)
 		case n.Heard && n.Channels > 0 && (n.SourceUUID != "" && n.SourceUUID == self.ServerUUID || n.SourceAddress != "" && n.SourceAddress == self.SQLAddress):
-			return "", name + " is configured to replicate from this node"
+			return "", name + " is configured to replicate from " + v.Self
 		}
 		rest.Nodes[name] = n
 	}
@@ -97,14 +97,14 @@ func onlyPrimary(rest state.View, p Policy) (primary, why string) {
 		}
 	}
 	if len(found) != 1 {
-		return "", fmt.Sprintf("%d other nodes are known to be the primary (%s)", len(found), orText(strings.Join(append(found, doubts...), " | ")))
+		return "", fmt.Sprintf("found %d primaries among the other nodes, expected one (%s)", len(found), orText(strings.Join(append(found, doubts...), " | ")))
 	}
 	n := rest.Nodes[found[0]]
 	switch {
 	case !n.Reachable || !n.Writable || n.Channels > 0:
-		return "", n.Node + " has replicas, but is not writable or has a source of its own"
+		return "", n.Node + " has replicas, but is not writable or is itself a replica"
 	case !established(rest, n, p):
-		return "", fmt.Sprintf("no replica of %s is known, so another node may be the primary", n.Node)
+		return "", fmt.Sprintf("%s has no known replicas, so another node may be the primary", n.Node)
 	}
 	return n.Node, ""
 }

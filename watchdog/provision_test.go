@@ -44,36 +44,36 @@ func TestProvisionGuard(t *testing.T) {
 		{"as it is", func(*Input) {}, "", ""},
 		{"read-only", func(in *Input) { change(in.View, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", ""},
 		{"observe", func(in *Input) { in.Policy.Mode = config.ModeObserve }, "", ""},
-		{"a policy's", func(in *Input) { in.Manual = false }, "provision", "that an operator asks for"},
-		{"a drill's", func(in *Input) { in.Drill = true }, "provision role-known not-primary", "that an operator asks for"},
-		{"wiping first", func(in *Input) { in.WipeFirst = true }, "provision wipe-first", "that an operator asks for"},
+		{"a policy's", func(in *Input) { in.Manual = false }, "provision", "requires a manual rebuild"},
+		{"a drill's", func(in *Input) { in.Drill = true }, "provision role-known not-primary", "requires a manual rebuild"},
+		{"wiping first", func(in *Input) { in.WipeFirst = true }, "provision wipe-first", "requires a manual rebuild"},
 		{"wiped", func(in *Input) { in.Wiped = &Wiped{Rebuild: "r1"} }, "provision", "without --provision"},
-		{"dead", dead, "provision", "does not answer"},
-		{"down, and unknown", func(in *Input) { dead(in); in.Facts.Down.Dead = Answer{} }, "provision server", "does not answer"},
+		{"dead", dead, "provision", "is not responding"},
+		{"down, and unknown", func(in *Input) { dead(in); in.Facts.Down.Dead = Answer{} }, "provision server", "is not responding"},
 
-		{"a replica", func(in *Input) { in.Facts.Self.Sources = replicaObservation().Sources }, "provision", "it replicates from 10.0.0.1:3306"},
+		{"a replica", func(in *Input) { in.Facts.Self.Sources = replicaObservation().Sources }, "provision", "db2 replicates from 10.0.0.1:3306"},
 		{"a replica of many", func(in *Input) {
 			in.Facts.Self.Sources = append(replicaObservation().Sources, replicaObservation().Sources...)
-		}, "provision", "it replicates from"},
+		}, "provision", "db2 replicates from"},
 		{"a replica, by gossip", func(in *Input) {
 			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress = 1, "10.0.0.1:3306" })
-		}, "provision", "has a source"},
+		}, "provision", "reports a replication source"},
 		{"a member of a group", func(in *Input) { in.Facts.Self.GroupMember = true }, "asynchronous", ""},
-		{"followed", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-db9"} }, "provision", "other servers replicate from it"},
+		{"followed", func(in *Input) { in.Facts.Self.Attached = []string{"uuid-db9"} }, "provision", "other servers replicate from db2"},
 		{"followed, by server", func(in *Input) {
 			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "elsewhere:3306" })
-		}, "provision", "db3 is configured to replicate from this node"},
+		}, "provision", "db3 is configured to replicate from db2"},
 		{"followed, by address of a server that is gone", func(in *Input) {
 			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-gone", "10.0.0.2:3306" })
-		}, "provision", "db3 is configured to replicate from this node"},
+		}, "provision", "db3 is configured to replicate from db2"},
 		{"followed, by an old report", func(in *Input) {
 			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.Age, n.Alive = "uuid-db2", time.Hour, false })
-		}, "provision donor", "db3 is configured to replicate from this node"},
+		}, "provision donor", "db3 is configured to replicate from db2"},
 		{"same server_uuid as another", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { n.ServerUUID = "uuid-db2" }) }, "provision", "db3 has the same server_uuid, uuid-db2"},
 
 		{"not empty", func(in *Input) { in.Facts.Provision.UserObjects = text("table shop.orders (InnoDB)") }, "provision", "shop.orders"},
 		{"perhaps not empty", func(in *Input) { in.Facts.Provision.UserObjects = Answer{Err: "no answer"} }, "provision", "no answer"},
-		{"never asked", func(in *Input) { in.Facts.Provision = Provision{} }, "provision", "not asked"},
+		{"never asked", func(in *Input) { in.Facts.Provision = Provision{} }, "provision", "not checked"},
 		{"errant", func(in *Input) { in.Facts.Errant = text("uuid-db2:1") }, "provision", "uuid-db2:1"},
 		{"errant unknown", func(in *Input) { in.Facts.Errant = Answer{Err: "no answer"} }, "provision", "no answer"},
 		{"errant, that could be archived", func(in *Input) {
@@ -85,15 +85,15 @@ func TestProvisionGuard(t *testing.T) {
 				n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = false, 1, "uuid-db2", "10.0.0.2:3306"
 			})
 			change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
-		}, "provision", "is configured to replicate from this node"},
-		{"silent itself", func(in *Input) { change(in.View, "db2", old) }, "provision", "no fresh report of this node"},
-		{"the primary is silent", func(in *Input) { change(in.View, "db1", old) }, "provision", "0 other nodes"},
-		{"the primary is gone", func(in *Input) { delete(in.View.Nodes, "db1") }, "provision", "0 other nodes"},
+		}, "provision", "is configured to replicate from db2"},
+		{"silent itself", func(in *Input) { change(in.View, "db2", old) }, "provision", "no recent status report from db2"},
+		{"the primary is silent", func(in *Input) { change(in.View, "db1", old) }, "provision", "found 0 primaries"},
+		{"the primary is gone", func(in *Input) { delete(in.View.Nodes, "db1") }, "provision", "found 0 primaries"},
 		{"the primary is closed", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Writable = false }) }, "provision", "not writable"},
 		{"the primary does not answer its sidecar", func(in *Input) { change(in.View, "db1", func(n *state.NodeView) { n.Reachable = false }) }, "provision", "is not writable"},
 		{"the primary has a source", func(in *Input) {
 			change(in.View, "db1", func(n *state.NodeView) { n.Channels, n.SourceAddress = 1, "10.9.9.9:3306" })
-		}, "provision", "a source of its own"},
+		}, "provision", "is itself a replica"},
 		{"two primaries", func(in *Input) { change(in.View, "db3", writable) }, "provision", "several nodes are writable: db1, db3"},
 		{"two are followed", func(in *Input) {
 			change(in.View, "db4", func(n *state.NodeView) {
@@ -105,8 +105,8 @@ func TestProvisionGuard(t *testing.T) {
 				n.Node, n.ServerUUID, n.SQLAddress = "db5", "uuid-db5", "10.0.0.5:3306"
 				alone(n)
 			})
-		}, "provision", "2 other nodes are known to be the primary"},
-		{"no node follows it, and another is silent", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { alone(n); old(n) }) }, "provision donor", "no replica of db1 is known"},
+		}, "provision", "found 2 primaries"},
+		{"no node follows it, and another is silent", func(in *Input) { change(in.View, "db3", func(n *state.NodeView) { alone(n); old(n) }) }, "provision donor", "db1 has no known replicas"},
 		{"a stranger, the primary is silent", func(in *Input) {
 			change(in.View, "db1", old)
 			change(in.View, "db4", func(n *state.NodeView) {
@@ -114,7 +114,7 @@ func TestProvisionGuard(t *testing.T) {
 				n.Node, n.ServerUUID, n.SQLAddress = "db4", "uuid-db4", "10.0.0.4:3306"
 				writable(n)
 			})
-		}, "provision", "no replica of db4 is known"},
+		}, "provision", "db4 has no known replicas"},
 		{"a new cluster", func(in *Input) { change(in.View, "db3", alone) }, "", ""},
 		{"the only other node", func(in *Input) { delete(in.View.Nodes, "db3") }, "", ""},
 		{"the primary is not writable by its own word", func(in *Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive", ""},

@@ -38,7 +38,7 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 	j := f.Rejoin
 	switch last := slices.IndexFunc(in.Lease.History, func(r Record) bool { return r.Node == in.View.Self && r.ID != in.Holding && r.Rebuilds() }); {
 	case j.Lacks.Text != "":
-		return false, fmt.Sprintf("%s has purged logs that this node lacks: %s", in.ownRole().Primary, j.Lacks.Text)
+		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.ownRole().Primary, in.View.Self, j.Lacks.Text)
 	case j.Crash.Text != "":
 		return false, j.Crash.Text
 	case !f.own():
@@ -48,15 +48,15 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 	case j.Undo.Open() != "":
 		return false, j.Undo.Open()
 	case j.Undo.Text != "":
-		return false, "its own transactions cannot be taken back: " + j.Undo.Text
+		return false, "the errant transactions cannot be rolled back: " + j.Undo.Text
 	case last >= 0 && in.Lease.History[last].Method == MethodRewind && in.Lease.History[last].Outcome != Healed && !in.Lease.History[last].Untouched:
-		return false, "its own transactions were not taken back: " + state.Short(in.Lease.History[last].Error)
+		return false, "an earlier rollback of the errant transactions failed: " + state.Short(in.Lease.History[last].Error)
 	}
 	return true, ""
 }
 
 // withoutCopy is the way home of a server whose tables are in doubt, and that cannot be given a copy.
-const withoutCopy = "where encryption forbids a copy, give this server the primary as its source by hand: `resilver scan` then compares its rows"
+const withoutCopy = "if encryption prevents a clone, point {node} at the primary manually, then compare its rows with `resilver scan`"
 
 // follows are the guards of a node that simply follows the primary from now on.
 func (g *guards) follows() {
@@ -69,10 +69,10 @@ func (g *guards) follows() {
 		if open := a.Open(); open != "" {
 			switch guard := g.unknown("errant", open); a {
 			case f.Rejoin.Lacks:
-				guard.Cure = "`resilver rebuild` copies all data anew"
+				guard.Cure = "run `resilver rebuild` on " + g.node() + " for a full rebuild"
 			case f.Errant:
 			default:
-				guard.Cure = "`resilver rebuild` copies all data anew; " + withoutCopy
+				guard.Cure = "run `resilver rebuild` on " + g.node() + " for a full rebuild; " + withNode(withoutCopy, g.node())
 			}
 			break
 		}

@@ -27,7 +27,7 @@ func (l *Loop) Follow(ctx context.Context, o Order) error {
 		l.notBefore = now.Add(followPause)
 	}
 	if err == nil {
-		l.o.Logger.Info("follows the primary", "primary", o.Primary)
+		l.o.Logger.Info("now replicating from the primary", "primary", o.Primary)
 	}
 	return err
 }

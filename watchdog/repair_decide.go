@@ -22,11 +22,11 @@ func (in Input) repairs() (yes bool, whyNot string) {
 	case source == nil || f.Primary == nil || f.Errant.Open() != "": // guards refuse
 		return false, ""
 	case !source.AutoPosition:
-		return false, "the replica does not go by GTIDs"
+		return false, "the replica does not use GTID auto-positioning"
 	case source.Delay > 0 || source.Filters != "":
-		return false, "the replica is delayed, or has replication filters"
+		return false, "the replica is delayed or has replication filters"
 	case f.Errant.Text != "":
-		return false, "the replica has transactions of its own"
+		return false, "the replica has errant transactions"
 	}
 	return true, ""
 }

@@ -23,9 +23,9 @@ func TestRowsAreRepairedFirst(t *testing.T) {
 		"never asked":                        {func(in *Input) { in.Facts.Repair = Answer{} }, false, ""},
 		"an old account":                     {func(in *Input) { in.Facts.Repair.Text = "it lacks INSERT" }, false, "it lacks INSERT"},
 		"not known":                          {func(in *Input) { in.Facts.Repair.Err = "no answer" }, false, "no answer"},
-		"by positions":                       {func(in *Input) { in.Facts.Self.Sources[0].AutoPosition = false }, false, "GTIDs"},
+		"by positions":                       {func(in *Input) { in.Facts.Self.Sources[0].AutoPosition = false }, false, "GTID auto-positioning"},
 		"statements":                         {func(in *Input) { in.Facts.Primary.Observation.LogFormat = "MIXED" }, true, ""},
-		"transactions of its own":            {func(in *Input) { in.Facts.Errant.Text = "u:1" }, false, "of its own"},
+		"transactions of its own":            {func(in *Input) { in.Facts.Errant.Text = "u:1" }, false, "errant transactions"},
 		"such without data":                  {func(in *Input) { in.Facts.Strays = Strays{GTIDs: "u:1", What: []string{"FLUSH"}, Harmless: true} }, true, ""},
 		"a delay":                            {func(in *Input) { in.Facts.Self.Sources[0].Delay = 1 }, false, "delayed"},
 	} {

@@ -26,27 +26,27 @@ type Repaired struct {
 func (r *Repaired) String() string {
 	var parts []string
 	if r.Removed+r.Added+r.Passed > 0 {
-		parts = append(parts, fmt.Sprintf("%s removed and %d written as at %s, in %s", Rows(r.Removed), r.Added, r.From, Few(r.Tables)))
+		parts = append(parts, fmt.Sprintf("%s removed and %d written to match %s, in %s", Rows(r.Removed), r.Added, r.From, Few(r.Tables)))
 	}
 	if r.Passed > 0 { // by an older release
-		parts = append(parts, fmt.Sprintf("transactions passed over: %d", r.Passed))
+		parts = append(parts, fmt.Sprintf("transactions skipped: %d", r.Passed))
 	}
 	if r.File != "" {
-		parts = append(parts, "the rows are in "+r.File)
+		parts = append(parts, "the rows are saved in "+r.File)
 	}
 	if r.Unlogged != "" {
-		parts = append(parts, "no longer in this node's binary logs: "+r.Unlogged)
+		parts = append(parts, "no longer in the repaired node's binary logs: "+r.Unlogged)
 	}
 	if len(r.Followers) > 0 {
 		who := Few(r.Followers)
-		parts = append(parts, fmt.Sprintf("its binary logs are left, because others follow it meanwhile (%s): they lack what was passed over or repaired, and so may these; `resilver rebuild` there brings it", who))
+		parts = append(parts, fmt.Sprintf("binary logs kept because the node now has replicas (%[1]s); the logs lack the skipped or repaired changes, so those replicas may too; run `resilver rebuild` on %[1]s", who))
 	}
 	if r.GaveUp != "" {
-		parts = append(parts, "then copied: "+r.GaveUp)
+		parts = append(parts, "then fell back to a full rebuild: "+r.GaveUp)
 	}
 	switch {
 	case len(parts) == 1 && r.GaveUp != "":
-		return "nothing; copied: " + r.GaveUp
+		return "nothing; fell back to a full rebuild: " + r.GaveUp
 	case len(parts) == 0:
 		return "nothing"
 	}

@@ -55,7 +55,7 @@ func TestLostAt(t *testing.T) {
 
 // TestPurgesAreTold: the primary's word reaches `status` and `plan` of the replica.
 func TestPurgesAreTold(t *testing.T) {
-	const needs, due = "the primary's binary logs that it needs ", ": a whole copy is due"
+	const needs, due = "the binary logs that it still needs ", "; after that it needs a full rebuild"
 	at := state.StampOf(now.Add(3*time.Hour + time.Minute))
 	for name, c := range map[string]struct {
 		at   state.Stamp
@@ -63,12 +63,12 @@ func TestPurgesAreTold(t *testing.T) {
 		runs state.Thread
 		want string
 	}{
-		"in time":      {at, state.ThreadsStopped, state.ThreadStopped, needs + "are purged from " + at.String() + " on, in 3h01m" + due + " then"},
-		"late":         {state.StampOf(now.Add(-time.Second)), state.ThreadsStopped, state.ThreadStopped, needs + "are purged from " + state.StampOf(now.Add(-time.Second)).String() + " on" + due + " then"},
-		"too late":     {state.StampOf(time.Unix(0, 0)), state.ThreadsStopped, state.ThreadStopped, needs + "are purged already" + due},
+		"in time":      {at, state.ThreadsStopped, state.ThreadStopped, needs + "expire on the primary at " + at.String() + ", in 3h01m" + due},
+		"late":         {state.StampOf(now.Add(-time.Second)), state.ThreadsStopped, state.ThreadStopped, needs + "expire on the primary at " + state.StampOf(now.Add(-time.Second)).String() + due},
+		"too late":     {state.StampOf(time.Unix(0, 0)), state.ThreadsStopped, state.ThreadStopped, needs + "have been purged on the primary, so it needs a full rebuild"},
 		"known by now": {state.StampOf(time.Unix(0, 0)), state.Purged, state.ThreadStopped, ""},
-		"it still receives": {at, state.Behind, state.ThreadRunning, "the primary's binary logs of what it has yet to apply are purged from " + at.String() +
-			" on, in 3h01m: if it must receive that anew, a whole copy is due then"},
+		"it still receives": {at, state.Behind, state.ThreadRunning, "the binary logs of the transactions that it has not applied yet expire on the primary at " + at.String() +
+			", in 3h01m; after that, losing its relay logs means a full rebuild"},
 		"nothing": {state.Stamp{}, state.ThreadsStopped, state.ThreadStopped, ""},
 	} {
 		in := broken()

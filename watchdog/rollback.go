@@ -39,7 +39,7 @@ func decideRollback(in Input, now time.Time) Decision {
 	g.keepServing()
 	if f := in.Facts; f != nil {
 		if f.Down != nil {
-			g.add("server", false, f.Down.words(), f.Down.words()+"; start it, or run `resilver rebuild`").Want = "answers"
+			g.add("server", false, f.Down.words(), f.Down.words()+"; start it, or run `resilver rebuild` on "+g.node()).Want = "responding"
 		} else {
 			g.rollback()
 		}
@@ -52,7 +52,7 @@ func decideRollback(in Input, now time.Time) Decision {
 // rollback: the guards that only servers and disks can answer.
 func (g *guards) rollback() {
 	f := g.in.Facts
-	g.pass("server", "answers").Want = "answers"
+	g.pass("server", "responding").Want = "responding"
 	g.channels("")
 	g.primaryAlive()
 	g.onlyHere()
@@ -69,13 +69,13 @@ func (g *guards) rollback() {
 // retained: a rollback has no donor that could have what the primary has purged.
 func (g *guards) retained() {
 	guard := g.answer("retention", g.in.Facts.Aside.Purged)
-	guard.Want = "the primary keeps the logs that the old server needs"
+	guard.Want = "the primary still has the binary logs that the old datadir needs"
 	switch guard.Verdict {
 	case Fail:
-		guard.Reason = "the primary has purged what the old server lacks: " + guard.Reason
-		guard.Cure = "never for this old datadir; `resilver rebuild` makes a new copy instead"
+		guard.Reason = "the primary has purged transactions that the old datadir lacks: " + guard.Reason
+		guard.Cure = "run `resilver rebuild` on " + g.node() + " instead; this old datadir can no longer catch up"
 	case Unknown:
-		guard.Cure = "mend what it names, or what guard old-datadir does; `resilver rollback` asks again"
+		guard.Cure = "fix the problem reported by this check or by old-datadir, then retry `resilver rollback` on " + g.node()
 	}
 }
 
@@ -86,9 +86,9 @@ func (g *guards) aside() {
 		g.answer(id, a.Fit)
 		return
 	}
-	value := fmt.Sprintf("of rebuild %s, since %s; to fetch: %s", a.ID, a.Since, orText(a.Behind))
+	value := fmt.Sprintf("from rebuild %s, kept since %s; transactions to fetch: %s", a.ID, a.Since, orText(a.Behind))
 	if a.Own != "" {
-		value += "; it has transactions that the primary lacks: " + a.Own
+		value += "; it has errant transactions: " + a.Own
 	}
 	g.pass(id, value)
 }
@@ -103,7 +103,7 @@ func (g *guards) localLost() {
 		return
 	}
 	some := firstOf(l.Objects)
-	g.add(id, len(l.Objects) == 0, some, "objects made on this node alone would be out of service: "+some).Want = want
+	g.add(id, len(l.Objects) == 0, some, "a rollback would remove objects that exist only on "+g.node()+" from service: "+some).Want = want
 }
 
 // firstOf names the first of many objects.

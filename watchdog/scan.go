@@ -79,7 +79,7 @@ func (r RowsDiffer) String() string {
 	for _, p := range []struct {
 		n    int
 		what string
-	}{{r.Missing, "missing"}, {r.Other, "with other values"}, {r.Surplus, "only here"}} {
+	}{{r.Missing, "missing"}, {r.Other, "with different values"}, {r.Surplus, "extra"}} {
 		if p.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.n, p.what))
 		}

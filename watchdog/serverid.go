@@ -33,13 +33,13 @@ func (g *guards) serverID() {
 	why := ""
 	switch other := g.hasID(next.ID); {
 	case next.ID == 0:
-		why = "with which no server replicates"
+		why = "which disables replication"
 	case g.primaryHas(next.ID), other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
-		why = "which is that of " + other
+		why = "which is already used by " + other
 	case next.ID != now && f.Self.Flavor == "mariadb":
-		why = fmt.Sprintf("and is known as %d", now)
+		why = fmt.Sprintf("but its current server_id is %d", now)
 	}
-	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("by %s the server would come up with server_id %d, %s", next.By, next.ID, why))
+	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.By, g.node(), next.ID, why))
 	if why == "" {
 		return
 	}
@@ -50,24 +50,24 @@ func (g *guards) serverID() {
 	}
 	switch {
 	case next.By == ByPersisted && g.in.Rollback:
-		guard.Cure = "the old datadir has that id: `resilver rebuild` copies from a donor instead"
+		guard.Cure = "that server_id is persisted in the old datadir; run `resilver rebuild` on " + g.node() + " to clone from a donor instead"
 		return
 	case next.By == ByPersisted && f.Down != nil:
-		guard.Cure = "write `server_id=" + id + "` into its option file, and take server_id out of mysqld-auto.cnf in its datadir"
+		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file and remove server_id from mysqld-auto.cnf in the datadir"
 	case next.By == ByPersisted:
-		guard.Cure = "run `SET PERSIST server_id=" + id + "` there"
+		guard.Cure = "on " + g.node() + ", run `SET PERSIST server_id=" + id + "`"
 	case next.By == ByCommandLine:
-		guard.Cure = "put `--server_id=" + id + "` on its command line, and start it anew"
+		guard.Cure = "on " + g.node() + ", add `--server_id=" + id + "` to mysqld's command line and restart it"
 	case free || f.Down != nil:
-		guard.Cure = "write `server_id=" + id + "` into its option file, after any other; no restart is needed"
+		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line; no restart is needed"
 	default:
-		guard.Cure = "write `server_id=" + id + "` into its option file, after any other, and run `SET GLOBAL server_id=" + id + "` there"
+		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line, and run `SET GLOBAL server_id=" + id + "`"
 	}
 	if !free {
-		guard.Cure += "; N is a number that no other server has"
+		guard.Cure += "; choose an N that no other server uses"
 	}
 	if next.ID != 0 && g.hasID(next.ID) == "" && f.Down == nil {
-		guard.Cure += fmt.Sprintf("; or go back by `SET GLOBAL server_id=%d` there", next.ID)
+		guard.Cure += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
 	}
 }
 

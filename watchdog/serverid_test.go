@@ -16,16 +16,16 @@ func TestServerIDAtTheNextStart(t *testing.T) {
 		says, cure string // empty: it passes
 	}{
 		"it stays":             {"mariadb", 2, NextID{ID: 2, By: ByOptionFiles}, "", ""},
-		"set by a statement":   {"mariadb", 12, NextID{ID: 2, By: ByOptionFiles}, "server_id 2, and is known as 12", "`server_id=12` into its option file"},
-		"on the command line":  {"mariadb", 12, NextID{ID: 2, By: ByCommandLine}, "by its command line", "`--server_id=12`"},
+		"set by a statement":   {"mariadb", 12, NextID{ID: 2, By: ByOptionFiles}, "server_id 2, but its current server_id is 12", "`server_id=12` to the option file"},
+		"on the command line":  {"mariadb", 12, NextID{ID: 2, By: ByCommandLine}, "according to its command line", "`--server_id=12`"},
 		"MySQL, a free one":    {"mysql", 12, NextID{ID: 2, By: ByOptionFiles}, "", ""},
-		"the primary's":        {"mysql", 12, NextID{ID: 1, By: ByOptionFiles}, "that of the primary", "`server_id=12` into its option file"},
-		"another replica's":    {"mysql", 2, NextID{ID: 3, By: ByPersisted}, "that of db3", "`SET PERSIST server_id=2`"},
-		"taken now, and later": {"mariadb", 3, NextID{ID: 3, By: ByOptionFiles}, "that of db3", "`SET GLOBAL server_id=N`"},
+		"the primary's":        {"mysql", 12, NextID{ID: 1, By: ByOptionFiles}, "already used by the primary", "`server_id=12` to the option file"},
+		"another replica's":    {"mysql", 2, NextID{ID: 3, By: ByPersisted}, "already used by db3", "`SET PERSIST server_id=2`"},
+		"taken now, and later": {"mariadb", 3, NextID{ID: 3, By: ByOptionFiles}, "already used by db3", "`SET GLOBAL server_id=N`"},
 		"MySQL, shared so far": {"mysql", 3, NextID{ID: 3, By: ByOptionFiles}, "", ""},
-		"none":                 {"mysql", 2, NextID{By: ByOptionFiles}, "no server replicates", "`server_id=2`"},
+		"none":                 {"mysql", 2, NextID{By: ByOptionFiles}, "disables replication", "`server_id=2`"},
 		"not known":            {"mysql", 2, NextID{Err: "no answer"}, "no answer", "option file"},
-		"not asked":            {"mysql", 2, NextID{}, "not asked", "option file"},
+		"not asked":            {"mysql", 2, NextID{}, "not checked", "option file"},
 	} {
 		for _, in := range []Input{broken(), returning()} {
 			f := in.Facts

@@ -53,13 +53,13 @@ func TestServing(t *testing.T) {
 		"a primary that is read-only":  {primary(func(s *asked) { s.Observation.ReadOnly = true }), "read-only", "read-only"},
 		"that, as a member of a group": {primary(func(s *asked) { s.Observation.ReadOnly, s.Observation.GroupMember = true, true }), "not a replica", "read-only"},
 		"two writable nodes":           {primary(func(s *asked) { s.beside = true }), "not a replica", "several nodes"},
-		"an old look":                  {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not answered for 30s", "not answered for 30s"},
-		"a dead server":                {replica(func(s *asked) { down(&s.Observation) }), "does not answer", "does not answer"},
+		"an old look":                  {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not responded for 30s", "not responded for 30s"},
+		"a dead server":                {replica(func(s *asked) { down(&s.Observation) }), "is not responding", "is not responding"},
 		"closed to clients":            {replica(func(s *asked) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
-		"full":                         {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", "not the primary"},
-		"a full primary":               {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "no client gets in", yes},
-		"behind":                       {replica(func(s *asked) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind, allowed are 10s", "not the primary"},
-		"a lag that is not known":      {replica(func(s *asked) { s.Observation.Sources[0].Lag = state.Lag{} }), "not known", "not the primary"},
+		"full":                         {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", "not the primary"},
+		"a full primary":               {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", yes},
+		"behind":                       {replica(func(s *asked) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind (limit 10s)", "not the primary"},
+		"a lag that is not known":      {replica(func(s *asked) { s.Observation.Sources[0].Lag = state.Lag{} }), "lag is unknown", "not the primary"},
 		"the source away for a moment": {replica(away(4 * time.Second)), yes, "not the primary"},
 		"the source away for long":     {replica(away(14 * time.Second)), "14s behind", "not the primary"},
 		"behind when the source left": {replica(func(s *asked) {
@@ -74,14 +74,14 @@ func TestServing(t *testing.T) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 2003, Message: "error connecting to source"}
 		}), yes, "not the primary"},
-		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "does not run", "not the primary"},
-		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Condition{{ID: state.HalfRepaired}} }), "half repaired", "not the primary"},
+		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "is not running", "not the primary"},
+		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Condition{{ID: state.HalfRepaired}} }), "row repair unfinished", "not the primary"},
 		"copying":                             {replica(step(state.TriggerAuto, state.StepStage, "")), yes, "not the primary"},
-		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepRehearse, "")), "exchanged", "exchanged"},
+		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepRehearse, "")), "being swapped", "being swapped"},
 		"a finished copy that waits":          {replica(step(state.TriggerManual, state.StepStop, "no quorum")), yes, "not the primary"},
-		"the new server, not yet verified":    {replica(step(state.TriggerAuto, state.StepVerify, "")), "exchanged", "exchanged"},
-		"going back":                          {replica(step(state.TriggerRollback, state.StepPreflight, "")), "exchanged", "exchanged"},
-		"wiped first":                         {replica(step(state.TriggerManual, state.StepWipe, "")), "exchanged", "exchanged"},
+		"the new server, not yet verified":    {replica(step(state.TriggerAuto, state.StepVerify, "")), "being swapped", "being swapped"},
+		"going back":                          {replica(step(state.TriggerRollback, state.StepPreflight, "")), "being swapped", "being swapped"},
+		"wiped first":                         {replica(step(state.TriggerManual, state.StepWipe, "")), "being swapped", "being swapped"},
 		"a drill, which never touches anyone": {replica(step(state.TriggerDrill, state.StepRehearse, "")), yes, "not the primary"},
 	} {
 		for what, is := range map[string][2]string{"replica": {c.s.NotReplica(c.s.MaxLag), c.replica}, "primary": {c.s.NotPrimary(), c.primary}} {
@@ -99,7 +99,7 @@ func TestServingSaysNothingOfTheData(t *testing.T) {
 	l.obs.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
 	l.assess(l.obs, nil, time.Now())
 	s := l.Serving()
-	if got := s.NotReplica(time.Minute); got != "replication does not run: divergent (duplicate-key)" {
+	if got := s.NotReplica(time.Minute); got != "replication is not running: divergent (duplicate-key)" {
 		t.Error(got)
 	}
 }
@@ -134,13 +134,13 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 		since            time.Duration
 		primary, replica string
 	}{
-		"down":               {state.TroubleDown, time.Second, "does not answer", "does not answer"},
+		"down":               {state.TroubleDown, time.Second, "is not responding", "is not responding"},
 		"slow":               {state.TroubleHung, time.Second, "", ""},
-		"hung":               {state.TroubleHung, 9 * time.Second, "not answered for 9s", "not answered for 9s"},
+		"hung":               {state.TroubleHung, 9 * time.Second, "not responded for 9s", "not responded for 9s"},
 		"denied":             {state.TroubleDenied, time.Second, "", ""},
-		"denied for an hour": {state.TroubleDenied, time.Hour, "", "how far it is behind is not known"},
-		"full":               {state.TroubleFull, time.Second, "", "no client gets in"},
-		"full for an hour":   {state.TroubleFull, time.Hour, "", "no client gets in"},
+		"denied for an hour": {state.TroubleDenied, time.Hour, "", "its replication lag is unknown"},
+		"full":               {state.TroubleFull, time.Second, "", "clients cannot connect"},
+		"full for an hour":   {state.TroubleFull, time.Hour, "", "clients cannot connect"},
 	} {
 		ask := func(node string) state.Serving {
 			l := pairOf(node, func(nodes map[string]state.NodeView) {

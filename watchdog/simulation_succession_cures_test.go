@@ -111,7 +111,7 @@ func (s *succession) lost() string {
 	return strings.Join(out, ",")
 }
 
-var commandIn = regexp.MustCompile("(?:run there: |`)([^`;]+)`?(?: on (db[0-9]))?|start (db[0-9])|failover tool (promote)")
+var commandIn = regexp.MustCompile("(?:run on db[0-9]: |`)([^`;]+)`?(?: on (db[0-9]))?|start (db[0-9])|(promote) a replica manually")
 
 // sentence is one that status shows, and the node that "there" means.
 type sentence struct{ text, there string }

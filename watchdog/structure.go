@@ -10,7 +10,7 @@ import (
 
 // ErrOlder means that a node's sidecar is of an older release, and does not know
 // the question.
-var ErrOlder = errors.New("its sidecar is of an older release")
+var ErrOlder = errors.New("its sidecar runs an older release")
 
 // Definition is something that was made by SQL.
 type Definition struct {
@@ -95,7 +95,7 @@ func (s Structure) Missing(there Structure) []string {
 		case slices.Contains(s.Unlogged, d.Schema), len(s.Logged) > 0 && !slices.Contains(s.Logged, d.Schema):
 		case ok && (!alike || has == hash || d.Kind == "table" && strings.HasPrefix(has, hash)), !ok && s.said(d, there):
 		case ok:
-			out = append(out, d.String()+" is defined otherwise")
+			out = append(out, d.String()+" has a different definition")
 		default:
 			out = append(out, d.String()+" is missing")
 		}
@@ -172,7 +172,7 @@ type Held struct {
 
 func (h *Held) String() string {
 	if h.Skipped != "" {
-		return fmt.Sprintf("not held against %s: %s", h.With, h.Skipped)
+		return fmt.Sprintf("not compared with %s: %s", h.With, h.Skipped)
 	}
 	return fmt.Sprintf("has all %d schemas, tables, indexes and routines of %s", h.Objects, h.With)
 }

@@ -39,7 +39,7 @@ func TestMissingOfAStructure(t *testing.T) {
 		{"a routine", without("procedure shop.p"), 90704, []string{"procedure shop.p is missing"}},
 		{"a table says it for its indexes", without("table shop.orders", "index shop.orders.PRIMARY", "index shop.orders.by_day", "trigger shop.t"), 90704, []string{"table shop.orders is missing"}},
 		{"a schema says it for all", map[Definition]string{}, 90704, []string{"schema shop is missing"}},
-		{"other columns", changed, 90704, []string{"table shop.orders is defined otherwise"}},
+		{"other columns", changed, 90704, []string{"table shop.orders has a different definition"}},
 		{"other columns by another series", changed, 80408, nil},
 	}
 	for _, c := range cases {

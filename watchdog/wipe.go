@@ -59,16 +59,16 @@ func (g *guards) wipesFirst(cs []Candidate) {
 	why := ""
 	switch {
 	case len(healthy) < 2:
-		why = "fewer than two other nodes are healthy and whole by their own sidecars: " + orNone(healthy)
+		why = "fewer than two other nodes report that they are healthy with complete data: " + orNone(healthy)
 	case !slices.Contains(healthy, g.ownRole.Primary):
-		why = fmt.Sprintf("the primary %s is not healthy and whole by its own sidecar", orText(g.ownRole.Primary))
+		why = fmt.Sprintf("the primary %s does not report that it is healthy with complete data", orText(g.ownRole.Primary))
 	case donor < 0 || !slices.Contains(healthy, cs[donor].Name):
-		why = "no donor fits that is healthy and whole by its own sidecar"
+		why = "no eligible donor reports that it is healthy with complete data"
 	}
 	if why != "" && len(not) > 0 {
 		why += "; " + strings.Join(not, "; ")
 	}
-	g.add(id, why == "", strings.Join(healthy, ", ")+" are healthy and whole", why)
+	g.add(id, why == "", strings.Join(healthy, ", ")+" are healthy with complete data", why)
 }
 
 // unwipeable is why this node's data may not be removed; empty where they may.
@@ -76,25 +76,25 @@ func (g *guards) unwipeable(f *Facts) string {
 	attached := g.attached()
 	switch {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback:
-		return "only a rebuild that an operator asks for may wipe"
+		return "--wipe-first requires a manual rebuild"
 	case g.in.Wiped != nil:
-		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` without --wipe-first"
+		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` on " + g.node() + " without --wipe-first"
 	case f.Down != nil || !f.Self.Reachable:
-		return "mysqld does not answer, so what exists only here is not known"
+		return "mysqld is not responding, so resilver cannot check for data that exists only on " + g.node()
 	case g.ownRole.Role != state.RoleReplica:
-		return "this node is not known to be a replica: " + g.ownRole.Why
+		return g.node() + " is not confirmed to be a replica: " + g.ownRole.Why
 	case g.in.Recheck != nil && (f.SpaceErr != "" || f.room(g.in.Wish) < f.Need): // guard disk-space is not asked of a closed server
-		return "there would be no room for the copy"
+		return "there would not be enough space for the clone"
 	case f.Self.Writable():
-		return "this server is writable"
+		return g.node() + " is writable"
 	case len(attached) > 0:
-		return "other servers replicate from it: " + strings.Join(attached, ", ")
+		return "other servers replicate from " + g.node() + ": " + strings.Join(attached, ", ")
 	}
 	why, _ := obstacle(
-		topic{"transactions that the primary lacks, and they would be lost", f.Errant},
-		topic{"objects made by SQL here alone, and they would be lost", Answer{Asked: f.Local.Asked, Err: f.Local.Err, Text: strings.Join(f.Local.Objects, ", ")}},
-		topic{"the layout", f.Wipe.Layout},
-		topic{"the login at the source", f.Wipe.Login})
+		topic{"errant transactions that would be lost", f.Errant},
+		topic{"objects that exist only on " + g.node() + " and would be lost", Answer{Asked: f.Local.Asked, Err: f.Local.Err, Text: strings.Join(f.Local.Objects, ", ")}},
+		topic{"datadir layout", f.Wipe.Layout},
+		topic{"replication login", f.Wipe.Login})
 	return why
 }
 
@@ -102,7 +102,7 @@ func (g *guards) unwipeable(f *Facts) string {
 // answered just now; not says why each of the rest does not count.
 func (g *guards) reliedOn() (healthy, not []string) {
 	for _, d := range g.in.Facts.Donors {
-		why := "it did not answer: " + orText(d.Err)
+		why := "did not respond: " + orText(d.Err)
 		if d.State != nil && d.Err == "" { // it must have all of the primary's now
 			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(state.Rely | state.Count)
 		}

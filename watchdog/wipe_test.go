@@ -104,12 +104,12 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 		{"it lacks a table", func(s *PeerState) {
 			s.Diagnosis.Reason, s.Contents.Lacks = state.ObjectsMissing, []string{"it does not have all that db1 has: table shop.orders"}
 		}, "db3: it lacks tables"},
-		{"rows differ", func(s *PeerState) { s.Diagnosis.Reason = state.RowsDiffer }, "db3: it has rows that are not the primary's (rows-differ)"},
-		{"rows are compared", func(s *PeerState) { s.Diagnosis.Reason = state.RowsUnproven }, "db3: it has tables that are still being compared"},
+		{"rows differ", func(s *PeerState) { s.Diagnosis.Reason = state.RowsDiffer }, "db3: its rows differ from the primary's (rows-differ)"},
+		{"rows are compared", func(s *PeerState) { s.Diagnosis.Reason = state.RowsUnproven }, "db3: its tables are still being compared"},
 		{"it follows another server", func(s *PeerState) { s.Diagnosis.Reason = state.OtherSource }, "db3: it replicates from another server"},
 		{"a reason of a later release", func(s *PeerState) { s.Diagnosis.Reason = "brand-new" }, "does not know (brand-new)"},
-		{"another history", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassDivergent, state.OtherHistory }, "given up"},
-		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Behind }, "db3: too far behind"},
+		{"another history", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassDivergent, state.OtherHistory }, "discarded"},
+		{"behind", func(s *PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Behind }, "db3: replication is too far behind"},
 		{"filtered", func(s *PeerState) {
 			s.Observation.Sources = []state.SourceStatus{s.Observation.Sources[0]}
 			s.Observation.Sources[0].Filters = "replicate-do-db=a"

@@ -29,7 +29,7 @@ func (l *Loop) protectReplica(ctx context.Context, attempts *sync.WaitGroup) {
 		ctx, cancel := context.WithTimeout(ctx, closeLimit)
 		defer cancel()
 		if err := l.protectNow(ctx); err != nil {
-			l.o.Logger.Warn("this replica is writable, and could not be set read-only yet", "error", err)
+			l.o.Logger.Warn("replica is writable and could not be set read-only yet", "error", err)
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -72,7 +72,7 @@ func (l *Loop) protectNow(ctx context.Context) error {
 		return now != nil && now.Epoch == r.Epoch
 	})
 	if done {
-		l.o.Logger.Warn("set this replica read-only: it was writable beside the primary", "primary", r.Node)
+		l.o.Logger.Warn("set this replica read-only because it was writable while another node is the primary", "primary", r.Node)
 		l.Look()
 	}
 	return err

@@ -22,15 +22,15 @@ func (p *planner) checkReplication(c *Candidate) Finding {
 	case c.Failed != "":
 		return Finding{Value: "failed", Reason: c.Failed}
 	case c.Observation.Writable():
-		return Finding{Value: "writable", Reason: c.Name + " is writable already", Fix: "run `SET GLOBAL read_only=ON` on " + c.Name}
+		return Finding{Value: "writable", Reason: c.Name + " is already writable", Fix: "run `SET GLOBAL read_only=ON` on " + c.Name}
 	case src == nil && p.Purpose == Failover: // it can still fetch from another replica
 		return Finding{}
 	case src == nil:
-		return Finding{Value: "no replica", Reason: c.Name + " does not replicate from a single source", Fix: "`resilver plan` on " + c.Name + " says why"}
+		return Finding{Value: "no replica", Reason: c.Name + " does not replicate from a single source", Fix: "run `resilver plan` on " + c.Name + " to see why"}
 	case src.Applier.Running != state.ThreadRunning:
 		return p.stoppedApplier(c)
 	case src.Receiver.Running != state.ThreadRunning && p.Purpose == Switchover:
-		return Finding{Value: "no replica", Reason: c.Name + " is not connected to its source", Fix: "`resilver plan` on " + c.Name + " says why"}
+		return Finding{Value: "no replica", Reason: c.Name + " is not connected to its source", Fix: "run `resilver plan` on " + c.Name + " to see why"}
 	case c.Abandoned:
 		return c.NotApplying
 	}
@@ -43,14 +43,14 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 	obs := &c.Observation
 	src := obs.Source()
 	if src.Applier.Errno != 0 {
-		broken := Finding{Value: "broken", Reason: fmt.Sprintf("the applier of %s has stopped with error %d", c.Name, src.Applier.Errno)}
+		broken := Finding{Value: "broken", Reason: fmt.Sprintf("the SQL thread on %s stopped with error %d", c.Name, src.Applier.Errno)}
 		if p.primaryAlive() {
-			broken.Fix = "`resilver plan` on " + c.Name + " says how to repair it"
+			broken.Fix = "run `resilver plan` on " + c.Name + " to see how to fix it"
 		}
 		return broken
 	}
 
-	stopped := Finding{Value: "stopped", Reason: "the applier of " + c.Name + " is stopped"}
+	stopped := Finding{Value: "stopped", Reason: "the SQL thread on " + c.Name + " is stopped"}
 	switch {
 	case src.Halted() && p.primaryAlive():
 		stopped.Fix = "run `" + startReplica(obs) + "` on " + c.Name
@@ -98,15 +98,15 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 
 	finding := Finding{Value: string(against[0].ID), Reason: c.Name + ": " + s.Says(against[0])}
 	if p.primaryAlive() {
-		finding.Fix = cmp.Or(against[0].Cure(), "name another node; `resilver status` says more")
+		finding.Fix = cmp.Or(against[0].CureOn(c.Name), "choose another node; see `resilver status` for details")
 	}
 	return finding
 }
 
 func (*planner) checkSettings(c *Candidate) Finding {
 	if obs := &c.Observation; !obs.LogBin || !obs.LogUpdates {
-		return Finding{Value: "no logs", Reason: "the binary logs of " + c.Name + " lack what it replicates",
-			Fix: "set `log_bin` and `log_slave_updates` in its option file, and restart it"}
+		return Finding{Value: "no logs", Reason: "the binary logs of " + c.Name + " do not include replicated transactions",
+			Fix: "on " + c.Name + ", set `log_bin` and `log_slave_updates` in the option file and restart mysqld"}
 	}
 	return Finding{}
 }
@@ -119,7 +119,7 @@ func (*planner) checkLock(c *Candidate) Finding {
 }
 
 func lockHeld(c *Candidate) Finding {
-	finding := Finding{Value: "locked", Reason: c.Lock.Describe(c.Name), Fix: "wait until the backup on " + c.Name + " has ended, or cancel it"}
+	finding := Finding{Value: "locked", Reason: c.Lock.Describe(c.Name), Fix: "wait until the backup on " + c.Name + " has finished, or cancel it"}
 	if c.Lock.Session != 0 {
 		finding.Fix += fmt.Sprintf(" with `KILL %d` on %s", c.Lock.Session, c.Name)
 	}
@@ -142,14 +142,14 @@ func (*planner) checkCrash(c *Candidate) Finding {
 	if crash.ID == "" {
 		return Finding{}
 	}
-	return Finding{Value: string(crash.ID), Reason: c.Name + ": " + c.state.Says(crash), Fix: "wait for the comparison, or name another node"}
+	return Finding{Value: string(crash.ID), Reason: c.Name + ": " + c.state.Says(crash), Fix: "wait for the checksum comparison to finish, or choose another node"}
 }
 
 func (*planner) checkProgress(c *Candidate) Finding {
 	if !c.Stalled {
 		return Finding{}
 	}
-	return Finding{Value: "stalled", Reason: c.Name + " makes no progress in catching up"}
+	return Finding{Value: "stalled", Reason: c.Name + " is not catching up"}
 }
 
 func (p *planner) checkLag(c *Candidate) Finding {
@@ -161,7 +161,7 @@ func (p *planner) checkLag(c *Candidate) Finding {
 		return Finding{Value: c.Name + ", " + state.Took(lag) + " behind"}
 	}
 	return Finding{Value: "behind", Reason: fmt.Sprintf("%s is %s behind, and verify.max_lag allows %s", c.Name, state.Took(lag), state.Took(p.MaxLag)),
-		Fix: "wait until it has caught up"}
+		Fix: "wait until " + c.Name + " has caught up"}
 }
 
 func (p *planner) checkErrant(c *Candidate) Finding {
@@ -233,7 +233,7 @@ func (p *planner) checkSeries(c *Candidate) Finding {
 	}
 	if len(older) > 0 {
 		finding.Reason = fmt.Sprintf("%s runs %s, from which %s may not be able to replicate", c.Name, finding.Value, strings.Join(older, ", "))
-		finding.Fix = "upgrade the replicas first, and the old primary right after the switchover"
+		finding.Fix = "upgrade the replicas first, and the former primary right after the switchover"
 	}
 	return finding
 }
@@ -286,7 +286,7 @@ func (p *planner) checkFollowers(c *Candidate) Finding {
 		}
 		followers = append(followers, n.Name)
 		if why := p.cannotFollow(n, c); why != "" && finding.Reason == "" {
-			finding.Reason, finding.Fix = why, "let "+n.Name+" catch up, or run `resilver rebuild` on it; for a refused login, `resilver doctor` on "+n.Name+" says more"
+			finding.Reason, finding.Fix = why, "let "+n.Name+" catch up, or run `resilver rebuild` on it; if its login is refused, run `resilver doctor` on "+n.Name+" for details"
 		}
 	}
 	finding.Value = strings.Join(followers, ", ")
@@ -326,7 +326,7 @@ func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
 	if p.Primary.Acknowledgers == 0 || c.Duties.Awaits {
 		return Finding{}
 	}
-	return Finding{Value: "no plugin", Reason: c.Name + " lacks the source plugin of semi-sync", Fix: loadSemiSync}
+	return Finding{Value: "no plugin", Reason: c.Name + " does not have the semi-sync source plugin loaded", Fix: loadSemiSync}
 }
 
 func (p *planner) checkAcknowledgers(c *Candidate) Finding {
@@ -337,7 +337,7 @@ func (p *planner) checkAcknowledgers(c *Candidate) Finding {
 	finding := Finding{Value: "acknowledged by " + cmp.Or(strings.Join(c.Acknowledgers, ", "), "nobody")}
 	if len(c.Acknowledgers) < wanted {
 		finding.Reason = fmt.Sprintf("commits on %s would wait: they need %d semi-sync acknowledgement(s), and %d replica(s) would give one", c.Name, wanted, len(c.Acknowledgers))
-		finding.Fix = "have another replica receive with semi-sync enabled; on MySQL, " + loadSemiSync
+		finding.Fix = "connect another replica with semi-sync enabled; on MySQL, " + loadSemiSync
 	}
 	return finding
 }
@@ -353,14 +353,14 @@ func (p *planner) checkEvents(c *Candidate) Finding {
 	switch {
 	case primary.Events == 0:
 	case primary.Events > MaxEvents:
-		finding.Reason, finding.Fix = fmt.Sprintf("resilver moves %d events at most", MaxEvents), "switch over by hand: docs/failover.md"
+		finding.Reason, finding.Fix = fmt.Sprintf("resilver can move at most %d scheduled events", MaxEvents), "switch over manually; see docs/failover.md"
 	case grant != "":
-		finding.Reason, finding.Fix = "the sidecar's account may not alter events, so they would not run on "+c.Name, "run as root on the primary: "+grant
+		finding.Reason, finding.Fix = "the sidecar's account lacks the privilege to alter scheduled events, so they would not run on "+c.Name, "run as root on the primary: "+grant
 	case p.Purpose == Switchover && primary.Scheduler != c.Duties.Scheduler:
 		finding.Reason = fmt.Sprintf("event_scheduler differs between %s and %s", primary.Name, c.Name)
-		finding.Fix = "set it alike, with `SET GLOBAL event_scheduler` and in the option files"
+		finding.Fix = "set the same value on both nodes, with `SET GLOBAL event_scheduler` and in the option files"
 	case primary.Scheduler && c.Duties.SchedulerFix != "":
-		finding.Reason, finding.Fix = "scheduled events would not run on "+c.Name+": resilver cannot start its event scheduler", c.Duties.SchedulerFix
+		finding.Reason, finding.Fix = "scheduled events would not run on "+c.Name+": resilver cannot start its event scheduler", "on "+c.Name+", "+c.Duties.SchedulerFix
 	}
 	return finding
 }

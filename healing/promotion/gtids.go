@@ -119,7 +119,7 @@ func (p *planner) withholds(c *Candidate) string {
 	case c.state.Has(state.Filtered): // its binary log names transactions that it has left out
 		return "it has replication filters"
 	case !obs.LogBin || !obs.LogUpdates:
-		return "its binary logs lack what it replicates"
+		return "its binary logs do not include replicated transactions"
 	case len(obs.Sources) > 1:
 		return "it has several sources"
 	}
@@ -148,7 +148,7 @@ func (p *planner) notApplying(c *Candidate) Finding {
 	case src.Delay > 0:
 		return Finding{Value: "delayed", Reason: c.Name + " applies transactions with a delay"}
 	case c.Abandoned:
-		return Finding{Value: "stalled", Reason: "the applier of " + c.Name + " makes no progress", Fix: "`SHOW PROCESSLIST` on " + c.Name + " shows what it waits for"}
+		return Finding{Value: "stalled", Reason: "the SQL thread on " + c.Name + " is stalled", Fix: "run `SHOW PROCESSLIST` on " + c.Name + " to see what it is waiting for"}
 	}
 	return Finding{}
 }

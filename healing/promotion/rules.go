@@ -58,11 +58,11 @@ var rules = []rule{
 // guards are in the order in which they are shown.
 var guards = []watchdog.Guard{
 	{ID: GuardCandidate, Want: "a healthy replica with little lag and no lock"},
-	{ID: GuardErrant, Want: "none with data", Overridable: true},
-	{ID: "series", Want: "none older among the others", Overridable: true},
-	{ID: "followers", Want: "all can replicate from it", Overridable: true},
-	{ID: "semi-sync", Want: "as on the primary"},
-	{ID: "events", Want: "as on the primary"},
+	{ID: GuardErrant, Want: "no errant transactions that change data", Overridable: true},
+	{ID: "series", Want: "no other node on an older release series", Overridable: true},
+	{ID: "followers", Want: "all other nodes can replicate from it", Overridable: true},
+	{ID: "semi-sync", Want: "same as on the primary"},
+	{ID: "events", Want: "same as on the primary"},
 }
 
 // Overridable returns the ids of the guards that an operator may override.
@@ -78,7 +78,7 @@ func Overridable() (ids []string) {
 // judge applies the rules to one replica.
 func (p *planner) judge(c *Candidate) {
 	if c.Absent != "" {
-		absent := Finding{Value: "unknown", Reason: c.Name + " does not answer: " + c.Absent, Fix: "start mysqld and resilver on " + c.Name}
+		absent := Finding{Value: "unknown", Reason: c.Name + " is not responding: " + c.Absent, Fix: "start mysqld and resilver on " + c.Name}
 		c.Guards = []watchdog.Guard{p.verdict(guards[0], c, absent)}
 		c.rank = []int{len(rules)} // after every replica that has answered
 		return
@@ -121,9 +121,9 @@ func (p *planner) verdict(g watchdog.Guard, c *Candidate, f Finding) watchdog.Gu
 		g.Verdict, g.Reason, g.Cure = watchdog.Pass, "overridden: "+f.Reason, ""
 	case p.Forecast: // the override would be a switchover
 	case g.Overridable && f.Fix == "":
-		g.Cure = OverrideCommand(c.Name, g.ID)
+		g.Cure = "run " + OverrideCommand(c.Name, g.ID)
 	case g.Overridable:
-		g.Cure += "; or " + OverrideCommand(c.Name, g.ID)
+		g.Cure += "; or run " + OverrideCommand(c.Name, g.ID)
 	}
 	return g
 }
@@ -148,7 +148,7 @@ func (p *planner) deferToFlawless() {
 		case flaw.ID == "":
 			continue
 		case flaw.Is(state.OfData) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
-			reason += ", and its source has the right data"
+			reason += ", and its source has the correct data"
 		case len(flawless) > 0:
 			reason += ": make " + flawless[0].Name + " the primary"
 			c.BetterLag = lag(flawless[0])

@@ -187,7 +187,7 @@ func (f *Findings) promotable(facts Facts, settings map[string]map[string]string
 			f.add("durability", admin.Warn, node, "the durability settings of "+node+" could not be read", "run `resilver doctor` on "+node)
 		} else if name, _ := sourceEnabled.find(settings[node]); name == "" {
 			f.add("durability", admin.Warn, node, node+" reports no semi-sync source settings: the plugin is not loaded, or its resilver is an older release",
-				"upgrade resilver on "+node+"; if the plugin is missing there, "+loadPlugins)
+				"upgrade resilver on "+node+"; if it lacks the plugin, "+loadPlugins)
 		}
 	}
 }

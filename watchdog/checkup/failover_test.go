@@ -27,14 +27,14 @@ func TestFailover(t *testing.T) {
 		{Failover{}, watchdog.Pass, "never"},
 		{Failover{Marks: marks}, watchdog.Pass, "account orchestrator"},
 		{Failover{Auto: true, StandsBy: true, Marks: marks}, admin.Warn, "account orchestrator"},
-		{Failover{Auto: true, StandsBy: true}, admin.Warn, "has not taken its lease"},
-		{Failover{Auto: true}, admin.Warn, "no process stands by"},
+		{Failover{Auto: true, StandsBy: true}, admin.Warn, "has not acquired the primary lease"},
+		{Failover{Auto: true}, admin.Warn, "no fence process is running on db2"},
 		{leased(""), watchdog.Pass, "without semi-sync"},
 		{leased("7000"), admin.Warn, "may lose acknowledged writes"},
 		{leased("10000"), watchdog.Pass, "no acknowledged write is lost"},
 	} {
 		var f Findings
-		f.failover(c.is, true)
+		f.failover("db2", c.is, true)
 		if curable(t, c.says, f); f[len(f)-1].Verdict != c.verdict || !strings.Contains(f[len(f)-1].Text, c.says) {
 			t.Errorf("%+v: %+v", c.is, f)
 		}

@@ -46,7 +46,7 @@ func (f *Findings) logins(facts Facts) {
 	}
 	slices.Sort(in)
 	if in = slices.DeleteFunc(slices.Compact(in), func(at string) bool { return slices.Contains(bad, at) }); len(in) > 0 {
-		f.Pass(idLogins, "the replication account is let in at %s", list(in))
+		f.Pass(idLogins, "the replication account can log in to %s", list(in))
 	}
 	f.untried(untried)
 }
@@ -58,15 +58,15 @@ func (f *Findings) turnedAway(logins []tried) {
 		from = append(from, t.from)
 	}
 	t := logins[0]
-	after := fmt.Sprintf("%s could not follow %s after a failover", list(from), t.at)
+	after := fmt.Sprintf("%s could not replicate from %s after a failover", list(from), t.at)
 	if t.Outcome == watchdog.LoginUnreached {
-		f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, whose server is out of reach: %s", after, t.Why),
-			fmt.Sprintf("let %s through to that address; where it is the wrong one, set report_host and report_port on %s", list(from), t.at))
+		f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because its mysqld is unreachable: %s", after, t.Why),
+			fmt.Sprintf("allow connections from %s to that address; if the address is wrong, set report_host and report_port on %s", list(from), t.at))
 		return
 	}
 	// An ALTER USER alone would stop the applier of a replica that lacks the account.
-	f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, whose server refuses the account %s: %s", after, t.User, t.Why),
-		"set the account again at the primary, for the hosts of all nodes; from there it replicates to all: "+
+	f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because it refuses the account %s: %s", after, t.User, t.Why),
+		"recreate the account on the primary for the hosts of all nodes (the change replicates): "+
 			"CREATE USER IF NOT EXISTS …; ALTER USER … IDENTIFIED BY … ACCOUNT UNLOCK; GRANT REPLICATION SLAVE ON *.* TO …")
 }
 
@@ -74,9 +74,9 @@ func (f *Findings) turnedAway(logins []tried) {
 func (f *Findings) untried(logins []tried) {
 	var said []string
 	for _, t := range logins {
-		said = append(said, fmt.Sprintf("from %s at %s (%s)", t.from, t.at, t.Why))
+		said = append(said, fmt.Sprintf("from %s to %s (%s)", t.from, t.at, t.Why))
 	}
 	if len(said) > 0 {
-		f.Pass(idLogins, "the replication account could not be tried %s", strings.Join(said, ", "))
+		f.Pass(idLogins, "the replication login could not be tested %s", strings.Join(said, ", "))
 	}
 }

@@ -55,13 +55,13 @@ func Judge(facts Facts) Findings {
 	f.server(facts)
 	f.unit(facts)
 	if facts.Observe {
-		f.Warn("mode", "policy.mode is observe: nothing is healed automatically", cureOf("mode"))
+		f.Warn("mode", "policy.mode is observe, so automatic healing is off", cureOf("mode", facts.Node))
 	}
 	if facts.Role.Role == state.RolePrimary {
 		f.Pass("role", "%s is the primary, which is never rebuilt: %s", facts.Node, facts.Role.Why)
 		f.nextStart(facts)
 		if !facts.Quorum {
-			f.Fail("lease", "no majority of the sidecars answers: no node can be rebuilt", noQuorum)
+			f.Fail("lease", "no quorum: a majority of the sidecars must be reachable for any rebuild", noQuorum)
 		}
 	} else {
 		f.replica(facts)
@@ -76,7 +76,7 @@ func Judge(facts Facts) Findings {
 			settings[p.Node] = p.Said.Settings
 		}
 	}
-	f.failover(facts.Failover, f.durability(facts, settings))
+	f.failover(facts.Node, facts.Failover, f.durability(facts, settings))
 	f.privileged(facts)
 	f.logins(facts)
 	f.settings(settings)
@@ -88,18 +88,18 @@ func Judge(facts Facts) Findings {
 
 // nextStart is whether the primary comes up closed, and is opened then.
 func (f *Findings) nextStart(facts Facts) {
-	const opens = "`resilver config set policy.open_primary=auto` has its sidecar open it, once a majority has confirmed that it is the primary"
+	const opens = "run `resilver config set policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role"
 	switch {
 	case len(facts.Closes) > 0 && facts.Reopens:
-		f.Pass("next-start", "it starts closed, and its sidecar opens it once a majority has confirmed that it is the primary")
+		f.Pass("next-start", "%s starts read-only, and resilver makes it writable once a quorum confirms that it is the primary", facts.Node)
 	case len(facts.Closes) > 0:
-		f.Warn("next-start", "after its next start this primary is read-only, and no node takes writes: read_only is set in "+list(facts.Closes), opens)
+		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+list(facts.Closes), opens)
 	case facts.Opens:
-		cure := "add " + closing(facts) + "=ON to its option file, as on all nodes"
+		cure := "add " + closing(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
 		if !facts.Reopens {
 			cure = opens + "; then " + cure
 		}
-		f.Warn("next-start", "after its next start this server accepts writes at once, also where another is the primary by then", cure)
+		f.Warn("next-start", "after its next restart, "+facts.Node+" will be writable immediately, even if another node is the primary by then (split brain)", cure)
 	}
 }
 
@@ -115,32 +115,33 @@ func closing(facts Facts) string {
 func (f *Findings) server(facts Facts) {
 	switch s := facts.Server; {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
-		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; more may be found once it has that", "run here as the server's root: "+grant(facts, facts.Grants)+";")
+		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+grant(facts, facts.Grants)+";")
 	case !s.Reachable:
-		f.Fail("server", facts.unanswered().Say().Detail, cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut()))
+		fix := cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut())
+		f.Fail("server", facts.unanswered().Say().Detail, watchdog.NameNode(fix, facts.Node))
 	case facts.GrantsErr != "":
-		f.Fail("rights", "the rights of the sidecar's account are not known: "+facts.GrantsErr, "compare them with what `resilver grants` prints")
+		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr, "compare them with the output of `resilver grants` on "+facts.Node)
 	default:
-		f.Pass("rights", "the sidecar's account has the rights that it needs")
+		f.Pass("rights", "the sidecar's account has the required privileges")
 	}
 	f.rows(facts)
 	if !facts.Server.Reachable {
 		return
 	}
-	f.Pass("server", "mysqld %s answers", facts.Server.Version)
+	f.Pass("server", "mysqld %s is responding", facts.Server.Version)
 	if facts.Alone {
-		f.Warn("bind-address", "mysqld listens on "+facts.Server.Address+" alone: after a failover to this node nobody could follow it",
-			"set bind_address in its option file, and restart it")
+		f.Warn("bind-address", "mysqld listens only on "+facts.Server.Address+", so no replica could connect after a failover to "+facts.Node,
+			"on "+facts.Node+", set bind_address in the option file and restart mysqld")
 	}
 	for _, lack := range facts.Lacks {
 		if len(facts.Grants) == 0 { // else it may only not be known, for a right that was named already
-			f.Warn("copied-from", "no other node can be healed from this one: "+lack, readiesDonor(facts.Server.Flavor))
+			f.Warn("copied-from", facts.Node+" cannot be a donor: "+lack, "on "+facts.Node+", "+readiesDonor(facts.Server.Flavor))
 		}
 	}
 	if against := facts.State.Against(state.Give); len(against) > 0 && against[0].Is(state.OfData) {
-		f.Warn("copied-from", "no other node is healed from this one: "+facts.State.Says(against[0]), cmp.Or(against[0].Cure(), "`resilver status` says more"))
+		f.Warn("copied-from", facts.Node+" is not used as a donor: "+facts.State.Says(against[0]), cmp.Or(against[0].CureOn(facts.Node), "run `resilver status` for details"))
 	} else if len(facts.Lacks) == 0 {
-		f.Pass("copied-from", "other nodes can be healed from this one")
+		f.Pass("copied-from", "%s can be a donor for other nodes", facts.Node)
 	}
 }
 
@@ -157,17 +158,17 @@ func (facts *Facts) unanswered() state.State {
 
 // rows is whether the sidecar may compare and repair single rows.
 func (f *Findings) rows(facts Facts) {
-	const compared = "the replicas' rows are not compared with the primary's"
+	const compared = "scans cannot compare the replicas' rows with the primary's"
 	switch {
 	case len(facts.Repairs) > 0:
-		what, other := "single rows cannot be repaired, so that all data are copied for one that is lost", "; or set `repair.max_rows: 0`"
+		what, other := "row repair is unavailable, so a single missing row causes a full rebuild", "; or set `repair.max_rows: 0`"
 		if len(facts.Compares) > 0 {
 			what, other = what+", and "+compared, ""
 		}
-		f.Warn("repair", what+": the sidecar's account lacks "+lacked(facts.Repairs), "run here as the server's root: "+grant(facts, facts.Repairs)+other)
+		f.Warn("repair", what+": the sidecar's account lacks "+lacked(facts.Repairs), "run as the database root user on "+facts.Node+": "+grant(facts, facts.Repairs)+other)
 	case len(facts.Compares) > 0:
 		f.Warn("scan", compared+": the sidecar's account lacks "+lacked(facts.Compares),
-			"run here as the server's root: "+grant(facts, facts.Compares)+"; or set `scan.every: 0s`")
+			"run as the database root user on "+facts.Node+": "+grant(facts, facts.Compares)+"; or set `scan.every: 0s`")
 	}
 }
 
@@ -193,40 +194,40 @@ func lacked(grants []string) string {
 
 // readiesDonor is what ends what keeps others from copying a server.
 func readiesDonor(flavor string) string {
-	const account = "mend what it names: `resilver install` makes the account, as `resilver grants --role donor` prints it"
+	const account = "run `resilver install` to create the donor account (`resilver grants --role donor` prints the SQL)"
 	if flavor == "mariadb" {
-		return account + "; the backup tool is in the package mariadb-backup"
+		return account + "; if the backup tool is missing, install the mariadb-backup package"
 	}
-	return account + ", and loads the plugins; or add the line that it names to the server's option file, and restart mysqld"
+	return account + " and load the plugins; or add the reported line to the option file and restart mysqld"
 }
 
 // unit is whether mysqld's manager is fit for a rebuild.
 func (f *Findings) unit(facts Facts) {
 	for _, lack := range facts.Unit {
-		f.Fail("unit", "mysqld's unit is not fit for a rebuild: "+lack.What, cmp.Or(lack.Cure, cureOf("service")))
+		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.What, cmp.Or(lack.Cure, cureOf("service", facts.Node)))
 	}
 	for _, socket := range facts.Sockets {
-		f.Warn("socket", fmt.Sprintf("%s would start a mysqld that cannot boot for ever, and it seems to hang", socket),
-			fmt.Sprintf("`resilver install` has systemd drop such connections (FlushPending=yes); or run `systemctl disable --now %s`", quote.Shell(socket)))
+		f.Warn("socket", fmt.Sprintf("if mysqld fails to start, %s would restart it endlessly, and mysqld would appear to hang", socket),
+			fmt.Sprintf("on %s, run `resilver install` to make systemd drop pending connections (FlushPending=yes), or run `systemctl disable --now %s`", facts.Node, quote.Shell(socket)))
 	}
 }
 
 // replica is whether the guards would let this node be healed if it broke now.
 func (f *Findings) replica(facts Facts) {
 	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "provision" && g.Verdict == watchdog.Pass }) {
-		f.Warn("replication", "this server is empty, and follows nobody", "`resilver rebuild --provision` makes it a replica")
+		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
 	} else if way := facts.State.MachineWay(); facts.Server.Reachable && way != "" {
-		f.Warn("replication", "it does not replicate: "+facts.State.Say().Detail, way)
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Say().Detail, watchdog.NameNode(way, facts.Node))
 	} else if facts.Server.Reachable && !facts.State.Replicates() {
-		f.Warn("replication", "it does not replicate: "+facts.State.Says(facts.State.Fault()), "`resilver plan` says what is done about it, and why not yet")
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Says(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
 	}
 	f.writable(facts)
 	switch {
 	case facts.Unproven == "" || !facts.Server.Reachable:
 	case facts.Waits && facts.State.Is(state.NeedsCopy):
-		f.Fail("series", facts.Unproven+": no copy heals this node by itself", "`resilver rebuild --follow`, after which later faults heal by themselves")
+		f.Fail("series", facts.Unproven+": resilver will not rebuild "+facts.Node+" automatically", "run `resilver rebuild --follow` on "+facts.Node+"; once that succeeds, later rebuilds are automatic")
 	default:
-		f.Warn("series", facts.Unproven+": no copy was ever rehearsed here", watchdog.ProvesHow)
+		f.Warn("series", facts.Unproven+": no clone has been test-started on "+facts.Node, "run "+watchdog.ProvesHow+" on "+facts.Node)
 	}
 	skip := []string{"mode", "fixable-by-rebuild", "broken-long-enough"}
 	if !facts.Server.Reachable {
@@ -243,8 +244,8 @@ func (f *Findings) replica(facts Facts) {
 			skip = append(skip, g.ID)
 		}
 	}
-	f.guards(facts.Guards, skip...)
-	f.size(facts.Bytes, facts.MaxBytes)
+	f.guards(facts.Node, facts.Guards, skip...)
+	f.size(facts.Node, facts.Bytes, facts.MaxBytes)
 }
 
 // writable is whether clients can write to a replica now, or after its next start.
@@ -254,10 +255,10 @@ func (f *Findings) writable(facts Facts) {
 	}
 	mariadb, option := facts.Server.Flavor == "mariadb", closing(facts)
 	if facts.Server.Writable() {
-		f.Warn("read-only", "this replica accepts writes", "run here: SET GLOBAL "+option+"=ON")
+		f.Warn("read-only", "the replica "+facts.Node+" is writable", "run on "+facts.Node+": SET GLOBAL "+option+"=ON")
 	}
 	said := mariadb && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == watchdog.Fail })
 	if facts.Opens && !said {
-		f.Warn("next-start", "after its next start this replica accepts writes", "add "+option+"=ON to its option file")
+		f.Warn("next-start", "after its next restart, the replica "+facts.Node+" will be writable", "add "+option+"=ON to the option file on "+facts.Node)
 	}
 }

@@ -39,12 +39,12 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 	ways := f.ways(self, p.Node, p.Node, p.Ways)
 	switch {
 	case p.Older:
-		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver, so that the ways back from it, its clock and its options were not asked", p.Node),
-			"install this release there too, and restart its sidecar")
+		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
+			"upgrade resilver on "+p.Node+" and restart its sidecar")
 		return
 	case p.Said == nil:
 		if ways {
-			f.add("ports", admin.Warn, p.Node, fmt.Sprintf("%s did not answer: %s", p.Node, p.Err), fmt.Sprintf("see `journalctl -u resilver` on %s", p.Node))
+			f.add("ports", admin.Warn, p.Node, fmt.Sprintf("%s did not respond: %s", p.Node, p.Err), fmt.Sprintf("see `journalctl -u resilver` on %s", p.Node))
 		}
 		return
 	}
@@ -52,7 +52,7 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 		f.add("ports", watchdog.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.Ways)), "")
 	}
 	if p.Said.Err != "" {
-		f.add("options", admin.Warn, p.Node, fmt.Sprintf("the options of %s's server are not known: %s", p.Node, p.Said.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
+		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Said.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
 	}
 	ahead, unsure := skew(p)
 	if off := ahead.Abs() - unsure; off > maxSkew {
@@ -61,7 +61,7 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 			word = "behind"
 		}
 		f.add("clock", admin.Warn, p.Node, fmt.Sprintf("the clock of %s is %s %s that of %s", p.Node, ahead.Abs().Round(100*time.Millisecond), word, self),
-			"one of them does not follow its time server: see `timedatectl` on both")
+			"check time synchronization with `timedatectl` on both hosts")
 		return
 	}
 	f.add("clock", watchdog.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
@@ -97,7 +97,7 @@ func (f *Findings) ways(from, to, about string, ways []watchdog.Way) bool {
 func why(w watchdog.Way) string {
 	for _, timeout := range []string{"i/o timeout", "deadline exceeded", "timed out"} {
 		if strings.Contains(w.Err, timeout) {
-			return "no answer"
+			return "no response"
 		}
 	}
 	return lastWords(w.Err)
@@ -116,29 +116,29 @@ func opens(w watchdog.Way, from, to string) string {
 	_, port, _ := net.SplitHostPort(w.Address)
 	switch {
 	case strings.Contains(w.Err, "refused"):
-		return fmt.Sprintf("nothing listens there: start resilver on %s, and compare cluster.bind, cluster.advertise and cluster.%s_port", to, w.Port)
+		return fmt.Sprintf("nothing is listening on that port; start resilver on %s, and check cluster.bind, cluster.advertise and cluster.%s_port", to, w.Port)
 	case w.Open && w.Port == watchdog.PortPeer:
-		return "one authority must have issued the certificates of both: compare them by `resilver certs show`"
+		return "run `resilver certs show` on " + from + " and " + to + ", and check that the same CA issued both certificates"
 	case w.Open:
-		return "cluster.name, and the key in cluster.gossip_key_file, must be the same on both"
+		return "use the same cluster.name and the same key in cluster.gossip_key_file on " + from + " and " + to
 	}
-	return fmt.Sprintf("let %s through to port %s/%s of %s in the firewalls of both and between them", from, port, w.Net, to)
+	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, w.Net, to)
 }
 
 // silent is a node whose sidecar is not there.
 func (f *Findings) silent(self string, p Peer, quorum bool) {
-	who := "the sidecar of " + p.Node + " is silent"
+	who := "the sidecar on " + p.Node + " is unreachable"
 	there := p.Node
 	if p.Node == "" {
 		there = p.Ways[0].Address
-		who = "no sidecar was ever heard at " + there + ", which is in cluster.join"
+		who = "no sidecar has ever responded at " + there + ", which is in cluster.join"
 	}
 	cure := fmt.Sprintf("see `systemctl status resilver` on %s", there)
 	if i := slices.IndexFunc(p.Ways, func(w watchdog.Way) bool { return w.Err != "" }); i >= 0 {
 		who += ": " + why(p.Ways[i])
 		cure = opens(p.Ways[i], self, there)
 	}
-	cure += fmt.Sprintf("; where that machine is gone for good, `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
+	cure += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
 	verdict := admin.Warn
 	if !quorum {
 		verdict = watchdog.Fail

@@ -15,29 +15,29 @@ import (
 // First those that a copy brings along or depends on, then those that clients, or
 // replicas, would notice after a failover.
 var settings = []struct{ name, why string }{
-	{"version", "a copy is made from the same engine and series only: finish the upgrade"},
-	{"innodb_page_size", "a copied datadir starts with its own page size only"},
-	{"innodb_data_file_path", "a copied system tablespace starts with its own sizes only"},
-	{"lower_case_table_names", "a copied datadir does not start, or its tables are not found, with another"},
+	{"version", "cloning requires the same server product and release series: finish the upgrade"},
+	{"innodb_page_size", "a clone starts only with the donor's page size"},
+	{"innodb_data_file_path", "a clone starts only with the donor's system tablespace sizes"},
+	{"lower_case_table_names", "with a different value, a clone fails to start or to find its tables"},
 	{"log_bin", "a node without binary logs cannot become the primary"},
-	{"log_replica_updates", "without it a new primary lacks, in its logs, what it had replicated"},
-	{"log_slave_updates", "without it a new primary lacks, in its logs, what it had replicated"},
-	{"gtid_mode", "replicas find their place at a new primary by GTIDs"},
-	{"enforce_gtid_consistency", "after a failover statements fail, or spoil GTIDs, that did not before"},
-	{"gtid_strict_mode", "without it a replica takes transactions out of order, and its GTIDs say nothing"},
+	{"log_replica_updates", "without it, a new primary's binary logs lack the transactions that it replicated"},
+	{"log_slave_updates", "without it, a new primary's binary logs lack the transactions that it replicated"},
+	{"gtid_mode", "replicas need GTIDs to find their position on a new primary"},
+	{"enforce_gtid_consistency", "after a failover, statements that used to work may fail or break GTID consistency"},
+	{"gtid_strict_mode", "without it, a replica accepts out-of-order transactions and its GTID position is unreliable"},
 	{"binlog_format", "replicas drift from a primary that logs statements"},
-	{"max_allowed_packet", "after a failover what the old primary took is too large"},
-	{"character_set_server", "after a failover new schemas get another character set"},
-	{"collation_server", "after a failover new schemas sort and compare differently"},
-	{"sql_mode", "after a failover the same statements fail, or store other values"},
-	{"explicit_defaults_for_timestamp", "after a failover the same CREATE TABLE makes other columns"},
-	{"time_zone", "after a failover NOW() gives another time"},
+	{"max_allowed_packet", "after a failover, packets that the former primary accepted may be too large"},
+	{"character_set_server", "after a failover, new schemas get a different character set"},
+	{"collation_server", "after a failover, new schemas sort and compare differently"},
+	{"sql_mode", "after a failover, the same statements may fail or store different values"},
+	{"explicit_defaults_for_timestamp", "after a failover, the same CREATE TABLE defines TIMESTAMP columns differently"},
+	{"time_zone", "after a failover, NOW() returns a different time"},
 }
 
 // identities are the variables in which no two nodes may agree.
 var identities = []struct{ name, cure string }{
-	{"server_id", "give each server a server_id of its own in its option file, and restart it"},
-	{"server_uuid", "stop one of these servers, remove auto.cnf from its datadir, and start it: it makes a new one"},
+	{"server_id", "set a unique server_id in each server's option file and restart mysqld"},
+	{"server_uuid", "on one of these nodes, stop mysqld, remove auto.cnf from the datadir and start mysqld to generate a new UUID"},
 }
 
 // superReadOnly is not compared, but asked for: see grant.
@@ -99,18 +99,18 @@ func (f *Findings) settings(nodes map[string]map[string]string) {
 		for _, value := range values {
 			parts = append(parts, fmt.Sprintf("%s on %s", own(value, values), list(byValue[value])))
 		}
-		cure := "set it alike on all nodes, in their option files too (" + s.why + ")"
+		cure := "set the same value on all nodes, including in their option files (" + s.why + ")"
 		if s.name == "version" {
 			cure = s.why
 		}
 		f.Warn("options", s.name+" differs: "+strings.Join(parts, "; "), cure)
 	}
-	f.Pass("options", "as many options are the same on %s: %d", list(slices.Sorted(maps.Keys(nodes))), same)
+	f.Pass("options", "options that match on %s: %d", list(slices.Sorted(maps.Keys(nodes))), same)
 	for _, s := range identities {
 		byValue := group(nodes, s.name)
 		for _, value := range slices.Sorted(maps.Keys(byValue)) {
 			if twins := byValue[value]; len(twins) > 1 {
-				f.Fail("identity", fmt.Sprintf("%s have the same %s, %s: they push each other out of replication", list(twins), s.name, value), s.cure)
+				f.Fail("identity", fmt.Sprintf("%s have the same %s, %s, so they break each other's replication", list(twins), s.name, value), s.cure)
 			}
 		}
 	}
@@ -167,21 +167,21 @@ type Ignored struct {
 
 // ignored names it. A key that an earlier release let be set so has its line for each file.
 func (f *Findings) ignored(k Ignored, facts Facts) {
-	cure := fmt.Sprintf("`resilver config unset %s`", quote.Shell(k.Path))
+	cure := fmt.Sprintf("run `resilver config unset %s`", quote.Shell(k.Path))
 	section, key, _ := strings.Cut(k.Path, ".")
 	listed := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool { return n.Name == facts.Node && n.Key(k.Path).Path != "" })
 	var files []string
 	for _, n := range facts.Files {
 		if n.Key(k.Path).Line == 0 {
-			files = append(files, cmp.Or(n.File, "the file")+" on "+n.Name)
+			files = append(files, cmp.Or(n.File, "the configuration file")+" on "+n.Name)
 		}
 	}
 	switch {
 	case !k.Own:
 		cure = "set another value, or " + cure
 	case listed && len(files) > 0:
-		cure = fmt.Sprintf("if that is what you want, write the line %s: %s below %s: into %s, and reload the sidecars; then %s",
+		cure = fmt.Sprintf("to keep the setting, add the line %s: %s under %s: in %s, and reload the sidecars; then %s",
 			key, quote.YAML(k.Value), section, list(files), cure)
 	}
-	f.Warn("for-all-nodes", fmt.Sprintf("%s has set %s=%s for all nodes, which does not hold here: %s", k.By, k.Path, k.Value, k.Why), cure)
+	f.Warn("for-all-nodes", fmt.Sprintf("%s set %s=%s for all nodes, but %s ignores it: %s", k.By, k.Path, k.Value, facts.Node, k.Why), cure)
 }

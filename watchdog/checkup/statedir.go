@@ -27,33 +27,33 @@ const (
 func (f *Findings) StateDir(r statedir.Room, spent bool) {
 	const id = "state-dir"
 	where := "state_dir " + r.Path
-	room := fmt.Sprintf("free %s on that file system, or enlarge it: `df -h %s`; remove nothing from state_dir itself", size.Text(plenty), quote.Shell(r.Path))
-	inodes := fmt.Sprintf("remove files from that file system, but none from state_dir itself: `df -i %s`", quote.Shell(r.Path))
+	room := fmt.Sprintf("free %s on that file system or enlarge it (see `df -h %s`); do not delete anything in state_dir", size.Text(plenty), quote.Shell(r.Path))
+	inodes := fmt.Sprintf("delete files on that file system (see `df -i %s`), but none in state_dir", quote.Shell(r.Path))
 	fail := func(what, cure string) {
-		f.Fail(id, where+" "+what+": no rebuild can keep its journal, and this sidecar drops out of the majority", cure)
+		f.Fail(id, where+" "+what+": rebuilds cannot write their journal, and the sidecar does not count towards quorum", cure)
 	}
 	switch {
 	case errors.Is(r.Err, syscall.ENOSPC) && r.Inodes > 0 && r.FreeInodes == 0 && r.Free >= scant:
-		fail("has no inode left", inodes)
+		fail("has no inodes left", inodes)
 	case errors.Is(r.Err, syscall.ENOSPC):
 		fail("is full", room)
 	case errors.Is(r.Err, syscall.EDQUOT):
-		fail("is over its quota", "raise the quota of its user, group or project: `repquota -augP` shows them")
+		fail("is over its quota", "raise the user, group or project quota (see `repquota -augP`)")
 	case errors.Is(r.Err, syscall.EROFS):
-		fail("is read-only", fmt.Sprintf("`findmnt -T %s` and `dmesg` say why: mend the file system and mount it rw; where it is rw there, add the directory to ReadWritePaths= of the sidecar's unit", quote.Shell(r.Path)))
+		fail("is read-only", fmt.Sprintf("find the cause with `findmnt -T %s` and `dmesg`, repair the file system and mount it rw; if it is already rw, add the directory to ReadWritePaths= in the sidecar's unit", quote.Shell(r.Path)))
 	case errors.Is(r.Err, os.ErrDeadlineExceeded):
-		fail("is on a disk that does not answer", "`dmesg` says what is wrong with it")
+		fail("is on a disk that is not responding", "check `dmesg` for disk errors")
 	case errors.Is(r.Err, fs.ErrNotExist):
-		fail("is gone", "mount it again, or have it made anew by `systemctl restart resilver`")
+		fail("does not exist", "mount it again, or run `systemctl restart resilver` to recreate it")
 	case r.Err != nil:
 		fail(fmt.Sprintf("cannot be written (%v)", r.Err), fmt.Sprintf("see `ls -ld %s` and `dmesg`", quote.Shell(r.Path)))
 	case spent:
-		f.Warn(id, fmt.Sprintf("%s was full, and the room that was kept for that is spent; %s are free", where, size.Text(r.Free)), room)
+		f.Warn(id, fmt.Sprintf("%s ran full, and its reserved space is used up; %s free", where, size.Text(r.Free)), room)
 	case r.Size > 0 && r.Free < max(scant, min(plenty, r.Size/10)):
-		f.Warn(id, fmt.Sprintf("%s is nearly full: %s are free", where, size.Text(r.Free)), room)
+		f.Warn(id, fmt.Sprintf("%s is nearly full: %s free", where, size.Text(r.Free)), room)
 	case r.Inodes > 0 && r.FreeInodes < fewInodes:
-		f.Warn(id, fmt.Sprintf("%s has but %d inodes left", where, r.FreeInodes), inodes)
+		f.Warn(id, fmt.Sprintf("%s has only %d inodes left", where, r.FreeInodes), inodes)
 	default:
-		f.Pass(id, "%s takes writes", where)
+		f.Pass(id, "%s is writable", where)
 	}
 }

@@ -42,12 +42,12 @@ func TestStateDir(t *testing.T) {
 		{statedir.Room{}, false, []string{"pass:"}}, // it counts nothing
 		{statedir.Room{Free: 63 * mib, Size: 100 * gib}, false, []string{"warn:", "nearly full: 63.0 MiB"}},
 		{statedir.Room{Size: 100 * gib}, false, []string{"warn:", "nearly full"}}, // root still writes
-		{statedir.Room{Free: 20 * mib, Size: 32 * mib}, true, []string{"warn:", "is spent", "free 64.0 MiB"}},
+		{statedir.Room{Free: 20 * mib, Size: 32 * mib}, true, []string{"warn:", "is used up", "free 64.0 MiB"}},
 		{statedir.Room{Err: failed(syscall.ENOSPC), Size: gib, Inodes: 1000}, true, []string{"fail:", "is full"}}, // XFS has no inodes then
 		{statedir.Room{Err: failed(syscall.EDQUOT), Free: gib, Size: gib}, false, []string{"fail:", "quota", "repquota"}},
 		{statedir.Room{Err: failed(syscall.EIO)}, false, []string{"fail:", "input/output error", "dmesg"}},
-		{statedir.Room{Err: failed(syscall.ENOENT)}, false, []string{"fail:", "is gone"}},
-		{statedir.Room{Err: os.ErrDeadlineExceeded}, false, []string{"fail:", "does not answer"}},
+		{statedir.Room{Err: failed(syscall.ENOENT)}, false, []string{"fail:", "does not exist"}},
+		{statedir.Room{Err: os.ErrDeadlineExceeded}, false, []string{"fail:", "is not responding"}},
 	} {
 		stateDirSays(t, c.room, c.spent, c.want...)
 	}
