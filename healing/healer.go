@@ -39,11 +39,11 @@ func New(o rebuild.Options) (*Healer, error) {
 	case o.Node == "" || o.StateDir == "" || o.Socket == "":
 		return nil, errors.New("healer: node, state directory and socket are needed")
 	case o.Leases == nil || o.Peers == nil || o.Cluster == nil || o.Server == nil || o.Machine == nil || o.Known == nil || o.Connect == nil || o.Accounts == nil || o.Service == nil || o.Tunnel == nil || o.Backup == nil:
-		return nil, errors.New("healer: a collaborator is missing")
+		return nil, errors.New("healer: a required dependency is missing")
 	case len(o.Methods) == 0:
-		return nil, errors.New("healer: no method")
+		return nil, errors.New("healer: no clone method is configured")
 	case o.StallTimeout <= 0 || o.Checksums == nil:
-		return nil, errors.New("healer: a stall time and Checksums are needed")
+		return nil, errors.New("healer: a stall timeout and Checksums are required")
 	case o.Policy == nil || o.MinFree == nil || o.KeepFree == nil || o.Logger == nil:
 		return nil, errors.New("healer: Policy, MinFree, KeepFree and Logger are needed")
 	}
@@ -113,7 +113,7 @@ func (h *Healer) Resume() error {
 		return err
 	}
 	if r, err = rebuild.Waiting(h.options(), h.survey); err != nil { // the live data are what they were without it
-		h.o.Logger.Warn("a copy is never placed, and the next rebuild sets it aside", "error", err)
+		h.o.Logger.Warn("cannot use the pending clone; the next rebuild will move it aside", "error", err)
 	} else if r != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -130,10 +130,10 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 		return rebuild.ErrStopping
 	}
 	if h.running != nil {
-		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of this node is under way", h.running.SoFar().ID)}
+		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.SoFar().ID, h.o.Node)}
 	}
 	if h.waits != "" && h.waits != r.ID() {
-		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("the copy of rebuild %s waits here: %s", h.waits, watchdog.WaitingWays)}
+		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.waits, h.o.Node, watchdog.WaitingWays)}
 	}
 	r.Bind(h.life)
 	h.running = r

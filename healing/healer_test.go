@@ -20,8 +20,8 @@ import (
 // that an earlier process left is to be looked for in its journal, and refusing
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
-	h := &Healer{o: rebuild.Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
-	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1"}}}
+	h := &Healer{o: rebuild.Options{Options: survey.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
+	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Node: "db2"}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestBeginBesideAnother(t *testing.T) {
 	if h.running, err = rebuild.Left(&h.o, nil); err != nil {
 		t.Fatal(err)
 	}
-	refused("rebuild r1 of this node is under way")
+	refused("rebuild r1 of db2 is in progress")
 }
 
 // TestRetireOrBegin: of a rebuild that begins and the end of an idle sidecar one

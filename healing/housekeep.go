@@ -33,7 +33,7 @@ func (h *Healer) leaveOpened(ctx context.Context) {
 		return
 	}
 	if err := h.o.StartAsConfigured(); err != nil {
-		h.o.Logger.Warn("mysqld would still start closed to writers", "error", err)
+		h.o.Logger.Warn("cannot clear the forced read-only start; mysqld would still start read-only", "error", err)
 	}
 }
 
@@ -66,7 +66,7 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 			err = errors.Join(prune(place, &h.o), place.PruneReplaced(time.Now().Add(-h.o.Keep)))
 		}
 		if err != nil {
-			h.o.Logger.Warn("quarantine not pruned", "error", err)
+			h.o.Logger.Warn("cannot prune old datadirs", "error", err)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (h *Healer) PruneNewest(ctx context.Context) error {
 		}
 		asked = time.Now()
 		if err := h.pruneNewest(ctx); err != nil {
-			h.o.Logger.Warn("the newest old datadir stays", "reason", err)
+			h.o.Logger.Warn("keeping the newest old datadir", "reason", err)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (h *Healer) PruneNewest(ctx context.Context) error {
 func (h *Healer) pruneNewest(ctx context.Context) error {
 	obs := h.o.Server.Observe(ctx)
 	if !obs.Reachable {
-		return errors.New("mysqld does not answer")
+		return errors.New("mysqld is unreachable")
 	}
 	place, err := datadir.PlaceFor(obs.Datadir, h.o.StagingDir)
 	if err != nil {
@@ -78,13 +78,13 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 			return err
 		}
 		if lacks != "" {
-			return fmt.Errorf("%s has transactions that the server in service lacks: %s", last.Ref.Path, lacks)
+			return fmt.Errorf("%s has transactions that the live server lacks: %s", last.Ref.Path, lacks)
 		}
 	}
 	if err := h.giveUp(place, last); err != nil {
 		return err
 	}
-	h.o.Logger.Info("the newest old datadir is let go after a healthy day (quarantine.keep_last)", "of", last.ID, "since", last.Since)
+	h.o.Logger.Info("removing the newest old datadir because the node has been healthy for a day (quarantine.keep_last)", "of", last.ID, "since", last.Since)
 	return prune(place, &h.o)
 }
 
@@ -94,13 +94,13 @@ func (h *Healer) giveUp(place datadir.Place, last datadir.Kept) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.running != nil {
-		return errors.New("a rebuild of this node is under way")
+		return errors.New("a rebuild of this node is in progress")
 	}
 	if left, err := journal.Load(h.o.StateDir); err != nil || left != nil {
-		return errors.Join(errors.New("an earlier rebuild of this node has not ended"), err)
+		return errors.Join(errors.New("an earlier rebuild of this node has not finished"), err)
 	}
 	if h.calm.since.IsZero() || time.Since(h.calm.since) < healthyDay {
-		return errors.New("a rebuild has just ended")
+		return errors.New("a rebuild finished recently")
 	}
 	return place.GiveUp(last, time.Now(), healthyDay)
 }

@@ -160,7 +160,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 			}
 			a.after(100*hour, true)
 		}},
-		"the only place of some data":    {"objects made there alone: a.b", func(a *aftermath) { a.after(1000*hour, true) }},
+		"the only place of some data":    {"objects that existed on no other node: a.b", func(a *aftermath) { a.after(1000*hour, true) }},
 		"transactions that are not here": {"", func(a *aftermath) { a.server.odd.Store(true); a.after(100*hour, true) }},
 		"mysqld down":                    {"", func(a *aftermath) { a.server.down.Store(true); a.after(100*hour, true) }},
 	} {

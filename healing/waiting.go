@@ -31,7 +31,7 @@ func (h *Healer) waiting(id string) (*rebuild.Rebuild, error) {
 		h.waits = ""
 	}
 	if r == nil || r.ID() != id {
-		return nil, cmp.Or(err, fmt.Errorf("the copy of rebuild %s does not wait any more", id))
+		return nil, cmp.Or(err, fmt.Errorf("the clone from rebuild %s is no longer waiting to be swapped in", id))
 	}
 	return r, nil
 }

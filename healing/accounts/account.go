@@ -54,7 +54,7 @@ func (a *account) fault() string {
 	case !a.seen.Exists:
 		return "is missing"
 	case !a.hasPassword:
-		return "has another password"
+		return "has a different password"
 	}
 	return "lacks REPLICATION SLAVE"
 }
@@ -62,7 +62,7 @@ func (a *account) fault() string {
 // keepAccount has the primary write the account where any node needs that, and says whether it
 // is right here afterwards.
 func (k *Keeper) keepAccount(ctx context.Context, right bool) (bool, error) {
-	var err error = waiting("it is the primary that writes it")
+	var err error = waiting("waiting for the primary to update it")
 	if !right && k.o.Primary() {
 		right, err = k.mend(ctx)
 	}
@@ -91,13 +91,13 @@ func (k *Keeper) mend(ctx context.Context) (right bool, err error) {
 	switch {
 	case !right:
 		if err == nil {
-			err = errors.New("it was written, and still does not let its password in")
+			err = errors.New("the account was updated but still rejects its password")
 		}
 		a.own.grow(busyPace, longestOwnPause, err)
 	case k.work.ending.done:
-		k.o.Logger.Warn("the replication account is resilver's, and a change of it was taken back: RESILVER_MYSQL_REPLICATION_USER names one of your own", "account", k.o.User, "found", fault)
+		k.o.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account", "account", k.o.User, "found", fault)
 	default:
-		k.o.Logger.Info("the replication account has the password of the present secret", "account", k.o.User)
+		k.o.Logger.Info("updated the replication account's password to match the current cluster secret", "account", k.o.User)
 	}
 	return right, err
 }
@@ -124,14 +124,14 @@ func (k *Keeper) mendOthers(ctx context.Context) error {
 		return a.others.why
 	}
 	a.others.grow(2*askPace, longestOthersPause, nil)
-	k.o.Logger.Info("the replication account is written anew, as it differs on other nodes", "account", k.o.User, "nodes", differing)
+	k.o.Logger.Info("rewrote the replication account because it differs on other nodes", "account", k.o.User, "nodes", differing)
 	return nil
 }
 
 func (k *Keeper) mayWrite(ctx context.Context) error {
 	err := k.mayChange(ctx)
 	if err == nil && !k.o.Primary() { // that took a while
-		err = waiting("this server is not the primary any more")
+		err = waiting("the server is no longer the primary")
 	}
 	return err
 }

@@ -86,11 +86,11 @@ type work struct {
 func New(o Options) (*Keeper, error) {
 	switch {
 	case o.Server == nil || o.Logger == nil:
-		return nil, errors.New("keep accounts: no server, or no logger")
+		return nil, errors.New("manage accounts: a server and a logger are required")
 	case o.StateDir == "":
-		return nil, errors.New("keep accounts: no state_dir")
+		return nil, errors.New("manage accounts: state_dir is required")
 	case o.Source == nil || o.Wanted == nil || o.Agreed == nil || o.Primary == nil || o.Differing == nil:
-		return nil, errors.New("keep accounts: one of those to be asked is missing")
+		return nil, errors.New("manage accounts: a required dependency is missing")
 	}
 	return &Keeper{o: o}, nil
 }
@@ -125,7 +125,7 @@ func (k *Keeper) pass(ctx context.Context) State {
 			continue
 		}
 		if replica.LacksRight(err) { // as a copy from a donor of an earlier release does
-			err = fmt.Errorf("%w; the sidecar's account gets its rights when the server starts: restart this container", err)
+			err = fmt.Errorf("%w; restart the container, because the sidecar's account is granted its privileges when mysqld starts", err)
 		}
 		pending = append(pending, err.Error())
 		if _, waits := errors.AsType[waiting](err); !waits && !errors.Is(err, replica.ErrDown) {
@@ -134,7 +134,7 @@ func (k *Keeper) pass(ctx context.Context) State {
 	}
 	state.Pending = strings.Join(pending, "; ")
 	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.News(&k.said, said) && said != "" {
-		k.o.Logger.Warn("accounts are not as the cluster's secret has them yet", "error", said)
+		k.o.Logger.Warn("accounts do not match the cluster secret yet", "error", said)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -178,14 +178,14 @@ func (k *Keeper) ready(ctx context.Context) ([]state.SourceStatus, error) {
 	}
 	sources, err := k.o.Server.Sources(ctx)
 	if err != nil {
-		return nil, waiting("the server does not answer: " + err.Error()) // which the probe logs
+		return nil, waiting("mysqld is unreachable: " + err.Error()) // which the probe logs
 	}
 	if len(sources) > 0 || k.o.Primary() {
 		return sources, nil
 	}
 	executed, err := k.o.Server.Executed(ctx)
 	if err == nil && executed == "" {
-		err = waiting("the server is empty, and gets its accounts with a copy")
+		err = waiting("the server is empty and will get its accounts when it is cloned")
 	}
 	return nil, err
 }
@@ -193,7 +193,7 @@ func (k *Keeper) ready(ctx context.Context) ([]state.SourceStatus, error) {
 func (k *Keeper) noRebuild() error {
 	rebuild, err := journal.Load(k.o.StateDir)
 	if err == nil && rebuild != nil {
-		err = waiting("this node is being rebuilt")
+		err = waiting("the node is being rebuilt")
 	}
 	return err
 }
@@ -202,9 +202,9 @@ func (k *Keeper) noRebuild() error {
 func (k *Keeper) mayChange(ctx context.Context) error {
 	switch {
 	case !k.o.Agreed(ctx):
-		return waiting("no majority is known to have this node's secret")
+		return waiting("waiting for a quorum of nodes to confirm that they have the same cluster secret")
 	case k.o.Wanted() != k.work.want: // the majority's word was of another
-		return waiting("the secret has changed just now")
+		return waiting("the cluster secret has just changed")
 	}
 	return k.noRebuild()
 }
@@ -226,9 +226,9 @@ func (k *Keeper) keepOwn(ctx context.Context) error {
 		err = statedir.Save(k.o.OwnFile, []byte(want.Reveal()+"\n"))
 	}
 	if err != nil {
-		return fmt.Errorf("the sidecar's own account has another password: %w", err)
+		return fmt.Errorf("the password of the sidecar's account does not match the cluster secret: %w", err)
 	}
-	k.o.Logger.Info("the sidecar's own account has the password of the present secret")
+	k.o.Logger.Info("updated the password of the sidecar's account to match the current cluster secret")
 	return nil
 }
 
@@ -252,7 +252,7 @@ func (k *Keeper) State() State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.of == nil || *k.of != want {
-		return State{Pending: "the accounts were not looked at yet"}
+		return State{Pending: "the accounts have not been checked yet"}
 	}
 	return k.state
 }

@@ -60,7 +60,7 @@ func (k *Keeper) endSessions(ctx context.Context, accountRight bool) error {
 		return nil
 	}
 	if err := k.endOld(ctx, e); err != nil {
-		return fmt.Errorf("sessions of %s from before its new password are not ended yet: %w", k.o.User, err)
+		return fmt.Errorf("sessions that %s opened before its password changed have not been killed yet: %w", k.o.User, err)
 	}
 	e.done = true
 	return nil
@@ -80,7 +80,7 @@ func (k *Keeper) endOld(ctx context.Context, e *ending) error {
 	e.old = slices.DeleteFunc(e.old, func(id uint64) bool { return !slices.Contains(now, id) })
 	if len(e.old) > 0 {
 		if time.Since(e.since) < grace {
-			return waiting("replicas get a moment to log in anew")
+			return waiting("waiting for replicas to reconnect with the new password")
 		}
 		if err := k.mayChange(ctx); err != nil {
 			return err
@@ -88,7 +88,7 @@ func (k *Keeper) endOld(ctx context.Context, e *ending) error {
 		if err := k.o.Server.EndSessions(ctx, e.old); err != nil {
 			return err
 		}
-		k.o.Logger.Info("sessions from before the replication account's new password are ended", "account", k.o.User, "sessions", len(e.old))
+		k.o.Logger.Info("killed replication sessions that were opened before the password changed", "account", k.o.User, "sessions", len(e.old))
 	}
 	return statedir.Store(k.endedPath(), digest(k.work.want.Replication))
 }

@@ -50,24 +50,24 @@ func (k *Keeper) keepSource(ctx context.Context, sources []state.SourceStatus, a
 	s.rightFor = ""
 	c, err := k.o.Source(ctx)
 	if err != nil {
-		return fmt.Errorf("read what this replica has stored for its source: %w", err)
+		return fmt.Errorf("read the replica's stored source credentials: %w", err)
 	}
 	if c.Password != k.work.want.Replication {
 		receiver := state.SourceStatus{Receiver: src.Receiver}
 		switch {
 		case receiver.StoppedByOperator(time.Since(s.failing)):
-			err = waiting("an operator has stopped its receiver")
+			err = waiting("an operator stopped the I/O thread")
 		case !accountRight && !refused:
-			err = waiting("the account's change has not arrived here yet")
+			err = waiting("the password change has not replicated to it yet")
 		case !s.pause.over():
 			err = s.pause.why
 		default:
 			err = k.store(ctx, c, src)
-			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, waiting("it was given the right one a moment ago")))
+			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, waiting("the correct password was set a moment ago")))
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("this replica has another password for its source: %w", err)
+		return fmt.Errorf("the replica's source password does not match the cluster secret: %w", err)
 	}
 	s.rightFor = src.Address()
 	return nil
@@ -85,7 +85,7 @@ func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src state.So
 	if err := errors.Join(k.o.Server.SetSourcePassword(ctx, c), statedir.Remove(k.stoppedPath())); err != nil {
 		return err
 	}
-	k.o.Logger.Info("this replica logs in at its source with the password of the present secret")
+	k.o.Logger.Info("updated the replica's source password to match the current cluster secret")
 	return nil
 }
 

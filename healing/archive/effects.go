@@ -93,7 +93,7 @@ var (
 // transactions did: replayed, they would bring less.
 func AllLogged(d binlog.Effect) error {
 	if d.Partial {
-		return &ImpossibleError{"binlog_ignore_db or binlog_do_db may have left rows out of this server's logs; its datadir has them"}
+		return &ImpossibleError{"binlog_ignore_db or binlog_do_db may have kept rows out of the binary logs; such rows exist only in the datadir"}
 	}
 	return nil
 }

@@ -108,10 +108,10 @@ func (t *Trail) executed(ctx context.Context, q binlog.Query) ([]binlog.Transact
 	}
 	list, settled, err := binlog.LogsOf(t.Datadir, t.Paths, "log_bin", false).Find(ctx, q)
 	if err != nil {
-		return nil, fmt.Errorf("its binary logs: %w", err)
+		return nil, fmt.Errorf("read the binary logs: %w", err)
 	}
 	if !settled {
-		return nil, &ImpossibleError{"its binary logs do not go back far enough: the first of them were purged"}
+		return nil, &ImpossibleError{"the binary logs do not go back far enough: the earliest of these transactions were purged"}
 	}
 	return list, nil
 }
@@ -120,7 +120,7 @@ func (t *Trail) executed(ctx context.Context, q binlog.Query) ([]binlog.Transact
 func (t *Trail) received(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
 	channels, err := binlog.Channels(binlog.LogsOf(t.Datadir, t.Paths, "relay_log", true))
 	if err != nil {
-		return nil, fmt.Errorf("its relay logs: %w", err)
+		return nil, fmt.Errorf("read the relay logs: %w", err)
 	}
 	have := map[string]bool{}
 	for _, tx := range list {
@@ -129,7 +129,7 @@ func (t *Trail) received(ctx context.Context, q binlog.Query, list []binlog.Tran
 	for _, channel := range channels {
 		found, _, err := channel.Find(ctx, q)
 		if err != nil {
-			return nil, fmt.Errorf("its relay logs: %w", err)
+			return nil, fmt.Errorf("read the relay logs: %w", err)
 		}
 		for _, tx := range found {
 			if !have[tx.GTID] {
@@ -150,7 +150,7 @@ func (t *Trail) noneMissing(ctx context.Context, set, known string, list []binlo
 		return err
 	}
 	if left != "" {
-		return &ImpossibleError{"whole in none of its logs: " + left}
+		return &ImpossibleError{"missing or incomplete in the binary and relay logs: " + left}
 	}
 	if t.Self.Flavor != "mariadb" {
 		return nil
@@ -187,7 +187,7 @@ func (t *Trail) without(ctx context.Context, set string, list []binlog.Transacti
 func Reissued(set, copied string, self state.Observation) error {
 	again, err := replica.Reissuable(set, copied, self)
 	if err == nil && again != "" && self.Flavor == "mariadb" {
-		err = &ImpossibleError{fmt.Sprintf("a rebuilt server would number its own transactions by %s once more, as the primary has not numbered as far", again)}
+		err = &ImpossibleError{fmt.Sprintf("the rebuilt server would reuse GTIDs %s, because the primary has not reached those sequence numbers", again)}
 	}
 	return err
 }

@@ -41,7 +41,7 @@ func (f *Found) Keep(ctx context.Context, dir datadir.Archive, m Manifest) (Mani
 	}
 	err = equal(ctx, sets, f.set, have)
 	if err != nil {
-		return m, fmt.Errorf("the archive does not hold what only this node has: %w", err)
+		return m, fmt.Errorf("the archive does not match the errant transactions: %w", err)
 	}
 	if m.GTIDs, err = sets.GTIDUnion(ctx, m.GTIDs, have); err != nil {
 		return m, err
@@ -125,7 +125,7 @@ func (f *Found) keep(ctx context.Context, a datadir.Archive, name string, p part
 	}
 	out.GTIDs, out.Transactions, err = binlog.Check(f.trail.Self.Flavor, filepath.Join(a.Ref.Path, name))
 	if err == nil && out.Transactions != len(list) {
-		err = fmt.Errorf("it holds %d transactions, not %d", out.Transactions, len(list))
+		err = fmt.Errorf("it contains %d transactions, expected %d", out.Transactions, len(list))
 	}
 	if err == nil {
 		err = equal(ctx, f.trail.Sets, want, out.GTIDs)
@@ -153,7 +153,7 @@ func equal(ctx context.Context, sets gtids.Sets, want, have string) error {
 	}
 	more, err := sets.GTIDSubtract(ctx, have, want)
 	if err == nil && (missing != "" || more != "") {
-		err = fmt.Errorf("missing %q, too many %q", missing, more)
+		err = fmt.Errorf("missing %q, unexpected %q", missing, more)
 	}
 	return err
 }

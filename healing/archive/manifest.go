@@ -42,7 +42,7 @@ type File struct {
 }
 
 // selfMade is said of transactions that a server may have written by itself.
-const selfMade = "maintenance, and statements that only empty or drop something: servers write such by themselves"
+const selfMade = "maintenance statements, and statements that only empty or drop an object; the server may have logged these automatically"
 
 // Stretch is where in the server's own logs events were.
 type Stretch struct {

@@ -36,11 +36,11 @@ func (f *Found) Undo(ctx context.Context) (Undo, error) {
 		r.begins[t.GTID], r.idle[t.GTID] = rowlog.Place{File: t.Events[0].File, At: t.Events[0].At}, d.Harmless
 	}
 	if len(f.list) == 0 {
-		return Undo{}, &ImpossibleError{"none of its logs has them"}
+		return Undo{}, &ImpossibleError{"the errant transactions are not in the logs"}
 	}
 	err := rowlog.Read(r.begins[f.list[0].GTID], func(t *rowlog.Transaction) (bool, error) { return true, r.add(t) })
 	if err == nil && r.From.File == "" {
-		err = &ImpossibleError{"others came behind them"}
+		err = &ImpossibleError{"other transactions were committed after the errant ones"}
 	}
 	return r.Undo, err
 }
@@ -65,7 +65,7 @@ func (u *Undo) Rows() (out []string) {
 		count[watchdog.TableName{Schema: c.Table().Schema, Table: c.Table().Name}]++
 	}
 	for _, t := range u.Tables() {
-		out = append(out, fmt.Sprintf("%s of %s", watchdog.Rows(count[t.TableName]), t))
+		out = append(out, fmt.Sprintf("%s in %s", watchdog.Rows(count[t.TableName]), t))
 	}
 	return out
 }
@@ -83,7 +83,7 @@ func (r *undoing) add(t *rowlog.Transaction) error {
 	at, own := r.begins[t.GTID]
 	switch {
 	case !own && r.begun != "":
-		return &ImpossibleError{fmt.Sprintf("%s came behind %s, and may rest on it", orUnnamed(t.GTID), r.begun)}
+		return &ImpossibleError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), r.begun)}
 	case !own:
 		r.From = rowlog.Place{}
 		return nil
@@ -98,9 +98,9 @@ func (r *undoing) add(t *rowlog.Transaction) error {
 	why := ""
 	switch {
 	case t.Cut != "":
-		why = "has more than plain rows: " + t.Cut
+		why = "contains more than plain row changes: " + t.Cut
 	case t.Prepared:
-		why = "is one of two phases (XA)"
+		why = "is part of an XA transaction"
 	}
 	if why != "" {
 		return &ImpossibleError{t.GTID + " " + why}
@@ -109,7 +109,7 @@ func (r *undoing) add(t *rowlog.Transaction) error {
 		r.bytes += c.Size()
 	}
 	if r.bytes > mostUndone {
-		return &ImpossibleError{fmt.Sprintf("they changed more than %d MB of rows", mostUndone>>20)}
+		return &ImpossibleError{fmt.Sprintf("the errant transactions changed more than %d MB of rows", mostUndone>>20)}
 	}
 	r.Changes = append(r.Changes, t.Changes...)
 	return nil
@@ -117,7 +117,7 @@ func (r *undoing) add(t *rowlog.Transaction) error {
 
 func orUnnamed(gtid string) string {
 	if gtid == "" {
-		return "a transaction with a tag"
+		return "a transaction with a tagged GTID"
 	}
 	return gtid
 }

@@ -75,9 +75,9 @@ func (d *Dir) look() error {
 	}
 	d.file = os.NewFile(uintptr(fd), d.Path) // by which errors name it
 	if real, err := os.Readlink(procPath(d.file)); err != nil {
-		return fmt.Errorf("where %s leads is not known: is /proc mounted?", d.Path) // not as if it were missing
+		return fmt.Errorf("cannot resolve %s: check that /proc is mounted", d.Path) // not as if it were missing
 	} else if real != d.Path {
-		return fmt.Errorf("%s leads to %s: a link is in the way", d.Path, real)
+		return fmt.Errorf("%s resolves to %s: the path must not contain a symbolic link", d.Path, real)
 	}
 	return at("stat", d.Path, unix.Fstat(fd, &d.Stat_t))
 }
@@ -200,7 +200,7 @@ func (d *Dir) replace(name string, mode uint32, fill func(*os.File) error) error
 // Mkdir makes a directory of that owner's where nothing has the name, and opens it.
 func (d *Dir) Mkdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	if err := d.user.do(func() error { return d.root.Mkdir(name, 0o700) }); err != nil {
-		return nil, at("make directory", d.Join(name), err)
+		return nil, at("create directory", d.Join(name), err)
 	}
 	made, err := d.fit(name, mode, owner)
 	if err == nil {

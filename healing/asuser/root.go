@@ -71,7 +71,7 @@ func (d *Dir) fit(name string, mode uint32, owner Owner) (*Dir, error) {
 	if sub.Uid != owner.UID {
 		var names []string
 		if names, err = sub.Names(); len(names) > 0 {
-			err = fmt.Errorf("%s belongs to user %d and is not empty: move it away, or give it to user %d", sub.Path, sub.Uid, owner.UID)
+			err = fmt.Errorf("%s belongs to user %d and is not empty: move it away, or chown it to user %d", sub.Path, sub.Uid, owner.UID)
 		}
 	}
 	if err == nil {
@@ -124,7 +124,7 @@ func (d *Dir) give(owner Owner, name string) (Info, error) {
 	}
 	defer f.Close()
 	if info.IsFile() && regular.Linked(f, &info.Stat_t) { // it may be somebody else's
-		return info, fmt.Errorf("%s has %d names: hard links do not belong in a copy", f.Name(), max(info.Nlink, 2))
+		return info, fmt.Errorf("%s has %d hard links, which are not allowed in a clone", f.Name(), max(info.Nlink, 2))
 	}
 	if err := d.alien(name, info); err != nil {
 		return info, err
@@ -170,7 +170,7 @@ func (o Owner) give(f *os.File) error {
 	if has, err := labelOf(f); err != nil || has == o.Label {
 		return err
 	}
-	return at("set label", f.Name(), unix.Setxattr(procPath(f), labelAttribute, []byte(o.Label), 0))
+	return at("set SELinux label", f.Name(), unix.Setxattr(procPath(f), labelAttribute, []byte(o.Label), 0))
 }
 
 func labelOf(f *os.File) (string, error) {
@@ -179,5 +179,5 @@ func labelOf(f *os.File) (string, error) {
 	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.ENOTSUP) {
 		return "", nil
 	}
-	return string(bytes.TrimRight(buf[:max(n, 0)], "\x00")), at("read label", f.Name(), err)
+	return string(bytes.TrimRight(buf[:max(n, 0)], "\x00")), at("read SELinux label", f.Name(), err)
 }

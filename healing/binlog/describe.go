@@ -13,7 +13,7 @@ import (
 
 // Effect is what a transaction does, as its own events tell.
 type Effect struct {
-	// What names the tables whose rows it changes, as "rows of schema.table", and
+	// What names the tables whose rows it changes, as "rows in schema.table", and
 	// its other statements by their kind and what they are about; never values.
 	What []string
 	// Harmless says that it changes neither rows nor definitions, but for the tables
@@ -45,7 +45,7 @@ func Describe(t Transaction, self uint32) (Effect, error) {
 		err = src.events(t.Events[i], d.event)
 	}
 	if err != nil {
-		return Effect{}, fmt.Errorf("look into %s: %w", t.GTID, err)
+		return Effect{}, fmt.Errorf("inspect transaction %s: %w", t.GTID, err)
 	}
 	if len(d.what) == 0 {
 		d.what = []string{"an empty transaction"}
@@ -53,7 +53,7 @@ func Describe(t Transaction, self uint32) (Effect, error) {
 	partial := d.harmless && d.grouped && d.server != self
 	if partial {
 		d.harmless = false
-		d.add("what binlog_ignore_db or binlog_do_db may have left out")
+		d.add("changes that binlog_ignore_db or binlog_do_db may have filtered out")
 	}
 	return Effect{What: d.what, Harmless: d.harmless, Emptied: d.emptied, Removes: !d.makes, Partial: partial}, nil
 }
@@ -72,7 +72,7 @@ func (s *source) events(p Part, show func(event)) error {
 		e := event{at: p.At + at, length: int64(binary.LittleEndian.Uint32(h[rowlog.LengthAt:])), kind: h[rowlog.TypeAt], server: binary.LittleEndian.Uint32(h[rowlog.ServerAt:])}
 		rest := e.length - rowlog.HeadSize
 		if rest < 0 || at+e.length > p.Length {
-			return fmt.Errorf("%s: what is at %d is no event", p.File, e.at)
+			return fmt.Errorf("%s: no valid event at position %d", p.File, e.at)
 		}
 		if rest <= shown && (bounds(e.kind) || e.kind == rowlog.TableMapEvent || e.kind == rowlog.XAPrepareEvent) {
 			e.body, rest = make([]byte, rest), 0
@@ -118,7 +118,7 @@ func (d *effects) event(e event) {
 		d.statement(e)
 	case rowlog.TableMapEvent:
 		d.harmful()
-		d.add("rows of " + tableOf(e.body))
+		d.add("rows in " + tableOf(e.body))
 	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent:
 		d.harmful()
 		d.add(rowlog.Compressed(e.kind))

@@ -34,8 +34,8 @@ func TestDescribeRealLogs(t *testing.T) {
 // TestDescribeXA: a transaction that XA COMMIT … ONE PHASE ends is like any other.
 func TestDescribeXA(t *testing.T) {
 	for log, want := range map[string][]string{
-		"mysql-keys":   {"rows of t.p, rows of t.c", "rows of t.p, rows of t.c", "rows of t.p", "rows of t.p, XA PREPARE", "XA COMMIT"},
-		"mariadb-keys": {"rows of t.p", "rows of t.p, XA PREPARE", "XA COMMIT", "rows of t.p, rows of t.c"},
+		"mysql-keys":   {"rows in t.p, rows in t.c", "rows in t.p, rows in t.c", "rows in t.p", "rows in t.p, XA PREPARE", "XA COMMIT"},
+		"mariadb-keys": {"rows in t.p", "rows in t.p, XA PREPARE", "XA COMMIT", "rows in t.p, rows in t.c"},
 	} {
 		dir := t.TempDir()
 		whole, err := os.ReadFile("../../watchdog/replica/rowlog/testdata/" + log + ".000001")

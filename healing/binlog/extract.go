@@ -21,7 +21,7 @@ func Extract(w io.Writer, list []Transaction) error {
 	for i, t := range list {
 		switch {
 		case t.Format != list[0].Format:
-			return fmt.Errorf("%s is in another format than %s", t.GTID, list[0].GTID)
+			return fmt.Errorf("%s has a different log format from %s", t.GTID, list[0].GTID)
 		case i == 0:
 			if err := src.copy(w, t.Format); err != nil {
 				return err

@@ -67,9 +67,9 @@ func Check(flavor, path string) (set string, n int, err error) {
 	case err != nil:
 		return "", 0, err
 	case len(whole) != s.ext.gtids:
-		return "", 0, fmt.Errorf("%s: %d of %d transactions are whole", path, len(whole), s.ext.gtids)
+		return "", 0, fmt.Errorf("%s: only %d of %d transactions are complete", path, len(whole), s.ext.gtids)
 	case len(whole) == 0:
-		return "", 0, errors.New(path + " holds no transaction")
+		return "", 0, errors.New(path + " contains no transactions")
 	}
 	set, err = SetOf(flavor, whole)
 	return set, len(whole), err

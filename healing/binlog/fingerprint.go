@@ -62,7 +62,7 @@ func (l Logs) Purged() (string, error) {
 		return "", fmt.Errorf("list logs: %w", err)
 	}
 	if len(files) == 0 {
-		return "", errors.New("list logs: there are none")
+		return "", errors.New("list logs: no logs found")
 	}
 	set, whole := "", false
 	_, err = walk(files[0], false, math.MaxInt64, func(e event) error {

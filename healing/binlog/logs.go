@@ -58,7 +58,7 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 		}
 	}
 	if !s.mariadb || !l.Relay {
-		return "", fmt.Errorf("read the logs in %s: none of them begins with the set of those before it", l.Index)
+		return "", fmt.Errorf("read the logs in %s: none begins with the GTID set of the previous logs", l.Index)
 	}
 	return s.String(), nil
 }
@@ -114,7 +114,7 @@ func (l Logs) at(path string) string {
 func number(path string) (uint64, error) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(path), "."), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%s has no number", path)
+		return 0, fmt.Errorf("log file name %s has no sequence number", path)
 	}
 	return n, nil
 }

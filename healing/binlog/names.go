@@ -24,7 +24,7 @@ func look(path string, relay, last bool, want func(gtid string) bool) (scan, err
 	var err error
 	s.ext, err = walk(path, relay, math.MaxInt64, func(e event) error {
 		if sums && !e.sealed && e.kind != rowlog.FormatEvent { // that one changes as the log is closed
-			return fmt.Errorf("the event at %d is damaged", e.at)
+			return fmt.Errorf("the event at position %d is damaged", e.at)
 		}
 		switch e.kind {
 		case rowlog.FormatEvent:
@@ -32,7 +32,7 @@ func look(path string, relay, last bool, want func(gtid string) bool) (scan, err
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
 			name := rowlog.Name(e.kind, e.server, e.body)
 			if name == "" {
-				return fmt.Errorf("the transaction at %d has no id of its own", e.at)
+				return fmt.Errorf("the transaction at position %d has no GTID", e.at)
 			}
 			if want(name) {
 				s.names[e.at] = name
@@ -43,13 +43,13 @@ func look(path string, relay, last bool, want func(gtid string) bool) (scan, err
 			}
 			text, known := headOf(e)
 			if s.head = &text; !known {
-				return fmt.Errorf("the set at %d is shorter than it says", e.at)
+				return fmt.Errorf("the GTID set at position %d is truncated", e.at)
 			}
 		}
 		return nil
 	})
 	if err == nil && s.ext.torn && !last {
-		err = errors.New(path + " is cut off, and is not the last")
+		err = errors.New(path + " is truncated but is not the newest log")
 	}
 	if err != nil {
 		return s, fmt.Errorf("read a log: %w", err)

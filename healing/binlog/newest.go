@@ -19,14 +19,14 @@ const headerSize = 8
 func (l Logs) Newest() (string, error) {
 	files, err := l.files()
 	if err != nil {
-		return "", fmt.Errorf("look for the newest log: %w", err)
+		return "", fmt.Errorf("find the newest log: %w", err)
 	}
 	if len(files) == 0 {
-		return "", errors.New("look for the newest log: there is none")
+		return "", errors.New("find the newest log: no logs found")
 	}
 	newest, err := begun(files[len(files)-1])
 	if err != nil {
-		return "", fmt.Errorf("look at the newest log: %w", err)
+		return "", fmt.Errorf("inspect the newest log: %w", err)
 	}
 	return newest, nil
 }

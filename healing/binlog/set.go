@@ -51,7 +51,7 @@ func cutNumber(gtid, sep string) (writer string, n uint64, err error) {
 	i := strings.LastIndex(gtid, sep)
 	n, err = strconv.ParseUint(gtid[i+1:], 10, 64)
 	if i < 0 || err != nil {
-		return "", 0, fmt.Errorf("%q is no transaction's id", gtid)
+		return "", 0, fmt.Errorf("%q is not a GTID", gtid)
 	}
 	return gtid[:i], n, nil
 }

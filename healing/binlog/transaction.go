@@ -84,7 +84,7 @@ func isStandalone(e event) bool {
 
 func (g *grouping) inner(e event) error {
 	if g.ended { // it did not end where it was taken to
-		return fmt.Errorf("the event at %d is of no transaction", e.at)
+		return fmt.Errorf("the event at position %d is outside any transaction", e.at)
 	}
 	if g.open == nil {
 		return nil

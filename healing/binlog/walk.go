@@ -93,11 +93,11 @@ func events(r *bufio.Reader, size int64, relay bool, show func(event) error) (ex
 		case length < rowlog.HeadSize || length > rowlog.LargestEvent || h[rowlog.TypeAt] == 0,
 			e.last == 0 && h[rowlog.TypeAt] != rowlog.FormatEvent,
 			!follows && (!relay || length > left):
-			return e, fmt.Errorf("what is at %d is no event", e.end)
+			return e, fmt.Errorf("no valid event at position %d", e.end)
 		}
 		if length > left {
 			if within && names(r, before+rowlog.HeadSize) {
-				return e, fmt.Errorf("what is at %d is longer than the log, and others follow it", e.end)
+				return e, fmt.Errorf("the event at position %d claims to extend past the end of the log, but other events follow it", e.end)
 			}
 			e.torn = true
 			return e, nil

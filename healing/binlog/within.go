@@ -40,7 +40,7 @@ func Within(flavor, set, but string) (func(gtid string) bool, error) {
 			first, err1 := strconv.ParseUint(from, 10, 64)
 			last, err2 := strconv.ParseUint(to, 10, 64)
 			if err1 != nil || err2 != nil {
-				return nil, fmt.Errorf("%q is not a gtid set", set)
+				return nil, fmt.Errorf("%q is not a GTID set", set)
 			}
 			runs[of] = append(runs[of], span{first, last})
 		}
@@ -109,7 +109,7 @@ func Unbroken(set, known, applied string, found []Transaction) error {
 		}
 		for n := from + 1; n <= last; n++ {
 			if gtid := fmt.Sprintf("%s-%d", of, n); !there[gtid] {
-				return fmt.Errorf("%s is in none of its logs", gtid)
+				return fmt.Errorf("%s is not in the logs", gtid)
 			}
 		}
 	}

@@ -32,7 +32,7 @@ func Finish(stateDir string, log *slog.Logger) error {
 	}
 	unlock, err := statedir.Lock(stateDir, 0)
 	if err != nil {
-		return fmt.Errorf("rebuild %s stands in %s: %w", j.Record.ID, j.Step, err)
+		return fmt.Errorf("rebuild %s was interrupted in step %s: %w", j.Record.ID, j.Step, err)
 	}
 	defer unlock() //nolint:errcheck // it ends with the process
 	// Once more, now that no other process changes it.
@@ -44,7 +44,7 @@ func Finish(stateDir string, log *slog.Logger) error {
 	}
 	b := boot{stateDir: stateDir, j: j, log: log.With("rebuild", j.Record.ID)}
 	if err := b.finish(); err != nil {
-		return fmt.Errorf("finish rebuild %s, which stood in %s: %w", j.Record.ID, j.Step, err)
+		return fmt.Errorf("finish rebuild %s, interrupted in step %s: %w", j.Record.ID, j.Step, err)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (b *boot) note(change func(*journal.Journal)) error {
 func (b *boot) finish() error {
 	was := b.j.Step
 	if b.j.Renumber() {
-		b.log.Info("device of the datadir has a new number", "device", b.j.Live.Dev)
+		b.log.Info("the datadir's device number changed", "device", b.j.Live.Dev)
 		if err := b.note(func(*journal.Journal) {}); err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (b *boot) finish() error {
 	if err != nil {
 		return err
 	}
-	b.log.Info("datadir made fit to be started on", "stood_in", was, "step", b.j.Step, "back", b.j.Back)
+	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.j.Step, "back", b.j.Back)
 	return service.Release(service.HoldPath(b.stateDir))
 }
 

@@ -24,7 +24,7 @@ func StartGuard(stateDir, given string) error {
 	}
 	switch may := j.MayStart(); {
 	case !may && j.Bare:
-		return fmt.Errorf("rebuild %s is in step %s, and there are no data here yet: mysqld must not start until a rebuild has put a copy in their place", j.Record.ID, j.Step)
+		return fmt.Errorf("rebuild %s is in step %s and the datadir has no data yet: mysqld must not start until a rebuild has swapped in a clone", j.Record.ID, j.Step)
 	case !may:
 		return fmt.Errorf("rebuild %s is in step %s: mysqld must not start until the sidecar has finished it", j.Record.ID, j.Step)
 	}
@@ -34,7 +34,7 @@ func StartGuard(stateDir, given string) error {
 			return err
 		}
 		if held {
-			return fmt.Errorf("rebuild %s is in step %s, and its sidecar holds mysqld until the old server may start again", j.Record.ID, j.Step)
+			return fmt.Errorf("rebuild %s is in step %s: the sidecar keeps mysqld stopped until it is safe to start on the old datadir", j.Record.ID, j.Step)
 		}
 	}
 	dir, err := liveDatadir(stateDir, j)
@@ -76,10 +76,10 @@ func StartGuardBlind(stateDirs []string, given string) error {
 func unmarked(dir string) error {
 	marked, reason, err := datadir.Marked(dir)
 	if err != nil {
-		return fmt.Errorf("look for the start guard's marker: %w", err)
+		return fmt.Errorf("check for the start guard's marker file: %w", err)
 	}
 	if marked {
-		return fmt.Errorf("%s is marked as not to be started (%s): see `resilver status`; if no rebuild is under way there, look at the data and remove %s", dir, reason, filepath.Join(dir, datadir.MarkerName))
+		return fmt.Errorf("a marker file blocks mysqld from starting on %s (%s): run `resilver status`; if no rebuild is in progress on this host, check the data and remove %s", dir, reason, filepath.Join(dir, datadir.MarkerName))
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ type Census struct {
 // New checks the options.
 func New(o Options) (*Census, error) {
 	if o.Node == "" || o.Every == nil || o.Except == nil || o.Data == nil || o.Server == nil || o.Cluster == nil || o.Peers == nil || o.Seen == nil || o.Logger == nil {
-		return nil, errors.New("census: a collaborator is missing")
+		return nil, errors.New("schema check: a required dependency is missing")
 	}
 	return &Census{o: o}, nil
 }
@@ -75,7 +75,7 @@ func (c *Census) Run(ctx context.Context) error {
 		}
 		last = time.Now()
 		if err := c.look(ctx); err != nil && ctx.Err() == nil {
-			c.o.Logger.Debug("this node's tables are not held against the primary's now", "error", err)
+			c.o.Logger.Debug("skipped the schema check against the primary", "error", err)
 		}
 		took, part = time.Since(last), 0.9+rand.Float64()/5
 	}
@@ -122,7 +122,7 @@ func (c *Census) found(data, primary string, missing []string) {
 	defer c.mu.Unlock()
 	if len(missing) > 0 && len(c.missing) == 0 {
 		c.since = state.StampOf(time.Now())
-		c.o.Logger.Warn("this node does not have all that the primary has", "primary", primary, "missing", watchdog.Few(missing))
+		c.o.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", watchdog.Few(missing))
 	}
 	c.missing, c.data, c.primary = missing, data, primary
 }

@@ -68,7 +68,7 @@ func (l *Look) caughtUp(ctx context.Context, first watchdog.Structure) error {
 		}
 		behind, err := l.Sets.GTIDBeyond(ctx, first.Executed, first.ServerID, replica)
 		if err == nil && behind != "" {
-			err = fmt.Errorf("it is behind the primary, and lacks %s", gtids.Short(behind))
+			err = fmt.Errorf("the replica is behind the primary and lacks %s", gtids.Short(behind))
 		}
 		return err == nil, err
 	})

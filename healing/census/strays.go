@@ -46,7 +46,7 @@ type place struct{ data, source, primary string }
 // NewStrays checks the options.
 func NewStrays(o StraysOptions) (*Strays, error) {
 	if o.Node == "" || o.Every == nil || o.Data == nil || o.Cluster == nil || o.Seen == nil || o.Joins == nil || o.Find == nil || o.Logger == nil {
-		return nil, errors.New("strays: a collaborator is missing")
+		return nil, errors.New("errant transaction check: a required dependency is missing")
 	}
 	return &Strays{o: o}, nil
 }
@@ -60,7 +60,7 @@ const (
 func (s *Strays) Run(ctx context.Context) error {
 	for retry.Wait(ctx, placePace) == nil {
 		if err := s.look(ctx); err != nil && ctx.Err() == nil {
-			s.o.Logger.Debug("what only this node has is not known now", "error", err)
+			s.o.Logger.Debug("cannot check for errant transactions", "error", err)
 		}
 	}
 	return nil
@@ -110,7 +110,7 @@ func (s *Strays) tell(at place, found watchdog.Strays) {
 		s.since = state.StampOf(time.Now())
 	}
 	if found.GTIDs != s.found.GTIDs && found.Doubt(at.primary, s.since) != nil {
-		s.o.Logger.Warn("this node has transactions that the primary lacks", "primary", at.primary, "gtids", found.GTIDs, "what", found.What)
+		s.o.Logger.Warn("this node has errant transactions", "primary", at.primary, "gtids", found.GTIDs, "what", found.What)
 	}
 	s.found, s.at = found, at
 }

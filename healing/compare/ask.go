@@ -34,7 +34,7 @@ func (c *Comparison) ask(ctx context.Context, order watchdog.ChecksumOrder) (wat
 		if err == nil || final(err) || time.Now().After(deadline) {
 			return out, err
 		}
-		c.o.Logger.Debug("no checksums", "error", err, "rows", order.Rows)
+		c.o.Logger.Debug("checksum request failed", "error", err, "rows", order.Rows)
 		if errors.Is(err, watchdog.ErrTooSlow) && len(order.Walks) > 0 && !order.Walks[0].Single {
 			c.small = min(c.small+1, len(fewer)-1)
 		}
@@ -84,7 +84,7 @@ func (c *Comparison) throttle(ctx context.Context) error {
 		case time.Since(began) > c.o.Patience:
 			return &UntoldError{&HeldUpError{fmt.Errorf("%s, for %s", who, c.o.Patience)}}
 		case !said:
-			c.o.Logger.Info("comparison waits", "reason", who)
+			c.o.Logger.Info("scan paused", "reason", who)
 			said = true
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {

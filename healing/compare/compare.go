@@ -141,7 +141,7 @@ func (c *Comparison) Through(ctx context.Context, walks []watchdog.Walk, until t
 		}
 		batch, differ, err := c.batch(ctx, walks[:min(len(walks), maxWalks)])
 		if passing(err) && time.Since(at) < c.o.Patience {
-			c.o.Logger.Warn("batch not compared", "error", err)
+			c.o.Logger.Warn("cannot compare a batch of rows", "error", err)
 			if err := retry.Wait(ctx, againPause); err != nil {
 				return err
 			}
@@ -156,7 +156,7 @@ func (c *Comparison) Through(ctx context.Context, walks []watchdog.Walk, until t
 		if batch.Ended > 0 || len(batch.Chunks) > 0 {
 			at = time.Now()
 		} else if time.Since(at) > c.o.Patience {
-			return &UntoldError{fmt.Errorf("nothing compared within %s", c.o.Patience)}
+			return &UntoldError{fmt.Errorf("the scan made no progress for %s", c.o.Patience)}
 		}
 		walks = c.count(walks, batch)
 		if c.o.Went != nil {
@@ -218,7 +218,7 @@ func (c *Comparison) batch(ctx context.Context, walks []watchdog.Walk) (watchdog
 		return batch, nil, &UntoldError{err}
 	}
 	if batch.Ended > len(walks) {
-		return batch, nil, fmt.Errorf("%s answers of %d walks, asked for %d", c.o.Primary, batch.Ended, len(walks))
+		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.Ended, len(walks))
 	}
 	var own []watchdog.Chunk
 	read := c.askAhead(ctx, beyond(walks, &batch))

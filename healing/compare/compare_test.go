@@ -201,7 +201,7 @@ func TestExcludedTablesAreLeftOut(t *testing.T) {
 			t.Errorf("%+v, %v", tables, err)
 		}
 	}
-	if out := c.Compared(); out.Omitted != 2 || out.LeftOut[1] != (watchdog.LeftOut{Table: "s.tmp_1", Reason: "verify.exclude has s.tmp_*"}) {
+	if out := c.Compared(); out.Omitted != 2 || out.LeftOut[1] != (watchdog.LeftOut{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
 		t.Errorf("%+v", out)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrRebuilt means that the server's data are about to be others.
-var ErrRebuilt = errors.New("this node is being rebuilt")
+var ErrRebuilt = errors.New("the node is being rebuilt")
 
 // Live is a replica that is compared while it serves, and its applier runs.
 type Live struct {
@@ -39,7 +39,7 @@ func (l Live) Reach(ctx context.Context, position string) error {
 		case !l.Idle():
 			return &HeldUpError{ErrRebuilt}
 		case time.Since(began) > stall:
-			return &HeldUpError{fmt.Errorf("the replica has not applied within %s what the primary had", stall)}
+			return &HeldUpError{fmt.Errorf("the replica did not catch up with the primary within %s", stall)}
 		}
 		if err := retry.Wait(ctx, 20*time.Millisecond); err != nil {
 			return err

@@ -51,7 +51,7 @@ func (w *world) judge(c cell) {
 		w.wrong("the label of a copy is left")
 	}
 	if w.promoted { // a copy that somebody has taken into use is left to him
-		if len(w.history) > 0 && strings.Contains(w.history[0].Error, "closed to clients") {
+		if len(w.history) > 0 && strings.Contains(w.history[0].Error, "in offline_mode") {
 			w.wrong("history calls a promoted server closed: %s", w.history[0].Error)
 		}
 		if w.former {

@@ -28,15 +28,15 @@ func (w *world) relabelled(change func(*journal.Journal)) {
 func TestWhatEndsAWait(t *testing.T) {
 	testtier.Integration(t)
 	for why, meanwhile := range map[string]func(*world){
-		"has purged logs":                 func(w *world) { w.purged = first + ":1-7" },
-		"must stay free":                  func(w *world) { w.room(false); w.until = w.now.Add(time.Hour) },
-		"the primary is db3":              func(w *world) { w.moved = w.now },
-		"does not say its donor's own":    func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated = nil }) },
-		"does not say its transactions":   func(w *world) { w.relabelled(func(j *journal.Journal) { j.Executed = "" }) },
-		"transactions of the donor":       func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated.Executed = first + ":1-9" }) },
-		"its source is elsewhere":         func(w *world) { w.server.source.Host = "elsewhere" },
-		"files have changed that the cop": func(w *world) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
-		"is not what was archived": func(w *world) {
+		"has purged binary logs":             func(w *world) { w.purged = first + ":1-7" },
+		"must stay free":                     func(w *world) { w.room(false); w.until = w.now.Add(time.Hour) },
+		"the primary is now db3":             func(w *world) { w.moved = w.now },
+		"originated on its donor":            func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated = nil }) },
+		"does not record its GTID set":       func(w *world) { w.relabelled(func(j *journal.Journal) { j.Executed = "" }) },
+		"errant transactions from the donor": func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated.Executed = first + ":1-9" }) },
+		"source is now elsewhere":            func(w *world) { w.server.source.Host = "elsewhere" },
+		"preserved files changed":            func(w *world) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
+		"was changed or removed after it was archived": func(w *world) {
 			w.relabelled(func(j *journal.Journal) {
 				j.Record.Archive, j.Archived.Files = &watchdog.Archive{Path: w.base}, []archive.File{{Name: "01-binlog.000001"}}
 			})
@@ -106,7 +106,7 @@ func TestACopyIsAlwaysGivenUp(t *testing.T) {
 		}
 		w.through("", cell{})
 		j, err := journal.Waiting(w.state)
-		if r := w.history[0]; j != nil || err != nil || r.CopyWaits || strings.Contains(r.Error, "the copy is left in "+w.live) != moved {
+		if r := w.history[0]; j != nil || err != nil || r.CopyWaits || strings.Contains(r.Error, "the clone remains in "+w.live) != moved {
 			t.Errorf("moved %t: history has %+v, %v\n%s", moved, r, err, &w.said)
 		}
 	}

@@ -47,10 +47,10 @@ func BackupInto(path string, allowed []string) (into Ref, err error) {
 			return err == nil && Within(dir.Path, top)
 		}
 		if !slices.ContainsFunc(allowed, inside) {
-			return fmt.Errorf("%s is in none of %s", path, strings.Join(allowed, ", "))
+			return fmt.Errorf("%s is outside the allowed directories: %s", path, strings.Join(allowed, ", "))
 		}
 		if dir.Mode&0o002 != 0 {
-			return fmt.Errorf("%s is writable by every user", path)
+			return fmt.Errorf("%s is world-writable", path)
 		}
 		into = Of(dir)
 		return nil
@@ -63,7 +63,7 @@ func BackupInto(path string, allowed []string) (into Ref, err error) {
 func (p Place) Apart(into Ref) error {
 	for _, mine := range []string{p.Live.Path, p.Root} {
 		if Within(into.Path, mine) {
-			return fmt.Errorf("%s is in %s", into.Path, mine)
+			return fmt.Errorf("%s is inside %s", into.Path, mine)
 		}
 	}
 	return nil
@@ -79,9 +79,9 @@ func Unkept(into Ref, id string) string { return filepath.Join(into.Path, unkept
 // copy nothing is written twice. After an error DropUnkept removes what there
 // is of it.
 func (p Place) Keep(ctx context.Context, k Keeping) (_ string, err error) {
-	defer explain(&err, "keep the backup")
+	defer explain(&err, "save the backup")
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(k.Copy) || k.Copy.Path != p.Path(NameNew) {
-		return "", errors.Join(fmt.Errorf("%s is not a staged copy", k.Copy.Path), err)
+		return "", errors.Join(fmt.Errorf("%s is not a staged clone", k.Copy.Path), err)
 	}
 	if err := errors.Join(CheckID(k.ID), p.Apart(k.Into)); err != nil {
 		return "", err
@@ -151,13 +151,13 @@ func (s *summed) Write(b []byte) (int, error) {
 // DropUnkept removes what Keep has left that did not come to its end. Where
 // another directory is at the path it fails with ErrOther, and touches nothing.
 func DropUnkept(into Ref, id string) (err error) {
-	defer explain(&err, "drop a backup")
+	defer explain(&err, "remove an unfinished backup")
 	now, err := RefOf(into.Path)
 	if err := errors.Join(CheckID(id), err); err != nil {
 		return err
 	}
 	if now.Ino != into.Ino {
-		return fmt.Errorf("%w: wanted %s, found %s", ErrOther, into, now)
+		return fmt.Errorf("%w: expected %s, found %s", ErrOther, into, now)
 	}
 	left, err := RefOf(filepath.Join(into.Path, unkept(id)))
 	if errors.Is(err, os.ErrNotExist) {

@@ -150,7 +150,7 @@ func TestKeepReplacesNothing(t *testing.T) {
 	for _, inside := range []string{p.Live.Path, filepath.Join(p.Root, NameOld)} {
 		k.Into = mustRef(t, inside)
 		_, err = p.Keep(t.Context(), k)
-		wantError(t, err, " is in ")
+		wantError(t, err, " is inside ")
 	}
 }
 
@@ -187,12 +187,12 @@ func TestBackupInto(t *testing.T) {
 		dirs + "/":                               "",
 		filepath.Join(dirs, "weekly"):            "",
 		filepath.Join(base, "link", "weekly"):    "",
-		filepath.Join(base, "backups-of-others"): "is in none of",
-		filepath.Join(dirs, "out"):               "is in none of",
-		base:                                     "is in none of",
+		filepath.Join(base, "backups-of-others"): "is outside the allowed directories",
+		filepath.Join(dirs, "out"):               "is outside the allowed directories",
+		base:                                     "is outside the allowed directories",
 		filepath.Join(dirs, "nothing"):           "no such file",
 		filepath.Join(dirs, "weekly", "x"):       "not a directory",
-		filepath.Join(dirs, "open"):              "writable by every user",
+		filepath.Join(dirs, "open"):              "world-writable",
 		dirs + "/../backups-of-others":           "not a clean path",
 		"backups":                                "not an absolute path",
 		"":                                       "empty",

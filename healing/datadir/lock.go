@@ -95,7 +95,7 @@ func hasOpen(pid int, file Ref) error {
 		if errors.Is(err, fs.ErrPermission) {
 			return nil
 		}
-		return fmt.Errorf("the lock names process %d, which cannot be looked at: %w", pid, err)
+		return fmt.Errorf("cannot inspect process %d, which holds the lock: %w", pid, err)
 	}
 	for _, e := range entries {
 		var st unix.Stat_t
@@ -107,7 +107,7 @@ func hasOpen(pid int, file Ref) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the lock names process %d, but that has no such file open", pid)
+	return fmt.Errorf("process %d is reported to hold the lock but does not have the file open", pid)
 }
 
 // SystemTablespace is the file that every server locks before it opens any

@@ -128,7 +128,7 @@ func TestP32MountPointsAreTold(t *testing.T) {
 		{"schema", "", "mounted inside"},
 		{"area", "", "mounted inside"},
 		{"linked", "", "far in the datadir"},
-		{"open", "", "writable by every user"},
+		{"open", "", "world-writable"},
 	} {
 		_, err := PlaceFor(at(c.datadir), c.staging)
 		wantError(t, err, c.text)

@@ -28,7 +28,7 @@ import (
 // another file system in it, and a preserved name that is not a small regular
 // file. It ends with ctx; a second call does the rest.
 func Own(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
-	defer explain(&err, "own the staged copy")
+	defer explain(&err, "set ownership of the staged clone")
 	if staged.Same(live.Ref) {
 		return errors.New("it is the live datadir")
 	}
@@ -84,7 +84,7 @@ func CanPreserve(live Dir, preserve []string) error {
 func canPreserve(dir *asuser.Dir, preserve []string) error {
 	return preserved(dir, preserve, func(name string) error {
 		if _, _, err := readAny(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
-			return &PlaceError{Reason: fmt.Sprintf("%v, and cannot be brought into a copy: put a plain file there that the sidecar can read, or take its name out of rebuild.preserve and the server's options", err)}
+			return &PlaceError{Reason: fmt.Sprintf("%v, so it cannot be copied into the clone: replace it with a regular file that the sidecar can read, or remove it from rebuild.preserve and the mysqld options", err)}
 		}
 		return nil
 	}, canPreserve)
@@ -121,7 +121,7 @@ func leave(dir *asuser.Dir, preserve []string) error {
 func preserved(dir *asuser.Dir, preserve []string, file func(name string) error, below func(sub *asuser.Dir, rest []string) error) error {
 	for _, pattern := range preserve {
 		if _, err := path.Match(pattern, ""); err != nil || path.Clean("/"+pattern) != "/"+strings.TrimSuffix(pattern, "/") {
-			return fmt.Errorf("preserve %q: it is not a pattern of file names", pattern)
+			return fmt.Errorf("preserve %q: invalid file name pattern", pattern)
 		}
 	}
 	names, err := dir.Names()

@@ -172,9 +172,9 @@ func TestOwnRefuses(t *testing.T) {
 		}, []string{"*.pem"}, "not a regular file"},
 		"preserved data": {func(t *testing.T, p Place, _ string) {
 			must(t, os.Truncate(filepath.Join(p.Live.Path, "ibdata1"), MaxSmall+1))
-		}, []string{"ibdata*"}, "such a file may have"},
-		"path as pattern": {func(*testing.T, Place, string) {}, []string{"../*"}, "not a pattern"},
-		"broken pattern":  {func(*testing.T, Place, string) {}, []string{"["}, "not a pattern"},
+		}, []string{"ibdata*"}, "exceeds the size limit"},
+		"path as pattern": {func(*testing.T, Place, string) {}, []string{"../*"}, "invalid file name pattern"},
+		"broken pattern":  {func(*testing.T, Place, string) {}, []string{"["}, "invalid file name pattern"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, base := setUp(t)

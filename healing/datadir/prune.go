@@ -60,7 +60,7 @@ func (p Place) Prune(l Limits) ([]Kept, error) {
 		old := l.Now.Sub(k.Since) > l.Keep
 		if !old && l.MinFree != nil {
 			if old, err = p.short(k, l.MinFree); err != nil {
-				return removed, fmt.Errorf("prune the quarantine: %w", err)
+				return removed, fmt.Errorf("prune old datadirs: %w", err)
 			}
 		}
 		if old {
@@ -91,7 +91,7 @@ func (p Place) short(k Kept, want func(total int64) int64) (bool, error) {
 // prune removes the shelves first, the archive after the datadir, and the label
 // last: as long as anything is left of an old datadir its label says what.
 func (p Place) prune(k Kept) (err error) {
-	defer explain(&err, "prune the quarantine")
+	defer explain(&err, "prune old datadirs")
 	// A full disk may have no room for the mark, and room is what is wanted.
 	if err := p.markGoing(k); err != nil && !errors.Is(err, unix.ENOSPC) {
 		return err
@@ -122,7 +122,7 @@ func (p Place) markGoing(k Kept) error {
 // The owner of the datadir can write any label, and so it must be a directory of the same owner's.
 func FindShelf(shelf Ref, id string, owner uint32) (now Ref, err error) {
 	if CheckID(id) != nil || CheckPath(shelf.Path) != nil || !strings.HasSuffix(shelf.Path, filepath.Join("/", NameOutside, NameOld, id)) {
-		return now, fmt.Errorf("%s is not a shelf of rebuild %s", shelf.Path, id)
+		return now, fmt.Errorf("%s is not a directory of old files from rebuild %s", shelf.Path, id)
 	}
 	err = asuser.With(shelf.Path, func(dir *asuser.Dir) error {
 		switch now = Of(dir); {
@@ -156,11 +156,11 @@ func (k Kept) Sole() string {
 	case k.Going:
 		return "" // it is not whole any more
 	case k.Archive != nil:
-		return "transactions or objects that existed only there are archived beside it"
+		return "it had errant transactions or local objects, which are archived next to it"
 	case k.Served == nil:
-		return "its server was dead, or was set aside in another way, so what only it had is not known"
+		return "it was not checked for unique data, because mysqld was down or it was not moved aside by a normal rebuild"
 	case !k.Served.Judged:
-		return cmp.Or(k.Served.Only, "an older resilver set it aside, and did not note what only it had")
+		return cmp.Or(k.Served.Only, "an older resilver release moved it aside without recording whether it had unique data")
 	}
 	return k.Served.Only
 }
@@ -169,7 +169,7 @@ func (k Kept) Sole() string {
 // back to it; Prune then removes it. It refuses any other, one that is younger
 // than least at now, and one that may be the only place of some data.
 func (p Place) GiveUp(k Kept, now time.Time, least time.Duration) (err error) {
-	defer explain(&err, "let the newest old datadir go")
+	defer explain(&err, "remove the newest old datadir")
 	all, err := p.Quarantined()
 	if err != nil {
 		return err
@@ -179,11 +179,11 @@ func (p Place) GiveUp(k Kept, now time.Time, least time.Duration) (err error) {
 	}
 	k = all[0] // as its label says now
 	if sole := k.Sole(); sole != "" {
-		return fmt.Errorf("it may be the only place of some data: %s", sole)
+		return fmt.Errorf("it may hold the only copy of some data: %s", sole)
 	}
 	// The clock may have been put forward since; the caller has one of its own.
 	if age := now.Sub(k.Since); age < least {
-		return fmt.Errorf("it is kept since %s, for less than %s", k.Since, least)
+		return fmt.Errorf("it has been kept only since %s, less than %s", k.Since, least)
 	}
 	return p.markGoing(k)
 }

@@ -33,11 +33,11 @@ func TestLastDatadirIsNotGivenUp(t *testing.T) {
 		spoil  func(p Place, k *Kept)
 		why    string
 	}{
-		"too young":            {judged(""), day - time.Minute, nil, "for less than"},
-		"from the future":      {judged(""), -time.Hour, nil, "for less than"},
-		"local objects":        {judged("objects made there alone: a.b"), 9 * day, nil, "only place of some data: objects made there alone: a.b"},
-		"of a dead server":     {nil, 9 * day, nil, "only place"},
-		"by an older resilver": {&Served{Executed: "a:1-9"}, 9 * day, nil, "only place"},
+		"too young":            {judged(""), day - time.Minute, nil, ", less than"},
+		"from the future":      {judged(""), -time.Hour, nil, ", less than"},
+		"local objects":        {judged("objects that existed on no other node: a.b"), 9 * day, nil, "only copy of some data: objects that existed on no other node: a.b"},
+		"of a dead server":     {nil, 9 * day, nil, "only copy"},
+		"by an older resilver": {&Served{Executed: "a:1-9"}, 9 * day, nil, "only copy"},
 		"not the newest":       {judged(""), 9 * day, func(_ Place, k *Kept) { k.ID = "r1" }, "not the newest"},
 		"another directory now": {judged(""), 9 * day, func(p Place, k *Kept) {
 			must(t, os.Rename(k.Ref.Path, p.Path("old/saved")))
@@ -49,7 +49,7 @@ func TestLastDatadirIsNotGivenUp(t *testing.T) {
 			shelf := open(t, p.Path(NameOld))
 			k.Archive = &a.Ref
 			must(t, writeLabel(shelf, *k))
-		}, "only place"},
+		}, "only copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, _ := setUp(t)

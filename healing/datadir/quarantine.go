@@ -36,7 +36,7 @@ type Kept struct {
 	Note    string `json:"note,omitempty"`
 }
 
-const archiveNote = "what existed only here is in the archive, see its manifest.json; the rows of tables that existed only here are in this datadir alone"
+const archiveNote = "errant transactions and definitions of local objects are in the archive (see its manifest.json); rows of tables that existed only on this node are stored only in this datadir"
 
 // Served is what a server on a datadir was, once it was closed for good.
 type Served struct {
@@ -69,7 +69,7 @@ func (p Place) Quarantine(l Leaving) (_ Ref, err error) {
 		return Ref{}, err
 	}
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(l.Old) {
-		return Ref{}, errors.Join(errors.New("the exchange has not taken place"), err)
+		return Ref{}, errors.Join(errors.New("the datadirs have not been swapped"), err)
 	}
 	k := Kept{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), Outside: l.Shelves, Tablespaces: l.Tablespaces, Served: l.Served}
 	return k.Ref, asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error {
@@ -126,7 +126,7 @@ func (p Place) Quarantined() ([]Kept, error) {
 // orphans: what is left of one that was being removed when the process died.
 // What the operator took away has left more than that, and keeps it.
 func (p Place) labelled() (out, orphans []Kept, err error) {
-	defer explain(&err, "list the quarantine")
+	defer explain(&err, "list old datadirs")
 	err = p.within(NameOld, func(shelf *asuser.Dir) error {
 		names, err := shelf.Names()
 		for _, name := range names {
@@ -162,13 +162,13 @@ func writeLabel(shelf *asuser.Dir, k Kept) error {
 }
 
 func readLabel(shelf *asuser.Dir, id string) (k Kept, err error) {
-	defer explain(&err, "read label of %s", id)
+	defer explain(&err, "read the metadata of old datadir %s", id)
 	data, _, err := readAny(shelf, id+".json") // those of earlier releases are root's
 	if err == nil {
 		err = json.Unmarshal(data, &k)
 	}
 	if err == nil && (k.ID != id || k.Ref.Ino == 0 || k.Since.IsZero()) {
-		err = errors.New("it is not complete")
+		err = errors.New("the metadata is incomplete")
 	}
 	// A device may have another number after a reboot; the inode is the same.
 	k.Ref.Path, k.Ref.Dev = shelf.Join(id), shelf.Dev
@@ -188,7 +188,7 @@ type Archive struct{ Ref Ref }
 
 // Archive makes the archive of a rebuild, or opens the one that it made.
 func (p Place) Archive(id string) (_ Archive, err error) {
-	defer explain(&err, "make the archive")
+	defer explain(&err, "create the archive")
 	ref, err := p.ensure(p.Path(archiveName(id)), 0o750)
 	return Archive{ref}, err
 }

@@ -184,7 +184,7 @@ func TestArchiveStaysInQuarantine(t *testing.T) {
 	must(t, err)
 	leaving := Leaving{ID: "r2", Old: mustRef(t, p.Live.Path).At(back.Path), For: "r1"}
 	_, err = p.Quarantine(leaving)
-	wantError(t, err, "exchange has not taken place")
+	wantError(t, err, "have not been swapped")
 	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, back.Path, unix.RENAME_EXCHANGE))
 	for range 2 {
 		_, err = p.Quarantine(leaving)

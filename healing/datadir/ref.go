@@ -11,7 +11,7 @@ import (
 )
 
 // ErrOther means that a path holds another directory than the one referred to.
-var ErrOther = errors.New("another directory is at the path")
+var ErrOther = errors.New("the directory at this path has been replaced")
 
 // Ref names one directory for good: where it is expected, and which it is.
 type Ref struct {
@@ -47,7 +47,7 @@ func Of(dir *asuser.Dir) Ref { return Ref{dir.Path, dir.Dev, dir.Ino} }
 func (r Ref) With(do func(*asuser.Dir) error) error {
 	return asuser.With(r.Path, func(dir *asuser.Dir) error {
 		if !r.Same(Of(dir)) {
-			return fmt.Errorf("%w: %s is wanted, device %d inode %d is there", ErrOther, r, dir.Dev, dir.Ino)
+			return fmt.Errorf("%w: expected %s, found device %d, inode %d", ErrOther, r, dir.Dev, dir.Ino)
 		}
 		return do(dir)
 	})

@@ -57,7 +57,7 @@ func (p Place) Differing(id, text string) (string, error) {
 
 // rows opens a file of rows to add to it, once it is made. It is for the datadir's owner alone.
 func (p Place) rows(folder, id string, made func(dir *asuser.Dir, name string) error) (f *os.File, err error) {
-	defer explain(&err, "keep rows")
+	defer explain(&err, "save rows")
 	if err := errors.Join(CheckID(id), p.Prepare()); err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (p Place) rows(folder, id string, made func(dir *asuser.Dir, name string) e
 
 // ReadDiffering reads the file at a path that Differing has returned.
 func (p Place) ReadDiffering(path string) (_ string, err error) {
-	defer explain(&err, "read rows that differ")
+	defer explain(&err, "read the file of differing rows")
 	var text []byte
 	err = asuser.With(filepath.Dir(path), func(dir *asuser.Dir) (err error) {
 		text, err = dir.Read(filepath.Base(path), maxRows)
@@ -88,13 +88,13 @@ func (p Place) ReadDiffering(path string) (_ string, err error) {
 // DiscardOnlyHere removes the file of a rebuild that left the datadir in its place; none there is
 // fine.
 func (p Place) DiscardOnlyHere(id string) (err error) {
-	defer explain(&err, "discard rows that were kept")
+	defer explain(&err, "discard saved rows")
 	return p.within(NameOnlyHere, func(dir *asuser.Dir) error { return dir.Remove(id + ".sql") })
 }
 
 // PruneReplaced removes the files of repairs before a time.
 func (p Place) PruneReplaced(before time.Time) (err error) {
-	defer explain(&err, "remove old replaced rows")
+	defer explain(&err, "remove old files of replaced rows")
 	return p.within(NameRepairs, func(dir *asuser.Dir) error {
 		names, err := dir.Names()
 		for _, name := range names {

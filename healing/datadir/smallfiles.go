@@ -33,7 +33,7 @@ const (
 // Mark puts the marker into a datadir, with a reason for the operator. Where it
 // is already, it stays as it is.
 func Mark(datadir, reason string) (err error) {
-	defer explain(&err, "mark the datadir")
+	defer explain(&err, "write the datadir's marker file")
 	return asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error {
 		f, err := dir.Create(MarkerName, 0o640)
 		if errors.Is(err, fs.ErrExist) {
@@ -53,20 +53,20 @@ func Mark(datadir, reason string) (err error) {
 
 // Unmark removes the marker, whatever it is; none is fine.
 func Unmark(datadir string) (err error) {
-	defer explain(&err, "unmark the datadir")
+	defer explain(&err, "remove the datadir's marker file")
 	return asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error { return errors.Join(dir.Remove(MarkerName), dir.Sync()) })
 }
 
 // Marked says whether the marker is in a datadir, and its reason. Anything of
 // that name counts, readable or not.
 func Marked(datadir string) (marked bool, reason string, err error) {
-	defer explain(&err, "look for the marker")
+	defer explain(&err, "check for the marker file")
 	err = withReal(datadir, func(dir *asuser.Dir) error {
 		_, err := dir.Stat(MarkerName)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		marked, reason = err == nil, "the marker cannot be read"
+		marked, reason = err == nil, "the marker file cannot be read"
 		if text, err := dir.Read(MarkerName, MaxSmall); err == nil {
 			reason = strings.TrimSuffix(string(text), "\n")
 		}
@@ -77,13 +77,13 @@ func Marked(datadir string) (marked bool, reason string, err error) {
 
 // NoteRepair puts the note into a datadir, or another one in its place.
 func NoteRepair(datadir string, text []byte) (err error) {
-	defer explain(&err, "note a repair in the datadir")
+	defer explain(&err, "write the row repair record")
 	return withReal(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairName, text, 0o640) })
 }
 
 // RepairNote is the note in a datadir, nil for none.
 func RepairNote(datadir string) (text []byte, err error) {
-	defer explain(&err, "read the note of a repair")
+	defer explain(&err, "read the row repair record")
 	err = withReal(datadir, func(dir *asuser.Dir) (err error) {
 		if text, err = dir.Read(RepairName, MaxSmall); errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -95,14 +95,14 @@ func RepairNote(datadir string) (text []byte, err error) {
 
 // ForgetRepair removes the note; none is fine.
 func ForgetRepair(datadir string) (err error) {
-	defer explain(&err, "remove the note of a repair")
+	defer explain(&err, "remove the row repair record")
 	return withReal(datadir, func(dir *asuser.Dir) error { return errors.Join(dir.Remove(RepairName), dir.Sync()) })
 }
 
 // ForgetRepairBefore removes the note where it was last written before an operator's decision,
 // and says whether it did.
 func ForgetRepairBefore(datadir string, decided time.Time) (forgotten bool, err error) {
-	defer explain(&err, "settle the note of a repair")
+	defer explain(&err, "clear the row repair record")
 	err = withReal(datadir, func(dir *asuser.Dir) error {
 		note, err := dir.Stat(RepairName)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && !time.Unix(note.Mtim.Unix()).Before(decided) {

@@ -78,7 +78,7 @@ func Enough(from *asuser.Dir, names []string, to string, keep func(total int64) 
 		return err
 	}
 	if keep := keep(int64(total)); int64(free) < need+keep {
-		return fmt.Errorf("the file system of %s has %s free, the copy has %s and %s must stay free (rebuild.min_free)", to, size.Text(int64(free)), size.Text(need), size.Text(keep))
+		return fmt.Errorf("the file system of %s has %s free, but the clone needs %s and %s must stay free (rebuild.min_free)", to, size.Text(int64(free)), size.Text(need), size.Text(keep))
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func (p Place) Path(name string) string { return filepath.Join(p.Root, name) }
 // guard staging-place shows.
 type PlaceError struct{ Reason string }
 
-func (e *PlaceError) Error() string { return "staging place: " + e.Reason }
+func (e *PlaceError) Error() string { return "staging area: " + e.Reason }
 
 // Unfit makes a *PlaceError of an error, where there is one.
 func Unfit(err error) error {
@@ -101,12 +101,12 @@ func (p Place) check() error {
 	case len(d.LinkedDirs) > 0:
 		return fmt.Errorf("%s in the datadir %s is a symbolic link to a directory elsewhere", d.LinkedDirs[0], d.Path)
 	case d.MountPoint && !p.Inside():
-		return fmt.Errorf("the datadir %s is a mount point, which only an area inside it can be exchanged with: leave rebuild.staging_dir empty", d.Path)
+		return fmt.Errorf("the datadir %s is a mount point, so the staging area must be inside it: leave rebuild.staging_dir empty", d.Path)
 	case d.MountPoint && d.Mode&0o002 != 0:
-		return fmt.Errorf("%s is writable by every user", d.Path)
+		return fmt.Errorf("%s is world-writable", d.Path)
 	case d.MountPoint:
 	case !d.ParentWritable:
-		return fmt.Errorf("no right to write to %s, the datadir's parent", filepath.Dir(d.Path))
+		return fmt.Errorf("no write permission on %s, the datadir's parent directory", filepath.Dir(d.Path))
 	case Within(p.Root, d.Path):
 		return fmt.Errorf("%s is inside the datadir %s", p.Root, d.Path)
 	case Within(d.Path, p.Root):
@@ -131,10 +131,10 @@ func CheckArea(parent *asuser.Dir, name string, of Ref, user uint32) error {
 	case area.Uid != 0 && area.Uid != user && area.Uid != uint32(os.Geteuid()):
 		return fmt.Errorf("%s belongs to user %d, not to the datadir's owner %d", path, area.Uid, user)
 	case area.Mode&0o002 != 0:
-		return fmt.Errorf("%s is writable by every user", path)
+		return fmt.Errorf("%s is world-writable", path)
 	}
 	if area.Dev != of.Dev {
-		return fmt.Errorf("%s is on another file system than %s", parent.Join(name), of.Path)
+		return fmt.Errorf("%s is not on the same file system as %s", parent.Join(name), of.Path)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func known(name string) bool {
 // fs.ErrNotExist where there is none.
 func (p Place) Find(name string) (Ref, error) {
 	if !known(name) {
-		return Ref{}, fmt.Errorf("find a staging directory: %q is not one", name)
+		return Ref{}, fmt.Errorf("%q is not a known staging directory", name)
 	}
 	return RefOf(p.Path(name))
 }
@@ -211,7 +211,7 @@ func (p Place) Adopt(name string, live Ref) (_ Ref, err error) {
 		return Ref{}, err
 	}
 	if now != live {
-		return Ref{}, fmt.Errorf("%w: the live datadir was %s, it is %s", ErrOther, live, now)
+		return Ref{}, fmt.Errorf("%w: the live datadir changed from %s to %s", ErrOther, live, now)
 	}
 	return p.Find(name)
 }
@@ -250,9 +250,9 @@ func (p Place) ProveExchange() error {
 	})
 	switch {
 	case errors.Is(err, unix.EXDEV):
-		err = fmt.Errorf("the datadir and %s are not on one mount of one file system: %w", p.Root, err)
+		err = fmt.Errorf("the datadir and %s are not on the same mount: %w", p.Root, err)
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENOSYS):
-		err = fmt.Errorf("the file system cannot exchange directories: %w", err)
+		err = fmt.Errorf("the file system cannot swap directories atomically: %w", err)
 	}
 	return Unfit(err)
 }
@@ -285,12 +285,12 @@ func (p Place) ProveMode() error {
 			return err
 		}
 		if dir.Close(); dir.Mode&0o7777 != mode {
-			return fmt.Errorf("it becomes %04o", dir.Mode&0o7777)
+			return fmt.Errorf("the resulting mode is %04o", dir.Mode&0o7777)
 		}
 		return nil
 	})
 	if err != nil {
-		return &PlaceError{Reason: fmt.Sprintf("the datadir's mode, %04o, cannot be given to a copy (%v): chmod it to %04o, or let the sidecar set such modes (RestrictSUIDSGID=, CAP_FSETID)",
+		return &PlaceError{Reason: fmt.Sprintf("cannot apply the datadir's mode %04o to a clone (%v): chmod the datadir to %04o, or allow the sidecar to set such modes (RestrictSUIDSGID=, CAP_FSETID)",
 			mode, err, mode&0o777)}
 	}
 	return nil

@@ -78,13 +78,13 @@ func TestP32PlaceRefusals(t *testing.T) {
 	must(t, os.Chmod(filepath.Join(base, "open"), 0o777))
 	for name, c := range map[string]struct{ datadir, staging, text string }{
 		"linked schema":     {filepath.Join(base, "linked"), "", "big in the datadir"},
-		"other file system": {d, other, "another file system"},
+		"other file system": {d, other, "not on the same file system"},
 		"inside":            {d, filepath.Join(d, ".stage"), "inside the datadir"},
 		"itself":            {d, d, "inside the datadir"},
 		"around":            {d, base, "is inside"},
 		"relative":          {d, "stage", "not an absolute path"},
 		"a file":            {d, filepath.Join(base, "plain"), "not a directory"},
-		"for every user":    {d, filepath.Join(base, "open"), "writable by every user"},
+		"for every user":    {d, filepath.Join(base, "open"), "world-writable"},
 		"no parent":         {d, filepath.Join(base, "no", "stage"), "no such file"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -195,7 +195,7 @@ func TestProveExchange(t *testing.T) {
 	must(t, p.ProveExchange()) // the area need not exist
 	p.Root = filepath.Join("/dev/shm", filepath.Base(base))
 	err := p.ProveExchange()
-	wantError(t, err, "not on one mount of one file system")
+	wantError(t, err, "not on the same mount")
 	var place *PlaceError
 	if !errors.As(err, &place) {
 		t.Fatalf("%v is not a *PlaceError", err)
@@ -244,12 +244,12 @@ func TestMarker(t *testing.T) {
 	if exists(victim) {
 		t.Fatal("wrote through a link")
 	}
-	check(true, "the marker cannot be read")
+	check(true, "the marker file cannot be read")
 	// So does a socket.
 	must(t, Unmark(d))
 	lis, err := net.Listen("unix", filepath.Join(d, MarkerName))
 	must(t, err)
-	check(true, "the marker cannot be read")
+	check(true, "the marker file cannot be read")
 	must(t, lis.Close())
 	// A missing datadir is not an unmarked one.
 	if _, _, err := Marked(filepath.Join(base, "no")); err == nil {

@@ -85,7 +85,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
 		return nil
 	}
-	t.o.Logger.Info("found errant GTIDs without data; they block no switchover or failover", "gtids", unchecked, "statements", watchdog.Few(what))
+	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", watchdog.Few(what))
 	t.compared = now
 	return t.store(next)
 }
@@ -135,7 +135,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *w
 		return v, nil, err
 	}
 	if v.Data, v.Server = last.Data(), obs.ServerUUID; v.Data == "" || last.Observation.ServerUUID != v.Server {
-		return v, nil, errors.New("the server's files are not known yet")
+		return v, nil, errors.New("mysqld's file paths have not been read yet")
 	}
 	if v.Log, err = logsOf(&last).Newest(); err != nil {
 		return v, nil, err
@@ -151,7 +151,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *w
 		Objects: t.o.Server.Objects, AtPrimary: primary.Contents,
 		ObjectsThere: func(ctx context.Context) ([]string, error) {
 			if !primary.Observation.Reachable {
-				return nil, errors.New("the primary cannot be asked whether an emptied table is a MEMORY table")
+				return nil, errors.New("cannot check whether an emptied table is a MEMORY table: the primary is unreachable")
 			}
 			return t.o.Peers.Objects(ctx, primary.Report.Node)
 		}}
@@ -161,7 +161,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *w
 	}
 	newest, ok := found.Last()
 	if !ok {
-		return v, nil, errors.New("the binary logs do not have " + d.unchecked)
+		return v, nil, errors.New("the binary logs do not contain " + d.unchecked)
 	}
 	if v.Last, err = binlog.FingerprintOf(newest); err != nil { // first, so that it cannot be of a later transaction
 		return v, nil, err

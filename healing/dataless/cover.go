@@ -96,7 +96,7 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 
 	answer, err := t.ask(ctx, node)
 	if err != nil {
-		return fmt.Errorf("ask %s for its GTIDs without data: %w", node, err)
+		return fmt.Errorf("ask %s for its errant GTIDs that change no data: %w", node, err)
 	}
 	set, there := answer.Dataless.GTIDs, answer.Observation
 	if set == "" || !there.Reachable || !state.WrittenBy(set, there.ServerUUID) || !state.Holds(there.Executed, set) {
@@ -114,7 +114,7 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 			return err
 		}
 		covered = true
-		t.o.Logger.Info("covered errant GTIDs without data with empty transactions", "written_by", node, "gtids", set)
+		t.o.Logger.Info("injected empty transactions for errant GTIDs that change no data", "written_by", node, "gtids", set)
 		return nil
 	})
 }

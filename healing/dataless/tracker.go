@@ -100,7 +100,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 			return nil
 		case obs := <-t.observed:
 			if err := t.Step(ctx, obs); err != nil && ctx.Err() == nil && quote.News(&logged, err.Error()) {
-				t.o.Logger.Info("could not check or cover errant GTIDs; will retry", "error", err)
+				t.o.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
 			}
 		}
 	}

@@ -116,7 +116,7 @@ func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view stat
 	case err != nil:
 		return err
 	case !applies || obs.ServerUUID != v.Server:
-		t.o.Logger.Info("forgot errant GTIDs without data because the data or the binary logs were replaced", "gtids", v.GTIDs)
+		t.o.Logger.Info("cleared the list of errant GTIDs that change no data, because the datadir or the binary logs were replaced", "gtids", v.GTIDs)
 		t.compared = comparison{}
 		return t.store(verdict{})
 	case t.everyMemberHas(ctx, v.GTIDs, view):

@@ -47,7 +47,7 @@ type backup struct {
 func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int) (func(context.Context, net.Conn) error, error) {
 	settings, may := d.o.Backups[name]
 	if !may {
-		return nil, fmt.Errorf("%w: %q is no tool that this node gives backups with", watchdog.ErrNoDonor, name)
+		return nil, fmt.Errorf("%w: backup tool %q is not enabled on the donor", watchdog.ErrNoDonor, name)
 	}
 	fence, err := d.admit(ctx, l)
 	if err != nil {
@@ -55,7 +55,7 @@ func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int
 	}
 	live, err := d.o.Server.Live(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("look at the server before a backup: %w", err)
+		return nil, fmt.Errorf("check mysqld before the backup: %w", err)
 	}
 	found, err := d.o.Tools.Fit(ctx, name, live.Flavor, live.VersionNumber)
 	var told []string
@@ -68,7 +68,7 @@ func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int
 	select {
 	case d.slot <- struct{}{}:
 	case <-time.After(busyWait):
-		return nil, errors.New("another backup of this server is running")
+		return nil, errors.New("another backup is running on the donor")
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -104,7 +104,7 @@ func (b *backup) serve(ctx context.Context, conn net.Conn) error {
 func endStream(conn net.Conn, left <-chan struct{}) error {
 	if half, ok := conn.(interface{ CloseWrite() error }); ok {
 		if err := half.CloseWrite(); err != nil {
-			return fmt.Errorf("end the stream: %w", err)
+			return fmt.Errorf("close the stream: %w", err)
 		}
 	}
 	select {
@@ -158,7 +158,7 @@ func (b *backup) targetDir() (string, error) {
 		err = os.Lchown(dir, int(b.live.UID), int(b.live.GID))
 	}
 	if err != nil {
-		return dir, fmt.Errorf("make a directory for temporary files: %w", err)
+		return dir, fmt.Errorf("create a temporary directory: %w", err)
 	}
 	b.argv = append(b.argv, "--target-dir="+dir)
 	return dir, nil
@@ -185,7 +185,7 @@ func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool
 	return transfer.Send(ctx, conn, transfer.SendOptions{
 		From: from, Pace: b.fence.pace, Count: b.d.o.Count, Total: b.live.Bytes, Stall: b.d.o.Stall, Blameless: ofTheLease,
 		Finish: func() error {
-			ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not end within %s of its last byte", b.tool, tool.EndTimeout))
+			ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", b.tool, tool.EndTimeout))
 			defer cancel()
 			return p.Succeeded(ctx)
 		},

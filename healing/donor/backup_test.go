@@ -178,7 +178,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 func TestBackupAdmits(t *testing.T) {
 	d := scriptedDonor(t, endless, nil)
 	for _, name := range []tool.Name{"sh", "", tool.Xtrabackup} {
-		if _, err := d.Backup(t.Context(), Lease{}, name, 0); err == nil || !strings.Contains(err.Error(), "no tool that this node gives backups with") {
+		if _, err := d.Backup(t.Context(), Lease{}, name, 0); err == nil || !strings.Contains(err.Error(), "is not enabled on the donor") {
 			t.Errorf("tool %q: %v", name, err)
 		}
 	}
@@ -194,10 +194,10 @@ func TestBackupAdmits(t *testing.T) {
 	_ = conn.Close()
 	t.Logf("it ended: %v", <-d.result)
 	for says, change := range map[string]func(*Options, *server){
-		"mariabackup is for MariaDB, and this server is mysql": func(_ *Options, s *server) { s.live.Flavor = "mysql" },
-		"of version 10.11, and the server of 11.4":             func(_ *Options, s *server) { s.live.VersionNumber = 110402 },
-		"mariadb-backup is in none of":                         func(o *Options, _ *server) { o.Tools.Dirs = []string{t.TempDir()} },
-		"no grants":                                            func(_ *Options, s *server) { s.err = errors.New("no grants") },
+		"mariabackup requires MariaDB, but the server is mysql": func(_ *Options, s *server) { s.live.Flavor = "mysql" },
+		"is version 10.11, but the server is version 11.4":      func(_ *Options, s *server) { s.live.VersionNumber = 110402 },
+		"mariadb-backup not found in":                           func(o *Options, _ *server) { o.Tools.Dirs = []string{t.TempDir()} },
+		"no grants":                                             func(_ *Options, s *server) { s.err = errors.New("no grants") },
 		watchdog.ErrTokenStale.Error(): func(o *Options, _ *server) {
 			o.Check = func(string, uint64, string) error { return watchdog.ErrTokenStale }
 		},

@@ -85,10 +85,10 @@ var longOption = regexp.MustCompile(`^--[A-Za-z0-9][A-Za-z0-9_-]*(=.*)?$`)
 func CheckArgs(args []string) error {
 	for _, arg := range args {
 		if !longOption.MatchString(arg) {
-			return errors.New("an argument is not a long option, as --name=value")
+			return errors.New("arguments must be long options (--name=value)")
 		}
 		if refused(arg) != "" {
-			return fmt.Errorf("--%s cannot be added: it changes what the backup is or costs, or says a secret", optionName(arg))
+			return fmt.Errorf("--%s is not allowed: it changes the backup's content or cost, or exposes a secret", optionName(arg))
 		}
 	}
 	return nil
@@ -137,17 +137,17 @@ const fileArgsTimeout = 10 * time.Second
 func fileArgs(ctx context.Context, tools *tool.Finder, live Live) ([]string, error) {
 	program, err := tools.Program("my_print_defaults")
 	if err != nil {
-		return nil, fmt.Errorf("what option files say to a backup tool is not known: %w", err)
+		return nil, fmt.Errorf("cannot determine the backup tool's settings in the option files: %w", err)
 	}
 	argv := slices.Concat([]string{program}, optionFiles(live.Args), toolGroups)
 	said, err := tool.Command{Argv: argv, UID: live.UID, GID: live.GID}.Output(ctx, fileArgsTimeout)
 	if err != nil {
-		return nil, fmt.Errorf("ask what option files say to a backup tool: %w", err)
+		return nil, fmt.Errorf("read the backup tool's settings from the option files: %w", err)
 	}
 	args := strings.Split(strings.TrimSuffix(said, "\n"), "\n")
 	for _, arg := range args {
 		if name := refused(arg); strings.HasPrefix(arg, "--") && name != "" && !slices.Contains(overruled, name) {
-			return nil, fmt.Errorf("an option file of the server says --%s to backup tools (groups %s), and a copy made so would not be whole: give it to your own backups on their command line", optionName(arg), strings.Join(toolGroups, ", "))
+			return nil, fmt.Errorf("an option file sets --%s for backup tools (groups %s), which would make the clone incomplete: move it to the command line of your own backups", optionName(arg), strings.Join(toolGroups, ", "))
 		}
 	}
 	return args, nil

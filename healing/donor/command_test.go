@@ -54,13 +54,13 @@ func TestOptionFilesThatSpoilABackup(t *testing.T) {
 		t.Errorf("a backup of some databases: %v", err)
 	}
 	live.Args = []string{"--defaults-file=" + dir + "/none"}
-	if why := lacks(dirs); !strings.Contains(why, "ask what option files say") {
+	if why := lacks(dirs); !strings.Contains(why, "read the backup tool's settings") {
 		t.Errorf("no such file: %q", why)
 	}
-	if why := lacks(dirs[:1]); !strings.Contains(why, "my_print_defaults is in none of") {
+	if why := lacks(dirs[:1]); !strings.Contains(why, "my_print_defaults not found in") {
 		t.Errorf("no program that reads the files: %q", why)
 	}
-	if why := lacks(nil); !strings.Contains(why, "mariadb-backup is in none of") || !strings.Contains(why, "install it") {
+	if why := lacks(nil); !strings.Contains(why, "mariadb-backup not found in") || !strings.Contains(why, "install it") {
 		t.Errorf("no tool here: %q", why)
 	}
 }

@@ -32,7 +32,7 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 	if os.Geteuid() != 0 {
 		conn, err := connect(ctx, socket)
 		if err != nil {
-			return nil, fmt.Errorf("dial mysqld's socket: %w", err)
+			return nil, fmt.Errorf("connect to mysqld's socket: %w", err)
 		}
 		return conn, nil
 	}
@@ -46,7 +46,7 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("dial mysqld's socket as %s: %w", name, err)
+		return nil, fmt.Errorf("connect to mysqld's socket as %s: %w", name, err)
 	}
 	return conn, nil
 }
@@ -54,19 +54,19 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 // idsOf finds a user who is not root.
 func idsOf(name string) (uid, gid uint32, err error) {
 	if name == "" {
-		return 0, 0, errors.New("no user to dial mysqld's socket as: set donor.os_user")
+		return 0, 0, errors.New("no OS user is configured for connecting to mysqld's socket: set donor.os_user")
 	}
 	u, err := user.Lookup(name)
 	if err != nil {
-		return 0, 0, fmt.Errorf("find the user to dial mysqld's socket as: %w", err)
+		return 0, 0, fmt.Errorf("look up the OS user for connecting to mysqld's socket: %w", err)
 	}
 	uid64, uidErr := strconv.ParseUint(u.Uid, 10, 32)
 	gid64, gidErr := strconv.ParseUint(u.Gid, 10, 32)
 	if err := errors.Join(uidErr, gidErr); err != nil {
-		return 0, 0, fmt.Errorf("find the ids of the user %s: %w", name, err)
+		return 0, 0, fmt.Errorf("look up the uid and gid of user %s: %w", name, err)
 	}
 	if uid64 == 0 || gid64 == 0 {
-		return 0, 0, fmt.Errorf("user %s is root or of its group: mysqld's socket is never dialled as root", name)
+		return 0, 0, fmt.Errorf("user %s has uid or gid 0: a donor never connects to mysqld's socket as root", name)
 	}
 	return uint32(uid64), uint32(gid64), nil
 }
@@ -90,11 +90,11 @@ func become(uid, gid uint32) error {
 		{unix.SYS_SETRESUID, keep, uintptr(uid), keep},
 	} {
 		if _, _, errno := unix.RawSyscall(call[0], call[1], call[2], call[3]); errno != 0 {
-			return fmt.Errorf("give up root's ids: %w", errno)
+			return fmt.Errorf("drop root privileges: %w", errno)
 		}
 	}
 	if unix.Geteuid() != int(uid) || unix.Getegid() != int(gid) { // of this thread
-		return errors.New("give up root's ids: they are still there")
+		return errors.New("drop root privileges: the uid or gid did not change")
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func become(uid, gid uint32) error {
 func connect(ctx context.Context, socket string) (net.Conn, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return nil, fmt.Errorf("make a socket: %w", err)
+		return nil, fmt.Errorf("create a socket: %w", err)
 	}
 	file := os.NewFile(uintptr(fd), socket)
 	defer func() { _ = file.Close() }() // the connection has a descriptor of its own

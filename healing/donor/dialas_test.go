@@ -159,7 +159,7 @@ func TestDialAsRefusedIDs(t *testing.T) {
 			_, err := connectAs(t.Context(), c.uid, c.gid, l.Addr().String())
 			return err
 		})
-		if err == nil || !strings.Contains(err.Error(), "give up root's ids") {
+		if err == nil || !strings.Contains(err.Error(), "drop root privileges") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -77,7 +77,7 @@ type Donor struct {
 func New(o Options) (*Donor, error) {
 	switch {
 	case o.Check == nil || o.Server == nil || o.Tools == nil || o.Logger == nil:
-		return nil, errors.New("donor: want Check, Server, Tools and a logger")
+		return nil, errors.New("donor: Check, Server, Tools and a logger are required")
 	case !filepath.IsAbs(o.StateDir):
 		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", o.StateDir)
 	case o.Stall <= 0:
@@ -85,7 +85,7 @@ func New(o Options) (*Donor, error) {
 	}
 	for name, s := range o.Backups {
 		if _, known := commands[name]; !known || s.Parallel < 0 {
-			return nil, fmt.Errorf("donor: tool %q in %d threads", name, s.Parallel)
+			return nil, fmt.Errorf("donor: invalid tool %q or thread count %d", name, s.Parallel)
 		}
 		if err := CheckArgs(s.Args); err != nil {
 			return nil, fmt.Errorf("donor: %s: %w", name, err)

@@ -123,13 +123,13 @@ func (m *Mysqld) StartApplier(ctx context.Context) error {
 func (m *Mysqld) Lacks(ctx context.Context, obs state.Observation) []string {
 	lacks, err := m.SQL.MissingForDonor(ctx, Account(obs))
 	if err != nil {
-		lacks = append(lacks, "whether it can be cloned is not known: "+err.Error())
+		lacks = append(lacks, "cannot determine whether it supports CLONE: "+err.Error())
 	}
 	if obs.Flavor != "mariadb" {
 		return lacks // CLONE is there
 	}
 	if live, err := m.live(ctx, obs); err != nil {
-		lacks = append(lacks, "whether a tool can copy it is not known: "+err.Error())
+		lacks = append(lacks, "cannot determine whether a backup tool can clone it: "+err.Error())
 	} else if err := toolFor(ctx, m.Tools, live); err != nil {
 		lacks = append(lacks, err.Error())
 	}

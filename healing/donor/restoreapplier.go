@@ -57,12 +57,12 @@ func (d *Donor) begin(ctx context.Context, r record) error {
 // giveBack has the server be as it was before the tool, which is gone, changed it.
 func (d *Donor) giveBack(ctx context.Context, r record) error {
 	if r.StopsApplier {
-		ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, fmt.Errorf("not done within %s", restoreTimeout))
+		ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, fmt.Errorf("timed out after %s", restoreTimeout))
 		defer cancel()
 		if err := d.o.Server.StartApplier(ctx); err != nil {
-			return fmt.Errorf("restore the applier after a backup: %w", err)
+			return fmt.Errorf("restart the SQL thread after a backup: %w", err)
 		}
-		d.o.Logger.Info("applier restored, a backup may have stopped it", "tool", r.Tool)
+		d.o.Logger.Info("started the SQL thread, which the backup may have stopped", "tool", r.Tool)
 	}
 	if err := os.Remove(RecordPath(d.o.StateDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the record of the backup: %w", err)
@@ -78,7 +78,7 @@ func (d *Donor) RestoreApplier(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		d.o.Logger.Warn("donor not restored yet", "error", err)
+		d.o.Logger.Warn("cannot restore the donor's state after a backup; will retry", "error", err)
 		if retry.Wait(ctx, restorePause) != nil {
 			return nil
 		}
@@ -103,17 +103,17 @@ func (d *Donor) restore(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look for an earlier backup: %w", err)
+		return fmt.Errorf("check for an earlier backup: %w", err)
 	}
 	r := record{}
 	if err := json.Unmarshal(text, &r); err != nil {
-		d.o.Logger.Warn("record of an earlier backup cannot be read", "error", err)
+		d.o.Logger.Warn("cannot read the record of an earlier backup", "error", err)
 		r = record{StopsApplier: true}
 	}
 	killed, err := r.Process.Kill()
 	if err != nil {
-		return fmt.Errorf("end an earlier backup: %w", err)
+		return fmt.Errorf("kill an earlier backup: %w", err)
 	}
-	d.o.Logger.Warn("an earlier backup was cut off", "tool", r.Tool, "killed", killed, "restore", r.StopsApplier)
+	d.o.Logger.Warn("an earlier backup was interrupted", "tool", r.Tool, "killed", killed, "restore", r.StopsApplier)
 	return d.giveBack(ctx, r)
 }

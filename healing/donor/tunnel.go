@@ -21,7 +21,7 @@ func (d *Donor) Tunnel(ctx context.Context, l Lease) (func(context.Context, net.
 	}
 	mysqld, err := d.o.Server.Dial(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("dial mysqld for a tunnel: %w", err)
+		return nil, fmt.Errorf("connect to mysqld for the clone tunnel: %w", err)
 	}
 	return func(ctx context.Context, conn net.Conn) error {
 		ctx, cancel := context.WithCancelCause(ctx)

@@ -172,7 +172,7 @@ func (f Files) Drained(p service.Identity) bool {
 }
 
 // ErrTaken means that another process stands by already.
-var ErrTaken = errors.New("another process stands by for this state_dir")
+var ErrTaken = errors.New("another standby process is already running for this state_dir")
 
 // StandBy has StandsBy say yes, until release or the end of this process.
 func (f Files) StandBy() (release func() error, err error) {

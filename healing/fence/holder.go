@@ -109,7 +109,7 @@ func NewHolder(o Options) *Holder {
 	h := &Holder{o: o, armed: make(chan struct{}), closing: make(chan struct{}, 1), alive: o.Clock()}
 	var err error
 	if h.orders, err = o.Shared.Orders(); err != nil {
-		o.Logger.Warn("the primary's lease is taken anew", "error", err)
+		o.Logger.Warn("cannot read the saved primary lease; it will be acquired again", "error", err)
 	}
 	if h.own, h.other = o.Shared.Read(o.Standby), o.Shared.Read(!o.Standby); h.own.Opening {
 		h.own.Opening, h.own.Opened = false, o.Clock()
@@ -151,7 +151,7 @@ func (h *Holder) Arm(ctx context.Context, o Orders) error {
 		}
 	}
 	if err := errors.Join(h.note(func(*Slot) {}), h.o.Shared.Order(&o)); err != nil {
-		return fmt.Errorf("note the primary's lease: %w", err)
+		return fmt.Errorf("save the primary lease: %w", err)
 	}
 	h.arm(&o)
 	return nil
@@ -243,7 +243,7 @@ func (h *Holder) Open(ctx context.Context, open func(may func() error) error) er
 	asked := h.o.Clock()
 	err := open(func() error {
 		if noted == nil && h.left() <= o.closeAt() {
-			return fmt.Errorf("%w: the primary's lease has run out", watchdog.ErrNoQuorum)
+			return fmt.Errorf("%w: the primary lease has expired", watchdog.ErrNoQuorum)
 		}
 		return noted
 	})
@@ -386,7 +386,7 @@ func (h *Holder) goOn(ctx context.Context, o *Orders) {
 	lives := h.o.Clock()-h.alive < 2*o.beat()
 	h.mu.Unlock()
 	if err := h.renew(ctx, o, lives || h.MayBeOpen()); err != nil {
-		h.o.Logger.Debug("the primary's lease is not renewed", "error", err)
+		h.o.Logger.Debug("cannot renew the primary lease", "error", err)
 	}
 }
 
@@ -430,7 +430,7 @@ func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
 		}
 	}
 	if agreed <= len(o.Members)/2 && !h.allAbsent(ctx, o, against) {
-		return fmt.Errorf("renew the primary's lease: %w: %w", watchdog.ErrNoQuorum, errors.Join(against...))
+		return fmt.Errorf("renew the primary lease: %w: %w", watchdog.ErrNoQuorum, errors.Join(against...))
 	}
 	if open {
 		_ = h.note(func(s *Slot) { s.Until = max(s.Until, sent+o.TTL) }) // the other holder finds out by itself
@@ -441,7 +441,7 @@ func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
 // absence is a member whose machine says that its sidecar does not run.
 type absence struct{ Member }
 
-func (a absence) Error() string { return "the sidecar of " + a.Name + " does not run" }
+func (a absence) Error() string { return "the sidecar on " + a.Name + " is not running" }
 
 func (h *Holder) ask(ctx context.Context, o *Orders, m Member, r watchdog.Renewal, attached bool) error {
 	if m.Name == o.Node {
@@ -479,7 +479,7 @@ func (h *Holder) watch(ctx context.Context, o *Orders) {
 		return
 	}
 	if h.listen(); h.left() <= o.closeAt() && h.MayBeOpen() {
-		h.Close(ctx, "no majority of the sidecars has renewed its lease")
+		h.Close(ctx, "the primary lease was not renewed by a quorum of sidecars")
 	}
 }
 
@@ -511,7 +511,7 @@ func (h *Holder) Close(ctx context.Context, why string) {
 	if h.listen(); err != nil && h.MayBeOpen() || h.both().Opening && h.left() <= o.killAt()+o.beat()/2 {
 		h.kill(o, why, err)
 	} else if !h.both().Opening {
-		h.o.Logger.Warn("closed the primary to writers", "reason", why)
+		h.o.Logger.Warn("fenced the primary (set it read-only)", "reason", why)
 	}
 	shut := err == nil || h.o.Node.Gone(o.Process)
 	h.mu.Lock()
@@ -528,7 +528,7 @@ func (h *Holder) kill(o *Orders, why string, unclosed error) {
 		return
 	}
 	err := h.o.Node.Kill(o.Process)
-	h.o.Logger.Error("killed the primary because it could not be set read-only safely before its lease ended; it restarts read-only", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
+	h.o.Logger.Error("killed the primary because it could not be set read-only safely before the primary lease expired; it restarts read-only", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
 }
 
 // errands are goroutines that Run waits for. Others may close the server or renew its lease while Run

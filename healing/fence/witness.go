@@ -52,7 +52,7 @@ func (w *Witness) Renew(node string, q watchdog.Renewal) error {
 	case r.Node != node:
 		return fmt.Errorf("the primary is %s", r.Node)
 	case r.Stage() == state.StageEnding: // what it tells still counts: a server that answers may be one that nobody will open
-		refused = fmt.Errorf("%s is being failed over", node)
+		refused = fmt.Errorf("a failover from %s is in progress", node)
 	}
 	if until := now.Add(withDrift(q.TTL)); q.Open && refused == nil && until.After(w.promised) {
 		w.promised = until

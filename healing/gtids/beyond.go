@@ -50,7 +50,7 @@ func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary state
 		}
 		if err != nil {
 			for _, c := range claims {
-				c.Err = fmt.Errorf("confirm a difference to the primary: %w", err)
+				c.Err = fmt.Errorf("recheck the GTID difference against the primary: %w", err)
 			}
 			return
 		}

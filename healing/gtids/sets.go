@@ -49,7 +49,7 @@ func Held(ctx context.Context, sets Sets, obs state.Observation) (string, error)
 	for _, src := range obs.Sources {
 		var err error
 		if all, err = sets.GTIDUnion(ctx, all, src.Retrieved); err != nil {
-			return "", fmt.Errorf("add up what this node holds: %w", err)
+			return "", fmt.Errorf("combine the executed and retrieved GTID sets: %w", err)
 		}
 	}
 	return all, nil

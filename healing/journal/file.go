@@ -51,10 +51,10 @@ func load(path string) (*Journal, error) {
 		err = j.translate(b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the journal %s is damaged (%w): nothing is done until it is removed: look at the datadirs first", path, err)
+		return nil, fmt.Errorf("the journal %s is damaged (%w): resilver takes no action while it exists; check the datadirs, then remove it", path, err)
 	}
 	if j.Version < 1 || j.Version > version {
-		return nil, fmt.Errorf("the journal %s has version %d, this resilver writes %d: run the resilver that wrote it", path, j.Version, version)
+		return nil, fmt.Errorf("the journal %s has version %d, but this release writes version %d: run the resilver release that wrote it", path, j.Version, version)
 	}
 	return j, nil
 }

@@ -124,7 +124,7 @@ func (j *Journal) Place() (datadir.Place, error) {
 		return datadir.PlaceFor(j.Live.Path, j.Staging)
 	}
 	if err := j.Live.There(); err != nil {
-		return datadir.Place{}, fmt.Errorf("%w: is %s mounted?", err, j.Live.Path)
+		return datadir.Place{}, fmt.Errorf("%w: check that %s is mounted", err, j.Live.Path)
 	}
 	return datadir.PlaceInside(j.Was), nil
 }

@@ -118,15 +118,15 @@ func (l *Label) Finished() bool { return !l.Rehearsed.IsZero() }
 func (l *Label) Lacks() string {
 	switch {
 	case !l.Finished():
-		return "when it was rehearsed"
+		return "when it was test-started"
 	case l.Staged.Ino == 0, l.Live.Ino == 0, len(l.Paths) == 0:
-		return "where it and the live data lie"
+		return "the paths of the clone and the live datadir"
 	case l.Executed == "":
-		return "its transactions"
+		return "its GTID set"
 	case l.Donated == nil:
-		return "its donor's own transactions"
+		return "the transactions that originated on its donor"
 	case l.Primary == "", l.UUID == "", l.Flavor == "":
-		return "for which server, and under which primary, it was made"
+		return "which server and primary it was made for"
 	}
 	return ""
 }
@@ -146,7 +146,7 @@ func Rest(stateDir string) error { return rename(Path(stateDir), LabelPath(state
 // it unchanged lays it to rest again.
 func Wake(stateDir string) (*Journal, error) {
 	if j, err := Load(stateDir); err != nil || j != nil {
-		return nil, errors.Join(err, errors.New("an earlier job has not ended: see its journal in state_dir"))
+		return nil, errors.Join(err, errors.New("an earlier operation has not finished: see its journal in state_dir"))
 	}
 	j, err := Waiting(stateDir)
 	if err != nil {
@@ -157,7 +157,7 @@ func Wake(stateDir string) (*Journal, error) {
 
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
-		return fmt.Errorf("hand the copy's label on: %w", err)
+		return fmt.Errorf("rename the clone's metadata file: %w", err)
 	}
 	return statedir.Sync(filepath.Dir(to))
 }

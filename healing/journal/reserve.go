@@ -37,7 +37,7 @@ func allocate(path string, bytes int64) error {
 		err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, bytes), f.Sync(), f.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("reserve room for the journal: %w", err)
+		return fmt.Errorf("reserve disk space for the journal: %w", err)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func overwrite(path string, b []byte) error {
 	}
 	info, err := f.Stat()
 	if err == nil && info.Size() < int64(len(b)) {
-		err = fmt.Errorf("%s has room for %d bytes, %d are needed", path, info.Size(), len(b))
+		err = fmt.Errorf("%s has %d bytes reserved, but %d are needed", path, info.Size(), len(b))
 	}
 	if err == nil {
 		_, err = f.Write(append(b, bytes.Repeat([]byte{' '}, int(info.Size())-len(b))...))

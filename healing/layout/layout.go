@@ -97,7 +97,7 @@ func Moved(was, now map[string]string) string {
 	for _, name := range []string{"innodb_data_home_dir", "innodb_data_file_path", "innodb_log_group_home_dir", "innodb_undo_directory", "innodb_doublewrite_dir",
 		"aria_log_dir_path", "log_bin_basename", "log_bin_index", "relay_log_basename", "relay_log_index", "relay_log_info_file"} {
 		if was[name] != now[name] {
-			return fmt.Sprintf("%s is %q, it was %q", name, now[name], was[name])
+			return fmt.Sprintf("%s is now %q (was %q)", name, now[name], was[name])
 		}
 	}
 	return ""
@@ -109,11 +109,11 @@ func Moved(was, now map[string]string) string {
 func Fixed(live string, paths map[string]string) error {
 	const info, list = "relay_log_info_file", "innodb_data_file_path"
 	if !sameDir(inside(live, filepath.Dir(paths[info])), live) {
-		return &datadir.PlaceError{Reason: fmt.Sprintf("%s lies outside the datadir, at %s", info, paths[info])}
+		return &datadir.PlaceError{Reason: fmt.Sprintf("%s is stored outside the datadir, at %s", info, paths[info])}
 	}
 	for i, name := range dataFiles(paths[list]) {
 		if i == 0 && name != datadir.SystemTablespace || strings.ContainsRune(name, '/') {
-			return &datadir.PlaceError{Reason: fmt.Sprintf("%s is %s: its first file must be %s, and none may be at a path of its own", list, paths[list], datadir.SystemTablespace)}
+			return &datadir.PlaceError{Reason: fmt.Sprintf("%s is %s: the first file must be %s, and no file name may include a directory", list, paths[list], datadir.SystemTablespace)}
 		}
 	}
 	return datadir.HasSystem(service.HomeOf(live, paths))
@@ -142,7 +142,7 @@ func Outside(p datadir.Place, paths map[string]string, channel string) ([]place.
 			continue
 		}
 		if !plainChannel.MatchString(channel) {
-			return nil, &datadir.PlaceError{Reason: fmt.Sprintf("%s lies outside the datadir, at %s, and the files of replication channel %q cannot be told there", r.variable, dir, channel)}
+			return nil, &datadir.PlaceError{Reason: fmt.Sprintf("%s points outside the datadir, to %s, where resilver cannot identify the files of replication channel %q", r.variable, dir, channel)}
 		}
 		o, err := place.Find(p, dir, r.own)
 		if err != nil {
@@ -162,7 +162,7 @@ func ignored(paths map[string]string) error {
 	const variable = "ignore_db_dirs"
 	names, is := paths[variable]
 	if is && !slices.Contains(strings.Split(names, ","), datadir.NameOutside) {
-		return &datadir.PlaceError{Reason: fmt.Sprintf("the datadir is a mount point, so that a copy is staged in %s inside it, which this server takes for a schema: add %s=%s to its option file and restart it", datadir.NameOutside, variable, datadir.NameOutside)}
+		return &datadir.PlaceError{Reason: fmt.Sprintf("the datadir is a mount point, so clones are staged in its subdirectory %s, which mysqld would treat as a schema: add %s=%s to the option file and restart mysqld", datadir.NameOutside, variable, datadir.NameOutside)}
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func Gone(live string, paths map[string]string, options []string, written func(v
 				dir = filepath.Dir(dir)
 			}
 			if _, err := os.Stat(dir); err != nil {
-				return &datadir.PlaceError{Reason: fmt.Sprintf("the option files say %s, and there is no %s: mysqld would not start; make it, or correct the option", option, dir)}
+				return &datadir.PlaceError{Reason: fmt.Sprintf("the option files set %s, but %s does not exist, so mysqld would not start: create the directory or correct the option", option, dir)}
 			}
 		}
 	}

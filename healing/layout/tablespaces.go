@@ -22,7 +22,7 @@ func KnownToServer(flavor string, paths map[string]string, wanted []string) erro
 			dir = strings.Trim(strings.TrimSpace(dir), `"'`)
 			return filepath.IsAbs(dir) && strings.HasPrefix(path, strings.TrimSuffix(filepath.Clean(dir), "/")+"/")
 		}) {
-			return &datadir.PlaceError{Reason: fmt.Sprintf("%s is in no directory that innodb_directories names here", path)}
+			return &datadir.PlaceError{Reason: fmt.Sprintf("%s is outside the directories in the recipient's innodb_directories", path)}
 		}
 	}
 	return nil

@@ -134,7 +134,7 @@ func testGivenUp(t *testing.T, job func(tunnels) method.Job, plain tunnels, seco
 	case err := <-ended:
 		t.Fatalf("first clone: %v", err)
 	}
-	waits := &notice{Handler: logger(t).Handler(), of: "donor serves another clone, waiting", do: func() { v.limit.Store(2 * held) }}
+	waits := &notice{Handler: logger(t).Handler(), of: "waiting for the donor to finish another clone", do: func() { v.limit.Store(2 * held) }}
 	clone, err := method.NewClone(method.CloneOptions{Account: "resilver_clone", StallTimeout: 5 * time.Minute, BootTimeout: time.Minute, Logger: slog.New(waits)})
 	if err != nil {
 		t.Fatal(err)

@@ -60,7 +60,7 @@ func (c *Clone) Name() string { return "clone" }
 func (c *Clone) Fit(_ context.Context, f Facts) (bool, string) {
 	switch {
 	case f.Flavor != "mysql":
-		return false, fmt.Sprintf("clone is MySQL's, and this server is %s", cmp.Or(f.Flavor, "unknown"))
+		return false, fmt.Sprintf("the clone plugin requires MySQL, but the server is %s", cmp.Or(f.Flavor, "unknown"))
 	case series.Refusal(f.Flavor, f.VersionNumber) != "":
 		return false, series.Refusal(f.Flavor, f.VersionNumber)
 	}
@@ -70,7 +70,7 @@ func (c *Clone) Fit(_ context.Context, f Facts) (bool, string) {
 	if f.Scattered {
 		// CLONE puts them at the donor's very paths.
 		if err := private.CheckCover(); err != nil {
-			return false, fmt.Sprintf("clone copies tablespaces at paths of their own only where the sidecar can hide those directories from a private server: %v", err)
+			return false, fmt.Sprintf("the clone plugin can copy external tablespaces only if the sidecar can hide their directories from the temporary mysqld: %v", err)
 		}
 	}
 	return true, ""
@@ -79,19 +79,19 @@ func (c *Clone) Fit(_ context.Context, f Facts) (bool, string) {
 // Stage clones the donor into job.Staging.
 func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	if job.Tunnel == nil {
-		return Copy{}, errors.New("copy from the donor: no tunnel to it")
+		return Copy{}, errors.New("clone from the donor: no tunnel is available")
 	}
 	if err := job.check(); err != nil {
-		return Copy{}, fmt.Errorf("copy from the donor: %w", err)
+		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.Program.UID, Dial: job.Tunnel, Logger: c.o.Logger})
 	if err != nil {
-		return Copy{}, fmt.Errorf("copy from the donor: %w", err)
+		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	defer relay.Close()
 	run := &cloning{c: c, job: job, relay: relay, report: report, settings: map[string]string{}}
 	if err := run.untilDone(ctx); err != nil {
-		return Copy{}, fmt.Errorf("copy from the donor: %w", err)
+		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	done, total := run.done.Load(), run.total.Load()
 	report(done, max(done, total))
@@ -127,11 +127,11 @@ func (r *cloning) untilDone(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return r.ended(context.Cause(ctx), err)
 		case r.learn(err):
-			r.c.o.Logger.Info("scratch server is set like the donor", "settings", r.settings)
+			r.c.o.Logger.Info("adjusted the temporary mysqld's settings to match the donor", "settings", r.settings)
 		case isBusy(err) && time.Since(began) > r.c.o.StallTimeout:
 			return r.explain(err)
 		case isBusy(err):
-			r.c.o.Logger.Info("donor serves another clone, waiting", "pause", pause)
+			r.c.o.Logger.Info("waiting for the donor to finish another clone", "pause", pause)
 			select {
 			case <-ctx.Done():
 				return context.Cause(ctx)
@@ -240,7 +240,7 @@ func (r *cloning) poll(ctx context.Context, db *replica.Server) {
 	done, total, err := db.CloneProgress(ctx)
 	if err != nil || total == 0 {
 		if err != nil {
-			r.c.o.Logger.Debug("read clone progress", "error", err)
+			r.c.o.Logger.Debug("cannot read clone progress", "error", err)
 		}
 		done, total = r.relay.Bytes(), r.total.Load()
 	}

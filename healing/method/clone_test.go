@@ -166,7 +166,7 @@ func TestClone(t *testing.T) {
 	run("wrong system user", func(t *testing.T) {
 		source.exec("ALTER USER resilver_clone@localhost IDENTIFIED WITH auth_socket AS 'games'")
 		defer source.exec("ALTER USER resilver_clone@localhost IDENTIFIED WITH auth_socket AS '" + cloneUser(t) + "'")
-		refused(t, job(plain), "identified by auth_socket")
+		refused(t, job(plain), "must use auth_socket")
 	})
 	run("no BACKUP_ADMIN", func(t *testing.T) {
 		source.exec("REVOKE BACKUP_ADMIN ON *.* FROM resilver_clone@localhost")

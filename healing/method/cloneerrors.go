@@ -23,7 +23,7 @@ type StallError struct {
 }
 
 func (e *StallError) Error() string {
-	text := fmt.Sprintf("the copy stalled: not a byte for %s", e.After)
+	text := fmt.Sprintf("the clone stalled: no data received for %s", e.After)
 	if e.Line != nil {
 		text += ": " + e.Line.Error()
 	}
@@ -63,33 +63,33 @@ const (
 // passing are the numbers of a donor that cannot give a copy right now: it has no
 // connection left, is locked, serves another clone, is restarting, or out of disk.
 var passing = map[int]string{
-	1040: "the donor has no connection left (max_connections)",
-	1203: "the donor has no connection left for the account (max_user_connections)",
-	1226: "the donor has no connection left for the account (its resource limits)",
-	1205: "the donor is locked, as by a backup",
-	1053: "the donor shuts down",
-	2002: "the donor's server does not answer",
-	2003: "the donor's server does not answer",
+	1040: "the donor has too many connections (max_connections)",
+	1203: "the account has too many connections on the donor (max_user_connections)",
+	1226: "the account has reached its resource limits on the donor",
+	1205: "the donor is locked, possibly by a backup",
+	1053: "the donor is shutting down",
+	2002: "the donor's mysqld is unreachable",
+	2003: "the donor's mysqld is unreachable",
 	2006: "the connection to the donor was lost",
 	2013: "the connection to the donor was lost",
 
 	erDiskFull:      "the donor's disk is full",
-	erTooManyClones: "the donor serves another clone",
+	erTooManyClones: "the donor is busy with another clone",
 }
 
 const (
-	strayHint = "the donor has a tablespace at a path of its own that was not known when the rebuild began"
-	strayCure = ": rebuild again, or, where the primary has none there, from another donor (`resilver rebuild --from NODE`)"
-	spaceHint = "the copy has no room in the staging area: free some, or choose another rebuild.staging_dir"
+	strayHint = "the donor has an external tablespace that was unknown when the rebuild began"
+	strayCure = ": retry the rebuild or, if the primary has no tablespace at that path, use another donor (`resilver rebuild --from NODE`)"
+	spaceHint = "not enough disk space for the clone in the staging area: free some space, or change rebuild.staging_dir"
 	// A CLONE that does not refuse such a path itself (8.0) is stopped there by the kernel.
-	fileHint = "the scratch server cannot write a file of the copy: in the staging area, look at that disk and at what mysqld may do there; outside of it nothing is written, and " +
+	fileHint = "the temporary mysqld cannot write a file of the clone; if the file is in the staging area, check that disk and mysqld's permissions; if it is outside, the write was blocked because " +
 		strayHint + strayCure
 )
 
 // ofFiles are the numbers by which the scratch server says that it cannot write the copy. Where
 // it quotes them, they are of the donor's files, and mean something else.
 var ofFiles = map[int]string{
-	erFileExists: "a file of the copy would replace one that is here, which stays as it is: " + strayHint + strayCure,
+	erFileExists: "the clone would overwrite an existing file, which was left unchanged: " + strayHint + strayCure,
 	erCreateFile: fileHint,
 	erCreateDir:  fileHint,
 	erOpenFile:   fileHint,
@@ -159,19 +159,19 @@ func (r *cloning) explain(err error) error {
 	hint := ""
 	switch number {
 	case erAccessDenied, erAuthSocket:
-		hint = fmt.Sprintf("the donor refuses %s: it must be identified by auth_socket as the donor's donor.os_user (see resilver grants)", account)
+		hint = fmt.Sprintf("the donor denied access to %s: the account must use auth_socket and map to the donor's donor.os_user (see resilver grants)", account)
 	case erNoPrivilege:
-		hint = fmt.Sprintf("%s lacks BACKUP_ADMIN at the donor (see resilver grants)", account)
+		hint = fmt.Sprintf("%s lacks BACKUP_ADMIN on the donor (see resilver grants)", account)
 	case erPluginMissing:
-		hint = "the donor lacks a plugin: plugin_load_add=mysql_clone.so and auth_socket.so belong into its option file"
+		hint = "the donor lacks a plugin: add plugin_load_add=mysql_clone.so and auth_socket.so to its option file"
 	case erWrongValue: // of a path: the scratch server knows the covers alone
 		hint = strayHint + strayCure
 	case erClonePlugin:
-		hint = "the donor has a plugin that this server's plugin_dir does not have"
+		hint = "the donor has a plugin that is missing from the recipient's plugin_dir"
 	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem, erCloneOS, erClonePlatform:
-		hint = "donor and recipient do not match"
+		hint = "the donor and the recipient are incompatible"
 	case erCloneEncrypted:
-		hint = "the donor has encrypted tablespaces, which are not copied: take another (`resilver rebuild --from NODE`)"
+		hint = "the donor has encrypted tablespaces, which resilver cannot clone: use another donor (`resilver rebuild --from NODE`)"
 	case erNetRead:
 		if line := r.relay.Err(); line != nil {
 			return fmt.Errorf("the connection to the donor was lost: %w (%w)", line, err)
@@ -238,13 +238,13 @@ func complete(staging string) error {
 		return info, err
 	}
 	if _, err := at("#clone/#status_in_progress"); !errors.Is(err, os.ErrNotExist) {
-		return errors.Join(errors.New("check the copy: it is marked as unfinished"), err)
+		return errors.Join(errors.New("check the clone: it is marked as unfinished"), err)
 	}
 	for _, name := range []string{"#clone/#status_fix", "ibdata1", "mysql.ibd"} {
 		if info, err := at(name); err != nil {
-			return fmt.Errorf("check the copy: %w", err)
+			return fmt.Errorf("check the clone: %w", err)
 		} else if !info.IsFile() {
-			return fmt.Errorf("check the copy: %s is not a file", name)
+			return fmt.Errorf("check the clone: %s is not a file", name)
 		}
 	}
 	return nil

@@ -26,7 +26,7 @@ func TestHintsOfFiles(t *testing.T) {
 		}
 	}
 	donors := &mysql.MySQLError{Number: erCloneDonor, Message: "Clone Donor Error: 1016 : Can't open file."}
-	if err := r.explain(donors); strings.Contains(err.Error(), "scratch server") {
+	if err := r.explain(donors); strings.Contains(err.Error(), "temporary mysqld") {
 		t.Errorf("a file of the donor's: %v", err)
 	}
 }

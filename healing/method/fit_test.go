@@ -51,13 +51,13 @@ func TestPhysicalFit(t *testing.T) {
 	}{
 		"mariabackup":     {physical(t, tool.Mariabackup, none, dir), Facts{Flavor: "mariadb", VersionNumber: 101106}, ""},
 		"xtrabackup":      {physical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 80405}, ""},
-		"other flavour":   {physical(t, tool.Mariabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "for MariaDB, and this server is mysql"},
-		"no flavour":      {physical(t, tool.Xtrabackup, dir), Facts{}, "for MySQL, and this server is unknown"},
-		"too old":         {physical(t, tool.Mariabackup, dir), Facts{Flavor: "mariadb", VersionNumber: 100525}, "the oldest that is supported is MariaDB 10.6"},
-		"missing":         {physical(t, tool.Mariabackup, none), Facts{Flavor: "mariadb", VersionNumber: 101106}, "mariadb-backup is in none of"},
-		"no unpacker":     {physical(t, tool.Xtrabackup, bare), Facts{Flavor: "mysql", VersionNumber: 80405}, "xbstream is in none of"},
-		"another version": {physical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "of version 8.4, and the server of 9.7"},
-		"says nonsense":   {physical(t, tool.Mariabackup, odd), Facts{Flavor: "mariadb", VersionNumber: 101106}, "not understood"},
+		"other flavour":   {physical(t, tool.Mariabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "requires MariaDB, but the server is mysql"},
+		"no flavour":      {physical(t, tool.Xtrabackup, dir), Facts{}, "requires MySQL, but the server is unknown"},
+		"too old":         {physical(t, tool.Mariabackup, dir), Facts{Flavor: "mariadb", VersionNumber: 100525}, "the oldest supported version is MariaDB 10.6"},
+		"missing":         {physical(t, tool.Mariabackup, none), Facts{Flavor: "mariadb", VersionNumber: 101106}, "mariadb-backup not found in"},
+		"no unpacker":     {physical(t, tool.Xtrabackup, bare), Facts{Flavor: "mysql", VersionNumber: 80405}, "xbstream not found in"},
+		"another version": {physical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "is version 8.4, but the server is version 9.7"},
+		"says nonsense":   {physical(t, tool.Mariabackup, odd), Facts{Flavor: "mariadb", VersionNumber: 101106}, "unexpected output"},
 		"does not run":    {physical(t, tool.Xtrabackup, odd), Facts{Flavor: "mysql", VersionNumber: 80405}, "no such option"},
 	} {
 		fits, why := c.p.Fit(t.Context(), c.f)

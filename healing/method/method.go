@@ -78,7 +78,7 @@ type Copy struct {
 func (j *Job) check() error {
 	switch {
 	case !filepath.IsAbs(j.Area) || filepath.Dir(j.Staging) != filepath.Clean(j.Area):
-		return fmt.Errorf("staging directory %q is not in the area %q", j.Staging, j.Area)
+		return fmt.Errorf("staging directory %q is not in the staging area %q", j.Staging, j.Area)
 	}
 	if _, err := os.Lstat(j.Staging); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the staging directory %s must not exist", j.Staging)

@@ -26,7 +26,7 @@ type PhysicalOptions struct {
 func (o *PhysicalOptions) check() error {
 	switch {
 	case len(o.Dirs) == 0:
-		return errors.New("no directories to look for the tools in")
+		return errors.New("the search path for backup tools is empty")
 	case o.Parallel < 0 || o.UseMemory < 0:
 		return fmt.Errorf("%d threads and %d bytes of memory are out of bounds", o.Parallel, o.UseMemory)
 	case o.StallTimeout <= 0:
@@ -71,7 +71,7 @@ func (p *Physical) Fit(ctx context.Context, f Facts) (bool, string) {
 		return false, err.Error()
 	}
 	if f.Scattered && p.name == tool.Xtrabackup {
-		return false, "xtrabackup was never run here with tablespaces at paths of their own: where it puts them is not known"
+		return false, "xtrabackup is untested with external tablespaces: resilver cannot tell where it would write them"
 	}
 	return true, ""
 }
@@ -80,14 +80,14 @@ func (p *Physical) Fit(ctx context.Context, f Facts) (bool, string) {
 func (p *Physical) Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	out, err := p.stage(ctx, job, report)
 	if err != nil {
-		return Copy{}, fmt.Errorf("copy from the donor: %w", err)
+		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	return out, nil
 }
 
 func (p *Physical) stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	if job.Backup == nil {
-		return Copy{}, errors.New("no way to ask the donor for a backup")
+		return Copy{}, errors.New("cannot request a backup from the donor")
 	}
 	if err := job.check(); err != nil {
 		return Copy{}, err
@@ -118,7 +118,7 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 		return Copy{}, err
 	}
 	if is.kind != typeBackup {
-		return Copy{}, fmt.Errorf("the copy is %s, want %s", is.kind, typeBackup)
+		return Copy{}, fmt.Errorf("the clone's backup_type is %s, expected %s", is.kind, typeBackup)
 	}
 	set, replicated, err := position(dir, p.name)
 	return Copy{Reported: set, Replicated: replicated, Bytes: n}, err

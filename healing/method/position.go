@@ -48,11 +48,11 @@ func position(dir *asuser.Dir, by tool.Name) (set string, replicated bool, err e
 			set, err = from.parse(text, validGTID[by])
 		}
 		if err != nil {
-			return "", false, fmt.Errorf("read the copy's position: %s: %w", name, err)
+			return "", false, fmt.Errorf("read the clone's GTID position: %s: %w", name, err)
 		}
 		return set, from.replicated, nil
 	}
-	return "", false, fmt.Errorf("read the copy's position: there is neither %s nor %s", slaveInfoNames[0], binlogInfoNames[0])
+	return "", false, fmt.Errorf("read the clone's GTID position: neither %s nor %s exists", slaveInfoNames[0], binlogInfoNames[0])
 }
 
 // slaveInfoSet is the statement that MariaDB's and Percona's tool write:
@@ -63,12 +63,12 @@ func parseSlaveInfo(text string, valid func(string) error) (string, error) {
 	found := slaveInfoSet.FindAllStringSubmatch(text, -1)
 	switch len(found) {
 	case 0:
-		return "", errors.New("it names no GTID: the donor does not replicate by GTID")
+		return "", errors.New("no GTID found: the donor does not use GTID replication")
 	case 1:
 		set := joined(found[0][2])
 		return set, valid(set)
 	}
-	return "", fmt.Errorf("it names %d positions: the donor has several sources", len(found))
+	return "", fmt.Errorf("found %d positions: the donor has several sources", len(found))
 }
 
 // parseBinlogInfo reads "file TAB position TAB GTID"; MySQL's set may go over
@@ -76,13 +76,13 @@ func parseSlaveInfo(text string, valid func(string) error) (string, error) {
 func parseBinlogInfo(text string, valid func(string) error) (string, error) {
 	fields := strings.SplitN(strings.TrimSpace(text), "\t", 3)
 	if len(fields) < 2 || strings.TrimSpace(fields[0]) == "" {
-		return "", fmt.Errorf("it is not understood: %q", shorten(text))
+		return "", fmt.Errorf("cannot parse %q", shorten(text))
 	}
 	if _, err := strconv.ParseUint(strings.TrimSpace(fields[1]), 10, 64); err != nil {
-		return "", fmt.Errorf("it is not understood: %q", shorten(text))
+		return "", fmt.Errorf("cannot parse %q", shorten(text))
 	}
 	if len(fields) < 3 || joined(fields[2]) == "" {
-		return "", errors.New("it names no GTID: the donor writes none")
+		return "", errors.New("no GTID found: the donor does not log GTIDs")
 	}
 	set := joined(fields[2])
 	return set, valid(set)
@@ -110,7 +110,7 @@ var validGTID = map[tool.Name]func(string) error{
 		for part := range strings.SplitSeq(set, ",") {
 			m := mariadbGTID.FindStringSubmatch(part)
 			if m == nil || domains[m[1]] {
-				return fmt.Errorf("%q is no GTID position", shorten(set))
+				return fmt.Errorf("%q is not a GTID position", shorten(set))
 			}
 			domains[m[1]] = true
 		}
@@ -119,7 +119,7 @@ var validGTID = map[tool.Name]func(string) error{
 	tool.Xtrabackup: func(set string) error {
 		for part := range strings.SplitSeq(set, ",") {
 			if !mysqlGTID.MatchString(part) {
-				return fmt.Errorf("%q is no GTID set", shorten(set))
+				return fmt.Errorf("%q is not a GTID set", shorten(set))
 			}
 		}
 		return nil
@@ -161,7 +161,7 @@ func parseCheckpoints(text string) (checkpoints, error) {
 		name, value, ok := strings.Cut(line, "=")
 		name = strings.TrimSpace(name)
 		if _, twice := values[name]; !ok || twice {
-			return checkpoints{}, fmt.Errorf("line %q is not understood", shorten(line))
+			return checkpoints{}, fmt.Errorf("cannot parse line %q", shorten(line))
 		}
 		values[name] = strings.TrimSpace(value)
 	}
@@ -177,9 +177,9 @@ func parseCheckpoints(text string) (checkpoints, error) {
 	case c.kind != typeBackup && c.kind != typeApplied && c.kind != typePrepared:
 		return checkpoints{}, fmt.Errorf("backup_type is %q", c.kind)
 	case c.from != 0:
-		return checkpoints{}, fmt.Errorf("from_lsn is %d: the backup is not a full one", c.from)
+		return checkpoints{}, fmt.Errorf("from_lsn is %d: not a full backup", c.from)
 	case c.to == 0 || c.latest < c.to:
-		return checkpoints{}, fmt.Errorf("it ends at %d and goes to %d", c.latest, c.to)
+		return checkpoints{}, fmt.Errorf("last_lsn %d and to_lsn %d are inconsistent", c.latest, c.to)
 	}
 	return c, nil
 }

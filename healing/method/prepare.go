@@ -15,7 +15,7 @@ import (
 // was whole was proved before, and the rehearsal boots what comes of it.
 func (p *Physical) Prepare(ctx context.Context, job Job) error {
 	if err := p.prepare(ctx, job); err != nil {
-		return fmt.Errorf("prepare the copy: %w", err)
+		return fmt.Errorf("prepare the clone: %w", err)
 	}
 	return nil
 }
@@ -50,12 +50,12 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	case err != nil:
 		return err
 	case after.kind != typeApplied && after.kind != typePrepared:
-		return fmt.Errorf("%s said OK, but the copy is still %s", p.name, after.kind)
+		return fmt.Errorf("%s reported success, but the clone is still %s", p.name, after.kind)
 	case after.to != before.to:
-		return fmt.Errorf("the copy ended at log sequence number %d before, and ends at %d now", before.to, after.to)
+		return fmt.Errorf("the clone's final log sequence number changed from %d to %d", before.to, after.to)
 	}
 	if info, err := dir.Stat("ibdata1"); err != nil || !info.IsFile() {
-		return errors.Join(errors.New("there is no ibdata1 in the copy"), err)
+		return errors.Join(errors.New("the clone has no ibdata1"), err)
 	}
 	return nil
 }

@@ -35,13 +35,13 @@ func TestCloneScattered(t *testing.T) {
 	if fits, why := clone.Fit(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: 90704, Scattered: true}); fits != (os.Geteuid() == 0) {
 		t.Fatalf("fits %v as user %d: %s", fits, os.Geteuid(), why)
 	}
-	refused(t, job, "that was not known when the rebuild began")
+	refused(t, job, "that was unknown when the rebuild began")
 	must(t, os.RemoveAll(job.Staging))
 	if os.Geteuid() != 0 {
 		return // only root can make covers
 	}
 	job.Covers = covers[1:]
-	refused(t, job, "that was not known when the rebuild began")
+	refused(t, job, "that was unknown when the rebuild began")
 	must(t, os.RemoveAll(job.Staging))
 	for _, c := range covers {
 		emptied(t, c.From)

@@ -250,7 +250,7 @@ func TestTrapX9ToolsThatFail(t *testing.T) {
 	for name, c := range map[string]struct{ script, says string }{
 		"prints success and fails":      {"cat STREAM; " + ok + "; exit 1", "exit status 1"},
 		"fails after its last byte":     {"cat STREAM; echo 'Error: cannot release the lock' >&2; exit 3", "cannot release the lock"},
-		"ends well and says nothing":    {"cat STREAM", "without"},
+		"ends well and says nothing":    {"cat STREAM", "did not print"},
 		"says success, then complains":  {"cat STREAM; " + ok + "; echo 'FATAL ERROR: not so' >&2", "not so"},
 		"is killed after its last byte": {"cat STREAM; " + ok + "; kill -9 $$", "killed"},
 		"killed in the middle":          {"head -c 100000 STREAM; kill -9 $$", "killed"},
@@ -299,15 +299,15 @@ func TestStageRefusesWhatIsNoBackup(t *testing.T) {
 		"an incremental one":         {maria, map[string]string{marks: strings.Replace(full, "full-backuped", "incremental", 1), binlog: "b.1\t4\t0-1-5\n"}, "incremental"},
 		"a prepared one":             {maria, map[string]string{marks: strings.Replace(full, "full-backuped", "log-applied", 1), binlog: "b.1\t4\t0-1-5\n"}, "log-applied"},
 		"no position":                {maria, map[string]string{marks: full}, "neither"},
-		"no gtid":                    {maria, map[string]string{marks: full, binlog: "b.1\t4\n"}, "names no GTID"},
-		"several lines":              {maria, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\nb.2\t9\t0-1-7\n"}, "no GTID position"},
-		"mysql's form":               {maria, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5\n"}, "no GTID position"},
-		"an error in its place":      {maria, map[string]string{marks: full, binlog: "ERROR 1227 (42000): Access denied\n"}, "not understood"},
-		"a bad one of a replica":     {maria, map[string]string{marks: full, slave: "Failed to read\n", binlog: "b.1\t4\t0-1-5\n"}, "does not replicate by GTID"},
+		"no gtid":                    {maria, map[string]string{marks: full, binlog: "b.1\t4\n"}, "no GTID found"},
+		"several lines":              {maria, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\nb.2\t9\t0-1-7\n"}, "not a GTID position"},
+		"mysql's form":               {maria, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5\n"}, "not a GTID position"},
+		"an error in its place":      {maria, map[string]string{marks: full, binlog: "ERROR 1227 (42000): Access denied\n"}, "cannot parse"},
+		"a bad one of a replica":     {maria, map[string]string{marks: full, slave: "Failed to read\n", binlog: "b.1\t4\t0-1-5\n"}, "does not use GTID replication"},
 		"mysql: a backup":            {xtra, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5,\n" + uuid[:35] + "3:1-9\n"}, ""},
-		"mysql: no gtid":             {xtra, map[string]string{marks: full, binlog: "b.1\t4\n"}, "names no GTID"},
-		"mysql: mariadb's form":      {xtra, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\n"}, "no GTID set"},
-		"mysql: two logs, two lines": {xtra, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5\nb.2\t4\t" + uuid + ":6-7\n"}, "no GTID set"},
+		"mysql: no gtid":             {xtra, map[string]string{marks: full, binlog: "b.1\t4\n"}, "no GTID found"},
+		"mysql: mariadb's form":      {xtra, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\n"}, "not a GTID set"},
+		"mysql: two logs, two lines": {xtra, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5\nb.2\t4\t" + uuid + ":6-7\n"}, "not a GTID set"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var chunks [][]byte

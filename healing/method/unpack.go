@@ -17,7 +17,7 @@ import (
 // lastWords is how long a program that closed its input gets to say why.
 const lastWords = 2 * time.Second
 
-var errUnpackEnded = errors.New("ended before its input did")
+var errUnpackEnded = errors.New("exited before the end of its input")
 
 // unpack feeds the stream to the unpacking program. Its input is closed, which
 // it takes for the end of a good stream whatever came (R22), only once the
@@ -44,7 +44,7 @@ func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, jo
 	if err := w.Close(); err != nil {
 		return 0, errors.Join(fmt.Errorf("unpack: %w", err), c.End())
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not end within %s of its last byte", program, tool.EndTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", program, tool.EndTimeout))
 	defer cancel()
 	if err := c.Wait(ctx); err != nil {
 		return 0, err
@@ -52,7 +52,7 @@ func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, jo
 	// It has nothing to say where all is well, and ends with status 0 also
 	// where it stopped at a file's name that it did not like.
 	if c.Complaint() != "" {
-		return 0, c.Failed(errors.New("ended with status 0, but complained"))
+		return 0, c.Failed(errors.New("exited with status 0 but reported errors"))
 	}
 	return n, nil
 }

@@ -21,7 +21,7 @@ func (m *Instance) AtRest(ctx context.Context, last *Last, sets gtids.Sets) (exe
 	if last.Bare {
 		return "", "", nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, LogsTimeout, fmt.Errorf("not done within %s", LogsTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, LogsTimeout, fmt.Errorf("timed out after %s", LogsTimeout))
 	defer cancel()
 	seen, o := last.Observation, last.Observation
 	executed = seen.Executed
@@ -31,11 +31,11 @@ func (m *Instance) AtRest(ctx context.Context, last *Last, sets gtids.Sets) (exe
 			executed, err = sets.GTIDUnion(ctx, executed, since)
 		}
 		if err != nil {
-			return "", "", fmt.Errorf("what it executed since it was last seen: %w", err)
+			return "", "", fmt.Errorf("read the transactions executed since mysqld was last seen: %w", err)
 		}
 	}
 	if all := o.LogBin && o.LogUpdates; !all && !last.longReadOnly() {
-		return "", "", errors.New("what it executed since it was last seen is in no binary log, and it was not seen read-only without interruption")
+		return "", "", errors.New("cannot determine what mysqld executed since it was last seen: it does not write all transactions to a binary log, and was not observed to be continuously read-only")
 	}
 	seen.Executed = executed
 	if held, err = gtids.Held(ctx, sets, seen); err != nil {
@@ -43,10 +43,10 @@ func (m *Instance) AtRest(ctx context.Context, last *Last, sets gtids.Sets) (exe
 	}
 	channels, err := binlog.Channels(binlog.LogsOf(last.Datadir, last.Paths, "relay_log", true))
 	if err != nil {
-		return "", "", fmt.Errorf("what it has received: %w", err)
+		return "", "", fmt.Errorf("read the received transactions: %w", err)
 	}
 	if len(channels) == 0 {
-		return "", "", errors.New("what it has received: its relay logs are not there")
+		return "", "", errors.New("read the received transactions: the relay logs are missing")
 	}
 	for _, channel := range channels {
 		received, err := channel.GTIDs(ctx, o.Flavor)
@@ -54,7 +54,7 @@ func (m *Instance) AtRest(ctx context.Context, last *Last, sets gtids.Sets) (exe
 			held, err = sets.GTIDUnion(ctx, held, received)
 		}
 		if err != nil {
-			return "", "", fmt.Errorf("what it has received: %w", err)
+			return "", "", fmt.Errorf("read the received transactions: %w", err)
 		}
 	}
 	return executed, held, nil

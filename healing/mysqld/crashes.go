@@ -59,7 +59,7 @@ type CrashDetector struct {
 func NewCrashDetector(stateDir string, server Server, known Memory, log *slog.Logger) *CrashDetector {
 	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, known: known, log: log}
 	if _, err := statedir.Load(d.path, &d.record); err != nil {
-		log.Warn("earlier crashes of mysqld are forgotten", "error", err)
+		log.Warn("cannot read the record of earlier mysqld crashes; ignoring it", "error", err)
 		d.record = crashRecord{}
 	}
 	return d
@@ -105,7 +105,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 		}
 	})
 	if crashed {
-		d.log.Warn("mysqld crashed and may have lost committed rows; its data are not trusted until they are verified", "setting", setting)
+		d.log.Warn("mysqld crashed and may have lost committed rows; its data is not trusted until verified", "setting", setting)
 	}
 	return nil
 }
@@ -176,6 +176,6 @@ func (d *CrashDetector) update(change func(*crashRecord)) {
 		return
 	}
 	if err := statedir.Store(d.path, d.record); err != nil {
-		d.log.Warn("the crash check of mysqld is not stored", "error", err)
+		d.log.Warn("cannot save the result of the mysqld crash check", "error", err)
 	}
 }

@@ -28,18 +28,18 @@ func (m *Instance) AwaitDeath(ctx context.Context, last *Last, patience time.Dur
 }
 
 // errAlive is a server that was dead and answers again.
-var errAlive = errors.New("mysqld answers again")
+var errAlive = errors.New("mysqld is reachable again")
 
 func (m *Instance) dead(ctx context.Context, last *Last) error {
 	status, err := m.Service.Status(ctx)
 	if err != nil {
-		return fmt.Errorf("whether it runs is not known, because its manager does not answer: %w", err)
+		return fmt.Errorf("cannot tell whether mysqld is running: the service manager is unreachable: %w", err)
 	}
 	if status.Running {
 		if obs := m.Server.Observe(ctx); obs.Reachable {
 			return errAlive
 		}
-		return fmt.Errorf("its manager runs it (process %d, died %d times before)", status.PID, status.Deaths)
+		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Deaths)
 	}
 	id := service.Identify{Datadir: last.Datadir, Home: service.HomeOf(last.Datadir, last.Paths), Socket: m.Socket, PIDFile: last.Paths["pid_file"]}
 	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrAsleep) {
@@ -48,7 +48,7 @@ func (m *Instance) dead(ctx context.Context, last *Last) error {
 	p, err := m.Machine.Find(ctx, id)
 	if err == nil {
 		pid := p.PID
-		return errors.Join(fmt.Errorf("process %d runs it, and its manager does not know of it", pid), p.Close())
+		return errors.Join(fmt.Errorf("mysqld is running as process %d, outside the service manager", pid), p.Close())
 	}
 	if !errors.Is(err, service.ErrNotRunning) {
 		return err

@@ -30,7 +30,7 @@ func placesOf(last *Last) []written {
 	if last.Datadir == "" {
 		return nil
 	}
-	out := []written{{last.Datadir, "the data"}}
+	out := []written{{last.Datadir, "the datadir"}}
 	add := func(path, holds string) {
 		if path == "" {
 			return

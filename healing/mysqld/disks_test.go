@@ -10,7 +10,7 @@ import (
 // TestPlacesOf: relative paths lie in the datadir, and tmpdir is a list.
 func TestPlacesOf(t *testing.T) {
 	last := Last{Datadir: "/d", Paths: map[string]string{"relay_log_basename": "/relay/r", "log_bin_basename": "", "innodb_undo_directory": "./", "tmpdir": "/t1:/t2"}}
-	want := []written{{"/d", "the data"}, {"/relay", "relay logs"}, {"/d", "undo logs"}, {"/t1", "temporary files"}, {"/t2", "temporary files"}}
+	want := []written{{"/d", "the datadir"}, {"/relay", "relay logs"}, {"/d", "undo logs"}, {"/t1", "temporary files"}, {"/t2", "temporary files"}}
 	if got := placesOf(&last); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

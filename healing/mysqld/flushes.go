@@ -60,10 +60,10 @@ func (l *Last) MayLack(again time.Time) string {
 		}
 	}
 	if flushes == nil {
-		return "it has crashed, and whether it had synced what it committed is not known"
+		return "mysqld crashed, and it is unknown whether its commits were synced to disk"
 	}
 	if why := flushes.loses(machine); why != "" {
-		return "it has crashed, and may have lost what it had committed, by " + why
+		return "mysqld crashed and may have lost committed transactions because of " + why
 	}
 	return ""
 }

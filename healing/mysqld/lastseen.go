@@ -20,23 +20,23 @@ import (
 func (l *Last) Enough() error {
 	switch {
 	case l.Datadir == "":
-		return errors.New("what it was is not known: no earlier look at it is kept in state_dir")
+		return errors.New("mysqld's last state is unknown: state_dir has no record of it")
 	case l.ReadAt.IsZero():
-		return errors.New("too little of it was seen since it was started last: how it is run, and its paths")
+		return errors.New("resilver has not read mysqld's command line and paths since mysqld last started")
 	}
 	dir, err := datadir.Inspect(l.Datadir)
 	if err != nil {
 		return err
 	}
 	if dir.Ino != l.Inode {
-		return fmt.Errorf("%s is another directory than the one that it ran on", l.Datadir)
+		return fmt.Errorf("%s has been replaced since mysqld last ran on it", l.Datadir)
 	}
 	if err := datadir.HasSystem(service.HomeOf(l.Datadir, l.Paths)); err != nil {
 		return err
 	}
 	if l.Observation.Flavor == "mysql" {
 		if _, err := os.Lstat(filepath.Join(l.Datadir, "auto.cnf")); err != nil {
-			return fmt.Errorf("the copy would get another server_uuid: %w", err)
+			return fmt.Errorf("the clone would get a different server_uuid: %w", err)
 		}
 	}
 	return nil
@@ -47,11 +47,11 @@ func (l *Last) Unfit() string {
 	o := &l.Observation
 	switch {
 	case o.Writable():
-		return "it was writable when it was last seen: was it the primary?"
+		return "it was writable when last seen, so it may have been the primary"
 	case l.Role == state.RolePrimary:
 		return "it was the primary when it was last seen"
 	case o.Source() != nil && !l.sourceIsCurrent():
-		return "its source configuration had changed when it was last seen, and was not read anew"
+		return "its replication settings had changed when it was last seen, and resilver has not read the new ones"
 	}
 	return ""
 }
@@ -121,7 +121,7 @@ func (l *Last) Save(stateDir string) error {
 func LoadLast(stateDir string) (Last, error) {
 	var l Last
 	if _, err := statedir.Load(lastPath(stateDir), &l); err != nil {
-		return Last{}, fmt.Errorf("what was last known of the server: %w", err)
+		return Last{}, fmt.Errorf("read mysqld's last known state: %w", err)
 	}
 	replica.FillPaths(l.Paths) // a dead server's may have been kept by an older version
 	return l, nil
@@ -190,7 +190,7 @@ func text(v any) string {
 // others, with a link that names the place.
 
 // errNeverRead is a dead server whose tablespaces are not known.
-var errNeverRead = errors.New("whether tablespaces of this node lie at paths of their own was not read while it ran")
+var errNeverRead = errors.New("resilver did not check for external tablespaces while mysqld was running")
 
 // KnownScattered are its tablespaces at paths of their own, if they were read.
 func (l *Last) KnownScattered() ([]string, error) {
@@ -203,7 +203,7 @@ func (l *Last) KnownScattered() ([]string, error) {
 // KnownExtensions is what schema mysql said of it alone, if that was read.
 func (l *Last) KnownExtensions() (replica.Extensions, error) {
 	if l.Extensions == nil {
-		return nil, errors.New("mysqld is down, and its tables were not read while it ran")
+		return nil, errors.New("mysqld is down, and resilver did not read its tables while it was running")
 	}
 	return l.Extensions, nil
 }

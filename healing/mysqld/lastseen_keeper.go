@@ -54,13 +54,13 @@ func NewKeeper(o KeeperOptions) (*Keeper, error) {
 	case o.StateDir == "" || o.Socket == "":
 		return nil, errors.New("keeper: state directory and socket are needed")
 	case o.Server == nil || o.Machine == nil || o.Logger == nil:
-		return nil, errors.New("keeper: a collaborator is missing")
+		return nil, errors.New("keeper: a required dependency is missing")
 	case o.Pause <= 0:
 		return nil, errors.New("keeper: the pause must be positive")
 	}
 	k := &Keeper{o: o, wake: make(chan struct{}, 1)}
 	if k.last, k.err = LoadLast(o.StateDir); k.err != nil {
-		o.Logger.Warn("what was last known of the server is lost", "error", k.err)
+		o.Logger.Warn("cannot read mysqld's last known state", "error", k.err)
 	}
 	return k, nil
 }
@@ -107,7 +107,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			continue
 		}
 		if err := now.Save(k.o.StateDir); err != nil {
-			k.o.Logger.Warn("what is known of the server is not kept", "error", err)
+			k.o.Logger.Warn("cannot save mysqld's last known state", "error", err)
 			continue
 		}
 		steady, sets, written = now.steady(), now.sets(), time.Now()
@@ -126,7 +126,7 @@ func (k *Keeper) details(ctx context.Context) {
 	defer cancel()
 	now, err := k.read(ctx, was)
 	if err != nil {
-		k.o.Logger.Debug("details of the server not read", "error", err)
+		k.o.Logger.Debug("cannot read mysqld's configuration details", "error", err)
 		return
 	}
 	k.mu.Lock()

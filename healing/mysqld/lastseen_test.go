@@ -129,11 +129,11 @@ func TestAtRest(t *testing.T) {
 		"no binary log, never opened": {func(_ *testing.T, l *Last) {
 			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Hour))
 		}, ""},
-		"no binary log": {func(_ *testing.T, l *Last) { l.Observation.LogBin = false }, "no binary log"},
+		"no binary log": {func(_ *testing.T, l *Last) { l.Observation.LogBin = false }, "does not write all transactions to a binary log"},
 		"no binary log, opened lately": {func(_ *testing.T, l *Last) {
 			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Second))
-		}, "no binary log"},
-		"only its own writes are logged": {func(_ *testing.T, l *Last) { l.Observation.LogUpdates = false }, "no binary log"},
+		}, "does not write all transactions to a binary log"},
+		"only its own writes are logged": {func(_ *testing.T, l *Last) { l.Observation.LogUpdates = false }, "does not write all transactions to a binary log"},
 		"binary log lost": {func(t *testing.T, l *Last) {
 			t.Helper()
 			l.ReadOnlySince = state.StampOf(looked.Add(-time.Hour))

@@ -32,7 +32,7 @@ func ReadClosedNote(stateDir string, live datadir.Ref) (*ClosedNote, error) {
 	note := new(ClosedNote)
 	there, err := statedir.Load(ClosedNotePath(stateDir), note)
 	if err != nil {
-		return nil, fmt.Errorf("how open the server was: %w", err)
+		return nil, fmt.Errorf("read the saved read-only and offline_mode settings: %w", err)
 	}
 	if !there || note.Datadir.Path != live.Path || note.Datadir.Ino != live.Ino {
 		return nil, nil
@@ -95,7 +95,7 @@ func (m *Instance) LeftClosed(dir string) string {
 	note, err := ReadClosedNote(m.StateDir, live)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("of an id that is not known (%v)", err)
+		return fmt.Sprintf("(unknown id: %v)", err)
 	case note == nil:
 		return ""
 	}

@@ -20,7 +20,7 @@ func (m *Instance) TellsWork() bool {
 func (m *Instance) AtWork(ctx context.Context) (string, error) {
 	if s, ok := m.Service.(tellsWork); ok {
 		if at, why, err := s.Person(ctx); err != nil || at {
-			return "an operator is at work on mysqld: " + why, err
+			return "an operator is working on mysqld: " + why, err
 		}
 	}
 	if s, ok := m.Service.(interface{ Check(context.Context) error }); ok {

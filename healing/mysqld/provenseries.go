@@ -14,7 +14,7 @@ func provenPath(stateDir string) string { return filepath.Join(stateDir, "proven
 func (m *Instance) Proven() watchdog.Proven {
 	var p watchdog.Proven
 	if _, err := statedir.Load(provenPath(m.StateDir), &p); err != nil {
-		m.Logger.Warn("what drills have shown here is not known: the next one shows it again", "error", err)
+		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
 	}
 	return p
 }
@@ -24,7 +24,7 @@ func (m *Instance) Proven() watchdog.Proven {
 func (m *Instance) Prove(id string) {
 	last, err := m.Known.Last()
 	if err != nil || last.Observation.Flavor == "" {
-		m.Logger.Warn("a copy was rehearsed, and on what series of servers is not known", "error", err)
+		m.Logger.Warn("cannot record the successful test-start: the server's release series is unknown", "error", err)
 		return
 	}
 	flavor, version := last.Observation.Flavor, last.Observation.VersionNumber
@@ -37,6 +37,6 @@ func (m *Instance) Prove(id string) {
 	}
 	p[name] = id
 	if err := statedir.Store(provenPath(m.StateDir), p); err != nil {
-		m.Logger.Warn("what a drill has shown is not kept: it has to be shown again", "error", err)
+		m.Logger.Warn("cannot save the drill result; the drill must be repeated", "error", err)
 	}
 }

@@ -35,7 +35,7 @@ func ReadWiped(stateDir string) (*WipedNote, error) {
 	}
 	live, err := datadir.RefOf(note.Placeholder.Path)
 	if err != nil {
-		return nil, fmt.Errorf("look at the datadir that was wiped: %w", err)
+		return nil, fmt.Errorf("inspect the wiped datadir: %w", err)
 	}
 	if live.Ino != note.Placeholder.Ino { // the device may have another number after a reboot
 		return nil, nil
@@ -74,7 +74,7 @@ func ForgetWiped(stateDir string) (kept bool, err error) {
 func (m *Instance) Wiped() *watchdog.Wiped {
 	note, err := ReadWiped(m.StateDir)
 	if err != nil {
-		m.Logger.Warn("whether this node was wiped is not known", "error", err)
+		m.Logger.Warn("cannot determine whether this node was wiped", "error", err)
 	}
 	if err != nil || note == nil {
 		return nil

@@ -71,13 +71,13 @@ func Find(p datadir.Place, path string, own []string) (Part, error) {
 func misplaced(p datadir.Place, dir datadir.Ref) error {
 	switch {
 	case dir.Same(p.Live.Ref):
-		return fmt.Errorf("%s is the datadir %s under another name", dir.Path, p.Live.Path)
+		return fmt.Errorf("%s is another path to the datadir %s", dir.Path, p.Live.Path)
 	case datadir.Within(dir.Path, p.Live.Path):
-		return fmt.Errorf("%s is a directory inside the datadir, which a copy does not have", dir.Path)
+		return fmt.Errorf("%s is a subdirectory of the datadir that a clone would not contain", dir.Path)
 	case datadir.Within(dir.Path, p.Root):
 		return fmt.Errorf("%s is in the staging area %s", dir.Path, p.Root)
 	case strings.Contains(dir.Path+"/", "/"+datadir.NameOutside+"/"):
-		return fmt.Errorf("%s is in an area of resilver's own", dir.Path)
+		return fmt.Errorf("%s is inside a directory reserved for resilver", dir.Path)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (p *Part) inspect() error {
 			case !e.IsDir() && !e.IsFile():
 				return fmt.Errorf("%s is neither a file nor a directory", dir.Join(name))
 			case e.Dev != dir.Dev:
-				return fmt.Errorf("%s is on another file system than %s", dir.Join(name), dir.Path)
+				return fmt.Errorf("%s is not on the same file system as %s", dir.Join(name), dir.Path)
 			}
 		}
 		owner, err := dir.OwnerOf(".")
@@ -118,9 +118,9 @@ func (p *Part) inspect() error {
 func writable(dir *asuser.Dir) error {
 	switch {
 	case dir.Mode&0o002 != 0:
-		return fmt.Errorf("%s is writable by every user", dir.Path)
+		return fmt.Errorf("%s is world-writable", dir.Path)
 	case !datadir.Writable(dir.Path):
-		return fmt.Errorf("no right to write to %s", dir.Path)
+		return fmt.Errorf("no write permission on %s", dir.Path)
 	}
 	return nil
 }
@@ -297,7 +297,7 @@ func (p Part) take(copied datadir.Ref, keep func(total int64) int64) error {
 		})
 	})
 	if err != nil {
-		return fmt.Errorf("place the copy's entries for %s: %w", p.Dir.Path, err)
+		return fmt.Errorf("stage the clone's files for %s: %w", p.Dir.Path, err)
 	}
 	return nil
 }
@@ -319,7 +319,7 @@ func carry(from, to *asuser.Dir, name string) error {
 func (p Part) clear(copied bool, shelf string) error {
 	err := p.Dir.There()
 	if err != nil {
-		return fmt.Errorf("clear the area in %s: %w", p.Dir.Path, err)
+		return fmt.Errorf("clear the staging area in %s: %w", p.Dir.Path, err)
 	}
 	if copied && !p.Whole {
 		err = asuser.With(p.Waiting(""), datadir.Empty)
@@ -352,7 +352,7 @@ func Returning(p datadir.Place, k datadir.Kept, parts []Part, tablespaces []stri
 	s = Swap{Live: p.Live.Ref, Copy: k.Ref, From: k.ID}
 	for _, part := range parts {
 		if !part.Whole && !slices.ContainsFunc(k.Outside, func(shelf datadir.Ref) bool { return shelf.Path == part.Shelf(k.ID) }) {
-			return s, datadir.Unfit(fmt.Errorf("no files of %s are in %s", k.ID, part.Dir.Path))
+			return s, datadir.Unfit(fmt.Errorf("old datadir %s has no files in %s", k.ID, part.Dir.Path))
 		}
 	}
 	for _, shelf := range k.Outside {
@@ -362,13 +362,13 @@ func Returning(p datadir.Place, k datadir.Kept, parts []Part, tablespaces []stri
 		}
 		more, err := part.shelved(shelf, k.ID)
 		if err != nil {
-			return s, datadir.Unfit(fmt.Errorf("the files of %s in %s: %w", k.ID, part.Dir.Path, err))
+			return s, datadir.Unfit(fmt.Errorf("check the files of old datadir %s in %s: %w", k.ID, part.Dir.Path, err))
 		}
 		s.Tablespaces = append(s.Tablespaces, more...)
 	}
 	for _, path := range k.Tablespaces {
 		if !slices.Contains(s.Tablespaces, path) {
-			return s, datadir.Unfit(fmt.Errorf("tablespace %s of %s is gone", path, k.ID))
+			return s, datadir.Unfit(fmt.Errorf("tablespace %s of old datadir %s is missing", path, k.ID))
 		}
 	}
 	if s.Parts, err = Scatter(p, parts, tablespaces, s.Tablespaces); err != nil {
@@ -397,7 +397,7 @@ func (p Part) shelved(shelf datadir.Ref, id string) (tablespaces []string, err e
 			case strings.HasSuffix(name, tablespaceEnding):
 				tablespaces = append(tablespaces, filepath.Join(p.Dir.Path, name))
 			default:
-				return fmt.Errorf("the server in service would not look for %s there", name)
+				return fmt.Errorf("mysqld's current configuration does not expect %s in that directory", name)
 			}
 		}
 		return err

@@ -39,7 +39,7 @@ func Placeholder(p datadir.Place, parts []Part, reason string, preserve []string
 		err = parts[i].Take(ref, func(int64) int64 { return 0 }) // room is what the wipe is for
 	}
 	if err != nil {
-		return ref, fmt.Errorf("make the placeholder for the datadir: %w", err)
+		return ref, fmt.Errorf("create the placeholder datadir: %w", err)
 	}
 	return ref, nil
 }

@@ -113,7 +113,7 @@ func (d dirs) do(r Rename) error {
 	case here != r.Ino || to == nil:
 		return fmt.Errorf("%w: inode %d is neither at %s nor at %s", datadir.ErrOther, r.Ino, r.From, r.To)
 	case there != r.For:
-		return fmt.Errorf("%s has appeared meanwhile, and is in the way", r.To)
+		return fmt.Errorf("%s was created unexpectedly and blocks the swap", r.To)
 	case r.For != 0:
 		return from.Exchange(filepath.Base(r.From), to, filepath.Base(r.To))
 	}

@@ -172,7 +172,7 @@ func (s *Swap) alone() error {
 			return err
 		}
 		if i := slices.IndexFunc(there, func(r Rename) bool { return !fresh[entry{r.From, r.Ino}] }); i >= 0 {
-			return fmt.Errorf("%s has appeared meanwhile", there[i].From)
+			return fmt.Errorf("%s was created unexpectedly", there[i].From)
 		}
 	}
 	return nil
@@ -323,7 +323,7 @@ func (s *Swap) Lock() (Locks, error) {
 		}
 	}
 	if len(all) < 2 {
-		return nil, errors.Join(fmt.Errorf("lock two system tablespaces: %d are in %q", len(all), s.homes()), all.Release())
+		return nil, errors.Join(fmt.Errorf("lock both system tablespaces: found %d in %q", len(all), s.homes()), all.Release())
 	}
 	return all, nil
 }

@@ -428,12 +428,12 @@ func TestBackAndForth(t *testing.T) {
 // would not find, do not go live.
 func TestReturningIsRefused(t *testing.T) {
 	for text, spoil := range map[string]func(n *node){
-		"no such file":           func(n *node) { must(t, os.RemoveAll(n.at("far/b/.resilver/old/r1"))) },
-		"gone.ibd of r1 is gone": func(n *node) { must(t, os.Remove(n.at("far/b/.resilver/old/r1/gone.ibd"))) },
-		"no file ibdata1":        func(n *node) { must(t, os.Remove(n.at("logs/.resilver/old/r1/ibdata1"))) },
-		"would not look for":     func(n *node) { n.parts = n.parts[:0] },
-		"gone.ibd is in the way": func(n *node) { n.put("far/b/gone.ibd", foreign) },
-		"no files of r1 are in": func(n *node) {
+		"no such file":                          func(n *node) { must(t, os.RemoveAll(n.at("far/b/.resilver/old/r1"))) },
+		"gone.ibd of old datadir r1 is missing": func(n *node) { must(t, os.Remove(n.at("far/b/.resilver/old/r1/gone.ibd"))) },
+		"no file ibdata1":                       func(n *node) { must(t, os.Remove(n.at("logs/.resilver/old/r1/ibdata1"))) },
+		"does not expect":                       func(n *node) { n.parts = n.parts[:0] },
+		"gone.ibd already exists":               func(n *node) { n.put("far/b/gone.ibd", foreign) },
+		"old datadir r1 has no files in": func(n *node) {
 			n.put("undo/bin.1", "new")
 			part, err := Find(n.p, n.at("undo"), ownNames)
 			must(t, err)

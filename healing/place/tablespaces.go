@@ -28,7 +28,7 @@ func Scatter(p datadir.Place, parts []Part, own, wanted []string) (_ []Part, err
 	for _, path := range slices.Concat(own, wanted) {
 		at, err := locate(path)
 		if err == nil && (datadir.Within(filepath.Dir(p.Live.Path), at.dir) || datadir.Within(p.Root, at.dir)) { // a private server could not be kept from it
-			err = fmt.Errorf("%s holds tablespaces, and the datadir %s lies in it", at.dir, p.Live.Path)
+			err = fmt.Errorf("%s contains both external tablespaces and the datadir %s", at.dir, p.Live.Path)
 		}
 		if err == nil && !at.there && !slices.Contains(own, path) {
 			err = makeable(p, at, func(*asuser.Dir) error { return nil })
@@ -78,12 +78,12 @@ func Claim(parts []Part, own, wanted []string) (_ []Part, err error) {
 		case i >= 0 && slices.Contains(parts[i].Files, at.name):
 		case n >= len(own):
 			if _, err := os.Lstat(filepath.Join(at.dir, at.name)); !errors.Is(err, fs.ErrNotExist) {
-				return nil, fmt.Errorf("%s is in the way: it is no tablespace of this server's, and the new data have one of that path", path)
+				return nil, fmt.Errorf("%s already exists and is not a tablespace of the live server, but the new data needs that path", path)
 			}
 		case !at.there:
-			return nil, fmt.Errorf("the directory of this server's tablespace %s is not there: is it mounted?", path)
+			return nil, fmt.Errorf("the directory of tablespace %s is missing: check that it is mounted", path)
 		case i < 0:
-			return nil, fmt.Errorf("tablespace %s has appeared in a directory of its own", path)
+			return nil, fmt.Errorf("tablespace %s has appeared in a new external directory", path)
 		default:
 			parts[i].Files = append(parts[i].Files, at.name)
 		}
@@ -122,7 +122,7 @@ func makeable(p datadir.Place, at located, do func(parent *asuser.Dir) error) er
 		err = asuser.With(parent, do)
 	}
 	if err != nil {
-		return fmt.Errorf("the directory of tablespace %s cannot be made here: %w", filepath.Join(at.dir, at.name), err)
+		return fmt.Errorf("cannot create the directory for tablespace %s: %w", filepath.Join(at.dir, at.name), err)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (l located) in(p Part) bool { return p.Scattered && p.Dir.Path == l.dir }
 // kinds, and a relative path is another one in the copy.
 func locate(path string) (located, error) {
 	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceEnding) {
-		return located{}, fmt.Errorf("tablespace or table %s is at a path of its own where nothing can be exchanged: only InnoDB's .ibd files at absolute paths can", path)
+		return located{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
 	}
 	real, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -165,7 +165,7 @@ func (p Part) Adopt(tablespaces []string) error {
 		names, err := dir.Names()
 		for _, name := range names {
 			if !slices.Contains(files, name) && dir.RemoveEmpty(name) != nil {
-				return fmt.Errorf("%s is in %s, and is no tablespace of the copy's", name, dir.Path)
+				return fmt.Errorf("%s in %s is not a tablespace of the clone", name, dir.Path)
 			}
 		}
 		return errors.Join(err, dir.Give(context.Background(), p.owner(), files...), dir.SyncAll())
@@ -214,7 +214,7 @@ func hideLinks(schema *asuser.Dir, links *[]Link) error {
 		}
 		l := Link{datadir.Of(schema), strings.TrimSpace(string(text))}
 		if datadir.CheckPath(l.Target) != nil || filepath.Base(l.Target) != table+tablespaceEnding {
-			return fmt.Errorf("%s names %q, which is no place for its tablespace", schema.Join(name), l.Target)
+			return fmt.Errorf("%s points to %q, which is not a valid path for its tablespace", schema.Join(name), l.Target)
 		}
 		if err := schema.Rename(name, schema, table+hiddenEnding); err != nil {
 			return err
@@ -230,7 +230,7 @@ func (l Link) Follow(parts []Part, keep func(total int64) int64) error {
 	at, err := locate(l.Target)
 	i := slices.IndexFunc(parts, at.in)
 	if err != nil || i < 0 {
-		return errors.Join(fmt.Errorf("the copy has tablespace %s at a path of its own that was not there when the rebuild began", l.Target), err)
+		return errors.Join(fmt.Errorf("the clone has an external tablespace %s that did not exist when the rebuild began", l.Target), err)
 	}
 	part, table := parts[i], strings.TrimSuffix(at.name, tablespaceEnding)
 	part.Own, part.Files = nil, []string{at.name}

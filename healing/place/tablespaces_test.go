@@ -85,24 +85,24 @@ func TestScatteredRefusals(t *testing.T) {
 		own, wanted string // below base
 		text        string
 	}{
-		"another's file": {wanted: "ext/lab/foreign.ibd", text: "is in the way"},
+		"another's file": {wanted: "ext/lab/foreign.ibd", text: "already exists"},
 		"a link in the way": {func(t *testing.T, _ datadir.Place, ext string) {
 			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
-		}, "", "ext/lab/x.ibd", "is in the way"},
+		}, "", "ext/lab/x.ibd", "already exists"},
 		"own is a link": {func(t *testing.T, _ datadir.Place, ext string) {
 			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
 		}, "ext/lab/x.ibd", "", "symbolic link"},
-		"undo":               {own: "ext/uu.ibu", text: "only InnoDB's .ibd files"},
-		"no parent":          {wanted: "none/lab/x.ibd", text: "cannot be made here"},
-		"in the datadir":     {wanted: "mysql/sub/x.ibd", text: "inside the datadir"},
+		"undo":               {own: "ext/uu.ibu", text: "only InnoDB .ibd files"},
+		"no parent":          {wanted: "none/lab/x.ibd", text: "cannot create the directory"},
+		"in the datadir":     {wanted: "mysql/sub/x.ibd", text: "subdirectory of the datadir"},
 		"in the area":        {wanted: "mysql.resilver/sub/x.ibd", text: "staging area"},
-		"above the datadir":  {wanted: "x.ibd", text: "lies in it"},
-		"beside the datadir": {own: "mysql/x.ibd", text: "under another name"},
+		"above the datadir":  {wanted: "x.ibd", text: "contains both external tablespaces and the datadir"},
+		"beside the datadir": {own: "mysql/x.ibd", text: "another path to the datadir"},
 		"open to all": {func(t *testing.T, _ datadir.Place, ext string) {
 			must(t, os.Chmod(filepath.Join(ext, "lab"), 0o777))
-		}, "", "ext/lab/x.ibd", "writable by every user"},
+		}, "", "ext/lab/x.ibd", "world-writable"},
 		"parent open to all": {func(t *testing.T, _ datadir.Place, ext string) { must(t, os.Chmod(ext, 0o1777)) },
-			"", "ext/other/x.ibd", "writable by every user"},
+			"", "ext/other/x.ibd", "world-writable"},
 		"a dangling directory": {func(t *testing.T, _ datadir.Place, ext string) {
 			must(t, os.WriteFile(filepath.Join(ext, "other"), nil, 0o644))
 		}, "", "ext/other/x.ibd", "not a directory"},
@@ -149,14 +149,14 @@ func TestClaim(t *testing.T) {
 		return err
 	}
 	must(t, claim(f.own[:1], f.wanted[:1]))
-	wantError(t, claim(f.own[:1], f.wanted), "lab/far.ibd is in the way") // dropped there, and now another's
+	wantError(t, claim(f.own[:1], f.wanted), "lab/far.ibd already exists") // dropped there, and now another's
 	elsewhere := filepath.Join(f.ext, "new", "t.ibd")
 	write(t, elsewhere, "live")
 	wantError(t, claim(append(f.own, elsewhere), f.wanted), "has appeared")
-	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.own...), f.wanted), "is it mounted?")
+	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.own...), f.wanted), "check that it is mounted")
 	created := filepath.Join(f.ext, "lab", "fresh.ibd")
 	write(t, created, "live")
-	wantError(t, claim(f.own, f.wanted), "fresh.ibd is in the way")
+	wantError(t, claim(f.own, f.wanted), "fresh.ibd already exists")
 	must(t, claim(append(f.own, created), f.wanted))
 	must(t, swapOf(t, f.p, claimed...).Forward())
 	if got := f.lines(t); !sameLines(got+"\n", farNew+"\nnew/t.ibd live\n") {
@@ -192,11 +192,11 @@ func TestAdoptRefusesStrangers(t *testing.T) {
 	must(t, o.Prepare("r0"))
 	write(t, filepath.Join(o.Waiting(""), "far.ibd"), "new")
 	write(t, filepath.Join(o.Waiting(""), "other.ibd"), "of whom?")
-	wantError(t, o.Adopt(at("far.ibd")), "other.ibd is in")
+	wantError(t, o.Adopt(at("far.ibd")), "other.ibd in")
 	must(t, os.Remove(filepath.Join(o.Waiting(""), "other.ibd")))
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "no such file")
 	must(t, os.Symlink("/etc/passwd", filepath.Join(o.Waiting(""), "lost.ibd")))
-	wantError(t, o.Adopt(at("lost.ibd")), "far.ibd is in")
+	wantError(t, o.Adopt(at("lost.ibd")), "far.ibd in")
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
 }
 

@@ -68,10 +68,10 @@ func OnThread(f func() error) error {
 // covers and the writable directories. The thread must never be used again.
 func enclose(covers []Cover, writable []string) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("make a mount namespace (it needs CAP_SYS_ADMIN): %w", err)
+		return fmt.Errorf("create a mount namespace (requires CAP_SYS_ADMIN): %w", err)
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("make its mounts private: %w", err)
+		return fmt.Errorf("make the namespace's mounts private: %w", err)
 	}
 	if err := setReadOnly("/", true); err != nil {
 		return err
@@ -92,7 +92,7 @@ func enclose(covers []Cover, writable []string) error {
 	}
 	for i, c := range all {
 		if err := place(c, from[i]); err != nil {
-			return fmt.Errorf("cover %s: %w", c.Over, err)
+			return fmt.Errorf("bind-mount over %s: %w", c.Over, err)
 		}
 	}
 	return nil
@@ -164,7 +164,7 @@ func setReadOnly(path string, on bool) error {
 		attr, flags = unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}, unix.AT_RECURSIVE
 	}
 	if err := unix.MountSetattr(unix.AT_FDCWD, path, flags, &attr); err != nil {
-		return fmt.Errorf("set what can be written to in the namespace: %w", err)
+		return fmt.Errorf("set write access in the mount namespace: %w", err)
 	}
 	return nil
 }

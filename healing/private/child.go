@@ -71,6 +71,6 @@ func (c *Child) Kill() error {
 	case <-c.Done:
 		return nil
 	case <-time.After(reapTimeout):
-		return fmt.Errorf("process %d was killed and is not gone after %s", c.PID, reapTimeout)
+		return fmt.Errorf("process %d still exists %s after it was killed", c.PID, reapTimeout)
 	}
 }

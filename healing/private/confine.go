@@ -28,7 +28,7 @@ const fileRights = unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_
 
 // ErrNoConfinement is the error of CheckConfined where the kernel has no
 // Landlock that serves.
-var ErrNoConfinement = errors.New("private servers are sealed by their options alone (the kernel does it from Linux 5.19 on, where the sidecar's unit allows Landlock)")
+var ErrNoConfinement = errors.New("the temporary mysqld is isolated only by its options (a kernel sandbox requires Linux 5.19 or later and a sidecar unit that allows Landlock)")
 
 // CheckConfined says whether the kernel can keep private servers from writing
 // outside of the staging area. That needs Linux 5.19 with Landlock, and a
@@ -49,13 +49,13 @@ func CheckScratch(version int) error {
 	if version >= refusesPaths || CheckConfined() == nil || CheckCover() == nil {
 		return nil
 	}
-	return fmt.Errorf("CLONE of this series may write tablespaces at the donor's paths, among the live server's files, and %w: "+
-		"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and let the sidecar's unit or container call landlock_*; "+
-		"or, from Linux 5.12 on, run the sidecar with CAP_SYS_ADMIN and mount namespaces (under systemd: the drop-in resilver.service.d/scattered.conf, see docs/service.md); or put xtrabackup into rebuild.methods", ErrUnconfined)
+	return fmt.Errorf("in this MySQL release series, CLONE may write tablespaces to the donor's paths, among the live server's files, and %w: "+
+		"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and allow the landlock_* system calls in the sidecar's unit or container; "+
+		"or, on Linux 5.12 or later, run the sidecar with CAP_SYS_ADMIN and mount namespaces (with systemd, use the drop-in resilver.service.d/scattered.conf; see docs/service.md); or add xtrabackup to rebuild.methods", ErrUnconfined)
 }
 
 // ErrUnconfined is the error of CheckScratch.
-var ErrUnconfined = errors.New("the kernel cannot keep it from that here")
+var ErrUnconfined = errors.New("no kernel sandbox is available to prevent that")
 
 var (
 	checkConfined    sync.Once
@@ -67,10 +67,10 @@ var (
 func confine(writable []string) error {
 	version, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
 	if errno != 0 {
-		return fmt.Errorf("%w: ask for Landlock: %w", ErrNoConfinement, errno)
+		return fmt.Errorf("%w: query the Landlock version: %w", ErrNoConfinement, errno)
 	}
 	if version < 2 {
-		return fmt.Errorf("%w: Landlock of version %d forbids what a server needs", ErrNoConfinement, version)
+		return fmt.Errorf("%w: Landlock version %d blocks operations that mysqld needs", ErrNoConfinement, version)
 	}
 	rules := uint64(0)
 	for _, w := range writing {
@@ -82,7 +82,7 @@ func confine(writable []string) error {
 	attr := unix.LandlockRulesetAttr{Handled_access_fs: rules}
 	fd, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr.Handled_access_fs), 0)
 	if errno != 0 {
-		return fmt.Errorf("make a Landlock ruleset: %w", errno)
+		return fmt.Errorf("create a Landlock ruleset: %w", errno)
 	}
 	set := os.NewFile(fd, "landlock")
 	defer func() { _ = set.Close() }()
@@ -104,10 +104,10 @@ func confine(writable []string) error {
 	}
 	// Without it only a thread that may do everything can restrict itself.
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("give up new privileges: %w", err)
+		return fmt.Errorf("set no_new_privs: %w", err)
 	}
 	if _, _, errno := unix.Syscall(unix.SYS_LANDLOCK_RESTRICT_SELF, set.Fd(), 0, 0); errno != 0 {
-		return fmt.Errorf("restrict a thread by Landlock: %w", errno)
+		return fmt.Errorf("apply the Landlock ruleset: %w", errno)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func allow(set, at *os.File, rights uint64) error {
 	defer func() { _ = at.Close() }()
 	rule := unix.LandlockPathBeneathAttr{Allowed_access: rights, Parent_fd: int32(at.Fd())}
 	if _, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, set.Fd(), unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0); errno != 0 {
-		return fmt.Errorf("let a private server write in %s: %w", at.Name(), errno)
+		return fmt.Errorf("allow the temporary mysqld to write in %s: %w", at.Name(), errno)
 	}
 	return nil
 }

@@ -21,11 +21,11 @@ func (o *Options) owning(w *work) ([]string, error) {
 	}
 	f, err := w.root.Create(nameOwn, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("rehearsal server: %w", err)
+		return nil, fmt.Errorf("test-start: %w", err)
 	}
 	_, err = f.WriteString(o.Extensions.Script())
 	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("rehearsal server: %w", err)
+		return nil, fmt.Errorf("test-start: %w", err)
 	}
 	return append(o.Extensions.Loads(), "--init-file="+w.place.Work+"/"+nameOwn), nil
 }
@@ -38,7 +38,7 @@ func (o *Options) owned(ctx context.Context, db *replica.Server) (kept, foreign 
 	}
 	now, err := db.Extensions(ctx)
 	if err != nil {
-		o.Logger.Warn("the copy's plugins cannot be read", "error", err)
+		o.Logger.Warn("cannot read the clone's plugins", "error", err)
 	}
 	return o.Extensions.In(now)
 }

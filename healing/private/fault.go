@@ -32,7 +32,7 @@ type Fault struct {
 }
 
 func (f *Fault) Error() string {
-	text := fmt.Sprintf("%s the %s server: %v", f.Action, f.Role, f.Err)
+	text := fmt.Sprintf("%s the temporary mysqld (%s): %v", f.Action, f.Role, f.Err)
 	if f.Reason != "" {
 		text += ": " + f.Reason
 	}
@@ -45,7 +45,7 @@ func (f *Fault) Unwrap() error { return f.Err }
 func (s *Server) fault(action string) error {
 	err := s.err
 	if err == nil {
-		err = fmt.Errorf("it ended by itself")
+		err = fmt.Errorf("it exited unexpectedly")
 	}
 	return s.faultOf(action, err)
 }

@@ -25,16 +25,16 @@ type GTIDSets struct {
 // means that the copy is not one of the donor's past.
 func GTIDRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (bool, error) {
 	if s.Executed == "" && s.Reported == "" {
-		return false, errors.New("gtid rule: the copy has executed nothing: it is empty")
+		return false, errors.New("GTID check: the clone's GTID set is empty")
 	}
 	if s.Reported != "" {
 		below, err := subset(ctx, s.Executed, s.Reported)
 		if err != nil {
-			return false, fmt.Errorf("gtid rule: %w", err)
+			return false, fmt.Errorf("GTID check: %w", err)
 		}
 		above, err := subset(ctx, s.Reported, s.Executed)
 		if err != nil {
-			return false, fmt.Errorf("gtid rule: %w", err)
+			return false, fmt.Errorf("GTID check: %w", err)
 		}
 		switch {
 		case below && above:
@@ -42,13 +42,13 @@ func GTIDRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (bool, error) 
 		case below:
 			return true, nil
 		case !above:
-			return false, fmt.Errorf("gtid rule: the copy has executed %s, the backup reported %s: neither holds the other", s.Executed, s.Reported)
+			return false, fmt.Errorf("GTID check: the clone has executed %s, but the backup reported %s: neither set contains the other", s.Executed, s.Reported)
 		}
 	}
 	if s.Donor == "" {
-		return false, errors.New("gtid rule: what the donor had executed is not known")
+		return false, errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	return false, withinDonor(ctx, "the copy has executed", s.Executed, s.Donor, subset)
+	return false, withinDonor(ctx, "the clone has executed", s.Executed, s.Donor, subset)
 }
 
 // PositionRule is the position that a copy of MariaDB is at: the one reported
@@ -64,9 +64,9 @@ func GTIDRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (bool, error) 
 func PositionRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (string, error) {
 	switch {
 	case s.Reported == "":
-		return "", errors.New("gtid rule: no position was reported with the copy")
+		return "", errors.New("GTID check: the backup reported no position")
 	case s.Donor == "":
-		return "", errors.New("gtid rule: what the donor had executed is not known")
+		return "", errors.New("GTID check: the donor's GTID set is unknown")
 	}
 	if err := withinDonor(ctx, "the backup reported", s.Reported, s.Donor, subset); err != nil {
 		return "", err
@@ -80,23 +80,23 @@ func PositionRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (string, e
 	case err != nil:
 		return "", err
 	case s.Replicated && !holds(executed, reported):
-		return "", fmt.Errorf("gtid rule: the copy has executed %s, which is behind the reported %s", s.Executed, s.Reported)
+		return "", fmt.Errorf("GTID check: the clone has executed %s, which is behind the reported %s", s.Executed, s.Reported)
 	case holds(reported, executed):
 		return s.Reported, nil
 	case !s.Replicated:
-		return "", fmt.Errorf("gtid rule: the copy has executed %s, which is not within the reported %s", s.Executed, s.Reported)
+		return "", fmt.Errorf("GTID check: the clone has executed %s, which is not within the reported %s", s.Executed, s.Reported)
 	}
-	return s.Executed, withinDonor(ctx, "the copy has executed", s.Executed, s.Donor, subset)
+	return s.Executed, withinDonor(ctx, "the clone has executed", s.Executed, s.Donor, subset)
 }
 
 // withinDonor wants a set to be part of what the donor has executed.
 func withinDonor(ctx context.Context, what, set, donor string, subset SubsetFunc) error {
 	known, err := subset(ctx, set, donor)
 	if err != nil {
-		return fmt.Errorf("gtid rule: %w", err)
+		return fmt.Errorf("GTID check: %w", err)
 	}
 	if !known {
-		return fmt.Errorf("gtid rule: %s %s, which is more than the donor's %s", what, set, donor)
+		return fmt.Errorf("GTID check: %s %s, which is more than the donor's %s", what, set, donor)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func lastOfDomains(set string) (map[uint32]uint64, error) {
 		var domain, server uint32
 		var n uint64
 		if _, err := fmt.Sscanf(one, "%d-%d-%d", &domain, &server, &n); err != nil || fmt.Sprintf("%d-%d-%d", domain, server, n) != one {
-			return nil, fmt.Errorf("gtid rule: %q is not a position", set)
+			return nil, fmt.Errorf("GTID check: %q is not a position", set)
 		}
 		out[domain] = max(out[domain], n)
 	}

@@ -86,8 +86,8 @@ func TestPositionRule(t *testing.T) {
 		"empty table":             {"", "0-1-40", "0-1-50", "0-1-40", "behind the reported"},
 		"a table of older days":   {"0-3-9", "0-1-40", "0-1-50,0-3-9", "0-1-40", "behind the reported"},
 		"two domains":             {"0-1-40,1-2-3", "0-1-40,1-2-3", "0-1-50,1-2-3", "0-1-40,1-2-3", "0-1-40,1-2-3"},
-		"nothing reported":        {"0-1-40", "", "0-1-50", "no position was reported", "no position was reported"},
-		"donor not read":          {"", "0-1-40", "", "not known", "not known"},
+		"nothing reported":        {"0-1-40", "", "0-1-50", "reported no position", "reported no position"},
+		"donor not read":          {"", "0-1-40", "", "is unknown", "is unknown"},
 		"more than the donor":     {"", "0-1-60", "0-1-50", "more than the donor's", "more than the donor's"},
 		"the table is ahead":      {"0-1-41", "0-1-40", "0-1-50", "not within", "0-1-41"},
 		"ahead in one of two":     {"0-1-41,1-2-3", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "0-1-41,1-2-3"},
@@ -387,7 +387,7 @@ func TestRehearseMariaDB(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.Reported = "0-1-40"
-	if _, err := Rehearse(t.Context(), o); err == nil || !strings.Contains(err.Error(), "open to writers") {
+	if _, err := Rehearse(t.Context(), o); err == nil || !strings.Contains(err.Error(), "would start writable") {
 		t.Errorf("open to writers: %v", err)
 	}
 }

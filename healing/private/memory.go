@@ -89,7 +89,7 @@ func (h groups) read(root fs.FS, dir string) (limit, free int64, err error) {
 	usage, usageErr := number(fs.ReadFile(root, path.Join(dir, h.usage)))
 	stat, statErr := fs.ReadFile(root, path.Join(dir, "memory.stat"))
 	if err := errors.Join(err, usageErr, statErr); err != nil {
-		return 0, 0, fmt.Errorf("read the limit of memory in %s: %w", dir, err)
+		return 0, 0, fmt.Errorf("read the memory limit in %s: %w", dir, err)
 	}
 	free = limit - usage
 	for line := range strings.Lines(string(stat)) {

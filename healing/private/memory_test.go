@@ -34,7 +34,7 @@ func TestMemoryLeft(t *testing.T) {
 		}
 	}
 	root := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("7")}}
-	if _, _, err := memoryLeft(root); err == nil || !strings.Contains(err.Error(), "limit of memory") {
+	if _, _, err := memoryLeft(root); err == nil || !strings.Contains(err.Error(), "memory limit") {
 		t.Errorf("a usage that is not known: %v", err)
 	}
 }

@@ -26,7 +26,7 @@ func OptionFiles(ctx context.Context, p Program) ([]string, error) {
 	}
 	_, options, found := strings.Cut(string(out), argumentsText)
 	if !found {
-		return nil, fmt.Errorf("ask %s for its option files: it does not say them", p.Prefix[len(p.Prefix)-1])
+		return nil, fmt.Errorf("ask %s for its option files: its output lists no options", p.Prefix[len(p.Prefix)-1])
 	}
 	list := strings.Split(" "+strings.TrimSpace(options), " --")[1:] // values may have blanks in them
 	for i, option := range list {

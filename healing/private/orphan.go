@@ -73,7 +73,7 @@ func EndOrphans(area string) (int, error) {
 			killed, err = endOrphan(area, record)
 		}
 		if err != nil {
-			return fmt.Errorf("end the stray %s server: %w", role, err)
+			return fmt.Errorf("kill the orphaned temporary mysqld (%s): %w", role, err)
 		}
 		if killed {
 			ended++
@@ -122,7 +122,7 @@ func worksIn(pid int, area, datadir string) error {
 		return fmt.Errorf("process %d: %w", pid, err)
 	}
 	if !os.SameFile(want, cwd) {
-		return fmt.Errorf("process %d does not work in %s", pid, datadir)
+		return fmt.Errorf("the working directory of process %d is not %s", pid, datadir)
 	}
 	return nil
 }

@@ -30,11 +30,11 @@ type Program struct {
 func (p Program) check() error {
 	switch {
 	case len(p.Prefix) == 0:
-		return errors.New("no program")
+		return errors.New("no mysqld binary given")
 	case !filepath.IsAbs(p.Prefix[0]):
-		return fmt.Errorf("program %q is not an absolute path", p.Prefix[0])
+		return fmt.Errorf("binary %q is not an absolute path", p.Prefix[0])
 	case os.Geteuid() != 0 && uint32(os.Geteuid()) != p.UID:
-		return fmt.Errorf("only root or uid %d can run a private server", p.UID)
+		return fmt.Errorf("only root or uid %d can run a temporary mysqld", p.UID)
 	}
 	return nil
 }

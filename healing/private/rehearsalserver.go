@@ -18,17 +18,17 @@ import (
 // started once to roll them back: they come again by replication.
 func Rehearsal(ctx context.Context, o Options, datadir string) (*Server, error) {
 	if err := o.check(); err != nil {
-		return nil, fmt.Errorf("rehearsal server: %w", err)
+		return nil, fmt.Errorf("test-start: %w", err)
 	}
 	if filepath.Dir(datadir) != filepath.Clean(o.Area) {
-		return nil, fmt.Errorf("rehearsal server: %s is not in the staging area %s", datadir, o.Area)
+		return nil, fmt.Errorf("test-start: %s is not in the staging area %s", datadir, o.Area)
 	}
 	s, err := o.recovered(ctx, datadir)
 	var fault *Fault
 	if len(o.Extensions) == 0 || ctx.Err() != nil || !errors.As(err, &fault) {
 		return s, err
 	}
-	o.Logger.Warn("the copy does not boot with this node's own plugins, and is tried with the donor's", "error", err)
+	o.Logger.Warn("the clone does not start with this node's plugins; retrying with the donor's", "error", err)
 	o.Extensions = nil
 	if s, again := o.recovered(ctx, datadir); again == nil {
 		return s, nil
@@ -44,7 +44,7 @@ func (o *Options) recovered(ctx context.Context, datadir string) (*Server, error
 	if e.prepared == nil || !errors.As(err, &fault) || !e.prepared(fault.Tail) {
 		return s, err
 	}
-	o.Logger.Warn("the copy has prepared transactions, rolling them back", "said", fault.Reason)
+	o.Logger.Warn("rolling back prepared transactions in the clone", "said", fault.Reason)
 	if err := o.rollBackPrepared(ctx, e, datadir); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (o *Options) rehearsal(ctx context.Context, e *engine, datadir string) (*Se
 func (o *Options) rehearsalLaunch(e *engine, datadir string, more ...string) (launch, error) {
 	w, err := openWork(o.Area, roleRehearsal, datadir, o.Program)
 	if err != nil {
-		return launch{}, fmt.Errorf("rehearsal server: %w", err)
+		return launch{}, fmt.Errorf("test-start: %w", err)
 	}
 	err = CheckSeal(o.Paths)
 	var overrides []string

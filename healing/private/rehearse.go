@@ -69,7 +69,7 @@ type Rehearsed struct {
 // error the copy is of no use; no process of it is left.
 func Rehearse(ctx context.Context, o RehearseOptions) (Rehearsed, error) {
 	if o.Connect == nil {
-		return Rehearsed{}, errors.New("no way to connect")
+		return Rehearsed{}, errors.New("test-start: Connect is required")
 	}
 	s, err := Rehearsal(ctx, o.Options, o.Datadir)
 	if err != nil {
@@ -79,7 +79,7 @@ func Rehearse(ctx context.Context, o RehearseOptions) (Rehearsed, error) {
 	if err != nil {
 		return Rehearsed{}, errors.Join(err, s.Kill())
 	}
-	down, cancel := context.WithTimeoutCause(ctx, shutdownTimeout, fmt.Errorf("not down within %s", shutdownTimeout))
+	down, cancel := context.WithTimeoutCause(ctx, shutdownTimeout, fmt.Errorf("shutdown timed out after %s", shutdownTimeout))
 	defer cancel()
 	if err := s.Shutdown(down); err != nil {
 		return Rehearsed{}, err
@@ -94,12 +94,12 @@ func Rehearse(ctx context.Context, o RehearseOptions) (Rehearsed, error) {
 func (o *RehearseOptions) dress(ctx context.Context, s *Server) (Rehearsed, error) {
 	db, err := o.Connect(s.Socket())
 	if err != nil {
-		return Rehearsed{}, fmt.Errorf("connect to the copy: %w", err)
+		return Rehearsed{}, fmt.Errorf("connect to the clone: %w", err)
 	}
 	defer func() { _ = db.Disconnect() }()
 	executed, err := db.Executed(ctx)
 	if errors.Is(err, replica.ErrDenied) {
-		return Rehearsed{}, fmt.Errorf("this node's own account is refused by the copy, which has the donor's accounts: %w", err)
+		return Rehearsed{}, fmt.Errorf("the sidecar cannot log in to the clone, which has the donor's accounts: %w", err)
 	}
 	if err != nil {
 		return Rehearsed{}, err
@@ -156,7 +156,7 @@ func (o *RehearseOptions) compare(ctx context.Context, s *Server, db *replica.Se
 	}
 	lost, err := db.GTIDSubtract(ctx, before, out.Executed)
 	if err == nil && lost != "" {
-		err = fmt.Errorf("the copy has lost %s in the comparison", lost)
+		err = fmt.Errorf("the clone lost GTIDs %s during the checksum comparison", lost)
 	}
 	return err
 }
@@ -167,7 +167,7 @@ func (o *RehearseOptions) compare(ctx context.Context, s *Server, db *replica.Se
 func (o *RehearseOptions) tables(ctx context.Context, db *replica.Server) (scattered []string, err error) {
 	held, err := db.Contents(ctx)
 	if err == nil && len(held.Engines) > 0 && !o.AnyEngine {
-		err = fmt.Errorf("the copy has tables that came over empty: %s: make them InnoDB, or say --override engines", strings.Join(held.Engines, ", "))
+		err = fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines", strings.Join(held.Engines, ", "))
 	}
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (o *RehearseOptions) tables(ctx context.Context, db *replica.Server) (scatt
 	for _, path := range held.Scattered {
 		dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 		if err != nil || !slices.ContainsFunc(o.Covers, func(c Cover) bool { return dir == c.Over }) {
-			return nil, fmt.Errorf("the copy has a tablespace at a path of its own that was not there when the rebuild began: %s", path)
+			return nil, fmt.Errorf("the clone has an external tablespace that did not exist when the rebuild began: %s", path)
 		}
 	}
 	return held.Scattered, nil
@@ -210,7 +210,7 @@ func (o *RehearseOptions) position(ctx context.Context, db *replica.Server, exec
 		return "", err
 	}
 	if at != o.Reported {
-		o.Logger.Info("the copy is ahead of the position that was reported", "position", at, "reported", o.Reported)
+		o.Logger.Info("the clone is ahead of the position that the backup reported", "position", at, "reported", o.Reported)
 	}
 	return db.GTIDPast(ctx, at, o.DonorExecuted)
 }
@@ -227,7 +227,7 @@ func (o *RehearseOptions) startsClosed(ctx context.Context, db *replica.Server) 
 		return err
 	}
 	if why != "" {
-		return fmt.Errorf("the copy would come up open to writers: %s", why)
+		return fmt.Errorf("the clone would start writable: %s", why)
 	}
 	return nil
 }
@@ -242,7 +242,7 @@ func (o *RehearseOptions) detach(ctx context.Context, db *replica.Server) error 
 	case errors.Is(err, replica.ErrNotReplica):
 		return nil
 	case err == nil:
-		return errors.New("the donor's source configuration is still there after a reset")
+		return errors.New("the clone still has the donor's replication settings after a reset")
 	}
 	return err
 }
@@ -260,7 +260,7 @@ func unchanged(ctx context.Context, db *replica.Server, want string) (string, er
 			return "", err
 		}
 		if !ok {
-			return "", fmt.Errorf("the copy's gtid_executed changed in the rehearsal: it was %s and is %s", want, now)
+			return "", fmt.Errorf("the clone's gtid_executed changed during the test-start from %s to %s", want, now)
 		}
 	}
 	return now, nil
@@ -271,11 +271,11 @@ func unchanged(ctx context.Context, db *replica.Server, want string) (string, er
 func syncFS(dir string) error {
 	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return fmt.Errorf("sync the copy: %w", err)
+		return fmt.Errorf("sync the clone: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	if err := unix.Syncfs(int(f.Fd())); err != nil {
-		return fmt.Errorf("sync the copy: %w", err)
+		return fmt.Errorf("sync the clone: %w", err)
 	}
 	return nil
 }

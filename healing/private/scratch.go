@@ -62,18 +62,18 @@ const pageSize = "innodb_page_size"
 // caller, not by ctx.
 func Scratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
 	if err := o.check(); err != nil {
-		return nil, fmt.Errorf("scratch server: %w", err)
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
 	version, err := VersionOf(ctx, o.Program)
 	if err == nil {
 		err = CheckScratch(numberOf(version))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("scratch server: %w", err)
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
 	area, err := asuser.Open(o.Area)
 	if err != nil {
-		return nil, fmt.Errorf("scratch server: %w", err)
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
 	from, err := template(ctx, area, o, version, settings[pageSize])
 	if err == nil {
@@ -84,18 +84,18 @@ func Scratch(ctx context.Context, o Options, settings map[string]string) (*Serve
 	}
 	if err != nil {
 		defer area.Close()
-		return nil, errors.Join(fmt.Errorf("scratch server: %w", err), area.Remove(nameScratch))
+		return nil, errors.Join(fmt.Errorf("temporary mysqld for CLONE: %w", err), area.Remove(nameScratch))
 	}
 	remove := func() {
 		defer area.Close()
 		if err := area.Remove(nameScratch); err != nil {
-			o.Logger.Warn("scratch datadir remains", "error", err)
+			o.Logger.Warn("cannot remove the temporary mysqld's datadir", "error", err)
 		}
 	}
 	w, err := openWork(o.Area, roleScratch, filepath.Join(o.Area, nameScratch), o.Program)
 	if err != nil {
 		remove()
-		return nil, fmt.Errorf("scratch server: %w", err)
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
 	argv := o.Program.argv(o.bare(w.place), scratchOptions(), directories(o.Covers), asOptions(settings))
 	return boot(ctx, launch{role: roleScratch, work: w, argv: argv, boot: o.BootTimeout,

@@ -25,7 +25,7 @@ func (p Place) log() string { return filepath.Join(p.Work, "mysqld.err") }
 type PathError struct{ Variable, Value string }
 
 func (e *PathError) Error() string {
-	return fmt.Sprintf("option %s is %s: mysqld may write there, and a copy that is tried out would, too, because the kernel cannot keep it away (Landlock, Linux 5.19); name a place in the datadir, by a path without a slash at its beginning, and restart mysqld", e.Variable, e.Value)
+	return fmt.Sprintf("option %s is %s: the test-start of a clone could write to this path of the live mysqld, because no kernel sandbox is available (Landlock, Linux 5.19); set the option to a relative path inside the datadir and restart mysqld", e.Variable, e.Value)
 }
 
 // placeWords are in the names of options that are places on disk. Others may
@@ -48,7 +48,7 @@ func Seal(paths map[string]string, p Place) ([]string, error) {
 	e := engineOf(paths)
 	for _, name := range required {
 		if _, ok := paths[name]; !ok {
-			return nil, fmt.Errorf("seal a private server: variable %s of the live server is not known", name)
+			return nil, fmt.Errorf("isolate the temporary mysqld: variable %s of the live server is unknown", name)
 		}
 	}
 	var out []string
@@ -82,7 +82,7 @@ func unmoved(paths map[string]string) error {
 	e := engineOf(paths)
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
 		if value := paths[name]; namesPlace(name) && absolute(value) && !e.known(name) {
-			return fmt.Errorf("seal a private server: %w", &PathError{name, value})
+			return fmt.Errorf("isolate the temporary mysqld: %w", &PathError{name, value})
 		}
 	}
 	return nil

@@ -47,15 +47,15 @@ func run(l launch) (*Server, error) {
 	started := make(chan error, 1)
 	go s.own(cmd, started)
 	if err := <-started; err != nil {
-		err = fmt.Errorf("start the %s server: %w", l.role, err)
+		err = fmt.Errorf("start the temporary mysqld (%s): %w", l.role, err)
 		if s.child.PID != 0 {
 			err = errors.Join(err, s.Kill())
 		}
 		return nil, err
 	}
-	l.logger.Info("private server started", "server", l.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
+	l.logger.Info("temporary mysqld started", "server", l.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
 	if err := CheckConfined(); err != nil {
-		l.logger.Warn("the kernel does not seal private servers", "error", err)
+		l.logger.Warn("the temporary mysqld runs without a kernel sandbox", "error", err)
 	}
 	return s, nil
 }
@@ -210,7 +210,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // at any time, and more than once.
 func (s *Server) Kill() error {
 	if err := s.child.Kill(); err != nil {
-		return fmt.Errorf("kill the %s server: %w", s.role, err)
+		return fmt.Errorf("kill the temporary mysqld (%s): %w", s.role, err)
 	}
 	return nil
 }
@@ -241,7 +241,7 @@ func once(ctx context.Context, l launch, action string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, l.boot, fmt.Errorf("not done within %s", l.boot))
+	ctx, cancel := context.WithTimeoutCause(ctx, l.boot, fmt.Errorf("timed out after %s", l.boot))
 	defer cancel()
 	select {
 	case <-s.Done():

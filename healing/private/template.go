@@ -31,20 +31,20 @@ func template(ctx context.Context, area *asuser.Dir, o Options, version, page st
 		return name, nil
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("make a template: %w", err)
+		return "", fmt.Errorf("create a template datadir: %w", err)
 	}
 	half := name + ".half"
 	if err := area.Remove(half); err != nil {
-		return "", fmt.Errorf("make a template: %w", err)
+		return "", fmt.Errorf("create a template datadir: %w", err)
 	}
 	if err := initialize(ctx, half, o, page); err != nil {
 		return "", errors.Join(err, area.Remove(half))
 	}
 	if err := area.Rename(half, area, name); err != nil {
-		return "", fmt.Errorf("make a template: %w", err)
+		return "", fmt.Errorf("create a template datadir: %w", err)
 	}
 	if err := dropTemplates(area, version); err != nil {
-		o.Logger.Warn("templates of other versions remain", "error", err)
+		o.Logger.Warn("cannot remove template datadirs of other versions", "error", err)
 	}
 	return name, nil
 }
@@ -66,7 +66,7 @@ func dropTemplates(area *asuser.Dir, version string) error {
 func initialize(ctx context.Context, name string, o Options, page string) error {
 	w, err := openWork(o.Area, roleTemplate, filepath.Join(o.Area, name), o.Program)
 	if err != nil {
-		return fmt.Errorf("make a template: %w", err)
+		return fmt.Errorf("create a template datadir: %w", err)
 	}
 	// The redo log is most of a new datadir, and is copied each time.
 	options := []string{"--initialize-insecure", "--performance-schema=OFF", "--innodb-redo-log-capacity=8M"}
@@ -92,7 +92,7 @@ func VersionOf(ctx context.Context, p Program) (string, error) {
 	}
 	m := versionText.FindStringSubmatch(out.String())
 	if m == nil {
-		return "", fmt.Errorf("ask %s for its version: it says %q", p.Prefix[len(p.Prefix)-1], Reasons(out.String()))
+		return "", fmt.Errorf("ask %s for its version: unexpected output %q", p.Prefix[len(p.Prefix)-1], Reasons(out.String()))
 	}
 	return m[1], nil
 }

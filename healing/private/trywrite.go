@@ -27,11 +27,11 @@ const probeTimeout = 30 * time.Second
 // before it looks at any data: it is told of directories that are not there.
 func TryWrite(ctx context.Context, o Options) error {
 	if err := o.check(); err != nil {
-		return fmt.Errorf("try to write as mysqld: %w", err)
+		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 	w, err := openWork(o.Area, roleProbe, "", o.Program)
 	if err != nil {
-		return fmt.Errorf("try to write as mysqld: %w", err)
+		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 	defer func() {
 		w.close()
@@ -57,9 +57,9 @@ func TryWrite(ctx context.Context, o Options) error {
 	var status *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("try to write as mysqld: %w", context.Cause(ctx))
+		return fmt.Errorf("test mysqld's write access: %w", context.Cause(ctx))
 	case err != nil && !errors.As(err, &status):
-		return fmt.Errorf("try to write as mysqld: %w", err)
+		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 	if _, err := w.root.Stat(filepath.Base(w.place.log())); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -71,7 +71,7 @@ func TryWrite(ctx context.Context, o Options) error {
 	}
 	// It ended for something else, as a server would that lacks one of these
 	// options. Nothing is known then, and the rehearsal will tell.
-	o.Logger.Warn("not known whether mysqld may write in the staging area", "said", lastLine(out))
+	o.Logger.Warn("cannot determine whether mysqld can write to the staging area", "said", lastLine(out))
 	return nil
 }
 
@@ -84,7 +84,7 @@ func lastLine(out []byte) string {
 type DeniedError struct{ Area, Program, Said string }
 
 func (e *DeniedError) Error() string {
-	return fmt.Sprintf("%s may not write in %s (%s); where AppArmor confines it, add to /etc/apparmor.d/local/%s the line that ends this, and run `systemctl reload apparmor`: %s rwk,",
+	return fmt.Sprintf("%s cannot write to %s (%s); if AppArmor confines it, add the following rule to /etc/apparmor.d/local/%s and run `systemctl reload apparmor`: %s rwk,",
 		e.Program, e.Area, e.Said, profileOf(e.Program), quote.AppArmor(e.Area))
 }
 

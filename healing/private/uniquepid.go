@@ -88,7 +88,7 @@ func awaitPidfd(fd, pid int) error {
 		case n > 0:
 			return nil
 		case left == 0:
-			return fmt.Errorf("process %d is not gone after %s", pid, reapTimeout)
+			return fmt.Errorf("process %d still exists after %s", pid, reapTimeout)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func startTicks(pid int) (start string, dying bool, err error) {
 	// The name in parentheses may hold anything; after it comes field 3.
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	if len(fields) < 20 {
-		return "", false, fmt.Errorf("read process %d: its stat is not understood", pid)
+		return "", false, fmt.Errorf("read process %d: cannot parse its stat file", pid)
 	}
 	return fields[19], fields[0] == "Z" || fields[0] == "X", nil
 }

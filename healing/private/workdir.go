@@ -84,12 +84,12 @@ func (w *work) prepare() error {
 	}
 	short, err := os.MkdirTemp("/tmp", "resilver-")
 	if err != nil {
-		return fmt.Errorf("make a directory for the socket: %w", err)
+		return fmt.Errorf("create a directory for the socket: %w", err)
 	}
 	w.short = short
 	w.place.Socket = filepath.Join(short, "mysqld.sock")
 	if err := os.Lchown(short, int(w.prog.UID), int(w.prog.GID)); err != nil {
-		return fmt.Errorf("make a directory for the socket: %w", err)
+		return fmt.Errorf("create a directory for the socket: %w", err)
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func eachWork(area string, do func(role string, dir *asuser.Dir) error) (all err
 func Sweep(area string) error {
 	return eachWork(area, func(_ string, dir *asuser.Dir) error {
 		if _, err := dir.Stat(recordName); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("empty the work directory: the server of %s may still run", dir.Path), err)
+			return errors.Join(fmt.Errorf("empty the work directory: the temporary mysqld in %s may still be running", dir.Path), err)
 		}
 		return empty(dir, made)
 	})

@@ -54,7 +54,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 // beforeCopy finds out how this server runs, and what a copy has to keep of it.
 func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if err := r.o.Leases.YieldLeadership(ctx); err != nil {
-		return endf(errCancelled, "guard raft-leader: %w", err)
+		return endf(errCancelled, "safety check raft-leader: %w", err)
 	}
 	facts := r.facts
 	if i := slices.IndexFunc(facts.Donors, func(d watchdog.DonorFacts) bool { return d.Node == r.j.Record.Donor }); i >= 0 && facts.Donors[i].State != nil {
@@ -94,7 +94,7 @@ func (r *Rebuild) nextSource(ctx context.Context, now replica.SourceConfig) erro
 	if r.j.Rejoin || r.j.Provision {
 		var err error
 		if next, err = r.o.NextSource(ctx, r.facts.Self, r.facts.Primary, r.o.Cluster.View()); err != nil {
-			return endf(errCancelled, "guard source-account: %w", err)
+			return endf(errCancelled, "safety check source-account: %w", err)
 		}
 	}
 	r.password = next.Password
@@ -149,7 +149,7 @@ func (r *Rebuild) configured(ctx context.Context) (paths map[string]string, sour
 	switch {
 	case !r.j.Alone:
 	case err == nil:
-		err = errors.New("it has a source now")
+		err = errors.New("a replication source has been configured in the meantime")
 	case errors.Is(err, replica.ErrNotReplica):
 		err = nil
 	}
@@ -174,7 +174,7 @@ func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	if err == nil {
 		return nil
 	}
-	r.log.Warn("what is this node's own in schema mysql is not known, and the copy keeps the donor's", "error", err)
+	r.log.Warn("cannot read this node's local entries in the mysql schema, such as plugins; the clone keeps the donor's", "error", err)
 	return r.note(func(j *journal.Journal) {
 		j.Record.Extensions = &watchdog.Extensions{Foreign: "plugins: " + err.Error()}
 	})
@@ -187,8 +187,8 @@ func (r *Rebuild) keptExtensions(out private.Rehearsed) *watchdog.Extensions {
 	}
 	own := &watchdog.Extensions{Kept: out.Kept}
 	if len(out.Foreign) > 0 {
-		own.Foreign = strings.Join(out.Foreign, ", ") + ": the copy did not take this node's"
-		r.log.Warn("the copy keeps what the donor had in schema mysql", "tables", out.Foreign)
+		own.Foreign = strings.Join(out.Foreign, ", ") + ": could not apply the entries of " + r.o.Node + " to the clone"
+		r.log.Warn("the clone keeps the donor's entries in some tables of the mysql schema", "tables", out.Foreign)
 	}
 	return own
 }

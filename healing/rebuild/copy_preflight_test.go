@@ -80,7 +80,7 @@ func TestPlaceScattered(t *testing.T) {
 	h.Do(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
 	links, err = place.HideLinks(h.J.Staged)
 	h.Do(t, err)
-	if err := r.placeScattered(nil, links); err == nil || !strings.Contains(err.Error(), "not there when the rebuild began") {
+	if err := r.placeScattered(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
 		t.Errorf("got %v", err)
 	}
 }

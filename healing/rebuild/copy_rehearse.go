@@ -55,7 +55,7 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	if err := datadir.Sync(r.j.Staged.Path); err != nil {
 		return err
 	}
-	r.log.Info("copy rehearsed", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
+	r.log.Info("clone passed the test-start", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
 	own := r.keptExtensions(out)
 	if err := r.note(func(j *journal.Journal) {
 		j.Executed, j.Persisted, j.Record.Extensions = out.Executed, out.Persisted, own
@@ -118,13 +118,13 @@ func (r *Rebuild) lookFirst(ctx context.Context) error {
 	primary := r.ownRole().Primary
 	first, err := r.structure(ctx, primary)
 	if errors.Is(err, watchdog.ErrOlder) {
-		r.log.Warn("the copy is not held against the primary's tables", "primary", primary, "error", err)
+		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
 		return r.note(func(j *journal.Journal) {
 			j.Record.Held = &watchdog.Held{With: primary, Skipped: watchdog.ErrOlder.Error()}
 		})
 	}
 	if err != nil {
-		return endf(errCancelled, "the primary's tables: %w", err)
+		return endf(errCancelled, "list the primary's tables: %w", err)
 	}
 	r.first = &first
 	return r.donorShort(ctx, primary, first)
@@ -143,7 +143,7 @@ func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
 	later := *r.first
 	if len(later.Missing(copied)) > 0 { // else it needs no primary, which may be away
 		if later, err = r.structure(ctx, primary); err != nil {
-			return endf(errCancelled, "the primary's tables: %w", err)
+			return endf(errCancelled, "list the primary's tables: %w", err)
 		}
 	}
 	settled := r.first.Settled(later)
@@ -154,7 +154,7 @@ func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
 	if err := r.donorShort(ctx, primary, later); err != nil {
 		return err
 	}
-	return endf(errCancelled, "the copy does not have all that the primary has, though its donor does: %s: was it changed at the primary and changed back?", watchdog.Few(missing))
+	return endf(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", watchdog.Few(missing))
 }
 
 // donorShort blames a donor that lacks something of the primary's.
@@ -177,9 +177,9 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 	case errors.Is(err, watchdog.ErrOlder):
 		return nil // the copy itself tells
 	case err != nil:
-		return endf(errCancelled, "the donor's tables: %w", err)
+		return endf(errCancelled, "list the donor's tables: %w", err)
 	case len(missing) > 0:
-		return &donorError{fmt.Errorf("%s does not have all that the primary has: %s", donor, watchdog.Few(missing)), false}
+		return &donorError{fmt.Errorf("%s lacks objects that the primary has: %s", donor, watchdog.Few(missing)), false}
 	}
 	return nil
 }
@@ -223,11 +223,11 @@ func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) e
 	var err error
 	switch {
 	case len(source.Filters) > 0 || r.facts.Self.Source() != nil && r.facts.Self.Source().Filters != "":
-		err = errors.New("a replica with replication filters does not hold what the primary does: set verify.checksum to off")
+		err = errors.New("a replica with replication filters cannot be compared with the primary: set verify.checksum to off")
 	case r.j.Flavor == "mariadb" && len(r.j.Scattered) > 0:
-		err = errors.New("a copy with tablespaces at paths of their own must not replicate before it is in its place: set verify.checksum to off")
+		err = errors.New("a clone with external tablespaces cannot replicate before the swap: set verify.checksum to off")
 	case r.password.IsZero():
-		err = errors.New("the source's password is not known: name the account in mysql.replication")
+		err = errors.New("the replication password is unknown: set the account in mysql.replication")
 	default:
 		_, err = r.comparison(compare.Options{Patience: watchdog.Patience}).Tables(ctx)
 	}
@@ -261,7 +261,7 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 		return autoText(uuid)
 	})
 	if err == nil && was == nil {
-		err = errors.New("the copy has no auto.cnf to write a server_uuid to")
+		err = errors.New("cannot set server_uuid: the clone has no auto.cnf")
 	}
 	back = func() error {
 		return datadir.EditFile(r.j.Staged, autoCnf, func([]byte) []byte { return was })
@@ -284,18 +284,18 @@ func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
 	if r.o.Checksum == ChecksumSample {
 		of.Sample = r.o.Sample
 	}
-	r.log.Info("comparison begins", "mode", of.Mode, "with", of.Primary)
+	r.log.Info("checksum comparison started", "mode", of.Mode, "with", of.Primary)
 	began := time.Now()
 	out, err := r.o.CompareCopy(ctx, of)
 	err = cmp.Or(err, r.note(func(j *journal.Journal) { j.Record.Compared = &out }))
 	if _, is := errors.AsType[*scan.DiffersError](err); is {
-		return &donorError{fmt.Errorf("the copy from %s %w", r.j.Record.Donor, err), false}
+		return &donorError{fmt.Errorf("the clone from %s %w", r.j.Record.Donor, err), false}
 	}
 	if _, is := errors.AsType[*compare.UntoldError](err); is { // nothing is said against the data
 		return endf(errCancelled, "verify.checksum: %w", err)
 	}
 	if err == nil {
-		r.log.Info("copy compared", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.Omitted,
+		r.log.Info("clone verified by checksum", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.Omitted,
 			"seconds", time.Since(began).Seconds(), "position", out.Position)
 	}
 	return err

@@ -37,7 +37,7 @@ func (r *Rebuild) makeRoomAndSave(ctx context.Context) error {
 		return err
 	}
 	if err := r.define(ctx); err != nil {
-		return endf(errCancelled, "guard local-objects: %w", err)
+		return endf(errCancelled, "safety check local-objects: %w", err)
 	}
 	return nil
 }
@@ -64,9 +64,9 @@ func (r *Rebuild) keepRows(ctx context.Context) error {
 		return nil
 	}
 	if kept.Unread != "" && r.j.Wiping() {
-		return endf(errCancelled, "guard wipe-first: rows that the primary does not have cannot be kept, and would be lost (`resilver scan --status` names their tables; `resilver scan --remove-surplus` removes them): %s", kept.Unread)
+		return endf(errCancelled, "safety check wipe-first: extra rows that the primary lacks cannot be saved and would be lost (on %s, run `resilver scan --status` to list their tables, or `resilver scan --remove-surplus` to delete the rows): %s", r.o.Node, kept.Unread)
 	}
-	r.log.Warn("rows that the primary does not have", "kept", kept.Rows, "file", kept.File, "unread", kept.Unread)
+	r.log.Warn("found extra rows that the primary lacks", "kept", kept.Rows, "file", kept.File, "unread", kept.Unread)
 	return r.note(func(j *journal.Journal) { j.Record.OnlyHere = kept })
 }
 
@@ -112,7 +112,7 @@ func (r *Rebuild) clearStaging() error {
 	if err != nil {
 		return err
 	}
-	r.log.Warn("a directory that no rebuild knows is set aside", "path", left.Path)
+	r.log.Warn("moving aside a directory that belongs to no known rebuild", "path", left.Path)
 	_, err = r.place.Quarantine(datadir.Leaving{ID: "found-" + r.j.Record.ID, Old: left})
 	return err
 }
@@ -142,7 +142,7 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	}
 	t := r.trailOf(r.facts.Self, *r.facts.Primary, r.sets())
 	if r.givesUp() {
-		r.log.Warn("transactions that only this node has are given up by an operator's word, and stay in the old datadir", "gtids", r.facts.Errant.Text)
+		r.log.Warn("discarding errant transactions on operator request; they remain in the old datadir", "gtids", r.facts.Errant.Text)
 		if r.j.Flavor == "mariadb" {
 			return nil
 		}
@@ -152,7 +152,7 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 		return nil
 	}
 	if err := r.archive(ctx, t, r.facts.Errant.Text); err != nil {
-		return endf(errCancelled, "guard errant: %w", err)
+		return endf(errCancelled, "safety check errant: %w", err)
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (r *Rebuild) archive(ctx context.Context, t archive.Trail, set string) erro
 	if err != nil {
 		return err
 	}
-	r.log.Warn("transactions that exist only here are archived", "gtids", set, "transactions", found.Transactions(), "path", dir.Ref.Path)
+	r.log.Warn("archived errant transactions", "gtids", set, "transactions", found.Transactions(), "path", dir.Ref.Path)
 	return r.noteArchive(m, dir.Ref.Path)
 }
 
@@ -261,12 +261,12 @@ func (r *Rebuild) stillSpared() error {
 func (r *Rebuild) spare(ctx context.Context, t archive.Trail, set string) (bool, error) {
 	found, err := r.find(ctx, t, set)
 	if err != nil {
-		r.log.Warn("what only this node has was not looked into", "gtids", set, "error", err)
+		r.log.Warn("cannot inspect the errant transactions", "gtids", set, "error", err)
 		return false, nil
 	}
 	d, err := found.Effects(ctx)
 	if err != nil || !d.Harmless {
-		r.log.Warn("data that exist only here", "gtids", set, "what", watchdog.Few(d.What), "error", err)
+		r.log.Warn("errant transactions may contain data that exists only on this node", "gtids", set, "what", watchdog.Few(d.What), "error", err)
 		return false, nil
 	}
 	return true, r.leaveBehind(ctx, t, set, d.What)
@@ -284,7 +284,7 @@ func (r *Rebuild) leaveBehind(ctx context.Context, t archive.Trail, set string, 
 	if err != nil {
 		return err
 	}
-	r.log.Info("transactions that exist only here hold no data, and stay in the old datadir", "gtids", set, "what", watchdog.Few(what))
+	r.log.Info("the errant transactions change no data; they remain in the old datadir", "gtids", set, "what", watchdog.Few(what))
 	return r.note(func(j *journal.Journal) { j.Spared = journal.Spared{GTIDs: all, Log: newest} })
 }
 
@@ -301,11 +301,11 @@ func (r *Rebuild) archiveLacks() string {
 	for _, f := range r.j.Archived.Files {
 		path := filepath.Join(r.j.Record.Archive.Path, f.Name)
 		if info, err := os.Lstat(path); gone(err) || err == nil && info.Size() != f.Bytes {
-			return path + " is not what was archived"
+			return path + " was changed or removed after it was archived"
 		}
 	}
 	if log := r.j.ArchivedAt; log != "" && r.binaryLogs().ResetSince(log) {
-		return "the binary logs were reset: the numbers of what is archived may be those of other transactions"
+		return "the binary logs were reset, so the archived GTIDs may now identify different transactions"
 	}
 	return ""
 }
@@ -360,7 +360,7 @@ func (r *Rebuild) define(ctx context.Context) error {
 	if m, err = m.Save(dir, r.facts.Self); err != nil {
 		return err
 	}
-	r.log.Warn("objects that exist only here are not in the copy, and their definitions are kept", "objects", watchdog.Few(m.Objects), "path", dir.Ref.Path)
+	r.log.Warn("saved the definitions of objects that exist only on this node; the clone will not contain them", "objects", watchdog.Few(m.Objects), "path", dir.Ref.Path)
 	return r.noteArchive(m, dir.Ref.Path)
 }
 
@@ -369,7 +369,7 @@ func (r *Rebuild) define(ctx context.Context) error {
 func (r *Rebuild) definition(ctx context.Context, o replica.Object) string {
 	text, err := r.o.Server.Definition(ctx, o)
 	if err != nil {
-		return quote.Comment(o.String()+": not shown to resilver; it is in the old datadir") + "\n"
+		return quote.Comment(o.String()+": resilver could not read the definition; the object is in the old datadir") + "\n"
 	}
 	return quote.Comment(o.String()) + text + "\n"
 }
@@ -392,21 +392,21 @@ func (r *Rebuild) existsOnlyThere() string {
 	f, cause := r.facts, r.j.Record.Cause
 	switch {
 	case !r.replaces() || !f.Local.Asked:
-		return "it was not looked for"
+		return "it was not checked for unique data"
 	case r.givesUp():
-		return "transactions that an operator has given up"
+		return "errant transactions that an operator chose to discard"
 	case r.j.Record.OnlyHere != nil && r.j.Record.OnlyHere.Unread != "":
-		return "rows that the primary lacked"
+		return "extra rows that the primary lacked"
 	case r.j.Record.Archive != nil || f.Errant.Open() != "" || f.Errant.Text != "":
-		return "transactions that the primary lacked"
+		return "errant transactions"
 	case f.Local.Err != "" || len(f.Local.Objects) > 0:
-		return "objects made there alone: " + cmp.Or(f.Local.Err, watchdog.Few(f.Local.Objects))
+		return "objects that existed on no other node: " + cmp.Or(f.Local.Err, watchdog.Few(f.Local.Objects))
 	case !cause.State().OnlyLacks():
-		return "rows or objects of its own, as its fault was " + string(cause.Reason)
+		return "possibly local rows or objects, because the node's fault was " + string(cause.Reason)
 	}
 	for _, id := range looseGuards {
 		if slices.Contains(r.j.Override, id) {
-			return "what guard " + id + " protects, which was overridden"
+			return "safety check " + id + " was overridden"
 		}
 	}
 	return ""

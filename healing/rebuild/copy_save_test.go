@@ -21,17 +21,17 @@ func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
 		"a row too many":        {func(r *Rebuild) { r.j.Record.Cause.Reason = state.DuplicateKey }, "duplicate-key"},
 		"left behind, and late": {func(r *Rebuild) { r.j.Record.Cause = state.Cause{Class: state.ClassLagging, Reason: state.OtherSource} }, "other-source"},
 		"history lost":          {func(r *Rebuild) { r.j.Record.Cause.Reason = state.HistoryLost }, "history-lost"},
-		"given up":              {func(r *Rebuild) { r.j.Record.Cause.Reason = state.OtherHistory }, "given up"},
+		"given up":              {func(r *Rebuild) { r.j.Record.Cause.Reason = state.OtherHistory }, "chose to discard"},
 		"errant":                {func(r *Rebuild) { r.facts.Errant.Text = "b:1" }, "transactions"},
 		"errant not known":      {func(r *Rebuild) { r.facts.Errant = watchdog.Answer{} }, "transactions"},
 		"archived in stop":      {func(r *Rebuild) { r.j.Record.Archive = &watchdog.Archive{} }, "transactions"},
 		"objects":               {func(r *Rebuild) { r.facts.Local.Objects = []string{"table a.b"} }, "table a.b"},
 		"objects not known":     {func(r *Rebuild) { r.facts.Local.Err = "no right" }, "no right"},
-		"objects never asked":   {func(r *Rebuild) { r.facts.Local = watchdog.Local{} }, "not looked for"},
+		"objects never asked":   {func(r *Rebuild) { r.facts.Local = watchdog.Local{} }, "not checked for unique data"},
 		"filters overridden":    {func(r *Rebuild) { r.j.Override = []string{"budget-node", "same-filters"} }, "same-filters"},
 		"a budget overridden":   {func(r *Rebuild) { r.j.Override = []string{"budget-node"} }, ""},
-		"a rollback":            {func(r *Rebuild) { r.j.Record.Trigger = state.TriggerRollback }, "not looked for"},
-		"nothing known at all":  {func(r *Rebuild) { r.facts = watchdog.Facts{} }, "not looked for"},
+		"a rollback":            {func(r *Rebuild) { r.j.Record.Trigger = state.TriggerRollback }, "not checked for unique data"},
+		"nothing known at all":  {func(r *Rebuild) { r.facts = watchdog.Facts{} }, "not checked for unique data"},
 	} {
 		r := &Rebuild{inHand: inHand{facts: watchdog.Facts{Errant: asked, Local: watchdog.Local{Asked: true}}}}
 		r.j.Record.Trigger, r.j.Record.Cause.Reason = state.TriggerAuto, state.RowMissing

@@ -49,17 +49,17 @@ func (r *Rebuild) stage(ctx context.Context) error {
 		if cause == nil {
 			err = r.blame(ctx, err)
 		}
-		failed = append(failed, fmt.Errorf("by %s: %w", m.Name(), err))
+		failed = append(failed, fmt.Errorf("method %s: %w", m.Name(), err))
 		if fault, is := errors.AsType[*donorError](err); cause != nil || is && fault.passes {
 			break
 		}
-		r.log.Warn("method failed", "method", m.Name(), "error", err)
+		r.log.Warn("clone method failed", "method", m.Name(), "error", err)
 		if err := r.dropStaged(); err != nil {
 			return errors.Join(append(failed, err)...)
 		}
 	}
 	if len(failed) == 0 {
-		return errors.New("no method fits any more")
+		return errors.New("no usable clone method is left")
 	}
 	return errors.Join(failed...)
 }
@@ -80,7 +80,7 @@ func (r *Rebuild) stageBy(ctx context.Context, m method.Method, report func(done
 	r.staged = copied
 	r.copied(copied.Bytes, copied.Bytes)
 	if r.after, err = r.donorExecuted(ctx); err != nil { // the last that is asked of the donor
-		return &donorError{fmt.Errorf("what %s has executed is not known: %w", r.j.Record.Donor, err), true}
+		return &donorError{fmt.Errorf("cannot read the GTID set of %s: %w", r.j.Record.Donor, err), true}
 	}
 	donated := &journal.Donated{ServerID: r.donor.ServerID}
 	if copied.Replicated {
@@ -116,7 +116,7 @@ func methodNamed(all []method.Method, name string) (method.Method, error) {
 			return m, nil
 		}
 	}
-	return nil, fmt.Errorf("method %q is not known", name)
+	return nil, fmt.Errorf("unknown method %q", name)
 }
 
 // program is how private servers are run: like the live one, as the datadir's owner.
@@ -144,7 +144,7 @@ type donorError struct {
 	passes bool // by itself, as a restart does
 }
 
-func (e *donorError) Error() string { return "the donor is left alone for a while: " + e.err.Error() }
+func (e *donorError) Error() string { return "donor temporarily excluded: " + e.err.Error() }
 
 func (e *donorError) Unwrap() error { return e.err }
 
@@ -177,11 +177,11 @@ func (r *Rebuild) blame(ctx context.Context, err error) error {
 	case silent != nil && ctx.Err() == nil:
 		return &donorError{fmt.Errorf("%w: %w", silent, err), true}
 	case silent == nil && !obs.Reachable:
-		return &donorError{fmt.Errorf("its mysqld does not answer: %s: %w", obs.Err, err), true}
+		return &donorError{fmt.Errorf("its mysqld is unreachable: %s: %w", obs.Err, err), true}
 	case obs.NoRoomForCopy() != "":
 		return &donorError{fmt.Errorf("%s: %w", obs.NoRoomForCopy(), err), true}
 	case stalled && r.SoFar().Bytes < firstBytes: // to log in takes some
-		return &donorError{fmt.Errorf("it may be locked, as by a backup: %w", err), true}
+		return &donorError{fmt.Errorf("it may be locked, for example by a backup: %w", err), true}
 	case refused != nil && (refused.Passes() || !refused.Here()):
 		return &donorError{err, refused.Passes()}
 	case stalled, streamStalled, said != nil && !said.Blameless && !method.Overtaken(said.Text):
@@ -202,7 +202,7 @@ func (r *Rebuild) watchDonor(ctx context.Context, giveUp context.CancelCauseFunc
 		if r.o.Cluster.View().Nodes[name].Alive || !r.o.Leases.State().Quorum {
 			dead = 0
 		} else if dead++; dead >= deadFor {
-			giveUp(&donorError{fmt.Errorf("%s does not answer any more", name), true})
+			giveUp(&donorError{fmt.Errorf("%s became unreachable", name), true})
 			return
 		}
 	}
@@ -215,7 +215,7 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 		return err
 	}
 	if err := m.Prepare(ctx, r.job()); err != nil {
-		return fmt.Errorf("%w: by %s: %w", errUnprepared, m.Name(), err)
+		return fmt.Errorf("%w: method %s: %w", errUnprepared, m.Name(), err)
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ func (r *Rebuild) otherMethod(ctx context.Context) bool {
 			continue
 		}
 		if err := errors.Join(r.place.Discard(r.j.Staged), r.j.Swap().Abandon()); err != nil {
-			r.log.Error("copy not thrown away", "error", err)
+			r.log.Error("cannot discard the clone", "error", err)
 			return false
 		}
 		err := r.note(func(j *journal.Journal) { j.Staged, j.Record.Method = datadir.Ref{}, m.Name() })
@@ -273,7 +273,7 @@ func (r *Rebuild) owned() error {
 	}
 	was := r.j.Was
 	if now.UID != was.UID || now.GID != was.GID || now.Mode != was.Mode {
-		return fmt.Errorf("the datadir belongs to %d:%d with mode %o, it was %d:%d with %o", now.UID, now.GID, now.Mode, was.UID, was.GID, was.Mode)
+		return fmt.Errorf("the datadir now has owner %d:%d and mode %o (was %d:%d and %o)", now.UID, now.GID, now.Mode, was.UID, was.GID, was.Mode)
 	}
 	return nil
 }

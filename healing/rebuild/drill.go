@@ -50,8 +50,8 @@ func (r *Rebuild) giveWay(ctx context.Context, giveUp context.CancelCauseFunc) {
 		case since.IsZero():
 			since = time.Now()
 		case time.Since(since) >= wayPatience:
-			r.log.Info("drill gives way", "reason", why)
-			giveUp(endf(errCancelled, "it gives way: %s", why))
+			r.log.Info("cancelling the drill for higher-priority work", "reason", why)
+			giveUp(endf(errCancelled, "drill cancelled for higher-priority work: %s", why))
 			return
 		}
 	}
@@ -75,10 +75,10 @@ func (r *Rebuild) leave() []string {
 // known of the donor's, and before the copy is kept, of the copy's.
 func (r *Rebuild) keepable() error {
 	if has := r.j.Scattered; len(has) > 0 {
-		return endf(errCancelled, "a backup would lack %s, which has a path of its own at the donor: use the engine's backup tool", watchdog.Few(has))
+		return endf(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead", watchdog.Few(has))
 	}
 	if err := r.place.Apart(r.j.Into); err != nil {
-		return endf(errCancelled, "the directory for backups: %w", err)
+		return endf(errCancelled, "backup directory: %w", err)
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func (r *Rebuild) keep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.log.Info("backup kept", "path", path)
+	r.log.Info("backup saved", "path", path)
 	return r.note(func(j *journal.Journal) { j.Record.Backup = path })
 }
 
@@ -112,9 +112,9 @@ func (r *Rebuild) dropUnkept() {
 	if err == nil {
 		return
 	}
-	what := "what is left of a backup is not removed"
+	what := "cannot remove the unfinished backup"
 	if errors.Is(err, datadir.ErrOther) || errors.Is(err, os.ErrNotExist) {
-		what = "the directory for backups is another one now"
+		what = "the backup directory was replaced or removed"
 	}
 	r.log.Warn(what, "path", datadir.Unkept(r.j.Into, r.j.Record.ID), "error", err)
 }
@@ -148,12 +148,12 @@ func (r *Rebuild) manifest(files []datadir.File) ([]byte, error) {
 		Method: r.j.Record.Method, Flavor: r.donor.Flavor, ServerVersion: r.donor.Version,
 		Executed: r.j.Executed, Taken: state.StampOf(time.Now()), FileCount: len(files), Files: files,
 		Restore: []string{
-			"Check it: jq -r '.files[] | .sha256 + \"  \" + .path' manifest.json | (cd data && sha256sum -c --quiet)",
+			"Verify the backup: jq -r '.files[] | .sha256 + \"  \" + .path' manifest.json | (cd data && sha256sum -c --quiet)",
 			"With mysqld stopped, copy the contents of data/ into an empty datadir that belongs to mysqld's user (cp -a data/. DATADIR; chown -R).",
-			"Not in it, because the node that made it keeps them to itself: files of the datadir named " + strings.Join(r.leave(), ", ") + ". Put those that the server needs there, such as keys and certificates, or what its packages want to find.",
+			"The backup excludes these node-specific files of the datadir: " + strings.Join(r.leave(), ", ") + ". Add any that mysqld or its packages need, such as keys and certificates.",
 			elsewhere(r.donor.Flavor),
-			"Start the same release series of the server. It has no source and a server_uuid of its own; events that ran on the primary are disabled.",
-			"gtid_executed above is what it holds: to make it a replica, name its source with auto-position (MariaDB: slave_pos) and start replication.",
+			"Start a mysqld of the same release series. It gets a new server_uuid and has no replication source. Scheduled events that ran on the primary are disabled.",
+			"gtid_executed above is the backup's GTID set. To make the server a replica, configure its source with auto-position (MariaDB: slave_pos) and start replication.",
 		},
 	}
 	sum := sha256.New()
@@ -171,10 +171,10 @@ func (r *Rebuild) manifest(files []datadir.File) ([]byte, error) {
 
 // elsewhere says what a server finds only where its options say.
 func elsewhere(flavor string) string {
-	const what = "Everything lies flat in data/. Where the option files name other directories for some of it, move these files there before the first start, or leave the options out: " +
+	const what = "All files are stored in data/. If the option files set any of these options to another directory, move the matching files there before the first start, or remove the options: " +
 		"innodb_data_home_dir (ibdata*), innodb_log_group_home_dir (#innodb_redo or ib_logfile*), innodb_undo_directory (undo*)"
 	if flavor == "mariadb" {
-		return what + ", aria_log_dir_path (aria_log*), log_bin (the binary log with its .index and .state; the lines of .index must name the new paths). Else the server does not start, or begins new ones and has lost its gtid_binlog_state."
+		return what + ", aria_log_dir_path (aria_log*), log_bin (the binary log with its .index and .state; update the paths in .index). Otherwise mysqld fails to start, or creates new files and loses its gtid_binlog_state."
 	}
-	return what + ". Else the server does not start, or begins new ones."
+	return what + ". Otherwise mysqld fails to start, or creates new files."
 }

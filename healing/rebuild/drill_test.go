@@ -148,8 +148,8 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		"nothing odd":             {journal.Journal{Label: journal.Label{Order: journal.Order{Into: apart}}}, ""},
 		"this node's tablespaces": {journal.Journal{Label: journal.Label{Order: journal.Order{Into: apart}, Replaced: journal.Replaced{Outside: own}}}, ""},
 		"the donor's tablespaces": {journal.Journal{Label: journal.Label{Scattered: []string{"/else/db/t.ibd"}, Order: journal.Order{Into: apart}}}, "/else/db/t.ibd"},
-		"in the datadir":          {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is in "},
-		"in the staging area":     {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Root}}}}, " is in "},
+		"in the datadir":          {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
+		"in the staging area":     {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Root}}}}, " is inside "},
 	} {
 		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: at, log: slog.New(slog.DiscardHandler), j: c.j}
 		r.j.Record.Trigger = state.TriggerBackup

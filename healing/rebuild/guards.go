@@ -28,7 +28,7 @@ func (e *refusedError) first() *watchdog.Guard {
 }
 
 func (e *refusedError) Error() string {
-	return fmt.Sprintf("guard %s: %s", e.first().ID, e.first().Reason)
+	return fmt.Sprintf("safety check %s: %s", e.first().ID, e.first().Reason)
 }
 
 func (e *refusedError) Unwrap() []error {
@@ -113,7 +113,7 @@ func (r *Rebuild) weigh(ctx context.Context, at watchdog.Moment, all bool) ([]wa
 			r.repairs = false
 			return r.weigh(ctx, at, all)
 		case r.j.Rejoin && d.Rung == state.RungFollow && (at == watchdog.UnderLease || r.facts.Errant.Open() == ""):
-			return nil, ended{errCancelled, endf(errUseless, "it can simply follow %s now", r.ownRole().Primary)}
+			return nil, ended{errCancelled, endf(errUseless, "the node can now replicate from %s without a rebuild", r.ownRole().Primary)}
 		case r.j.Rewind != nil && !d.Rewinds:
 			return nil, fmt.Errorf("%w: %s", errCopies, watchdog.Few(d.Warnings))
 		}
@@ -141,7 +141,7 @@ func (r *Rebuild) input(facts *watchdog.Facts) watchdog.Input {
 		in.State.Turn.Rung = state.RungFollow
 	}
 	if facts != nil && r.j.Rejoin && r.j.Rewind == nil { // a copy has been decided on
-		facts.Rejoin.Undo = watchdog.AnswerOf("a copy is made", nil)
+		facts.Rejoin.Undo = watchdog.AnswerOf("a rebuild has already been chosen", nil)
 	}
 	if facts != nil && !r.repairs {
 		facts.Repair = watchdog.Answer{} // what needs a copy is refused without room for one
@@ -205,7 +205,7 @@ func (r *Rebuild) recheck(ctx context.Context, at watchdog.Moment) *watchdog.Rec
 		sets = gtids.By(r.o.Peers, r.j.Primary)
 		s.Self, held, err = r.atRest(ctx, at, sets)
 	} else if s.Self = r.observe(ctx, subsetPatience); !s.Self.Reachable {
-		err = fmt.Errorf("this node's mysqld does not answer: %s", s.Self.Err)
+		err = fmt.Errorf("mysqld on %s is unreachable: %s", r.o.Node, s.Self.Err)
 	} else if at&watchdog.Closed != 0 {
 		held, err = gtids.Held(ctx, sets, s.Self)
 	}
@@ -244,7 +244,7 @@ func (r *Rebuild) usable() watchdog.Answer {
 		return watchdog.AnswerOf("", nil)
 	}
 	if lacks := r.j.Lacks(); lacks != "" {
-		return watchdog.AnswerOf("its label does not say "+lacks, nil)
+		return watchdog.AnswerOf("the clone's metadata does not record "+lacks, nil)
 	}
 	if _, err := datadir.RefOf(r.j.Live.Path); err != nil { // its volume may come later
 		return watchdog.AnswerOf("", err)
@@ -271,10 +271,10 @@ func (r *Rebuild) usable() watchdog.Answer {
 func (r *Rebuild) changed(ctx context.Context, at watchdog.Moment) (string, error) {
 	paths, is, err := r.configured(ctx)
 	if err != nil {
-		return "", fmt.Errorf("whether it was configured anew: %w", err)
+		return "", fmt.Errorf("check for configuration changes: %w", err)
 	}
 	if what := layout.Moved(r.j.Paths, paths); what != "" {
-		return "the server was restarted with another layout: " + what, nil
+		return "mysqld was restarted with a different file layout: " + what, nil
 	}
 	was := r.j.Follows
 	if was.Password = is.Password; r.j.SamePassword && r.facts.Down == nil { // of a dead server it is not kept
@@ -283,7 +283,7 @@ func (r *Rebuild) changed(ctx context.Context, at watchdog.Moment) (string, erro
 		}
 	}
 	if changes := is.Changes(was); len(changes) > 0 && !r.j.Record.Rollback() {
-		return "its replication was configured anew: " + strings.Join(changes, ", "), nil
+		return "replication was reconfigured: " + strings.Join(changes, ", "), nil
 	}
 	if at&watchdog.Waited == 0 {
 		return "", nil
@@ -292,7 +292,7 @@ func (r *Rebuild) changed(ctx context.Context, at watchdog.Moment) (string, erro
 	if err != nil || sum == r.j.BroughtSum {
 		return "", err
 	}
-	return "files have changed that the copy was given: " + watchdog.Few(r.j.Brought), nil
+	return "preserved files changed after they were copied into the clone: " + watchdog.Few(r.j.Brought), nil
 }
 
 // withoutLeft is obs without the replicas that say themselves, asked now, that they are
@@ -343,17 +343,17 @@ func (r *Rebuild) unfit(ctx context.Context, sets gtids.Sets, id uint32, primary
 		purged, err = sets.GTIDSubtract(ctx, purged, coverable)
 	}
 	if err != nil || purged != "" {
-		return "the primary has purged logs that " + r.j.Incoming() + " would need: " + purged, err
+		return "the primary has purged binary logs that " + r.j.Incoming() + " would need: " + purged, err
 	}
 	if r.j.Old != "" {
 		return "", nil // it had them before, and an operator wants it as it was
 	}
 	if diff, err := sets.GTIDBeyond(ctx, r.j.Executed, id, primary); err != nil || diff != "" {
-		return "the copy has transactions that the primary does not have: " + diff, err
+		return "the clone has transactions that the primary lacks: " + diff, err
 	}
 	if d := cmp.Or(r.j.Donated, &journal.Donated{}); d.Executed != "" {
 		if diff, err := sets.GTIDBeyond(ctx, d.Executed, d.ServerID, primary); err != nil || diff != "" {
-			return "the copy may have transactions of the donor that the primary does not have: " + diff, err
+			return "the clone may contain errant transactions from the donor: " + diff, err
 		}
 	}
 	return "", nil

@@ -30,8 +30,8 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		want    string // empty: it goes on
 	}{
 		"nothing":    {func(*replica.SourceConfig) {}, "", ""},
-		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `its replication was configured anew: user was "repl", is "repl2"`},
-		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "its replication was configured anew: delay was 0, is 60, tls was false, is true"},
+		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `replication was reconfigured: user changed from "repl" to "repl2"`},
+		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "replication was reconfigured: delay changed from 0 to 60, tls changed from false to true"},
 		"rollback":   {func(s *replica.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
 	} {
 		now := was
@@ -73,9 +73,9 @@ var errSilent = errors.New("no answer")
 func TestTrapR6RulesOfStop(t *testing.T) {
 	const (
 		only   = "this node holds transactions that neither the copy nor the primary has: "
-		purged = "the primary has purged logs that the new server would need: "
-		beyond = "the copy has transactions that the primary does not have: "
-		donor  = "the copy may have transactions of the donor that the primary does not have: "
+		purged = "the primary has purged binary logs that the new server would need: "
+		beyond = "the clone has transactions that the primary lacks: "
+		donor  = "the clone may contain errant transactions from the donor: "
 	)
 	for name, c := range map[string]struct {
 		own, copied, archived, executed, purged string
@@ -100,7 +100,7 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 		"the donor's cannot be asked":        {own: "ab", copied: "ab", donated: "?", executed: "abcd", purged: "a", want: errSilent.Error()},
 		"another primary never had it":       {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + "c"},
 		"the old server had it before":       {own: "ab", copied: "abe", executed: "abcd", purged: "a", old: "r0"},
-		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged logs that the old server would need: b"},
+		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: b"},
 		"the old server and what this wrote": {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + "x"},
 		"this node cannot be asked":          {own: "?", copied: "ab", executed: "abc", purged: "a", want: errSilent.Error()},
 		"what is purged cannot be asked":     {own: "ab", copied: "ab", executed: "abc", purged: "?", want: errSilent.Error()},

@@ -132,7 +132,7 @@ func (r *Rebuild) copying() error {
 		return r.unwipe(err)
 	}
 	for errors.Is(err, errUnprepared) && ctx.Err() == nil && r.otherMethod(ctx) {
-		r.log.Warn("method failed", "error", err)
+		r.log.Warn("clone method failed", "error", err)
 		err = r.steps(ctx, todo.from(state.StepStage))
 	}
 	return err
@@ -148,7 +148,7 @@ func (r *Rebuild) forward(todo job) error {
 	end()
 	for err != nil && r.goingDown() {
 		if retry.Wait(r.life, downPace) != nil { // it may yet stay
-			return fmt.Errorf("%w: the machine goes down: %w", ErrStopping, err)
+			return fmt.Errorf("%w: the host is shutting down: %w", ErrStopping, err)
 		}
 	}
 	switch {
@@ -223,7 +223,7 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 	if err := r.note(func(j *journal.Journal) { j.Step, j.Done, j.Untouched = s.name, false, s.name == state.StepStop }); err != nil {
 		return err
 	}
-	r.log.Info("step begins", "step", s.name)
+	r.log.Info("step started", "step", s.name)
 	r.o.Failpoint(string(s.name) + ".begin")
 	err := s.run(r, ctx)
 	took := time.Since(began)
@@ -259,7 +259,7 @@ type clock struct {
 }
 
 // errOverdue is the end of a step whose clock has run out.
-var errOverdue = errors.New("not done within")
+var errOverdue = errors.New("timed out after")
 
 // start returns a context that ends when the clock has run for so long.
 func (c *clock) start(ctx context.Context, limit time.Duration) (_ context.Context, end func()) {
@@ -295,7 +295,7 @@ func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
 		return nil, err
 	}
 	if j.Record.Node != o.Node {
-		return nil, fmt.Errorf("the journal in %s is that of node %s, this is %s: is the state directory another machine's?", o.StateDir, j.Record.Node, o.Node)
+		return nil, fmt.Errorf("the journal in %s belongs to node %s, not %s: check whether state_dir came from another host", o.StateDir, j.Record.Node, o.Node)
 	}
 	if j.Renumber() {
 		if err := j.Save(o.StateDir, time.Now()); err != nil {

@@ -40,7 +40,7 @@ func TestClockOfAStepStandsStill(t *testing.T) {
 				<-ctx.Done()
 				return ctx.Err()
 			}})
-			if took := time.Since(began) - compared; took != 30*time.Minute || err == nil || !strings.Contains(err.Error(), "not done within 30m0s") {
+			if took := time.Since(began) - compared; took != 30*time.Minute || err == nil || !strings.Contains(err.Error(), "timed out after 30m0s") {
 				t.Errorf("compared for %s: ended after %s more: %v", compared, took, err)
 			}
 		}

@@ -26,7 +26,7 @@ const (
 // exchanged back; where the old one was never ended it is only opened. It
 // gives up only with the process, and then the journal leads the next one.
 func (r *Rebuild) back(why error) error {
-	r.log.Error("going back to the old server", "step", r.j.Step, "reason", why)
+	r.log.Error("rolling back to the old datadir", "step", r.j.Step, "reason", why)
 	outcome := errRolledBack
 	switch {
 	case r.j.At(state.StepStop, state.StepWipe):
@@ -65,7 +65,7 @@ func (r *Rebuild) back(why error) error {
 		if errors.Is(err, errTaken) {
 			return fmt.Errorf("%w; %w", err, why)
 		}
-		r.log.Error("old server not back yet", "error", err)
+		r.log.Error("rollback to the old datadir failed; will retry", "error", err)
 		if retry.Wait(r.life, backPause) != nil {
 			return fmt.Errorf("%w: %w", ErrStopping, why)
 		}
@@ -98,7 +98,7 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 		return err
 	}
 	if r.j.Bare {
-		return datadir.Mark(r.j.Live.Path, "no data here") // and nothing is started
+		return datadir.Mark(r.j.Live.Path, "the datadir has no data") // and nothing is started
 	}
 	marked, _, err := datadir.Marked(r.j.Live.Path)
 	if err != nil {
@@ -139,7 +139,7 @@ func (r *Rebuild) closeAsBefore(ctx context.Context) {
 		return
 	}
 	if err := r.o.Server.CloseToWriters(ctx, false); err != nil {
-		r.log.Warn("the old server may be more open to writers than it was", "error", err)
+		r.log.Warn("cannot restore the old server's read-only settings; it may accept writes that it rejected before", "error", err)
 	}
 }
 
@@ -164,7 +164,7 @@ func (r *Rebuild) startRefused(ctx context.Context, ran bool) {
 		err = r.o.Service.Start(ctx)
 	}
 	if err != nil || why != "" {
-		r.log.Warn("mysqld is left as it is", "reason", why, "error", err)
+		r.log.Warn("leaving mysqld in its current state", "reason", why, "error", err)
 	}
 }
 
@@ -221,7 +221,7 @@ func (r *Rebuild) ours(obs state.Observation) error {
 		return err
 	}
 	if len(obs.Attached) > 0 && !r.overridden("no-replicas-attached") {
-		return fmt.Errorf("%w: %d replicas are attached to it", errTaken, len(obs.Attached))
+		return fmt.Errorf("%w: %d replicas are connected to it", errTaken, len(obs.Attached))
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (r *Rebuild) oldAnswers(ctx context.Context) error {
 			deaths++
 		}
 		if deaths >= quickDeaths {
-			r.log.Error("the old server does not come up any more, and is left to its manager", "deaths", deaths)
+			r.log.Error("mysqld no longer starts on the old datadir; leaving it to the service manager", "deaths", deaths)
 			return r.note(func(j *journal.Journal) { j.Dead = true })
 		}
 		started := r.o.Service.Start(ctx)
@@ -248,11 +248,11 @@ func (r *Rebuild) oldAnswers(ctx context.Context) error {
 		if _, err := r.o.Service.Status(ctx); obs.Reachable && err != nil {
 			// A manager that is gone ends nothing and starts nothing. The
 			// server serves, which is all that is wanted.
-			r.log.Error("the manager of mysqld does not answer; the old server runs", "error", err)
+			r.log.Error("the service manager is unreachable, but mysqld is running on the old datadir", "error", err)
 			return nil
 		}
 		if retry.Wait(ctx, bootPause) != nil {
-			return errors.Join(started, fmt.Errorf("the old server does not answer: %s", obs.Err))
+			return errors.Join(started, fmt.Errorf("the old server is unreachable: %s", obs.Err))
 		}
 	}
 }

@@ -93,7 +93,7 @@ func (r *Rebuild) start(ctx context.Context) error {
 			return err
 		}
 		if !told {
-			r.log.Warn("the new server is not started yet", "error", err)
+			r.log.Warn("cannot start the new server; will retry", "error", err)
 		}
 		if retry.Wait(ctx, bootPause) != nil {
 			return err
@@ -111,10 +111,10 @@ func (r *Rebuild) inItsWords(err error, began time.Time) error {
 	defer cancel()
 	late := errors.Is(err, errOverdue)
 	if said := r.o.LastWords(ctx, r.j.Live.Path, r.j.Paths["log_error"], began, !late); said != "" {
-		return fmt.Errorf("%w; it logged: %s", err, said)
+		return fmt.Errorf("%w; mysqld logged: %s", err, said)
 	}
 	if late {
-		return fmt.Errorf("%w; it logged no error: where it only takes long, `rebuild.deadlines: {start: …}` gives it more time", err)
+		return fmt.Errorf("%w; mysqld logged no error: if it is just slow to start, increase `rebuild.deadlines: {start: …}`", err)
 	}
 	return err
 }
@@ -138,13 +138,13 @@ func (r *Rebuild) answers(ctx context.Context) error {
 			}
 		}
 		if deaths := max(died, status.Deaths); deaths >= quickDeaths {
-			return fmt.Errorf("%s died %d times: %s", r.j.Incoming(), deaths, status.LastExit)
+			return fmt.Errorf("%s crashed %d times: %s", r.j.Incoming(), deaths, status.LastExit)
 		}
 		if err != nil {
-			r.log.Debug("manager of mysqld", "error", err)
+			r.log.Debug("service manager request failed", "error", err)
 		}
 		if retry.Wait(ctx, 10*time.Millisecond) != nil { // the replica is away
-			return fmt.Errorf("%s does not answer: %s: %w", r.j.Incoming(), obs.Err, context.Cause(ctx))
+			return fmt.Errorf("%s is unreachable: %s: %w", r.j.Incoming(), obs.Err, context.Cause(ctx))
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 			}
 			if err == nil {
 				if err := datadir.SyncFiles(r.j.Live.Path, replicationFiles); err != nil {
-					r.log.Warn("not synced", "error", err)
+					r.log.Warn("cannot sync the replication metadata files to disk", "error", err)
 				}
 				return nil
 			}
@@ -206,7 +206,7 @@ func (r *Rebuild) presentSource(primary *watchdog.PeerState) (replica.SourceConf
 	}
 	host, port, err := net.SplitHostPort(primary.Observation.Address)
 	if err != nil {
-		return source, fmt.Errorf("the present primary's address: %w", err)
+		return source, fmt.Errorf("get the current primary's address: %w", err)
 	}
 	source.Host = host
 	source.Port, err = strconv.Atoi(port)
@@ -234,7 +234,7 @@ func (r *Rebuild) keptPassword() (secret.Secret, error) {
 		return secret.New(string(b)), nil
 	}
 	if r.o.ConfiguredPassword().IsZero() {
-		return secret.Secret{}, fmt.Errorf("the source's password: %w", err)
+		return secret.Secret{}, fmt.Errorf("read the replication password: %w", err)
 	}
 	return r.o.ConfiguredPassword(), nil
 }
@@ -247,8 +247,8 @@ func (r *Rebuild) keepRunTime(ctx context.Context) error {
 	}
 	set, err := r.o.Server.SetAtRunTime(ctx)
 	if err != nil {
-		r.log.Warn("what was set at run time is not known, and will be lost", "error", err)
-		return r.note(func(j *journal.Journal) { j.Record.Lost = []string{"not known"} })
+		r.log.Warn("cannot read the variables set at runtime; their values will be lost", "error", err)
+		return r.note(func(j *journal.Journal) { j.Record.Lost = []string{"unknown"} })
 	}
 	return r.note(func(j *journal.Journal) { j.RunTime = set })
 }
@@ -264,7 +264,7 @@ func (r *Rebuild) setAgain(ctx context.Context) error {
 		return err
 	}
 	if len(lost) > 0 {
-		r.log.Warn("what was set at run time is lost: no option file has it", "variables", lost)
+		r.log.Warn("variables set at runtime were lost because they are in no option file", "variables", lost)
 	}
 	return r.note(func(j *journal.Journal) { j.Record.Lost = lost })
 }

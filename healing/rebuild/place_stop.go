@@ -126,7 +126,7 @@ func (r *Rebuild) close(ctx context.Context) error {
 		return err
 	}
 	if !before.ReadOnly && !r.j.Provision { // an empty server may be open: it goes by what it holds once it is closed
-		return fmt.Errorf("%w: it has just become writable: was it promoted?", errChanged)
+		return fmt.Errorf("%w: the node has just become writable and may have been promoted", errChanged)
 	}
 	if err := r.note(func(j *journal.Journal) {
 		j.Closed, j.Away, j.Closings = &before, state.StampOf(time.Now()), j.Closings+1
@@ -150,7 +150,7 @@ func (r *Rebuild) end(ctx context.Context) error {
 	}
 	err := r.o.Service.End(ctx, r.process, how)
 	if err != nil && !errors.Is(err, service.ErrOtherProcess) {
-		r.log.Warn("mysqld has not ended yet, and is killed", "error", err)
+		r.log.Warn("mysqld has not stopped; killing it", "error", err)
 		kill, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
 		err = r.o.Service.End(kill, r.process, service.Kill)
@@ -220,11 +220,11 @@ func (r *Rebuild) releaseDead(ctx context.Context) error {
 	status, err := r.o.Service.Status(ctx)
 	switch {
 	case err != nil:
-		return fmt.Errorf("give mysqld back to its manager: %w", err)
+		return fmt.Errorf("return control of mysqld to the service manager: %w", err)
 	case started != nil && status.Held:
 		return started
 	case started != nil:
-		r.log.Warn("mysqld does not start, as before the rebuild", "error", started)
+		r.log.Warn("mysqld still fails to start, as it did before the rebuild", "error", started)
 	}
 	return nil
 }

@@ -56,9 +56,9 @@ func (a *advance) stalled(now time.Time) bool { return now.Sub(a.at) > a.stall }
 func runs(obs state.Observation) (bool, string) {
 	src := obs.Source()
 	if !obs.Reachable || src == nil {
-		return false, fmt.Sprintf("%d sources %s", len(obs.Sources), obs.Err)
+		return false, fmt.Sprintf("%d replication sources %s", len(obs.Sources), obs.Err)
 	}
-	threads := fmt.Sprintf("receiver %s, applier %s: %s%s", src.Receiver.Running, src.Applier.Running, src.Receiver.Message, src.Applier.Message)
+	threads := fmt.Sprintf("I/O thread %s, SQL thread %s: %s%s", src.Receiver.Running, src.Applier.Running, src.Receiver.Message, src.Applier.Message)
 	return src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning, threads
 }
 
@@ -147,9 +147,9 @@ func (r *Rebuild) identity(ctx context.Context) error {
 	obs := r.observe(ctx, r.o.VerifyStall)
 	switch {
 	case !obs.Reachable:
-		return fmt.Errorf("the new server does not answer: %s", obs.Err)
+		return fmt.Errorf("the new server is unreachable: %s", obs.Err)
 	case obs.ServerUUID != r.j.RebuiltUUID():
-		return fmt.Errorf("server_uuid is %s, it should be %s", obs.ServerUUID, r.j.RebuiltUUID())
+		return fmt.Errorf("server_uuid is %s, expected %s", obs.ServerUUID, r.j.RebuiltUUID())
 	case obs.Writable():
 		return fmt.Errorf("%w: it is writable", errTaken)
 	}
@@ -164,7 +164,7 @@ func (r *Rebuild) identity(ctx context.Context) error {
 	own := &gtids.Claim{Set: obs.Executed, ID: obs.ServerID}
 	gtids.Beyond(ctx, r.o.Server, []*gtids.Claim{own}, primary.Observation, patience, r.primaryInTime)
 	if own.Err == nil && own.Diff != "" {
-		return fmt.Errorf("the new server has transactions of its own: %s", own.Diff)
+		return fmt.Errorf("the new server has errant transactions: %s", own.Diff)
 	}
 	return own.Err
 }
@@ -199,14 +199,14 @@ func (r *Rebuild) cutOff(ctx context.Context, l *link, obs state.Observation) bo
 	_, err := r.findPrimary(ctx)
 	if err != nil {
 		l.cut = true
-		r.waitFor("the primary: "+err.Error(), "")
+		r.waitFor("primary unavailable: "+err.Error(), "")
 		return true
 	}
 	if l.cut || state.Disconnected(obs) && time.Since(l.anew) >= l.pace {
 		l.anew, l.pace = time.Now(), min(2*l.pace, anewPaceMax)
-		r.log.Info("the receiver connects anew")
+		r.log.Info("restarting the I/O thread")
 		if err := r.o.Server.Reconnect(ctx); err != nil {
-			r.log.Warn("the receiver does not connect anew", "error", err)
+			r.log.Warn("cannot restart the I/O thread", "error", err)
 		}
 	}
 	l.cut = false

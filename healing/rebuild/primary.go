@@ -43,7 +43,7 @@ func (r *Rebuild) newPrimary() string {
 // primaryChanged says so, nil where it is still the one that the rebuild began under.
 func (r *Rebuild) primaryChanged() error {
 	if now := r.newPrimary(); now != "" {
-		return fmt.Errorf("%w: the primary is %s, it was %s", errChanged, now, r.j.Primary)
+		return fmt.Errorf("%w: the primary is now %s (was %s)", errChanged, now, r.j.Primary)
 	}
 	return nil
 }
@@ -71,7 +71,7 @@ func (r *Rebuild) findPrimary(ctx context.Context) (watchdog.PeerState, error) {
 	case len(others) > 1:
 		return watchdog.PeerState{}, fmt.Errorf("%s and %s are both writable", others[0], others[1])
 	case len(others) == 0 && view.Primary != nil:
-		return watchdog.PeerState{}, fmt.Errorf("%s does not answer, or is not writable", view.Primary.Node)
+		return watchdog.PeerState{}, fmt.Errorf("%s is unreachable or read-only", view.Primary.Node)
 	case len(others) == 0:
 		return watchdog.PeerState{}, errors.New("no node reports itself writable")
 	}
@@ -95,11 +95,11 @@ func (r *Rebuild) presentPrimary(ctx context.Context) (watchdog.PeerState, error
 			return state, nil
 		}
 		if obs := r.o.Server.Observe(ctx); obs.Writable() {
-			return state, fmt.Errorf("%w: this node is writable", errChanged)
+			return state, fmt.Errorf("%w: %s is writable", errChanged, r.o.Node)
 		}
-		r.waitFor("the primary: "+err.Error(), "")
+		r.waitFor("primary unavailable: "+err.Error(), "")
 		if end := r.pause(ctx, 500*time.Millisecond); end != nil {
-			return state, fmt.Errorf("%w: find the present primary: %w", end, err)
+			return state, fmt.Errorf("%w: find the current primary: %w", end, err)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func (r *Rebuild) samePrimary(ctx context.Context) (watchdog.PeerState, watchdog
 	}
 	primary, err := survey.AskState(ctx, r.o.Peers, r.j.Primary)
 	if err != nil {
-		err = fmt.Errorf("the primary %s does not answer this node: %w", r.j.Primary, err)
+		err = fmt.Errorf("the primary %s is unreachable from %s: %w", r.j.Primary, r.o.Node, err)
 	} else if !primary.Observation.Writable() {
 		err = fmt.Errorf("the primary %s is not writable", r.j.Primary)
 	}

@@ -30,7 +30,7 @@ func (r *Rebuild) Progress() *state.Progress {
 	}
 	if r.j.Step == state.StepStage {
 		if still := r.rate.still(time.Now()); still >= meterWindow {
-			p.Waits, p.Cure = fmt.Sprintf("no byte from %s for %s", p.Donor, still.Round(time.Second)), ""
+			p.Waits, p.Cure = fmt.Sprintf("no data received from %s for %s", p.Donor, still.Round(time.Second)), ""
 		}
 		p.Rate = r.rate.perSecond(time.Now())
 		if left := r.total - r.bytes; p.Rate > 0 && left >= 0 && r.bytes >= firstBytes {

@@ -54,12 +54,12 @@ func TestEmptyNodeInStop(t *testing.T) {
 	}{
 		"nothing":          {func(state.View) {}, "", false},
 		"closed meanwhile": {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", false},
-		"another primary":  {promoted, "the primary is db3, it was db1", true},
+		"another primary":  {promoted, "the primary is now db3 (was db1)", true},
 		"followed": {func(v state.View) {
 			change(v, "db3", func(n *state.NodeView) { n.SourceAddress = "10.0.0.2:3306" })
-		}, "db3 is configured to replicate from this node", false},
-		"a source":            {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Channels = 1 }) }, "has a source", false},
-		"the primary, silent": {func(v state.View) { change(v, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "0 other nodes are known to be the primary", false},
+		}, "db3 is configured to replicate from db2", false},
+		"a source":            {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Channels = 1 }) }, "reports a replication source", false},
+		"the primary, silent": {func(v state.View) { change(v, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "found 0 primaries among the other nodes", false},
 	} {
 		v := besideEmpty()
 		c.change(v)

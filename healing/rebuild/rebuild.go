@@ -85,7 +85,7 @@ type inHand struct {
 // New is what an order asks for.
 func New(o *Options, s *survey.Survey, order watchdog.Order) (*Rebuild, error) {
 	if (order.WipeFirst || order.Provision) && order.Trigger != state.TriggerManual || order.WipeFirst && order.Provision {
-		return nil, errors.New("only an operator's rebuild may wipe first, or else provision")
+		return nil, errors.New("wipe-first and provision require a manual rebuild and cannot be combined")
 	}
 	r := &Rebuild{o: o, survey: s, inHand: inHand{from: order.From, only: order.Method, repairs: order.Decision.Repairs}}
 	r.j.Record = watchdog.Record{
@@ -103,7 +103,7 @@ func New(o *Options, s *survey.Survey, order watchdog.Order) (*Rebuild, error) {
 	if order.Into != "" {
 		into, err := datadir.RefOf(order.Into)
 		if err != nil {
-			return nil, fmt.Errorf("look at the directory for backups: %w", err)
+			return nil, fmt.Errorf("inspect the backup directory: %w", err)
 		}
 		r.j.Into = into
 	}
@@ -126,7 +126,7 @@ func (r *Rebuild) Bind(life context.Context) {
 // Acquire takes the lease.
 func (r *Rebuild) Acquire(ctx context.Context) error {
 	if left, err := journal.Load(r.o.StateDir); err != nil || left != nil {
-		return errors.Join(err, &watchdog.Refusal{Guard: "lease", Reason: "an earlier rebuild of this node has not ended: see its journal in state_dir"})
+		return errors.Join(err, &watchdog.Refusal{Guard: "lease", Reason: "an earlier rebuild of " + r.o.Node + " has not finished: see its journal in state_dir"})
 	}
 	return r.acquire(ctx)
 }
@@ -138,7 +138,7 @@ func (r *Rebuild) acquire(ctx context.Context) error {
 		Budget: r.o.Policy().Limits(), Joins: r.j.Provision, Override: r.j.Override,
 	})
 	if err != nil {
-		return fmt.Errorf("acquire the lease: %w", err)
+		return fmt.Errorf("acquire the rebuild lease: %w", err)
 	}
 	r.hold(lease)
 	return nil
@@ -170,9 +170,9 @@ func (r *Rebuild) Cancel(by string) error {
 	defer r.mu.Unlock()
 	switch {
 	case r.j.Record.CopyWaits:
-		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is between two jobs: ask again in a moment", r.j.Record.ID)}
+		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is between two phases: retry in a moment", r.j.Record.ID)}
 	case r.past:
-		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is in %s: past the point where it can be cancelled, it goes on or back by itself", r.j.Record.ID, r.j.Step)}
+		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is in step %s and can no longer be cancelled: it will finish or roll back automatically", r.j.Record.ID, r.j.Step)}
 	}
 	r.cancel(fmt.Errorf("%w by %s", errCancelled, by))
 	if r.j.GivenUp = by; !r.j.Finished() || r.j.Record.Outcome != "" {
@@ -260,27 +260,27 @@ var (
 	errRolledBack = errors.New("rolled back")
 	// errTaken is a new server that is in use already: it is never
 	// ended again, whatever it lacks.
-	errTaken = errors.New("the new server is in use already")
+	errTaken = errors.New("the new server is already in use")
 	// errUnprepared is a copy that its method could not make bootable: another
 	// method may.
-	errUnprepared = errors.New("not prepared")
+	errUnprepared = errors.New("prepare failed")
 	// ErrStopping is the end of the process: what is past stop waits in the
 	// journal for the next one.
-	ErrStopping = errors.New("the sidecar stops")
+	ErrStopping = errors.New("the sidecar is stopping")
 	// ErrTold is ErrStopping of a process that was told to end, as for a package or with
 	// the machine: what it gives up for that is no attempt.
-	ErrTold = fmt.Errorf("%w, as it was told to", ErrStopping)
+	ErrTold = fmt.Errorf("%w on request", ErrStopping)
 	// errDied is the end of a copy whose sidecar went away under it.
-	errDied = errors.New("the sidecar ended in the middle of it")
+	errDied = errors.New("the sidecar exited during the operation")
 	// errForward is an old server that would not come up, and the one before it
 	// that is back: the rollback has failed.
-	errForward = errors.New("the server that was in service is back")
+	errForward = errors.New("mysqld is back on the datadir that it used before the rollback")
 	// errBare is a node without data that a rebuild has not brought back.
-	errBare = errors.New("there are still no data here")
+	errBare = errors.New("the node still has no data")
 	// errNeverLive keeps a drill from going on where a rebuild would.
-	errNeverLive = errors.New("the copy of a drill never goes live")
+	errNeverLive = errors.New("a drill's clone is never swapped in")
 	// errUseless is a finished copy that can never be put in place.
-	errUseless = errors.New("the copy is of no use any more")
+	errUseless = errors.New("the clone is no longer usable")
 	// errChanged is a cluster that is not what preflight saw.
 	errChanged = errors.New("the cluster has changed")
 )

@@ -55,7 +55,7 @@ func (r *Rebuild) repair(ctx context.Context) error {
 	})
 	switch {
 	case copies:
-		r.log.Warn("rows not repaired, a copy is made", "reason", err)
+		r.log.Warn("row repair failed; falling back to a rebuild", "reason", err)
 		return errors.Join(note, r.mayCopy(ctx, done.GaveUp))
 	case err == nil:
 		r.repaired = note == nil
@@ -71,7 +71,7 @@ func (r *Rebuild) brokenOff(cause, err error) error {
 	case cause != nil:
 		return cause // what broke off by it is no news
 	case r.writable(r.life):
-		return endf(errCancelled, "%w: this node was made writable", errChanged)
+		return endf(errCancelled, "%w: %s was made writable", errChanged, r.o.Node)
 	case r.newPrimary() != "":
 		return endf(errCancelled, "%w: %w", r.primaryChanged(), err)
 	}
@@ -86,7 +86,7 @@ func (r *Rebuild) letGoOn(ctx context.Context) {
 		return
 	}
 	if err := r.o.Server.StartApplier(ctx); err != nil {
-		r.log.Warn("the applier is not started again", "error", err)
+		r.log.Warn("cannot restart the SQL thread", "error", err)
 	}
 }
 
@@ -134,7 +134,7 @@ func (r *Rebuild) onlyAlready() func(context.Context) error {
 		}
 		is, err := r.o.Server.AlreadyHasRows(ctx)
 		if err == nil && !is {
-			err = endf(errCancelled, "guard not-systemic: the next transaction would change rows that other replicas have, too")
+			err = endf(errCancelled, "safety check not-systemic: the next transaction would change rows that other replicas also have")
 		}
 		return err
 	}

@@ -46,10 +46,10 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	}
 	kept, swap, err := survey.WayTo(r.place, r.j.Paths, facts.Self, own)
 	if err == nil && kept.ID != facts.Aside.ID {
-		err = fmt.Errorf("the newest old datadir is %s, it was %s", kept.ID, facts.Aside.ID)
+		err = fmt.Errorf("the newest old datadir is now %s (was %s)", kept.ID, facts.Aside.ID)
 	}
 	if err != nil {
-		return endf(errCancelled, "guard old-datadir: %w", err)
+		return endf(errCancelled, "safety check old-datadir: %w", err)
 	}
 	return r.note(func(j *journal.Journal) {
 		j.Live, j.Was, j.Outside, j.Scattered = r.place.Live.Ref, r.place.Live, swap.Parts, swap.Tablespaces
@@ -106,13 +106,13 @@ func (r *Rebuild) asItWas(ctx context.Context) error {
 	obs := r.observe(ctx, subsetPatience)
 	switch {
 	case !obs.Reachable:
-		return fmt.Errorf("the old server does not answer: %s", obs.Err)
+		return fmt.Errorf("the old server is unreachable: %s", obs.Err)
 	case obs.ServerUUID != r.j.Then.UUID:
-		return fmt.Errorf("server_uuid is %s, that of the old server was %s", obs.ServerUUID, r.j.Then.UUID)
+		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.j.Then.UUID)
 	}
 	lacks, err := r.o.Server.GTIDSubtract(ctx, r.j.Then.Executed, obs.Executed)
 	if err == nil && lacks != "" {
-		err = fmt.Errorf("the old server lacks what it had executed: %s", lacks)
+		err = fmt.Errorf("the old server lacks transactions that it had executed: %s", lacks)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (r *Rebuild) settled(ctx context.Context) string {
 	for {
 		both, state := runs(r.o.Server.Observe(ctx))
 		if both {
-			state = "its replication runs"
+			state = "replication is running"
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
 			return state
@@ -137,7 +137,7 @@ func (r *Rebuild) settled(ctx context.Context) string {
 
 // wentBack is what history says of a rollback that was done.
 func (r *Rebuild) wentBack() string {
-	said := fmt.Sprintf("the datadir that rebuild %s set aside is in service again, the other one is kept as %s", r.j.Old, r.j.Record.ID)
+	said := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s", r.j.Old, r.j.Record.ID)
 	if r.replica != "" {
 		said += "; " + r.replica
 	}

@@ -14,7 +14,7 @@ import (
 // reissues holds what was archived against the rehearsed copy.
 func (r *Rebuild) reissues(set string) error {
 	if err := archive.Reissued(set, r.j.Executed, r.facts.Self); err != nil {
-		return endf(errCancelled, "guard errant: %w", err)
+		return endf(errCancelled, "safety check errant: %w", err)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func (r *Rebuild) renew() error {
 	if err != nil {
 		return err
 	}
-	r.log.Info("the rebuilt server gets another server_uuid", "was", r.j.UUID, "server_uuid", uuid)
+	r.log.Info("assigning a new server_uuid to the rebuilt server", "was", r.j.UUID, "server_uuid", uuid)
 	return r.writeUUID()
 }
 
@@ -65,7 +65,7 @@ func (r *Rebuild) writeUUID() error {
 		return autoText(r.j.NewUUID)
 	})
 	if err == nil && !written {
-		err = errors.New("the copy has no auto.cnf to write a new server_uuid to")
+		err = errors.New("cannot set a new server_uuid: the clone has no auto.cnf")
 	}
 	return err
 }

@@ -26,7 +26,7 @@ import (
 // journal, which leads the next one on.
 func (r *Rebuild) finish(err error) (ended bool) {
 	if errors.Is(err, ErrStopping) && r.past {
-		r.log.Warn("rebuild left to its journal", "step", r.j.Step, "error", err)
+		r.log.Warn("rebuild interrupted; the sidecar will resume it from the journal at its next start", "step", r.j.Step, "error", err)
 		return false
 	}
 	r.conclude(err)
@@ -62,23 +62,23 @@ func (r *Rebuild) conclude(err error) {
 			rec.Error = r.wentBack()
 		}
 		if cut {
-			rec.Error = "the network was cut: " + rec.Error
+			rec.Error = "network partition: " + rec.Error
 		}
 		if w := r.o.Wiped(); w != nil && err != nil {
-			rec.Error += "; " + w.Condition().Words() + ": the next rebuild goes on, by itself where policy.mode is heal and the breaker is closed, else at `resilver rebuild`"
+			rec.Error += "; " + w.Condition().Words() + "; the next rebuild starts automatically if policy.mode is heal and the circuit breaker is closed; otherwise run `resilver rebuild` on " + rec.Node
 		}
 		if rec.Outcome == watchdog.Failed {
 			switch {
 			case j.Rewind != nil && j.Rewind.Undone:
-				rec.Error += "; what only this node had is taken back, and in the archive: mend the cause, then `resilver ack` and `resilver rejoin`"
+				rec.Error += "; the errant transactions were archived and rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + rec.Node
 			case j.Rewind != nil && j.Rewind.Begun:
-				rec.Error += "; what only this node had may be taken back, and is in the archive: mend the cause, then `resilver ack` and `resilver rejoin`"
+				rec.Error += "; the errant transactions were archived and may have been rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + rec.Node
 			case errors.Is(err, errTaken):
-				rec.Error += "; it is left as it is: where that is right, `resilver ack` lets rebuilds begin again"
+				rec.Error += "; resilver left the server unchanged: if its state is intended, run `resilver ack` to allow rebuilds again"
 			case j.At(state.StepAttach):
-				rec.Error += "; the new copy stays, " + closedTo(j) + " and without a source: give it one by hand, then `resilver ack` and `resilver rebuild`"
+				rec.Error += "; mysqld stays on the new clone, " + closedTo(j) + " and without a replication source: configure the source manually, then run `resilver ack` and `resilver rebuild` on " + rec.Node
 			case j.At(state.StepVerify):
-				rec.Error += "; the new copy stays, " + closedTo(j) + ": mend the cause, then `resilver ack` and `resilver rebuild`"
+				rec.Error += "; mysqld stays on the new clone, " + closedTo(j) + ": fix the cause, then run `resilver ack` and `resilver rebuild` on " + rec.Node
 			}
 		}
 		// Given up before the first step (it has no name then) or before stage, or because
@@ -89,16 +89,16 @@ func (r *Rebuild) conclude(err error) {
 		rec.Untouched = rec.Outcome == watchdog.Cancelled && !errors.Is(err, errDied) &&
 			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
 		if rec.CopyWaits = r.keeps(err); rec.CopyWaits {
-			rec.Untouched, rec.Error = true, "its finished copy waits, until it can be placed or `resilver cancel` gives it up: "+err.Error()
+			rec.Untouched, rec.Error = true, "the finished clone is waiting to be swapped in (to discard it, run `resilver cancel` on "+rec.Node+"): "+err.Error()
 			// These were about what was there then.
 			j.Override = slices.DeleteFunc(slices.Clone(j.Override), func(id string) bool { return id == "breaker" || id == "no-replicas-attached" })
 		}
 	})
 	if note != nil {
-		r.log.Error("journal not written", "error", note)
+		r.log.Error("cannot write the journal", "error", note)
 	}
 	if rec := r.j.Record; rec.Drill() && rec.Outcome == watchdog.Failed {
-		r.log.Warn("drill failed: a rebuild would not work here now", "error", rec.Error, "step", r.j.Step)
+		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.j.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", r.j.Record.Trigger, "outcome", r.j.Record.Outcome, "error", r.j.Record.Error, "step", r.j.Step)
 }
@@ -132,9 +132,9 @@ func (r *Rebuild) lostTouch(err error) bool {
 // its clients read on. It has no server_uuid either.
 func closedTo(j *journal.Journal) string {
 	if strings.HasPrefix(j.UUID, "server-id:") {
-		return "closed to writers"
+		return "read-only"
 	}
-	return "closed to clients"
+	return "in offline_mode"
 }
 
 // outcomeOf tells a failure from a rebuild that was only given up: by a guard,
@@ -164,7 +164,7 @@ func (r *Rebuild) settle() (done bool) {
 		}
 		j.Step, j.Done = state.StepSettle, false
 	}); err != nil {
-		r.log.Error("journal not written", "error", err)
+		r.log.Error("cannot write the journal", "error", err)
 	}
 	r.proves()
 	r.o.Failpoint("settle.begin")
@@ -184,7 +184,7 @@ func (r *Rebuild) settle() (done bool) {
 			if err == nil {
 				break
 			}
-			r.log.Error("not settled yet", "error", err)
+			r.log.Error("cannot finalize the rebuild; will retry", "error", err)
 			if retry.Wait(r.life, backPause) != nil {
 				return false
 			}
@@ -207,7 +207,7 @@ func (r *Rebuild) proves() {
 // tidyOnce is a first try, which may fail.
 func (r *Rebuild) tidyOnce(ctx context.Context) error {
 	if err := r.tidy(ctx); err != nil {
-		r.log.Warn("not tidied up yet", "error", err)
+		r.log.Warn("cannot clean up after the rebuild; will retry", "error", err)
 	}
 	return nil
 }
@@ -215,7 +215,7 @@ func (r *Rebuild) tidyOnce(ctx context.Context) error {
 // quietOnce is a first try to end what still works for the copy.
 func (r *Rebuild) quietOnce(context.Context) error {
 	if err := r.quiet(); err != nil {
-		r.log.Warn("not at rest yet", "error", err)
+		r.log.Warn("cannot release the datadir locks or kill a temporary mysqld; will retry", "error", err)
 	}
 	return nil
 }
@@ -240,9 +240,9 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 	switch {
 	case err == nil, errors.Is(err, watchdog.ErrLeaseLost), errors.Is(err, watchdog.ErrTokenStale):
 	case waits:
-		r.log.Warn("the group is told later that the copy waits", "error", err)
+		r.log.Warn("cannot report the pending clone to the cluster; will report it later", "error", err)
 	default:
-		return fmt.Errorf("release the lease: %w", err)
+		return fmt.Errorf("release the rebuild lease: %w", err)
 	}
 	return nil
 }
@@ -277,7 +277,7 @@ func (r *Rebuild) quiet() error {
 	}
 	n, err := private.EndOrphans(r.place.Root)
 	if n > 0 || err != nil {
-		r.log.Warn("private servers of an earlier process ended", "count", n, "error", err)
+		r.log.Warn("killed temporary mysqld processes left by an earlier sidecar", "count", n, "error", err)
 	}
 	return errors.Join(append(errs, err)...)
 }

@@ -26,7 +26,7 @@ const (
 )
 
 // errNoRoom is a file system with less than must stay free.
-var errNoRoom = errors.New("no room")
+var errNoRoom = errors.New("not enough disk space")
 
 // spaceLeft gives a copy up before it fills the file systems that the live
 // server, and maybe raft and the journal, need. What a receiver here writes it
@@ -105,7 +105,7 @@ func (s *spaceLeft) spare() (int64, error) {
 		}
 		spare := int64(free) - keep - underway
 		if spare < 0 {
-			return 0, endf(errNoRoom, "the file system of %s has %s free, and %s must stay free (rebuild.min_free); up to %s were still on their way",
+			return 0, endf(errNoRoom, "the file system of %s has %s free, and %s must stay free (rebuild.min_free); up to %s was still in transit",
 				dir, size.Text(int64(free)), size.Text(keep), size.Text(underway))
 		}
 		least = min(least, spare)
@@ -123,6 +123,6 @@ func (r *Rebuild) room(dir string, need int64) error {
 	if int64(free)-need >= keep {
 		return nil
 	}
-	return fmt.Errorf("the file system of %s has %s free, %s must stay free (rebuild.min_free), and %s are wanted",
+	return fmt.Errorf("the file system of %s has %s free, %s must stay free (rebuild.min_free), and %s is needed",
 		dir, size.Text(int64(free)), size.Text(keep), size.Text(need))
 }

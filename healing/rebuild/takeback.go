@@ -17,11 +17,11 @@ import (
 )
 
 // errCopies means that a copy is made, as less does not help.
-var errCopies = errors.New("a copy is needed")
+var errCopies = errors.New("a rebuild is needed")
 
 // copies has the rebuild begin anew, as one that copies.
 func (r *Rebuild) copies(why error) error {
-	r.log.Warn("a copy is made", "reason", why)
+	r.log.Warn("falling back to a rebuild", "reason", why)
 	if err := r.dropArchive(); err != nil {
 		return err
 	}
@@ -43,10 +43,10 @@ func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
 	}
 	if r.facts.Errant.Text == "" { // without data
 		if err := r.leaveBehind(ctx, t, own, r.facts.Strays.What); err != nil {
-			return endf(errCancelled, "guard errant: %w", err)
+			return endf(errCancelled, "safety check errant: %w", err)
 		}
 	} else if err := r.archive(ctx, t, own); err != nil {
-		return endf(errCancelled, "guard errant: %w", err)
+		return endf(errCancelled, "safety check errant: %w", err)
 	}
 	fork, err := r.o.Server.Before(ctx, r.facts.Self.Executed, own, undo.From)
 	if err != nil {
@@ -89,7 +89,7 @@ func (r *Rebuild) rewind(ctx context.Context) error {
 func (r *Rebuild) mayRewind(ctx context.Context) error {
 	err := r.ready(ctx)
 	if err == nil && r.facts.Down != nil {
-		err = errors.New("mysqld does not answer any more")
+		err = errors.New("mysqld became unreachable")
 	}
 	if err == nil {
 		err = r.keepPassword()
@@ -105,7 +105,7 @@ func (r *Rebuild) mayRewind(ctx context.Context) error {
 	}
 	obs := r.o.Server.Observe(ctx)
 	if !obs.Reachable || obs.Executed != r.j.Rewind.Had {
-		return fmt.Errorf("it has executed more since: %s%s", obs.Executed, obs.Err)
+		return fmt.Errorf("mysqld has executed more transactions since the check: %s%s", obs.Executed, obs.Err)
 	}
 	open, err := r.o.Server.Openness(ctx)
 	if err != nil {
@@ -188,7 +188,7 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 		return err
 	}
 	if more != "" {
-		return endf(errCancelled, "somebody has written here meanwhile: %s", more)
+		return endf(errCancelled, "new transactions were written on %s in the meantime: %s", r.o.Node, more)
 	}
 	if obs.Executed != r.j.Executed {
 		if err := r.o.Server.SetBack(ctx, obs.Executed, r.j.Executed); err != nil {
@@ -248,13 +248,13 @@ func (r *Rebuild) promotedAmid(ctx context.Context, obs state.Observation) error
 		return err
 	}
 	if err := r.o.Server.OpenForClients(ctx, r.j.Persisted, obs.OfflineMode); err != nil {
-		r.log.Debug("opened for its next start", "error", err) // it says that the server is writable
+		r.log.Debug("restored the client access settings for mysqld's next start", "error", err) // it says that the server is writable
 	}
 	return errors.Join(err, datadir.EditFile(r.j.Live, autoCnf, func([]byte) []byte { return autoText(r.j.UUID) }))
 }
 
 // errStillOpen has a server looked at again that was just closed.
-var errStillOpen = errors.New("it accepted writes since its start")
+var errStillOpen = errors.New("mysqld has been writable since it started")
 
 // passes says of an error that the server, or its manager, does not answer now.
 func passes(err error) bool {
@@ -271,7 +271,7 @@ func (r *Rebuild) patiently(ctx context.Context, again func(error) bool, do func
 		}
 		r.waitFor(err.Error(), "")
 		if err := r.o.Service.Start(ctx); err != nil {
-			r.log.Debug("mysqld is not started", "error", err)
+			r.log.Debug("cannot start mysqld", "error", err)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func Waiting(o *Options, s *survey.Survey) (*Rebuild, error) {
 		return nil, err
 	}
 	if j.Record.Node != o.Node {
-		return nil, fmt.Errorf("%s is of node %s, this is %s: is the state directory another machine's?", journal.LabelPath(o.StateDir), j.Record.Node, o.Node)
+		return nil, fmt.Errorf("%s belongs to node %s, not %s: check whether state_dir came from another host", journal.LabelPath(o.StateDir), j.Record.Node, o.Node)
 	}
 	r := &Rebuild{o: o, survey: s, log: o.Logger.With("rebuild", j.Record.ID)}
 	r.goBy(j)
@@ -55,7 +55,7 @@ func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish, is state.State) wa
 	rec := r.j.Record
 	d := watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: rec.ID, Donor: rec.Donor, Method: rec.Method}
 	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.j.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
-		why := fmt.Sprintf("the copy of rebuild %s, from %s by %s, waits here", rec.ID, rec.Donor, rec.Method)
+		why := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s", rec.ID, rec.Donor, rec.Method, rec.Node)
 		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: watchdog.Fail, Value: why, Want: "none", Reason: why, Cure: watchdog.WaitingWays}}
 		return d
 	}
@@ -111,7 +111,7 @@ func (r *Rebuild) known() (watchdog.Record, bool) {
 func (r *Rebuild) wake() error {
 	j, err := journal.Wake(r.o.StateDir)
 	if j == nil || err != nil {
-		return cmp.Or(err, errors.New("no copy waits any more"))
+		return cmp.Or(err, errors.New("no clone is waiting to be swapped in"))
 	}
 	r.goBy(j)
 	r.o.Failpoint("waited.woken")
@@ -131,7 +131,7 @@ func (r *Rebuild) Place(ctx context.Context, w watchdog.Wish) error {
 	}
 	r.o.Failpoint("waited.leased")
 	if err := r.o.Leases.YieldLeadership(ctx); err != nil {
-		r.log.Warn("this node leads the group while its server is away", "error", err)
+		r.log.Warn("cannot transfer Raft leadership; this node stays Raft leader while its mysqld is down", "error", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,7 +166,7 @@ func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
 		rec := &j.Record
 		j.Token, r.past = max(j.Token, known.Token), true
 		if r.place.Root == "" { // the datadir was moved: nothing is removed where nothing can be told
-			why, j.Live = fmt.Errorf("%w; the copy is left in %s: remove it", why, j.Staged.Path), datadir.Ref{}
+			why, j.Live = fmt.Errorf("%w; the clone remains in %s: remove it manually", why, j.Staged.Path), datadir.Ref{}
 		}
 		rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = state.StampOf(time.Now()), why.Error(), errors.Is(why, errChanged), false
 		// Somebody may have put others in their places.
@@ -181,7 +181,7 @@ func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
 	if err != nil {
 		return errors.Join(err, r.rest())
 	}
-	r.log.Info("the copy that waited is given up", "reason", why)
+	r.log.Info("discarding the pending clone", "reason", why)
 	r.left = journal.Settle
 	return nil
 }

@@ -58,7 +58,7 @@ func (r *Rebuild) beforeWipe(ctx context.Context) error {
 		err = r.beforeClosing(ctx, watchdog.UnderLease|watchdog.BeforeClosing)
 	}
 	if err == nil && r.facts.Down != nil {
-		err = endf(errCancelled, "guard wipe-first: mysqld does not answer any more")
+		err = endf(errCancelled, "safety check wipe-first: mysqld became unreachable")
 	}
 	if err == nil {
 		err = r.admitted(ctx)
@@ -90,7 +90,7 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return endf(errCancelled, "guard wipe-first: the login at the source: %w; mend the account at the source, or give the replica its password (CHANGE REPLICATION SOURCE, CHANGE MASTER), and ask again", err)
+		return endf(errCancelled, "safety check wipe-first: log in to the source: %w; fix the replication account on the source, or set the correct password on the replica (CHANGE REPLICATION SOURCE, CHANGE MASTER), then retry", err)
 	}
 	return nil
 }
@@ -103,14 +103,14 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 		err = last.Enough()
 	}
 	if err == nil && last.Source == nil {
-		err = errors.New("its source configuration is not kept")
+		err = errors.New("its replication settings have not been saved")
 	}
 	if err != nil {
-		return endf(errCancelled, "guard wipe-first: what must be known of the server afterwards: %w", err)
+		return endf(errCancelled, "safety check wipe-first: the server state needed after the wipe is unavailable: %w", err)
 	}
 	belongings, err := r.belongings(ctx)
 	if err != nil {
-		return endf(errCancelled, "guard wipe-first: %w", err)
+		return endf(errCancelled, "safety check wipe-first: %w", err)
 	}
 	placeholder, err := place.Placeholder(r.place, r.j.Outside, r.wipedBy().Condition().Words(), belongings)
 	if err != nil {
@@ -137,7 +137,7 @@ func (r *Rebuild) admitted(ctx context.Context) error {
 		_ = conn.Close()
 	}
 	if err != nil {
-		return endf(errCancelled, "guard wipe-first: the donor %s does not give: %w", r.j.Record.Donor, err)
+		return endf(errCancelled, "safety check wipe-first: the donor %s cannot provide a clone: %w", r.j.Record.Donor, err)
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func (r *Rebuild) removeData() error {
 	if err != nil {
 		return err
 	}
-	r.log.Warn("the data of this node are removed", "by", r.j.Record.By)
+	r.log.Warn("wiping this node's data", "by", r.j.Record.By)
 	r.o.Failpoint("wipe.removing")
 	if err := r.j.Swap().Discard(r.place); err != nil {
 		return err
@@ -164,7 +164,7 @@ func (r *Rebuild) removeData() error {
 	live := r.swapped()
 	reason := func([]byte) []byte { return []byte(r.wipedBy().Condition().Words() + "\n") }
 	if err := datadir.EditFile(live, datadir.MarkerName, reason); err != nil { // that of a mount point has stayed
-		r.log.Warn("the marker does not say that there are no data", "error", err)
+		r.log.Warn("cannot record the wipe in the marker file", "error", err)
 	}
 	r.place.Live.Ref = live
 	parts, err := place.Claim(r.j.Outside, nil, nil) // it has no tablespaces any more
@@ -200,7 +200,7 @@ func (r *Rebuild) boundBack() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.life), settleAttempt)
 	defer cancel()
 	if err := r.lease.EnterCritical(ctx); err != nil {
-		r.log.Warn("the lease is not bound by lease.critical_max", "error", err)
+		r.log.Warn("cannot apply lease.critical_max to the rebuild lease", "error", err)
 	}
 }
 

@@ -105,7 +105,7 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 	}
 	must(t, journal.Remove(c.state))
 	must(t, os.WriteFile(filepath.Join(c.state, "last.json"), []byte(`{"datadir": "`+c.r.j.Live.Path+`"}`), 0o600))
-	if err := boot.StartGuard(c.state, ""); err == nil || !strings.Contains(err.Error(), "no data here since") {
+	if err := boot.StartGuard(c.state, ""); err == nil || !strings.Contains(err.Error(), "no data since") {
 		t.Errorf("without a journal the start guard says %v", err)
 	}
 	if err := boot.StartGuard(t.TempDir(), c.r.j.Live.Path); err == nil {

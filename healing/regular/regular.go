@@ -72,7 +72,7 @@ func ReadAll(f *os.File, most int64) ([]byte, error) {
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, most+1))
 	if err == nil && int64(len(data)) > most {
-		return nil, fmt.Errorf("%s has more than the %d bytes that such a file may have", f.Name(), most)
+		return nil, fmt.Errorf("%s exceeds the size limit of %d bytes", f.Name(), most)
 	}
 	return data, err
 }
@@ -136,7 +136,7 @@ func open(dir *os.File, name string, flags int, guarded bool) (*os.File, error) 
 	case kind != unix.S_IFREG:
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	case guarded && closedTo(&parent, &st) && (Linked(found, &st) || !named(dir, name, &st)):
-		return nil, fmt.Errorf("%s is a link to a file of uid %d that is closed to those who write to its directory: remove the link", path, st.Uid)
+		return nil, fmt.Errorf("%s is a link to a file of uid %d that users who can write to the directory may not read: remove the link", path, st.Uid)
 	}
 	// Without O_NONBLOCK it would wait for the holder of a lease, too (fcntl(2)).
 	fd, err = unix.Open(procPath(fd), flags&^unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)

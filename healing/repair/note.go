@@ -47,10 +47,10 @@ func noted(dir string) (*note, error) {
 	}
 	n := new(note)
 	if err := json.Unmarshal(text, n); err != nil {
-		return nil, fmt.Errorf("read the note of a repair: %w", err)
+		return nil, fmt.Errorf("read the row repair record: %w", err)
 	}
 	if n.Version != noteVersion && n.Version != notePassed {
-		return nil, fmt.Errorf("the note of a repair has version %d, this resilver reads %d", n.Version, noteVersion)
+		return nil, fmt.Errorf("the row repair record has version %d, but this release reads version %d", n.Version, noteVersion)
 	}
 	if n.Scan {
 		n.Scan, n.Tables = false, nil
@@ -96,7 +96,7 @@ func Left(dir string) (*Unproven, error) {
 }
 
 // errAnew means that rows were repaired once more meanwhile.
-var errAnew = errors.New("rows were repaired again meanwhile")
+var errAnew = errors.New("another row repair ran in the meantime")
 
 // Compared forgets the tables: what differs of them is known elsewhere.
 func (u *Unproven) Compared() error {
@@ -144,7 +144,7 @@ func Doubt(dir string) *state.Condition {
 	case err != nil || n.Version == notePassed:
 		d := &state.Condition{ID: state.HalfRepaired, Path: filepath.Join(dir, datadir.RepairName)}
 		if err != nil {
-			d.Quoted = "what was repaired here is not known: " + err.Error()
+			d.Quoted = "cannot determine which rows were repaired: " + err.Error()
 		} else {
 			d.Since, d.Quoted = n.Since, watchdog.Few(namesOf(n.Tables))
 		}
@@ -172,6 +172,6 @@ func RestoreSuperReadOnly(ctx context.Context, server mysqld.Repairer, dir strin
 		err = server.CloseForRoot(ctx)
 	}
 	if err != nil {
-		log.Warn("super_read_only is not restored", "error", err)
+		log.Warn("cannot restore super_read_only", "error", err)
 	}
 }

@@ -111,7 +111,7 @@ func (r *Repair) complete(ctx context.Context, ranges []watchdog.Walk) error {
 		if ctx.Err() != nil {
 			return err
 		}
-		r.o.Logger.Info("rows are left to the comparison", "reason", err)
+		r.o.Logger.Info("leaving the remaining rows to the scan", "reason", err)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (r *Repair) begin(ctx context.Context) error {
 		return err
 	}
 	if left != nil && left.Version == notePassed {
-		return errors.New("an older release has left rows out")
+		return errors.New("a row repair by an older release skipped rows")
 	}
 	if left != nil {
 		r.note.Tables = left.Tables
@@ -166,10 +166,10 @@ func (r *Repair) serve(ctx context.Context) (doubtful []watchdog.Walk, err error
 		}
 		if err == nil {
 			if done.GTID == last && done.Mended == (replica.Mended{}) && len(done.Wanted) == 0 {
-				return nil, fmt.Errorf("nothing was missing, or in the way, and yet %s cannot be applied", last)
+				return nil, fmt.Errorf("cannot apply %s, although no rows are missing or conflicting", last)
 			}
 			if last, r.stops = done.GTID, r.stops+1; r.stops > maxStops {
-				return nil, fmt.Errorf("it has stopped more than %d times", maxStops)
+				return nil, fmt.Errorf("the SQL thread stopped more than %d times", maxStops)
 			}
 			r.out.Removed, r.out.Added = r.out.Removed+done.Removed, r.out.Added+done.Added
 			if err := r.fetch(ctx, done.Wanted); err != nil {
@@ -200,7 +200,7 @@ func (r *Repair) restoreRows(ctx context.Context) (replica.RestoredRows, error) 
 		if !replica.Passes(err) || time.Since(began) > r.o.Stall {
 			return done, err
 		}
-		r.o.Logger.Info("rows are restored in a moment", "reason", err)
+		r.o.Logger.Info("cannot restore rows yet; will retry", "reason", err)
 		if err := retry.Wait(ctx, time.Second); err != nil {
 			return done, err
 		}
@@ -216,7 +216,7 @@ func (r *Repair) fetch(ctx context.Context, wanted []watchdog.Walk) error {
 			return err
 		}
 		if batch.Ended == 0 || batch.Ended > len(wanted) {
-			return errors.New("the primary does not answer of rows that the log has in part")
+			return errors.New("the primary did not return the rows that have only partial images in the log")
 		}
 		done, err := r.o.Server.Fill(ctx, batch.Chunks, r.keep)
 		if err != nil {

@@ -218,7 +218,7 @@ func TestBrokenAnswers(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err = Replace(t.Context(), m.options(place, 1000), []watchdog.Walk{{TableName: theTable}})
-			if strings.Contains(fmt.Sprint(err), "nobody asked for") != (name == "stray") || len(m.kept) > 0 {
+			if strings.Contains(fmt.Sprint(err), "not requested") != (name == "stray") || len(m.kept) > 0 {
 				t.Errorf("%s: %v, %v", name, err, m.kept)
 			}
 		})

@@ -32,17 +32,17 @@ func (r *Repair) replace(ctx context.Context, ranges []watchdog.Walk) error {
 		for _, c := range batch.Chunks {
 			r.bytes += int64(c.Size())
 			if c.Rows > 0 && len(c.Data) == 0 {
-				return fmt.Errorf("the primary's rows: %w", watchdog.ErrOlder)
+				return fmt.Errorf("fetch rows from the primary: %w", watchdog.ErrOlder)
 			}
 			asked := func(w watchdog.Walk) bool {
 				return w.TableName == c.TableName && slices.Equal(w.After, c.After) && slices.Equal(w.Upto, c.Upto)
 			}
 			if !slices.ContainsFunc(left, asked) {
-				return fmt.Errorf("the primary has sent rows of %s that nobody asked for", c.TableName)
+				return fmt.Errorf("the primary sent rows of %s that were not requested", c.TableName)
 			}
 		}
 		if batch.Ended == 0 || batch.Ended > len(left) {
-			return fmt.Errorf("the primary has answered of %d ranges, asked for %d", batch.Ended, len(left))
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
 		}
 		if err := r.follow(ctx, batch.Position); err != nil {
 			return err

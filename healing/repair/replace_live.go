@@ -26,7 +26,7 @@ func Replace(ctx context.Context, o Options, ranges []watchdog.Walk) (watchdog.R
 	}
 	left, err := noted(dir)
 	if err == nil && left != nil && left.Version == notePassed {
-		err = errors.New("an older release has left rows out")
+		err = errors.New("a row repair by an older release skipped rows")
 	}
 	if err != nil {
 		return r.out, err

@@ -52,7 +52,7 @@ type need struct {
 // New checks the options.
 func New(o Options) (*Retention, error) {
 	if o.Node == "" || o.Interval <= 0 || o.Fresh <= 0 || o.Server == nil || o.Cluster == nil || o.Seen == nil || o.Logger == nil {
-		return nil, errors.New("retention: a collaborator is missing")
+		return nil, errors.New("retention: a required dependency is missing")
 	}
 	return &Retention{o: o, needs: map[string]*need{}}, nil
 }
@@ -132,7 +132,7 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 	var err error
 	if last.Until, last.Kept, err = r.o.Server.KeepsUntil(ctx, is.executed); err != nil {
 		if ctx.Err() == nil {
-			r.o.Logger.Debug("how long a replica finds what it needs is not known now", "replica", n.Node, "error", err)
+			r.o.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged", "replica", n.Node, "error", err)
 		}
 		return is.lost
 	}
@@ -143,7 +143,7 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 	was := is.lost
 	switch is.lost = watchdog.LostAt(is.looks[0], last); {
 	case gone(is.lost) && !gone(was):
-		r.o.Logger.Warn("binary logs that a replica needs are purged", "replica", n.Node)
+		r.o.Logger.Warn("binary logs that a replica needs have been purged", "replica", n.Node)
 	case was.IsZero() && !is.lost.IsZero():
 		r.o.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", state.StampOf(is.lost).String())
 	}

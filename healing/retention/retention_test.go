@@ -151,7 +151,7 @@ func TestPurgedAlreadyHasNoTime(t *testing.T) {
 			r.look(t.Context())
 			time.Sleep(pace)
 		}
-		if said := log.String(); strings.Count(said, "are purged") != 1 || strings.Contains(said, "1970") {
+		if said := log.String(); strings.Count(said, "have been purged") != 1 || strings.Contains(said, "1970") {
 			t.Errorf("it said %q", said)
 		}
 	})

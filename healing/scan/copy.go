@@ -152,7 +152,7 @@ type DiffersError struct {
 // Error words the first difference.
 func (e *DiffersError) Error() string {
 	d := e.ranges[0]
-	text := fmt.Sprintf("differs from the primary %s in table %s, %s: %s there, %s in the copy, at %s",
+	text := fmt.Sprintf("differs from the primary %s in table %s, %s: %s on the primary, %s in the clone, at %s",
 		e.primary, d.There.TableName, rangeText(d.There), chunkText(d.There, d.There), chunkText(d.Here, d.There), state.Short(d.Position))
 	if more := len(e.ranges) - 1; more > 0 {
 		text += fmt.Sprintf("; and in %d more ranges", more)
@@ -167,7 +167,7 @@ func chunkText(c, other watchdog.Chunk) string {
 	case c.Rows < 0:
 		return "no such table"
 	case c.Shape != other.Shape:
-		return "other columns"
+		return "different columns"
 	}
 	return fmt.Sprintf("%d rows with checksum %s", c.Rows, c.Sum)
 }

@@ -18,9 +18,9 @@ func TestDifferenceInWords(t *testing.T) {
 		here watchdog.Chunk
 		want string
 	}{
-		{watchdog.Chunk{Rows: 8, Sum: "124", Shape: "s"}, `differs from the primary db1 in table shop.orders, keys after (10, "ab") up to (20, 0xFF): 9 rows with checksum 123 there, 8 rows with checksum 124 in the copy, at uuid:1-9`},
-		{watchdog.Chunk{Rows: -1}, "no such table in the copy"},
-		{watchdog.Chunk{Shape: "other"}, "other columns in the copy"},
+		{watchdog.Chunk{Rows: 8, Sum: "124", Shape: "s"}, "differs from the primary db1 in table shop.orders, keys after (10, \"ab\") up to (20, 0xFF): 9 rows with checksum 123 on the primary, 8 rows with checksum 124 in the clone, at uuid:1-9"},
+		{watchdog.Chunk{Rows: -1}, "no such table in the clone"},
+		{watchdog.Chunk{Shape: "other"}, "different columns in the clone"},
 	} {
 		err := &DiffersError{"db1", []compare.Difference{{There: there, Here: c.here, Position: "uuid:1-9"}}}
 		if !strings.Contains(err.Error(), c.want) {

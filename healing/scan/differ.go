@@ -190,7 +190,7 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 			return err // it is not this table's alone
 		}
 		if failed = err; err != nil {
-			s.o.Logger.Warn("rows that differ are not looked at", "table", d.String(), "error", err)
+			s.o.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
 			now.Soon = true
 		}
 		s.mu.Lock()

@@ -14,6 +14,7 @@ import (
 
 // examined is what is known of rows that differ, as of now.
 type examined struct {
+	node  string // named in advice, which is also shown on other hosts
 	rows  watchdog.RowsDiffer
 	parts []part
 	text  string      // both versions, as statements
@@ -62,7 +63,7 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 		return &d, err
 	}
 	if len(found) == 0 {
-		s.o.Logger.Info("rows are the primary's", "table", d.String(), "again", !d.Mended.IsZero())
+		s.o.Logger.Info("rows match the primary", "table", d.String(), "again", !d.Mended.IsZero())
 		return s.moved(ctx, &d, false)
 	}
 	d.Ranges = compare.Walks(found)
@@ -72,13 +73,13 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 			now, d.Ranges = &d, nil
 		}
 		if now.Ranges, now.Soon = append(now.Ranges, busy...), true; now.Why == "" {
-			now.Why, now.Cure = writtenTo, "it is looked at again by itself"
+			now.Why, now.Cure = writtenTo, "wait for resilver to check again"
 		}
 	}
 	return now, err
 }
 
-const writtenTo = "rows are written to at each look"
+const writtenTo = "the rows were being modified during every check"
 
 // settled judges ranges that do differ.
 func (s *Scanner) settled(ctx context.Context, primary string, c *compare.Comparison, d difference) (*difference, error) {
@@ -89,7 +90,7 @@ func (s *Scanner) settled(ctx context.Context, primary string, c *compare.Compar
 		}
 		d.Ranges = compare.Walks(found)
 	}
-	e := examined{set: s.o.Settings(), disputed: s.o.AfterCrash().PrimaryUnverified}
+	e := examined{node: s.o.Node, set: s.o.Settings(), disputed: s.o.AfterCrash().PrimaryUnverified}
 	if err := s.read(ctx, c, &d, &e); err != nil {
 		return &d, err
 	}
@@ -129,14 +130,14 @@ func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference
 			break
 		}
 		if errors.Is(err, watchdog.ErrTokenStale) {
-			e.dark = "the primary's sidecar is of an older release, and tells no rows"
+			e.dark = "the primary's sidecar runs an older release that cannot send rows"
 			break
 		}
 		if err != nil {
 			return err
 		}
 		if batch.Ended == 0 || batch.Ended > len(left) {
-			return fmt.Errorf("the primary has answered of %d ranges, asked for %d", batch.Ended, len(left))
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
 		}
 		parted = false
 		rows, text, err := s.o.Server.Hold(ctx, batch.Chunks)
@@ -162,7 +163,10 @@ func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference
 	return nil
 }
 
-const byHand = "leave them, or delete them here by hand, after SET sql_log_bin = 0"
+// deleteAdvice tells the operator how to remove extra rows without creating errant transactions.
+func (e *examined) deleteAdvice() string {
+	return "keep them, or delete them manually on " + e.node + " after SET sql_log_bin = 0"
+}
 
 // add takes up how rows of ranges differ.
 func (e *examined) add(chunks []watchdog.Chunk, rows []watchdog.RowsDiffer) {
@@ -176,13 +180,13 @@ func (e *examined) add(chunks []watchdog.Chunk, rows []watchdog.RowsDiffer) {
 
 // surplus says what becomes of rows that only this replica has.
 func (e *examined) surplus(d *difference) (why, cure string) {
-	if cure = byHand; !e.rows.Over(e.set.MaxRows) {
-		cure = "`resilver scan --remove-surplus " + quote.Shell(d.TableName.String()) + "` removes them here"
+	if cure = e.deleteAdvice(); !e.rows.Over(e.set.MaxRows) {
+		cure = "run `resilver scan --remove-surplus " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to delete them"
 	}
 	if d.Listed > 0 && e.rows.Unread == 0 {
-		cure = "run the statements of " + d.File + " at the primary to have them on all nodes; or " + cure
+		cure = "to keep them on all nodes, take the statements in " + d.File + " on " + e.node + " and run them on the primary; or " + cure
 	}
-	return "the primary does not have them, which may be on purpose", cure
+	return "the primary lacks these rows, which may be intentional", cure
 }
 
 // over says that these are more rows than are changed; those that stay do not count.
@@ -194,12 +198,15 @@ func (e *examined) over(d *difference) bool {
 	return rows.Over(e.set.MaxRows)
 }
 
-const rebuild = "`resilver rebuild` copies all data anew"
+// rebuildAdvice is the fix for differences that row repair cannot handle.
+func (e *examined) rebuildAdvice() string {
+	return "run `resilver rebuild` on " + e.node + " to clone all data again"
+}
 
 // alike says why rows stay that other replicas do not have as the primary either.
 func (e *examined) alike() (why, cure string) {
-	return "the same rows differ from the primary's on " + strings.Join(e.also, ", ") + " too, and the primary may be the one that is wrong",
-		"correct the rows at the primary, or " + rebuild + " where it is right"
+	return "the same rows also differ from the primary on " + strings.Join(e.also, ", ") + ", so the primary may be wrong",
+		"correct the rows on the primary or, if the primary is right, " + e.rebuildAdvice()
 }
 
 // verdict says why rows are not repaired by themselves, and what ends that; empty: they are.
@@ -208,7 +215,7 @@ func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
 	mine := e.sum(false)
 	switch {
 	case e.disputed:
-		return "the primary crashed and may be the one that lost rows", "`resilver status` names the commands that decide whose rows are kept", true
+		return "the primary crashed and may be the one that lost rows", "run `resilver status` to see the commands for choosing which node's rows to keep", true
 	case d.removes != "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && !e.over(d): // whatever others have
 		return "", "", false
 	case d.removes == "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && e.dark == "":
@@ -218,17 +225,17 @@ func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
 		why, cure = e.alike()
 		return why, cure, false
 	case e.why != "":
-		return "the rows cannot be repaired one by one: " + e.why, rebuild, false
+		return "row repair is not possible: " + e.why, e.rebuildAdvice(), false
 	case e.over(d):
-		return fmt.Sprintf("more rows differ, or lie further apart, than are repaired one by one (repair.max_rows: %d)", e.set.MaxRows), rebuild, false
+		return fmt.Sprintf("the differing rows are too many or too scattered for row repair (repair.max_rows: %d)", e.set.MaxRows), e.rebuildAdvice(), false
 	case !e.again.IsZero() && d.removes == "":
-		return fmt.Sprintf("they were repaired at %s, and differ again: something writes to this replica", e.again), "end what writes here, then `resilver scan " + quote.Shell(d.TableName.String()) + "`", false
+		return fmt.Sprintf("the rows were repaired at %s and differ again: something is writing to %s", e.again, e.node), "stop those writes, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node, false
 	case e.dark != "":
-		return e.dark, "it is looked at again by itself; `resilver node remove` where a node is gone for good", true
+		return e.dark, "wait for resilver to check again; if a node is permanently gone, run `resilver node remove`", true
 	case d.removes != "":
 		return "", "", false
 	case !e.set.Heals:
-		return "policy.mode is observe", "`resilver mode heal`; `resilver scan " + quote.Shell(d.TableName.String()) + "` then repairs them at once", false
+		return "policy.mode is observe", "run `resilver mode heal`, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to repair the rows immediately", false
 	}
 	return "", "", false
 }

@@ -14,7 +14,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-var excluded = watchdog.LeftOut{Table: still.String(), Reason: "verify.exclude has s.st*"}
+var excluded = watchdog.LeftOut{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
 
 // setExclude is an operator's change of verify.exclude while the sidecar runs.
 func (m *model) setExclude(patterns ...string) {
@@ -98,7 +98,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
 		m.setExclude("s.st*")
 		err := s.Begin(t.Context(), []watchdog.TableName{hot, still}, true, "ana")
-		if no, is := err.(*Refusal); !is || no.Why != "s.still is not compared: verify.exclude has s.st*" || !strings.Contains(no.Cure, "resilver config verify.exclude") { //nolint:errorlint // by its contract
+		if no, is := err.(*Refusal); !is || no.Why != "cannot scan s.still: matches the verify.exclude pattern s.st*" || !strings.Contains(no.Cure, "resilver config verify.exclude") { //nolint:errorlint // by its contract
 			t.Errorf("%v", err)
 		}
 		m.change(func(here comparetest.Rows) { here[7] = 5000 })

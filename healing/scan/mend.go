@@ -43,16 +43,16 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 		done, err := s.mend(ctx, primary, d, e)
 		switch {
 		case errors.As(err, &no):
-			d.Why, d.Cure, d.Soon = "the lease is refused: "+no.Reason, "it is tried again by itself", true
+			d.Why, d.Cure, d.Soon = "cannot acquire the rebuild lease: "+no.Reason, "wait for resilver to retry", true
 		case errors.Is(err, watchdog.ErrNoQuorum), errors.Is(err, replica.ErrPosition), errors.Is(err, errAcknowledges):
-			d.Why, d.Cure, d.Soon = err.Error(), "it is tried again by itself", true
+			d.Why, d.Cure, d.Soon = err.Error(), "wait for resilver to retry", true
 		case errors.Is(err, replica.ErrInTheWay):
 			d.Why, d.Tries = replica.ErrInTheWay.Error(), maxTries
 			_, d.Cure = e.surplus(d)
 		case err != nil:
-			d.Why, d.Cure, d.Tries = "the repair of its rows has failed: "+err.Error(), "`resilver rebuild` copies all data anew", d.Tries+1
+			d.Why, d.Cure, d.Tries = "row repair failed: "+err.Error(), e.rebuildAdvice(), d.Tries+1
 			if d.removes != "" {
-				d.Cure = byHand
+				d.Cure = e.deleteAdvice()
 			}
 		default:
 			if d.removes == "" {
@@ -74,7 +74,7 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 		err = s.tell(d, e.text)
 	}
 	if quote.News(&why, d.Why) {
-		s.o.Logger.Warn("rows are not the primary's", "table", d.String(), "reason", d.Why, "file", d.File)
+		s.o.Logger.Warn("rows differ from the primary", "table", d.String(), "reason", d.Why, "file", d.File)
 	}
 	return d, err
 }
@@ -142,7 +142,7 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), mendLimit)
 	defer cancel()
 	if failed := lease.Release(ctx, rec); failed != nil {
-		s.o.Logger.Warn("the lease is not given back", "error", failed)
+		s.o.Logger.Warn("cannot release the rebuild lease", "error", failed)
 	}
 	if err == nil {
 		s.o.Logger.Info("rows repaired", "table", d.String(), "removed", done.Removed, "written", done.Added, "file", done.File)
@@ -186,7 +186,7 @@ func (e *examined) changed() (out []watchdog.Walk) {
 }
 
 // errAcknowledges means that the primary's commits would wait for this replica.
-var errAcknowledges = errors.New("a repair stops MariaDB's receiver for a moment, and the primary's commits would wait for this node's acknowledgements")
+var errAcknowledges = errors.New("on MariaDB, row repair briefly stops the I/O thread, which would block commits on the primary while they wait for the replica's semi-sync acknowledgement")
 
 // spares says whether the primary can do without this replica's acknowledgements.
 func (s *Scanner) spares(ctx context.Context, primary string) error {
@@ -218,7 +218,7 @@ func (s *Scanner) conclude(ctx context.Context) error {
 	if l == nil || l.Holder != s.o.Node || l.Trigger != state.TriggerScan {
 		return nil
 	}
-	return s.o.Leases.Conclude(ctx, l.Token, watchdog.Record{ID: l.ID, Outcome: watchdog.Cancelled, Untouched: true, Error: "its sidecar has died; the rows are looked at again"})
+	return s.o.Leases.Conclude(ctx, l.Token, watchdog.Record{ID: l.ID, Outcome: watchdog.Cancelled, Untouched: true, Error: "the sidecar exited during the row repair; the rows will be checked again"})
 }
 
 // goOn has the applier go on where an earlier process has left it standing.
@@ -234,7 +234,7 @@ func (s *Scanner) goOn(ctx context.Context) error {
 		err = repair.Release(ctx, s.o.Server, s.o.Server.StartApplier, place.Live.Path, s.o.Logger)
 	}
 	if err != nil {
-		return fmt.Errorf("the applier is not started again after a repair of rows: %w", err)
+		return fmt.Errorf("restart the SQL thread after row repair: %w", err)
 	}
 	return s.noteApplierStopped(false)
 }

@@ -39,11 +39,11 @@ func (s *Scanner) others(ctx context.Context, primary string, parts []part) (als
 			return nil, "", err
 		case errors.Is(err, errNoTable): // it says nothing of the rows
 		case err != nil:
-			dark = fmt.Sprintf("whether the rows of %s are the primary's is not known: %s", name, err)
+			dark = fmt.Sprintf("cannot determine whether the rows on %s match the primary: %s", name, err)
 		case alike && !other.InTime():
-			dark = fmt.Sprintf("the rows of %s are not the primary's either, perhaps because it is %s", name, other.Cause().Words())
+			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because of its state: %s", name, other.Cause().Words())
 		case alike && other.Lag.Behind > s.o.Settings().MaxLag: // on purpose, too
-			dark = fmt.Sprintf("the rows of %s are not the primary's either, perhaps because it is %.0f s behind", name, other.Lag.Behind.Seconds())
+			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because it is %.0f s behind", name, other.Lag.Behind.Seconds())
 		case alike:
 			also = append(also, name)
 		}
@@ -113,7 +113,7 @@ func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []
 }
 
 // errNoTable means that a node does not have the table, as one with replication filters.
-var errNoTable = errors.New("it does not have the table")
+var errNoTable = errors.New("the table does not exist")
 
 // sums are those of ranges at a node, one each.
 func (s *Scanner) sums(ctx context.Context, node string, order watchdog.ChecksumOrder, ranges []watchdog.Walk) (out []watchdog.Chunk, err error) {

@@ -58,7 +58,7 @@ func (p *pace) after(batch watchdog.Checksums, maxRate int64, hurry bool) (rest 
 }
 
 // errElsewhere ends a comparison whose primary is another server now.
-var errElsewhere = errors.New("another node is the primary now")
+var errElsewhere = errors.New("the primary has changed")
 
 // interruption ends a comparison for a reason that is not its table's.
 type interruption struct{ error }
@@ -72,7 +72,7 @@ func (s *Scanner) rest(ctx context.Context, primary string, batch watchdog.Check
 	pause, busy := s.pace.after(batch, set.MaxRate, s.hurries(set.Every))
 	s.why = ""
 	if busy {
-		s.why = fmt.Sprintf("the primary %s reads several times as slowly as it did", primary)
+		s.why = fmt.Sprintf("reads on the primary %s are several times slower than before", primary)
 	}
 	s.mu.Unlock()
 	for end := time.Now().Add(pause); ; {

@@ -15,13 +15,13 @@ func (s *Scanner) off() string {
 	obs := s.o.Seen()
 	switch is := state.Shown(obs); {
 	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary:
-		return "this node is the primary, with which the others are compared"
+		return s.o.Node + " is the primary; only replicas are scanned"
 	case obs.Source() == nil:
-		return "this node is no replica of one source"
+		return s.o.Node + " is not a replica with exactly one source"
 	case is.Has(state.Filtered):
-		return "it has replication filters, and does not hold what the primary does"
+		return s.o.Node + " has replication filters, so it is expected to differ from the primary"
 	case is.Has(state.Delayed):
-		return "it is delayed, and does not hold what the primary does"
+		return s.o.Node + " is a delayed replica, so it is expected to differ from the primary"
 	}
 	return ""
 }
@@ -36,10 +36,10 @@ func (s *Scanner) primary() (string, error) {
 		return "", errors.New("the primary is not known")
 	}
 	if !state.Shown(s.o.Seen()).Replicates() {
-		return "", errors.New("this node does not replicate")
+		return "", errors.New(s.o.Node + " is not replicating")
 	}
 	if s.o.Data() == "" {
-		return "", errors.New("this node's data are not known yet")
+		return "", errors.New("the datadir of " + s.o.Node + " has not been identified yet")
 	}
 	return role.Primary, s.disturbs()
 }
@@ -53,7 +53,7 @@ func (s *Scanner) disturbs() error {
 	urgent := s.unproven != nil // until then no other node is copied from this one
 	s.mu.Unlock()
 	if l := s.o.Leases.State().InForce(); l != nil && !urgent {
-		return fmt.Errorf("%s has the lease, for a %s", l.Holder, l.Trigger)
+		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", l.Holder, l.Trigger)
 	}
 	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == state.HalfRepaired {
 		return errors.New(d.Detail())

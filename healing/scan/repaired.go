@@ -140,7 +140,7 @@ func (s *Scanner) settle(ctx context.Context) error {
 		return nil
 	}
 	if !s.o.Idle() {
-		return errors.New("rows are being repaired again")
+		return errors.New("another row repair is in progress")
 	}
 	if err := s.save(); err != nil { // before the note goes
 		return err
@@ -148,7 +148,7 @@ func (s *Scanner) settle(ctx context.Context) error {
 	if err := was.Compared(); err != nil {
 		return err
 	}
-	s.o.Logger.Info("repaired tables are compared", "tables", len(was.Tables))
+	s.o.Logger.Info("finished scanning the repaired tables", "tables", len(was.Tables))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unproven = nil
@@ -172,7 +172,7 @@ func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*diff
 	if !s.o.Idle() {
 		return d, compare.ErrRebuilt
 	}
-	s.o.Logger.Info("rows that differ are in another table now, or may be", "table", d.String())
+	s.o.Logger.Info("the differing rows may have moved to another table", "table", d.String())
 	if err := repair.Leave(s.o.Datadir(), d.traced()); err != nil {
 		return d, err
 	}
@@ -196,7 +196,7 @@ func (s *Scanner) Unproven(dir string) *state.Condition {
 		}
 	}
 	if why != "" {
-		d.Quoted += "; not now: " + why
+		d.Quoted += "; the scan is blocked: " + why
 	}
 	return d
 }

@@ -51,11 +51,11 @@ func (r *request) names(t watchdog.TableName) bool {
 // replica has where that is wanted. Who asks for a table has ended what wrote to it here.
 func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, removes bool, by string) error {
 	if off := s.off(); off != "" {
-		return &Refusal{off, "`resilver status` names the replicas: ask one of them, on its machine"}
+		return &Refusal{off, "run `resilver status` to list the replicas, then run the scan on one of them"}
 	}
 	primary := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Primary
 	if primary == "" || s.o.Data() == "" {
-		return &Refusal{"the primary, or this node's server, is not known yet", "`resilver status` says more"}
+		return &Refusal{"the primary or the datadir of " + s.o.Node + " has not been identified yet", "run `resilver status` for details"}
 	}
 	s.begin()
 	tables = s.asStored(ctx, tables)
@@ -121,7 +121,7 @@ func (s *Scanner) unknown(tables []watchdog.TableName) error {
 		if s.is.find(name) != nil {
 			continue
 		}
-		why, cure := "the primary has no such table", "`resilver scan --status` lists what is left out"
+		why, cure := "the primary has no such table", "run `resilver scan --status` to list the skipped tables"
 		for _, t := range s.is.Tables {
 			if strings.EqualFold(t.String(), name.String()) {
 				cure = fmt.Sprintf("did you mean %s?", t.TableName)
@@ -133,9 +133,9 @@ func (s *Scanner) unknown(tables []watchdog.TableName) error {
 			}
 		}
 		if name.ExcludedBy(s.is.Exclude) != "" {
-			cure = "take that out of verify.exclude; `resilver config verify.exclude` says where it is set"
+			cure = "remove the pattern from verify.exclude; run `resilver config verify.exclude` to see where it is set"
 		}
-		return &Refusal{fmt.Sprintf("%s is not compared: %s", name, why), cure}
+		return &Refusal{fmt.Sprintf("cannot scan %s: %s", name, why), cure}
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ type progress struct {
 func New(o Options) (*Scanner, error) {
 	if o.Node == "" || o.StateDir == "" || o.Settings == nil || o.Data == nil || o.Datadir == nil || o.Idle == nil || o.Seen == nil || o.Cluster == nil ||
 		o.Leases == nil || o.Server == nil || o.Ask == nil || o.State == nil || o.Logger == nil {
-		return nil, errors.New("compare rows: a collaborator is missing")
+		return nil, errors.New("scan: a required dependency is missing")
 	}
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
@@ -119,7 +119,7 @@ func New(o Options) (*Scanner, error) {
 	}
 	is, err := load(o.StateDir)
 	if err != nil {
-		o.Logger.Warn("rows are compared from the beginning", "error", err)
+		o.Logger.Warn("cannot read the saved scan state; restarting the scan from the beginning", "error", err)
 	}
 	return &Scanner{o: o, is: is, wake: make(chan struct{}, 1)}, nil
 }
@@ -151,7 +151,7 @@ func (s *Scanner) Run(ctx context.Context) error {
 			pause, why = againPace, err.Error()
 		}
 		if quote.News(&s.why, why) && why != "" {
-			s.o.Logger.Info("rows are not compared now", "reason", why)
+			s.o.Logger.Info("scan postponed", "reason", why)
 		}
 		s.mu.Unlock()
 	}

@@ -102,7 +102,7 @@ func TestDifferencesThatStay(t *testing.T) {
 		do   func(m *model)
 		want string
 	}{
-		"another replica has the same": {func(m *model) { m.nodes["db3"][still][7] = 5001 }, "on db3 too"},
+		"another replica has the same": {func(m *model) { m.nodes["db3"][still][7] = 5001 }, "also differ from the primary on db3"},
 		"another one does not answer":  {func(m *model) { m.dark = "db3" }, "db3 does not answer"},
 		"nothing is repaired here":     {func(m *model) { m.set.Heals = false }, "observe"},
 		"there are too many": {func(m *model) {

@@ -51,7 +51,7 @@ func (s *Scanner) Keep(ctx context.Context, o Keeping) (*watchdog.OnlyHere, erro
 	if err != nil {
 		return nil, err
 	}
-	limited, end := context.WithTimeoutCause(ctx, keepFor, fmt.Errorf("not read within %s", keepFor))
+	limited, end := context.WithTimeoutCause(ctx, keepFor, fmt.Errorf("read timed out after %s", keepFor))
 	defer end()
 	k := keeper{s: s, place: place, o: o}
 	for i := range differ {
@@ -133,7 +133,7 @@ func (k *keeper) table(ctx context.Context, d *difference, name watchdog.TableNa
 			return err
 		}
 		if batch.Ended == 0 || batch.Ended > len(left) {
-			return fmt.Errorf("the primary has answered of %d ranges, asked for %d", batch.Ended, len(left))
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
 		}
 		if err := k.s.o.Server.OnlyHere(ctx, batch.Chunks, k.write); err != nil {
 			return err
@@ -155,7 +155,7 @@ func (k *keeper) copyFound(d *difference) error {
 		}
 	}
 	if d.Listed < d.Surplus || d.More || d.Looked.IsZero() {
-		return errors.New("the server does not answer")
+		return errors.New("mysqld is unreachable")
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func (s *Scanner) failed(todo []*table, err error) error {
 	if t.fails++; t.fails < maxFails {
 		return err
 	}
-	s.o.Logger.Warn("a table is not compared", "table", t.String(), "error", err)
+	s.o.Logger.Warn("cannot scan a table", "table", t.String(), "error", err)
 	t.fails, t.Failed, t.Aside = 0, err.Error(), state.StampOf(time.Now())
 	for _, r := range s.asked {
 		delete(r.left, t.TableName)
@@ -92,7 +92,7 @@ func (s *Scanner) since(todo []*table) time.Time {
 }
 
 // errAsked ends a comparison for another one that an operator waits for.
-var errAsked = errors.New("an operator has asked for other tables")
+var errAsked = errors.New("an operator requested a scan of other tables")
 
 // comparing are the options of all comparisons with the primary.
 func (s *Scanner) comparing(set Settings, primary string, o compare.Options) compare.Options {
@@ -135,8 +135,8 @@ func (s *Scanner) goneOn(todo []*table, left []watchdog.Walk, batch watchdog.Che
 }
 
 const (
-	notToItsEnd  = "the primary has not read it to its end"
-	otherColumns = "it is not here, or has other columns than at the primary"
+	notToItsEnd  = "the primary did not finish reading the table"
+	otherColumns = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
 // through ends the comparison of a table. One whose end the primary has not read is not equal

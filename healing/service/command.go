@@ -50,14 +50,14 @@ const (
 func NewCommand(o CommandOptions) (*Command, error) {
 	for name, argv := range map[string][]string{"start": o.Start, "stop": o.Stop, "status": o.Status} {
 		if err := checkCommand(argv); err != nil {
-			return nil, fmt.Errorf("make service: %s: %w", name, err)
+			return nil, fmt.Errorf("configure the service manager: %s: %w", name, err)
 		}
 	}
 	if o.Timeout <= 0 || o.StopTimeout <= 0 {
-		return nil, errors.New("make service: a timeout is not positive")
+		return nil, errors.New("configure the service manager: timeouts must be positive")
 	}
 	if o.Logger == nil {
-		return nil, errors.New("make service: no logger")
+		return nil, errors.New("configure the service manager: no logger")
 	}
 	return &Command{o: o}, nil
 }
@@ -72,7 +72,7 @@ func (c *Command) Status(ctx context.Context) (Status, error) {
 	case errors.As(err, &exit) && exit.ExitCode() == statusNotRunning:
 		return Status{Managed: "command"}, nil
 	}
-	return Status{}, fmt.Errorf("ask the manager: %w", err)
+	return Status{}, fmt.Errorf("query the service manager: %w", err)
 }
 
 // Hold stops the service where the manager does not run mysqld now, so that it
@@ -90,26 +90,26 @@ func (c *Command) Hold(ctx context.Context) error {
 func (c *Command) End(ctx context.Context, p *Process, how How) error {
 	if how == Kill {
 		if err := p.end(Kill); err != nil {
-			return fmt.Errorf("end mysqld: %w", err)
+			return fmt.Errorf("stop mysqld: %w", err)
 		}
 	}
 	if err := c.stop(ctx); err != nil {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.o.StopTimeout)
 	defer cancel()
 	if err := p.Gone(ctx); err != nil {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	st, err := c.Status(ctx)
 	if err != nil {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	if st.Running {
-		return fmt.Errorf("end mysqld: process %d is gone, but the manager runs another one", p.PID)
+		return fmt.Errorf("stop mysqld: process %d exited, but the service manager is running another mysqld", p.PID)
 	}
 	if err := p.removeSockets(ctx); err != nil {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	return nil
 }
@@ -135,7 +135,7 @@ func (c *Command) Start(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("start mysqld: the start command succeeded, but mysqld does not run: %w", errors.Join(err, ctx.Err()))
+			return fmt.Errorf("start mysqld: the start command succeeded, but mysqld is not running: %w", errors.Join(err, ctx.Err()))
 		case <-tick.C:
 		}
 	}

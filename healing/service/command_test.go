@@ -172,7 +172,7 @@ func TestCommandFailures(t *testing.T) {
 	mode("status", "")
 	mode("start", "nothing") // R26: success that starts nothing
 	c.o.Timeout = 1500 * time.Millisecond
-	wantError(t, c.Start(t.Context()), context.DeadlineExceeded, "does not run")
+	wantError(t, c.Start(t.Context()), context.DeadlineExceeded, "is not running")
 	c.o.Timeout = 10 * time.Second
 	mode("start", "")
 	must(t, c.Start(t.Context()))

@@ -57,7 +57,7 @@ type witness struct {
 // ErrUnsure with the reason.
 func FindProcess(ctx context.Context, id Identify) (*Process, error) {
 	if id.Datadir == "" || id.Socket == "" && id.PIDFile == "" {
-		return nil, errors.New("find mysqld: datadir, and socket or pid file, are needed to identify it")
+		return nil, errors.New("find mysqld: the datadir and either the socket or the pid file are required")
 	}
 	pid, err := identify(ctx, id)
 	if err != nil {
@@ -70,7 +70,7 @@ func FindProcess(ctx context.Context, id Identify) (*Process, error) {
 	// Once more, now that the pidfd holds the process and not just its number.
 	if again, err := identify(ctx, id); err != nil || again != pid {
 		_ = p.Close()
-		return nil, fmt.Errorf("find mysqld: %w: it changed while it was looked at", ErrUnsure)
+		return nil, fmt.Errorf("find mysqld: %w: the process changed during the check", ErrUnsure)
 	}
 	if id.Socket != "" {
 		p.Sockets = []string{id.Socket}
@@ -107,7 +107,7 @@ func agree(all []witness, worksIn func(pid int) bool) (int, error) {
 	}
 	for i := 1; i < len(named); i++ {
 		if named[i].pid != named[0].pid {
-			return 0, fmt.Errorf("%w: the %s names process %d, the %s process %d", ErrUnsure,
+			return 0, fmt.Errorf("%w: the %s points to process %d, but the %s points to process %d", ErrUnsure,
 				named[0].name, named[0].pid, named[i].name, named[i].pid)
 		}
 	}
@@ -115,10 +115,10 @@ func agree(all []witness, worksIn func(pid int) bool) (int, error) {
 		return named[0].pid, nil
 	}
 	if len(unknown) > 0 {
-		return 0, fmt.Errorf("%w: the %s cannot tell: %w", ErrUnsure, unknown[0].name, unknown[0].unknown)
+		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrUnsure, unknown[0].name, unknown[0].unknown)
 	}
 	if len(named) == 1 && (named[0].name != pidFileName || worksIn(named[0].pid)) {
-		return 0, fmt.Errorf("%w: only the %s names a process, %d", ErrUnsure, named[0].name, named[0].pid)
+		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrUnsure, named[0].name, named[0].pid)
 	}
 	return 0, ErrNotRunning
 }
@@ -139,7 +139,7 @@ func readPIDFile(path string) (int, error) {
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
 	if err != nil || pid <= 1 {
-		return 0, fmt.Errorf("%s holds no process id", path)
+		return 0, fmt.Errorf("%s contains no process id", path)
 	}
 	if _, err := readStat(pid); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return 0, nil
@@ -188,7 +188,7 @@ func accepts(ctx context.Context, socket string) (int, error) {
 func visible(pid int) (int, error) {
 	switch {
 	case pid <= 0:
-		return 0, errors.New("its process cannot be seen from here")
+		return 0, errors.New("its process is not visible to the sidecar")
 	case pid == 1 && !isServer(1):
 		return 0, errors.New("the service manager opened it for the server (socket activation)")
 	}
@@ -220,7 +220,7 @@ func lockHolder(home string) (int, error) {
 	path := filepath.Join(home, "ibdata1")
 	pid, held, err := lockOn(path)
 	if held && pid <= 0 {
-		err = fmt.Errorf("the holder of the lock on %s cannot be seen", path)
+		err = fmt.Errorf("the process that locks %s is not visible to the sidecar", path)
 	}
 	return pid, err
 }
@@ -261,11 +261,11 @@ func worksIn(pid int, datadir string) bool {
 func FindBooting(pid int, datadir, home string) (*Process, error) {
 	switch holder, err := lockHolder(home); {
 	case err != nil:
-		return nil, fmt.Errorf("find mysqld: %w: the lock on the datadir cannot tell: %w", ErrUnsure, err)
+		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w", ErrUnsure, err)
 	case holder != 0 && holder != pid:
-		return nil, fmt.Errorf("find mysqld: %w: the lock on the datadir names process %d, its manager %d", ErrUnsure, holder, pid)
+		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d", ErrUnsure, holder, pid)
 	case holder == 0 && !worksIn(pid, datadir):
-		return nil, fmt.Errorf("find mysqld: %w: process %d does not work in %s", ErrUnsure, pid, datadir)
+		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s", ErrUnsure, pid, datadir)
 	}
 	p, err := openProcess(pid)
 	if err != nil {

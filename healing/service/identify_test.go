@@ -170,7 +170,7 @@ func TestR17ZombieIsNotGone(t *testing.T) {
 	})
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	wantError(t, p.Gone(short), context.DeadlineExceeded, "its parent "+strconv.Itoa(os.Getpid())+" does not reap it")
+	wantError(t, p.Gone(short), context.DeadlineExceeded, "its parent "+strconv.Itoa(os.Getpid())+" has not reaped it")
 	_ = cmd.Wait()
 	must(t, p.Gone(t.Context()))
 	must(t, p.end(Kill)) // ended already is fine, and hits no other process
@@ -182,7 +182,7 @@ func TestGoneHasADeadline(t *testing.T) {
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	wantError(t, p.Gone(short), context.DeadlineExceeded, "to end")
+	wantError(t, p.Gone(short), context.DeadlineExceeded, "to exit")
 }
 
 func TestSplitProgram(t *testing.T) {
@@ -222,7 +222,7 @@ func TestR17SocketsAreRemoved(t *testing.T) {
 	lis.SetUnlinkOnClose(false)
 	must(t, os.WriteFile(path+".lock", []byte("4711\n"), 0o600))
 	p := &Process{PID: 4711, Sockets: []string{path}}
-	wantError(t, p.removeSockets(t.Context()), nil, "a process listens")
+	wantError(t, p.removeSockets(t.Context()), nil, "a process is listening")
 	if !exists(path) || !exists(path+".lock") {
 		t.Fatal("removed a socket in use")
 	}

@@ -28,7 +28,7 @@ func (c *Command) spared(start func() error) error {
 	defer c.forks.Unlock()
 	text, err := os.ReadFile("/proc/self/oom_score_adj")
 	if err != nil {
-		return fmt.Errorf("read what the server would inherit: %w", err)
+		return fmt.Errorf("read the OOM score adjustment that mysqld would inherit: %w", err)
 	}
 	was, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	now := 0
@@ -36,8 +36,8 @@ func (c *Command) spared(start func() error) error {
 		now++
 	}
 	if now == oomFirst {
-		c.o.Logger.Warn("a mysqld that is a child of the start command is the first to be killed where memory runs out",
-			"cure", "start the sidecar with OOMScoreAdjust=0 (`systemctl edit resilver`): it raises its own")
+		c.o.Logger.Warn("if mysqld runs as a child of the start command, the OOM killer will kill it first",
+			"cure", "start the sidecar with OOMScoreAdjust=0 (`systemctl edit resilver`); the sidecar raises its own score")
 	}
 	if now < was {
 		defer func() { _ = setOOM(was) }() // upwards it is never refused

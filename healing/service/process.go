@@ -94,7 +94,7 @@ func SplitProgram(args []string) (Program, error) {
 		return base == "mysqld" || base == "mariadbd"
 	})
 	if i < 0 {
-		return Program{}, errors.New("find the server in its command line: no word of it is mysqld or mariadbd")
+		return Program{}, errors.New("find the server binary: the command line contains neither mysqld nor mariadbd")
 	}
 	own := slices.DeleteFunc(slices.Clone(args[i+1:]), func(word string) bool { return word == closedOption }) // which was for that start alone
 	return Program{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
@@ -130,7 +130,7 @@ func (p *Process) Gone(ctx context.Context) error {
 			break
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("wait for process %d to end: %w", p.PID, ctx.Err())
+			return fmt.Errorf("wait for process %d to exit: %w", p.PID, ctx.Err())
 		}
 	}
 	tick := time.NewTicker(2 * time.Millisecond)
@@ -145,7 +145,7 @@ func (p *Process) Gone(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("process %d has ended, but its parent %d does not reap it: %w", p.PID, stat.parent, ctx.Err())
+			return fmt.Errorf("process %d has exited, but its parent %d has not reaped it: %w", p.PID, stat.parent, ctx.Err())
 		case <-tick.C:
 		}
 	}
@@ -204,7 +204,7 @@ func readOwner(pid int) (uid, gid uint32, err error) {
 		found++
 	}
 	if found != 2 {
-		return 0, 0, fmt.Errorf("%s names no owner", procFile(pid, "status"))
+		return 0, 0, fmt.Errorf("%s lists no owner", procFile(pid, "status"))
 	}
 	return uid, gid, nil
 }

@@ -22,15 +22,15 @@ var (
 	// ErrUnsure means that the witnesses disagree, are too few or cannot tell.
 	ErrUnsure = errors.New("mysqld cannot be identified")
 	// ErrRefused means that the start guard does not let mysqld start.
-	ErrRefused = errors.New("the start guard refused")
+	ErrRefused = errors.New("blocked by the start guard")
 	// ErrOtherProcess means that the manager runs another process than the
 	// one that was to be ended; nothing was ended.
-	ErrOtherProcess = errors.New("the manager runs another process")
+	ErrOtherProcess = errors.New("the service manager is running a different process")
 	// ErrUnreachable means that no supervisor answers at its socket.
-	ErrUnreachable = errors.New("the supervisor cannot be reached")
+	ErrUnreachable = errors.New("the supervisor is unreachable")
 	// ErrGoingDown means that the machine is shutting down: its manager ends
 	// mysqld and starts nothing any more.
-	ErrGoingDown = errors.New("the machine is going down")
+	ErrGoingDown = errors.New("the host is shutting down")
 )
 
 // Status is what the manager says of its server.

@@ -50,7 +50,7 @@ func removeSocket(ctx context.Context, path string, pid int) error {
 		conn, err := dialSocket(ctx, path)
 		if err == nil {
 			_ = conn.Close()
-			return errors.New("a process listens on it")
+			return errors.New("a process is listening on it")
 		}
 		if !errors.Is(err, unix.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
 			return err

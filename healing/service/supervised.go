@@ -22,7 +22,7 @@ const (
 
 // Status asks the supervisor.
 func (s Supervised) Status(ctx context.Context) (Status, error) {
-	return s.call(ctx, askTimeout, "ask the supervisor", http.MethodGet, "status", nil)
+	return s.call(ctx, askTimeout, "query the supervisor", http.MethodGet, "status", nil)
 }
 
 // Person says whether the operator has shut mysqld down.
@@ -32,16 +32,16 @@ func (s Supervised) Person(ctx context.Context) (at bool, reason string, err err
 	case err != nil:
 		return false, "", err
 	case st.Left == nil && !st.Running:
-		return false, "", errors.New("the supervisor is older than the sidecar and cannot tell whether the operator shut mysqld down: restart it")
+		return false, "", errors.New("the supervisor is older than the sidecar and cannot tell whether an operator shut mysqld down: restart the supervisor")
 	case st.Left == nil || !*st.Left:
 		return false, "", nil
 	}
-	return true, "it was shut down, and not started again", nil
+	return true, "it was shut down and has not been restarted", nil
 }
 
 // Hold tells the supervisor not to start mysqld.
 func (s Supervised) Hold(ctx context.Context) error {
-	_, err := s.call(ctx, askTimeout, "hold mysqld", http.MethodPost, "hold", nil)
+	_, err := s.call(ctx, askTimeout, "block mysqld restarts", http.MethodPost, "hold", nil)
 	return err
 }
 
@@ -50,14 +50,14 @@ func (s Supervised) Hold(ctx context.Context) error {
 func (s Supervised) End(ctx context.Context, p *Process, how How) error {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	if _, err := s.call(ctx, endTimeout, "end mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, Ticks: p.Ticks, How: how}); err != nil {
+	if _, err := s.call(ctx, endTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, Ticks: p.Ticks, How: how}); err != nil {
 		return err
 	}
 	if err := p.Gone(ctx); err != nil {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	if err := p.removeSockets(ctx); err != nil {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (s Supervised) exchange(ctx context.Context, method, op string, in any) (St
 	case err != nil && ctx.Err() != nil:
 		return Status{}, err
 	case err != nil:
-		return Status{}, fmt.Errorf("%w: %w; is `resilver supervise` running, with this state_dir?", ErrUnreachable, err)
+		return Status{}, fmt.Errorf("%w: %w; check that `resilver supervise` is running with the same state_dir", ErrUnreachable, err)
 	case code != http.StatusOK:
 		return Status{}, wireFailure(code, data)
 	}

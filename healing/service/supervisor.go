@@ -93,21 +93,21 @@ const (
 	killTimeout  = 30 * time.Second // for the kernel to end a killed process
 )
 
-var errEnding = errors.New("the supervisor is ending")
+var errEnding = errors.New("the supervisor is shutting down")
 
 // NewSupervisor checks the options; Run does the work.
 func NewSupervisor(o SupervisorOptions) (*Supervisor, error) {
 	switch {
 	case checkCommand(o.Command) != nil:
-		return nil, fmt.Errorf("make supervisor: %w", checkCommand(o.Command))
+		return nil, fmt.Errorf("create supervisor: %w", checkCommand(o.Command))
 	case o.Socket == "":
-		return nil, errors.New("make supervisor: no socket")
+		return nil, errors.New("create supervisor: no socket")
 	case o.Guard == nil:
-		return nil, errors.New("make supervisor: no start guard")
+		return nil, errors.New("create supervisor: no start guard")
 	case o.StopTimeout <= 0:
-		return nil, errors.New("make supervisor: the stop timeout is not positive")
+		return nil, errors.New("create supervisor: the stop timeout must be positive")
 	case o.Logger == nil:
-		return nil, errors.New("make supervisor: no logger")
+		return nil, errors.New("create supervisor: no logger")
 	}
 	return &Supervisor{
 		o: o, requests: make(chan request), closed: make(chan struct{}), want: wantRun,

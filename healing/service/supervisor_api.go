@@ -40,7 +40,7 @@ func (s *Supervisor) listen() (*api, error) {
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = lock.Close()
-		return nil, fmt.Errorf("lock %s: another supervisor runs: %w", lock.Name(), err)
+		return nil, fmt.Errorf("lock %s: another supervisor is running: %w", lock.Name(), err)
 	}
 	lis, err := unixhttp.Listen(s.o.Socket, 0o600)
 	if err != nil {
@@ -74,8 +74,8 @@ func (s *Supervisor) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, known := unixhttp.PeerOf(r.Context())
 		if !known || caller.Uid != 0 && caller.Uid != uint32(os.Geteuid()) {
-			s.o.Logger.Warn("caller refused", "uid", caller.Uid, "path", r.URL.Path)
-			unixhttp.WriteJSON(w, http.StatusForbidden, wireError{Code: "denied", Error: "only root and the supervisor's own user may ask"})
+			s.o.Logger.Warn("rejected a request from an unauthorized user", "uid", caller.Uid, "path", r.URL.Path)
+			unixhttp.WriteJSON(w, http.StatusForbidden, wireError{Code: "denied", Error: "only root and the supervisor's own user may send requests"})
 			return
 		}
 		if r.Method != http.MethodGet {
@@ -92,7 +92,7 @@ func (s *Supervisor) route(op string) http.HandlerFunc {
 			in := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4<<10))
 			in.DisallowUnknownFields()
 			if err := in.Decode(&req.stop); err != nil || req.stop.How != Kill && req.stop.How != Shutdown {
-				unixhttp.WriteJSON(w, http.StatusBadRequest, wireError{Code: "invalid", Error: "the request is not a stop"})
+				unixhttp.WriteJSON(w, http.StatusBadRequest, wireError{Code: "invalid", Error: "invalid stop request"})
 				return
 			}
 		}

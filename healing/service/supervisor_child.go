@@ -128,7 +128,7 @@ func (c *child) end(how How) error {
 		sig = syscall.SIGKILL
 	}
 	if err := c.process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("end mysqld: %w", err)
+		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	return nil
 }

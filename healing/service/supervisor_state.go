@@ -17,7 +17,7 @@ func (s *Supervisor) start(ctx context.Context) error {
 	cancel()
 	if err != nil {
 		if quote.News(&s.refused, err.Error()) {
-			s.o.Logger.Warn("start of mysqld refused", "reason", err)
+			s.o.Logger.Warn("mysqld start blocked", "reason", err)
 		}
 		s.again.Reset(s.refusedPause)
 		return fmt.Errorf("%w: %w", ErrRefused, err)
@@ -26,7 +26,7 @@ func (s *Supervisor) start(ctx context.Context) error {
 	if s.child, err = spawn(&s.o); err != nil {
 		s.lastExit = err.Error()
 		pause := s.countDeath(0)
-		s.o.Logger.Error("start of mysqld failed", "error", err, "deaths", s.deaths, "again_in", pause)
+		s.o.Logger.Error("mysqld failed to start", "error", err, "deaths", s.deaths, "again_in", pause)
 		s.again.Reset(pause)
 		return err
 	}
@@ -46,13 +46,13 @@ func (s *Supervisor) died(d death) {
 	attrs := []any{"pid", pid, "exit", d.text, "lived", d.lived.Round(time.Millisecond)}
 	switch {
 	case wasAsked || s.want == wantHeld:
-		s.o.Logger.Info("mysqld ended, held", attrs...)
+		s.o.Logger.Info("mysqld exited; restarts are blocked", attrs...)
 	case d.restart:
-		s.o.Logger.Info("mysqld ended and asks to be started again", attrs...)
+		s.o.Logger.Info("mysqld exited and requested a restart", attrs...)
 		s.again.Reset(0)
 	case d.clean:
 		s.want = wantDown
-		s.o.Logger.Info("mysqld was shut down, it stays down until it is started", attrs...)
+		s.o.Logger.Info("mysqld was shut down and will not be restarted automatically", attrs...)
 	default:
 		pause := s.countDeath(d.lived)
 		s.o.Logger.Error("mysqld died", append(attrs, "deaths", s.deaths, "again_in", pause)...)
@@ -96,7 +96,7 @@ func (s *Supervisor) handle(ctx context.Context, r request) {
 		err = s.release(ctx)
 	case "wake":
 		if s.want == wantHeld {
-			err = fmt.Errorf("%w: the sidecar holds mysqld, see `resilver status`", ErrRefused)
+			err = fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
 			break
 		}
 		if s.child == nil {
@@ -108,7 +108,7 @@ func (s *Supervisor) handle(ctx context.Context, r request) {
 
 func (s *Supervisor) hold() {
 	if s.want != wantHeld {
-		s.o.Logger.Info("mysqld is held: it will not be started")
+		s.o.Logger.Info("mysqld restarts are blocked at the sidecar's request")
 	}
 	s.want, s.refused = wantHeld, ""
 }
@@ -121,24 +121,24 @@ func (s *Supervisor) hold() {
 func (s *Supervisor) stop(r stopRequest) error {
 	if s.child == nil {
 		if stat, err := readStat(r.PID); err == nil && stat.ticks == r.Ticks {
-			return fmt.Errorf("%w: asked to end process %d, but no mysqld runs here", ErrOtherProcess, r.PID)
+			return fmt.Errorf("%w: asked to stop process %d, but the supervisor is not running mysqld", ErrOtherProcess, r.PID)
 		}
 		s.hold()
 		return nil
 	}
 	if r.PID != s.child.pid || r.Ticks != s.child.ticks {
-		return fmt.Errorf("%w: asked to end process %d, mysqld is process %d", ErrOtherProcess, r.PID, s.child.pid)
+		return fmt.Errorf("%w: asked to stop process %d, but mysqld is process %d", ErrOtherProcess, r.PID, s.child.pid)
 	}
 	s.hold()
 	s.stopping = true
-	s.o.Logger.Info("ending mysqld", "pid", s.child.pid, "how", string(r.How))
+	s.o.Logger.Info("stopping mysqld", "pid", s.child.pid, "how", string(r.How))
 	return s.child.end(r.How)
 }
 
 // release lifts the hold and starts mysqld where it does not run.
 func (s *Supervisor) release(ctx context.Context) error {
 	if s.stopping {
-		return errors.New("start mysqld: it is being ended")
+		return errors.New("start mysqld: it is still being stopped")
 	}
 	s.want, s.deaths = wantRun, 0
 	if s.child != nil {
@@ -178,10 +178,10 @@ func (s *Supervisor) shutdown() error {
 			return nil
 		case <-deadline.C:
 			if killed {
-				return fmt.Errorf("supervise: process %d does not end although it was killed", s.child.pid)
+				return fmt.Errorf("supervise: process %d did not exit after it was killed", s.child.pid)
 			}
 			killed = true
-			s.o.Logger.Error("mysqld does not shut down, killing it", "pid", s.child.pid, "after", s.o.StopTimeout)
+			s.o.Logger.Error("mysqld did not shut down in time; killing it", "pid", s.child.pid, "after", s.o.StopTimeout)
 			if err := s.child.end(Kill); err != nil {
 				return fmt.Errorf("supervise: %w", err)
 			}

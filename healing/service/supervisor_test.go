@@ -131,7 +131,7 @@ func TestX5EndHitsOnlyTheProcessAsked(t *testing.T) {
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	cmd := other.run(t)
 	err := v.End(t.Context(), other.find(t), Kill)
-	wantError(t, err, ErrOtherProcess, "asked to end process "+strconv.Itoa(cmd.Process.Pid))
+	wantError(t, err, ErrOtherProcess, "asked to stop process "+strconv.Itoa(cmd.Process.Pid))
 	early := s.find(t)
 	early.Ticks-- // a process that had this number before
 	wantError(t, v.End(t.Context(), early, Kill), ErrOtherProcess, "")
@@ -159,7 +159,7 @@ func TestP33HeldServerIsNotRestarted(t *testing.T) {
 		t.Fatalf("status %+v after %d starts", st, s.starts())
 	}
 	_, err := v.Wake(t.Context())
-	wantError(t, err, ErrRefused, "the sidecar holds mysqld")
+	wantError(t, err, ErrRefused, "the sidecar is keeping mysqld stopped")
 	if st := v.status(t); st.Running || !st.Held {
 		t.Fatalf("the operator lifted the hold: %+v", st)
 	}
@@ -320,11 +320,11 @@ func TestDeafServerIsKilledAtTheDeadline(t *testing.T) {
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	wantError(t, v.End(short, p, Shutdown), context.DeadlineExceeded, "end mysqld")
+	wantError(t, v.End(short, p, Shutdown), context.DeadlineExceeded, "stop mysqld")
 	if st := v.status(t); !st.Running || !st.Held {
 		t.Fatalf("status %+v", st)
 	}
-	wantError(t, v.Start(t.Context()), nil, "being ended")
+	wantError(t, v.Start(t.Context()), nil, "being stopped")
 	must(t, v.stop())
 	if alive(p.PID) {
 		t.Fatal("still there")
@@ -372,7 +372,7 @@ func TestSupervisorSocketIsABoundary(t *testing.T) {
 		Command: s.command, Socket: v.Socket, Guard: v.guard.ask, StopTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
 	})
 	must(t, err)
-	wantError(t, second.Run(t.Context()), nil, "another supervisor runs")
+	wantError(t, second.Run(t.Context()), nil, "another supervisor is running")
 	_ = v.status(t) // the first still answers
 	if os.Geteuid() != 0 {
 		return // the rest needs a second user
@@ -413,7 +413,7 @@ func TestLeftOverServerIsNotEnded(t *testing.T) {
 	s := newServer(t)
 	cmd := s.run(t)
 	v := supervise(t, s.command, func(v *supervision, _ *Supervisor) { v.guard.refuse.Store(true) })
-	wantError(t, v.End(t.Context(), s.find(t), Kill), ErrOtherProcess, "no mysqld runs here")
+	wantError(t, v.End(t.Context(), s.find(t), Kill), ErrOtherProcess, "the supervisor is not running mysqld")
 	if !alive(cmd.Process.Pid) || v.status(t).Held {
 		t.Fatal("ended or held")
 	}

@@ -54,11 +54,11 @@ var unitRule = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]+\.service$`)
 func NewSystemd(o SystemdOptions) (*Systemd, error) {
 	switch {
 	case !unitRule.MatchString(o.Unit):
-		return nil, fmt.Errorf("make service: %q is not the name of a service unit", o.Unit)
+		return nil, fmt.Errorf("configure the service manager: %q is not the name of a service unit", o.Unit)
 	case !filepath.IsAbs(o.HoldFile):
-		return nil, errors.New("make service: the hold file's path is not absolute")
+		return nil, errors.New("configure the service manager: the hold file's path is not absolute")
 	case o.Logger == nil:
-		return nil, errors.New("make service: no logger")
+		return nil, errors.New("configure the service manager: no logger")
 	}
 	return &Systemd{o: o}, nil
 }
@@ -81,7 +81,7 @@ func (s *Systemd) with(ctx context.Context, timeout time.Duration, what string, 
 
 // Status asks systemd.
 func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
-	err = s.with(ctx, askTimeout, "ask systemd", func(ctx context.Context, c *dbus.Conn) error {
+	err = s.with(ctx, askTimeout, "query systemd", func(ctx context.Context, c *dbus.Conn) error {
 		state, err := c.SystemStateContext(ctx)
 		if err != nil {
 			return err
@@ -111,7 +111,7 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 // Hold writes the hold file, stops the sockets that would start the server,
 // and ends a restart that is pending. A running server is left to End.
 func (s *Systemd) Hold(ctx context.Context) error {
-	return s.with(ctx, askTimeout, "hold mysqld", func(ctx context.Context, c *dbus.Conn) error {
+	return s.with(ctx, askTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := s.hold(ctx, c)
 		if err != nil || u.pid != 0 || u.down() {
 			return err
@@ -144,7 +144,7 @@ func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
 		return u, err
 	}
 	for _, name := range active {
-		s.o.Logger.Info("stopping what would start mysqld", "unit", name)
+		s.o.Logger.Info("stopping a unit that could start mysqld", "unit", name)
 		wait, err := stopUnit(ctx, c, name)
 		if err == nil {
 			err = wait(ctx)
@@ -160,7 +160,7 @@ func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
 // does not wait for it: while that job is pending no restart follows, whatever
 // Restart= says; the kill then makes it short.
 func (s *Systemd) End(ctx context.Context, p *Process, how How) error {
-	return s.with(ctx, endTimeout, "end mysqld", func(ctx context.Context, c *dbus.Conn) error {
+	return s.with(ctx, endTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
 		if err := s.owns(ctx, c, p); err != nil {
 			return err
 		}
@@ -178,7 +178,7 @@ func (s *Systemd) End(ctx context.Context, p *Process, how How) error {
 		}
 		if how == Kill {
 			if err := c.KillUnitWithTarget(ctx, u.id, dbus.All, int32(unix.SIGKILL)); err != nil {
-				s.o.Logger.Debug("unit not killed as a whole", "unit", u.id, "error", err)
+				s.o.Logger.Debug("cannot kill all processes of the unit", "unit", u.id, "error", err)
 			}
 			if err := p.end(Kill); err != nil {
 				return err
@@ -194,7 +194,7 @@ func (s *Systemd) End(ctx context.Context, p *Process, how How) error {
 			return err
 		}
 		if u.pid != 0 || !u.down() {
-			return fmt.Errorf("process %d is gone, but %s is %s", p.PID, u.id, u)
+			return fmt.Errorf("process %d exited, but %s is %s", p.PID, u.id, u)
 		}
 		return p.removeSockets(ctx)
 	})
@@ -209,7 +209,7 @@ func (s *Systemd) owns(ctx context.Context, c *dbus.Conn, p *Process) error {
 	}
 	if err := p.signal(0); errors.Is(err, unix.ESRCH) {
 		if u.pid != 0 && u.pid != p.PID {
-			return fmt.Errorf("%w: asked to end process %d, %s runs process %d", ErrOtherProcess, p.PID, u.id, u.pid)
+			return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d", ErrOtherProcess, p.PID, u.id, u.pid)
 		}
 		return nil
 	}
@@ -219,10 +219,10 @@ func (s *Systemd) owns(ctx context.Context, c *dbus.Conn, p *Process) error {
 	// Not the main process: that may be a script around mysqld.
 	name, err := c.GetUnitNameByPID(ctx, uint32(p.PID))
 	if err != nil {
-		return fmt.Errorf("%w: asked to end process %d, %s runs process %d: %w", ErrOtherProcess, p.PID, u.id, u.pid, err)
+		return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d: %w", ErrOtherProcess, p.PID, u.id, u.pid, err)
 	}
 	if name != u.id {
-		return fmt.Errorf("%w: asked to end process %d, which belongs to %s and not to %s", ErrOtherProcess, p.PID, name, u.id)
+		return fmt.Errorf("%w: asked to stop process %d, which belongs to %s and not to %s", ErrOtherProcess, p.PID, name, u.id)
 	}
 	return nil
 }

@@ -49,10 +49,10 @@ func dependentsOf(ctx context.Context, c *dbus.Conn, u unit) ([]string, error) {
 func (s *Systemd) startDependents(ctx context.Context, c *dbus.Conn, names []string) {
 	for _, name := range names {
 		if _, err := c.StartUnitContext(ctx, name, "replace", nil); err != nil {
-			s.o.Logger.Warn("not started again", "unit", name, "error", err)
+			s.o.Logger.Warn("cannot restart a unit that was stopped with mysqld", "unit", name, "error", err)
 			continue
 		}
-		s.o.Logger.Info("started again, it was stopped with mysqld", "unit", name)
+		s.o.Logger.Info("restarted a unit that was stopped with mysqld", "unit", name)
 	}
 }
 
@@ -64,7 +64,7 @@ func outlivesServer(ctx context.Context, c *dbus.Conn, u unit) error {
 	}
 	bound, err := dependentsOf(ctx, c, u)
 	if err == nil && slices.Contains(bound, own) {
-		err = Lack{"systemd would stop " + own + ", in the middle of a rebuild, with it", "remove the Requires=, BindsTo= or PartOf= between them"}
+		err = Lack{"systemd would stop " + own + " together with mysqld during a rebuild", "remove the Requires=, BindsTo= or PartOf= dependency between the two units"}
 	}
 	return err
 }

@@ -37,11 +37,11 @@ func readHold(path string) (*holdFile, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the hold: %w", err)
+		return nil, fmt.Errorf("read the hold file: %w", err)
 	}
 	h := new(holdFile)
 	if err := json.Unmarshal(data, h); err != nil {
-		return nil, fmt.Errorf("read the hold %s: %w", path, err)
+		return nil, fmt.Errorf("read the hold file %s: %w", path, err)
 	}
 	boot, err := bootID()
 	if err != nil || h.Boot != boot {
@@ -69,10 +69,10 @@ func sorted(names []string) []string { return slices.Compact(slices.Sorted(slice
 func (h holdFile) save(path string) error {
 	data, err := json.Marshal(h)
 	if err != nil {
-		return fmt.Errorf("write the hold: %w", err)
+		return fmt.Errorf("write the hold file: %w", err)
 	}
 	if err := renameio.WriteFile(path, append(data, '\n'), 0o600, renameio.WithStaticPermissions(0o600)); err != nil {
-		return fmt.Errorf("write the hold: %w", err)
+		return fmt.Errorf("write the hold file: %w", err)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func dependentsStarted(path string) error {
 // liftHold removes the hold: nothing is left to be started.
 func liftHold(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("lift the hold: %w", err)
+		return fmt.Errorf("remove the hold file: %w", err)
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func liftHold(path string) error {
 func bootID() (string, error) {
 	first, err := readStat(1)
 	if err != nil {
-		return "", fmt.Errorf("read the boot's id: %w", err)
+		return "", fmt.Errorf("read the boot id: %w", err)
 	}
 	return fmt.Sprintf("%s-%d", Boot(), first.ticks), nil
 }

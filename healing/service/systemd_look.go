@@ -22,7 +22,7 @@ func StateOf(ctx context.Context, name string) (UnitState, error) {
 	defer cancel()
 	c, err := dbus.NewWithContext(ctx)
 	if err != nil {
-		return UnitState{}, fmt.Errorf("look at %s: connect to systemd: %w", name, err)
+		return UnitState{}, fmt.Errorf("inspect %s: connect to systemd: %w", name, err)
 	}
 	defer c.Close()
 	u, err := unitOf(ctx, c, name)
@@ -36,7 +36,7 @@ func StateOf(ctx context.Context, name string) (UnitState, error) {
 // Insistent are the active sockets that would start a server that cannot boot for
 // ever: for a connection that waited when it died, and that systemd keeps.
 func (s *Systemd) Insistent(ctx context.Context) (out []string, err error) {
-	err = s.with(ctx, askTimeout, "look for sockets", func(ctx context.Context, c *dbus.Conn) error {
+	err = s.with(ctx, askTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err

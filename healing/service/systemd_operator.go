@@ -16,7 +16,7 @@ var packageLocks = []string{"/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend",
 // and what shows it: then resilver leaves it alone. What resilver holds itself
 // does not count.
 func (s *Systemd) Person(ctx context.Context) (at bool, reason string, err error) {
-	err = s.with(ctx, askTimeout, "look for an operator at work", func(ctx context.Context, c *dbus.Conn) error {
+	err = s.with(ctx, askTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
@@ -41,7 +41,7 @@ func (u unit) operator(held bool) string {
 	case held || u.running() && u.active != stateDeactivating || u.active == stateActivating:
 		return ""
 	case u.stale:
-		return u.id + " has changed on disk since systemd read it: an upgrade?"
+		return u.id + " has changed on disk since systemd loaded it, possibly in an upgrade"
 	case u.active == stateDeactivating:
 		return u.id + " is being stopped"
 	case u.active == stateInactive && u.result == resultSuccess && u.job:
@@ -49,7 +49,7 @@ func (u unit) operator(held bool) string {
 	case u.active == stateInactive && u.result == resultSuccess && u.up:
 		return u.id + " was stopped"
 	case u.active == stateInactive && u.result == resultSuccess:
-		return u.id + " has not been started since the machine was"
+		return u.id + " has not been started since boot"
 	}
 	return ""
 }
@@ -62,7 +62,7 @@ func packagesChange(locks []string) (string, error) {
 			return "", err
 		}
 		if held {
-			return fmt.Sprintf("packages are being changed: process %d holds %s", pid, path), nil
+			return fmt.Sprintf("a package manager is running: process %d holds %s", pid, path), nil
 		}
 	}
 	return "", nil

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrAsleep is a server that is down, and that a connection would start.
-var ErrAsleep = errors.New("mysqld is stopped, and its manager would start it for a connection to its socket")
+var ErrAsleep = errors.New("mysqld is stopped, and connecting to its socket would start it (socket activation)")
 
 // MayConnect returns ErrAsleep where a connection to the server's socket would
 // start a server that the operator has stopped. Only systemd listens for one.
@@ -31,7 +31,7 @@ const mayConnectTimeout = 300 * time.Millisecond
 // answer, as while it reads its units anew, what it said last must do.
 func (s *Systemd) mayConnect(ctx context.Context) error {
 	asleep := false
-	err := s.with(ctx, mayConnectTimeout, "look for sockets", func(ctx context.Context, c *dbus.Conn) error {
+	err := s.with(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
@@ -46,7 +46,7 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 	})
 	if err != nil {
 		asleep = s.last.Load().asleep()
-		s.o.Logger.Debug("whether a connection would start mysqld is not known", "believed", asleep, "error", err)
+		s.o.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", asleep, "error", err)
 	}
 	if asleep {
 		return ErrAsleep

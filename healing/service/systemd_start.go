@@ -63,7 +63,7 @@ func (s *Systemd) startTriggers(ctx context.Context, c *dbus.Conn, u unit, stopp
 			}
 		}
 		if err != nil {
-			s.o.Logger.Warn("not started again", "unit", name, "error", err)
+			s.o.Logger.Warn("cannot restart a unit that activates mysqld", "unit", name, "error", err)
 		}
 	}
 }

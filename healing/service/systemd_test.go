@@ -42,7 +42,7 @@ func TestSystemdStatus(t *testing.T) {
 		"failed, and being started": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "signal", "ExecMainCode": int32(3),
 			"ExecMainStatus": int32(6), "Job": []any{uint32(12), "/job/12"}}, Status{Deaths: 1, LastExit: "signal: aborted (core dumped), signal"}},
 		"refused": {map[string]any{"Id": "mariadb.service", "ActiveState": "inactive", "SubState": "dead", "Result": "exec-condition"},
-			Status{Refused: "a condition of mariadb.service (ExecCondition) does not let it start: see `resilver start-guard`"}},
+			Status{Refused: "an ExecCondition of mariadb.service prevents it from starting: see `resilver start-guard`"}},
 		"stopped": {map[string]any{"ActiveState": "inactive", "SubState": "dead", "Result": "success", "ExecMainCode": int32(1)},
 			Status{LastExit: "exit status 0"}},
 	} {
@@ -121,7 +121,7 @@ func TestSystemdCheck(t *testing.T) {
 	if err := readUnit(p).check(); err != nil {
 		t.Error(err)
 	}
-	for datadir, want := range map[string]string{"--datadir=/srv/my data": "", "--datadir /srv/my\\data": "", "--datadir /srv/my data": `"data" is a word of its own`} {
+	for datadir, want := range map[string]string{"--datadir=/srv/my data": "", "--datadir /srv/my\\data": "", "--datadir /srv/my data": "\"data\" is parsed as a separate argument"} {
 		argv := append([]string{"/usr/bin/resilver", "start-guard"}, strings.Fields(datadir)...)
 		if strings.Contains(datadir, "=") {
 			argv = []string{"/usr/bin/resilver", "start-guard", datadir}

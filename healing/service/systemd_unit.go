@@ -143,7 +143,7 @@ func (u unit) down() bool {
 
 func (u unit) refused() string {
 	if u.active == stateInactive && u.result == resultExecCondition {
-		return "a condition of " + u.id + " (ExecCondition) does not let it start: see `resilver start-guard`"
+		return "an ExecCondition of " + u.id + " prevents it from starting: see `resilver start-guard`"
 	}
 	return ""
 }
@@ -183,7 +183,7 @@ func exitText(code, status int32) string {
 	case dumped:
 		return "signal: " + syscall.Signal(status).String() + " (core dumped)"
 	}
-	return fmt.Sprintf("ended with code %d", code)
+	return fmt.Sprintf("exited with code %d", code)
 }
 
 // notStarted is why there is no process although the start job has ended.
@@ -192,11 +192,11 @@ func (u unit) notStarted(job string) error {
 	case u.refused() != "":
 		return fmt.Errorf("%w: %s", ErrRefused, u.refused())
 	case job == "dependency":
-		return fmt.Errorf("something that %s requires did not start: see `systemctl list-dependencies --failed %s`", u.id, quote.Shell(u.id))
+		return fmt.Errorf("a dependency of %s failed to start: see `systemctl list-dependencies --failed %s`", u.id, quote.Shell(u.id))
 	case u.code != 0 && u.active == stateFailed:
 		return fmt.Errorf("%s is %s: %s", u.id, u, exitText(u.code, u.exit))
 	}
-	return fmt.Errorf("the start job of %s ended as %s, and it is %s", u.id, job, u)
+	return fmt.Errorf("the start job of %s finished with result %s, and the unit is %s", u.id, job, u)
 }
 
 // activeOf returns those of the units that are active or about to be.
@@ -234,7 +234,7 @@ func monotonic() (time.Duration, error) {
 
 // Check says what the unit lacks to be driven safely: nil where nothing.
 func (s *Systemd) Check(ctx context.Context) error {
-	return s.with(ctx, askTimeout, "look at "+s.o.Unit, func(ctx context.Context, c *dbus.Conn) error {
+	return s.with(ctx, askTimeout, "inspect "+s.o.Unit, func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
@@ -270,17 +270,17 @@ const FinishUnit = "resilver-finish.service"
 
 func (u unit) check() error {
 	if u.load != loadLoaded {
-		return fmt.Errorf("there is no such unit that could be started: it is %s", u.load)
+		return fmt.Errorf("the unit cannot be started: its load state is %s", u.load)
 	}
 	var errs []error
 	i := slices.IndexFunc(u.guards, func(argv []string) bool { return slices.Contains(argv, guardCommand) })
 	if i < 0 {
-		errs = append(errs, Lack{"it has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
+		errs = append(errs, Lack{"the unit has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
 	} else if word := stray(u.guards[i]); word != "" {
-		errs = append(errs, Lack{fmt.Sprintf("its start guard is not asked for the whole datadir, as %q is a word of its own", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
+		errs = append(errs, Lack{fmt.Sprintf("the unit's start guard gets an incomplete datadir path, because %q is parsed as a separate argument", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
 	}
 	if !slices.Contains(u.requires, FinishUnit) {
-		errs = append(errs, Lack{"it does not require " + FinishUnit + ", which completes a swap after a reboot", "run `systemctl enable " + FinishUnit + "`"})
+		errs = append(errs, Lack{"the unit does not require " + FinishUnit + ", which completes a swap after a reboot", "run `systemctl enable " + FinishUnit + "`"})
 	}
 	return errors.Join(errs...)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrInUse means that another resilver acts by this state directory.
-var ErrInUse = errors.New("another resilver acts by this state directory")
+var ErrInUse = errors.New("another resilver process is using this state directory")
 
 // Lock makes this process the only one that acts by what is in a state
 // directory: a sidecar for its life, finish for a moment. It waits for another

@@ -40,7 +40,7 @@ func (g *gathering) toldAgain() string {
 	if g.f.Self.Flavor != "mariadb" || log == "" || log != g.f.Self.Source().Log {
 		return ""
 	}
-	return fmt.Sprintf("%s still writes %s, which says to every replica that it lacks events: FLUSH BINARY LOGS there lets a copy go on", g.role.Primary, log)
+	return fmt.Sprintf("%[1]s is still writing %[2]s, which reports lost events to every replica that reads it: run FLUSH BINARY LOGS on %[1]s so that a rebuild can proceed", g.role.Primary, log)
 }
 
 // unreadable names a file of the datadir that mysqld may not read and write.
@@ -72,7 +72,7 @@ func foreignFile(dir string, uid uint32) (found string, err error) {
 			return fs.SkipDir
 		}
 		if st.Uid != uid || info.Mode()&0o600 != 0o600 {
-			found = fmt.Sprintf("%s belongs to user %d with mode %v, and mysqld runs as user %d: `chown -R` and START REPLICA cure that", path, st.Uid, info.Mode().Perm(), uid)
+			found = fmt.Sprintf("%s belongs to user %d with mode %v, but mysqld runs as user %d: fix the ownership with `chown -R`, then run START REPLICA", path, st.Uid, info.Mode().Perm(), uid)
 			return fs.SkipAll
 		}
 		return nil
@@ -99,5 +99,5 @@ func (g *gathering) temporary() (string, error) {
 	if err != nil || slices.Contains(objects, "table "+table) || slices.Contains(objects, "view "+table) {
 		return "", err
 	}
-	return fmt.Sprintf("%s lacks %s too: it may be a temporary table, which this replica has lost and no copy has; `resilver rebuild` once no session there uses it, and binlog_format=ROW from then on", g.role.Primary, table), nil
+	return fmt.Sprintf("%[1]s also lacks %[2]s, so it may be a temporary table that %[3]s lost and a clone would not contain; run `resilver rebuild` on %[3]s once no session on %[1]s uses the table, and set binlog_format=ROW", g.role.Primary, table, g.s.Node), nil
 }

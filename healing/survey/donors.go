@@ -32,7 +32,7 @@ func (g *gathering) askAll(from string) {
 	case "":
 		g.f.PrimaryErr = g.role.Why
 	case g.view.Self:
-		g.f.PrimaryErr = "this node is itself the primary"
+		g.f.PrimaryErr = g.s.Node + " is itself the primary"
 	default:
 		answer := g.ask(p)
 		g.f.Primary, g.f.PrimaryErr = answer.State, answer.Err
@@ -53,10 +53,10 @@ func (g *gathering) ask(node string) watchdog.DonorFacts {
 func (g *gathering) compare() (executed string) {
 	unknown := g.f.PrimaryErr
 	if g.f.Primary != nil && !g.f.Primary.Observation.Reachable {
-		unknown = fmt.Sprintf("%s's mysqld does not answer: %s", g.role.Primary, g.f.Primary.Observation.Err)
+		unknown = fmt.Sprintf("mysqld on %s is unreachable: %s", g.role.Primary, g.f.Primary.Observation.Err)
 	}
 	if !g.known() {
-		unknown = "this node's mysqld does not answer: " + g.f.Self.Err
+		unknown = "mysqld on " + g.s.Node + " is unreachable: " + g.f.Self.Err
 	}
 	if unknown != "" {
 		g.f.Errant.Err = unknown

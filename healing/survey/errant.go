@@ -103,7 +103,7 @@ func (g *gathering) wayPast(set string) string {
 	}
 	way, _ := replica.WayPast(again, primary) // both sets were just read
 	if primary.SemiSync.TooFewReplicas() {
-		way = "the primary cannot commit, so first start another replica or turn semi-sync off, as `resilver status` says; then: " + way
+		way = "the primary cannot commit, so first start another replica or turn semi-sync off (see `resilver status`); then: " + way
 	}
 	return way
 }
@@ -121,8 +121,8 @@ func (g *gathering) keepsIdentity(set string) (why, way string) {
 	if again == "" {
 		return "", ""
 	}
-	return "the server that comes up would give these numbers again",
-		"commit an empty transaction under each of them at the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
+	return "the rebuilt server would reuse these GTIDs",
+		"commit an empty transaction for each of these GTIDs on the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
 // trace finds out what the transactions of set do, as far as that is not known
@@ -166,11 +166,11 @@ func (g *gathering) trace(set string) traced {
 
 // find reads the logs for what of set is not kept.
 func (g *gathering) find(paths map[string]string, set, kept string, now *traced) error {
-	ctx, cancel := context.WithTimeoutCause(g.ctx, mysqld.LogsTimeout, fmt.Errorf("not done within %s", mysqld.LogsTimeout))
+	ctx, cancel := context.WithTimeoutCause(g.ctx, mysqld.LogsTimeout, fmt.Errorf("timed out after %s", mysqld.LogsTimeout))
 	defer cancel()
 	last, err := g.s.Last()
 	if err == nil && (last.ReadAt.IsZero() || last.Observation.ServerUUID != g.f.Self.ServerUUID) {
-		err = errors.New("how mysqld is run was not read yet")
+		err = errors.New("mysqld's command line and paths have not been read yet")
 	}
 	if err == nil && kept != "" {
 		set, err = g.sets.GTIDSubtract(ctx, set, kept)

@@ -44,7 +44,7 @@ func (s *Survey) OnlyHere(ctx context.Context, v state.View, known watchdog.Stra
 	}
 	if own.Err == nil {
 		if err := s.settle(ctx, g.sets, primary); err != nil { // it stays this node's own
-			s.Logger.Debug("whether the primary has what only this node had is not known", "error", err)
+			s.Logger.Debug("cannot determine whether the primary now has this node's errant transactions", "error", err)
 		}
 		own.Diff, own.Err = s.keepOwn(ctx, g.sets, own.Diff, primary.Observation)
 	}

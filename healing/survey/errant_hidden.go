@@ -41,7 +41,7 @@ func (o *Options) own() (own Errant, data string, all map[string]Errant, err err
 		_, err = statedir.Load(o.ownPath(), &all)
 	}
 	if err != nil {
-		return own, "", nil, fmt.Errorf("what was found that only this node has: %w", err)
+		return own, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
 	}
 	data = last.Data()
 	own, found := all[data]
@@ -199,5 +199,5 @@ func (g *gathering) unseen() error {
 	if there, err := g.s.has(g.ctx, g.role.Primary, at[1]); err != nil || there { // it has it since
 		return err
 	}
-	return fmt.Errorf("%s lacks %s, which this node has, and what else is this node's own is not known: `resilver rebuild` here copies, and keeps all of it in the old datadir", g.role.Primary, at[1])
+	return fmt.Errorf("%[1]s lacks %[2]s, which %[3]s has, and there may be more errant transactions: run `resilver rebuild` on %[3]s; they will remain in the old datadir", g.role.Primary, at[1], g.s.Node)
 }

@@ -20,5 +20,5 @@ func cramped(left, limit, need int64) string {
 	if limit == 0 || left >= need {
 		return ""
 	}
-	return fmt.Sprintf("of the %s that this container, or unit, may use %s are left, and a private mysqld takes up to %s", size.Text(limit), size.Text(left), size.Text(need))
+	return fmt.Sprintf("the container or unit has a memory limit of %s with %s left, but a temporary mysqld needs up to %s", size.Text(limit), size.Text(left), size.Text(need))
 }

@@ -35,7 +35,7 @@ func (o *Options) NextSource(ctx context.Context, self state.Observation, primar
 
 func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View, by caller) (replica.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
-		return replica.SourceConfig{}, errors.New("the primary does not say where it is")
+		return replica.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
 	}
 	choice := &accountChoice{by: by}
 	own := self.Source() != nil
@@ -134,7 +134,7 @@ func (c *accountChoice) rest(silent error) (replica.SourceConfig, error) {
 	if c.failed != nil || silent != nil {
 		return replica.SourceConfig{}, errors.Join(c.refused, c.failed, silent)
 	}
-	return replica.SourceConfig{}, fmt.Errorf("%w that the primary lets in: set mysql.replication (%w)", errAccount, errors.Join(c.refused, errors.New("no other node has told one")))
+	return replica.SourceConfig{}, fmt.Errorf("%w that the primary accepts: set mysql.replication (%w)", errAccount, errors.Join(c.refused, errors.New("no other node provided one")))
 }
 
 // at is a source configuration with another address.
@@ -145,7 +145,7 @@ func at(c replica.SourceConfig, address string) (replica.SourceConfig, error) {
 		c.Port, err = strconv.Atoi(port)
 	}
 	if err != nil {
-		return c, fmt.Errorf("the primary's address: %w", err)
+		return c, fmt.Errorf("get the primary's address: %w", err)
 	}
 	return c, nil
 }
@@ -234,7 +234,7 @@ func strongest(usual []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, 
 			return t, nil
 		}
 	}
-	return watchdog.SourceTLS{}, fmt.Errorf("%w: replicas of this cluster verify their source by %s, which this node lacks: copy it here from one of them", errAccount, lacks)
+	return watchdog.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them", errAccount, lacks)
 }
 
 // withOwn is t, and no weaker than what this server had itself as far as that is still here.

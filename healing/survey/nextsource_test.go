@@ -208,7 +208,7 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"not upgraded yet":             {flavor: "mariadb", version: 101118, primaryVersion: 110809, peer: byPassword, want: encrypted},
 		"the replica is silent":        {silent: context.DeadlineExceeded, fails: "TLS settings of the other replicas"},
 		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
-		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which this node lacks"},
+		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
 	} {
 		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: always("3"),
 			Account: func(_ context.Context, node string) (watchdog.Account, error) {

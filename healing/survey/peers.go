@@ -27,9 +27,9 @@ func AskState(ctx context.Context, peers watchdog.Peers, node string) (watchdog.
 	case err != nil:
 		return state, err // it says whom it asked
 	case !state.Observation.Reachable:
-		return state, fmt.Errorf("ask %s: its mysqld does not answer: %s", node, state.Observation.Err)
+		return state, fmt.Errorf("query %s: its mysqld is unreachable: %s", node, state.Observation.Err)
 	case state.Observation.Executed == "":
-		return state, fmt.Errorf("ask %s: it has executed nothing", node)
+		return state, fmt.Errorf("query %s: its GTID set is empty", node)
 	}
 	return state, nil
 }

@@ -37,7 +37,7 @@ func (g *gathering) rejoins() {
 // itself since is named own.
 func (g *gathering) crashed(own string) (string, error) {
 	if !g.f.Self.LogBin {
-		return "it keeps no binary log, which would tell whether it has crashed", nil
+		return "binary logging is off, so resilver cannot tell whether mysqld crashed", nil
 	}
 	paths, err := g.paths()
 	if err != nil {
@@ -55,7 +55,7 @@ func (g *gathering) crashed(own string) (string, error) {
 	last, err := g.s.Last()
 	why := last.MayLack(again)
 	if err == nil && unsure && why != "" {
-		return "", fmt.Errorf("its binary logs are encrypted, and do not tell whether this was before it last served as the primary: %s", why)
+		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", why)
 	}
 	return why, err
 }

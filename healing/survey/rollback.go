@@ -66,7 +66,7 @@ func orReason(reasons ...string) string {
 			return r
 		}
 	}
-	return "the primary was not asked"
+	return "the primary was not queried"
 }
 
 // WayTo is the newest quarantined datadir, which alone is never pruned, and the
@@ -81,20 +81,20 @@ func WayTo(p datadir.Place, paths map[string]string, self state.Observation, sca
 		return datadir.Kept{}, place.Swap{}, err
 	}
 	if len(all) == 0 {
-		return no("no old datadir is in %s", p.Path(datadir.NameOld))
+		return no("no old datadir found in %s", p.Path(datadir.NameOld))
 	}
 	k, src := all[0], self.Source()
 	switch {
 	case k.Served == nil:
-		return no("what its server was is not known of %s: it was dead, or set aside by an older resilver", k.ID)
+		return no("old datadir %s has no recorded server state: mysqld was down, or an older resilver release moved it aside", k.ID)
 	case k.Served.Version != self.Version:
-		return no("%s is of a server %s, this is %s", k.ID, k.Served.Version, self.Version)
+		return no("old datadir %s is from server version %s, but mysqld is now %s", k.ID, k.Served.Version, self.Version)
 	case src == nil:
-		return no("this node has %d sources", len(self.Sources))
+		return no("the node has %d replication sources, expected one", len(self.Sources))
 	case k.Served.Source == "":
-		return no("the server of %s had no source: it was empty", k.ID)
+		return no("old datadir %s is from an empty server with no replication source", k.ID)
 	case k.Served.Source != src.Address():
-		return no("the server of %s replicated from %s, and would again; the source is %s now", k.ID, k.Served.Source, src.Address())
+		return no("old datadir %s would replicate from its former source %s, but the source is now %s", k.ID, k.Served.Source, src.Address())
 	}
 	parts, err := layout.Outside(p, paths, layout.ChannelOf(self))
 	if err != nil {
@@ -115,7 +115,7 @@ func (g *gathering) comesUpClosed(k datadir.Kept) error {
 		return err
 	}
 	if open != "" {
-		return &asideError{fmt.Sprintf("by its mysqld-auto.cnf %s would come up with %s=OFF", k.ID, open)}
+		return &asideError{fmt.Sprintf("the mysqld-auto.cnf in old datadir %s would start mysqld with %s=OFF", k.ID, open)}
 	}
 	program, err := g.program(g.at.Live.UID, g.at.Live.GID)
 	if err != nil {
@@ -126,7 +126,7 @@ func (g *gathering) comesUpClosed(k datadir.Kept) error {
 		return err
 	}
 	if !private.ReadOnly(append(options, program.Args...)) && !g.managerCloses() {
-		return &asideError{"no option file says super_read_only=ON (MariaDB: read_only=ON): the old server would come up open to writers"}
+		return &asideError{"no option file sets super_read_only=ON (MariaDB: read_only=ON), so mysqld would start writable on the old datadir"}
 	}
 	return nil
 }

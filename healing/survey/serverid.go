@@ -32,7 +32,7 @@ func (g *gathering) nextID() {
 func (g *gathering) nextIDOn(dir datadir.Ref, persists bool) {
 	next, err := g.readNextID(dir, persists && g.f.Self.Flavor != "mariadb")
 	if err != nil {
-		next = watchdog.NextID{Err: "its server_id at the next start is not known: " + err.Error()}
+		next = watchdog.NextID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
 	}
 	g.f.NextID = next
 }
@@ -80,7 +80,7 @@ func idBy(files, args []string, persisted string) (watchdog.NextID, error) {
 	}
 	id, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return watchdog.NextID{}, fmt.Errorf("by %s it is %q, which is no plain number of 32 bits", by, text)
+		return watchdog.NextID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
 	}
 	return watchdog.NextID{ID: uint32(id), By: by}, nil
 }

@@ -15,7 +15,7 @@ func (g *gathering) closed() {
 	if !g.known() {
 		return
 	}
-	const remedy = ": nothing would close the rebuilt server while it starts"
+	const remedy = ": resilver cannot make the rebuilt server start read-only"
 	why, args, err := g.boot()
 	if err == nil && why != "" && !slices.Contains(args, "--no-defaults") {
 		why, err = g.unlessFilesSay(why)
@@ -28,7 +28,7 @@ func (g *gathering) closed() {
 		return
 	}
 	if err == nil && slices.Contains(args, "--no-defaults") {
-		g.f.Closed = watchdog.AnswerOf("mysqld is run with --no-defaults"+remedy, nil)
+		g.f.Closed = watchdog.AnswerOf("mysqld runs with --no-defaults"+remedy, nil)
 		return
 	}
 	g.f.Closed = watchdog.AnswerOf("", err)
@@ -86,11 +86,11 @@ func (g *gathering) service() {
 	}
 	status, err := g.s.Service.Status(g.ctx)
 	if err != nil {
-		g.f.Service = watchdog.AnswerOf("the manager of mysqld does not answer (is it run by `resilver supervise`, or is mysql.service right?): "+err.Error(), nil)
+		g.f.Service = watchdog.AnswerOf("the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): "+err.Error(), nil)
 		return
 	}
 	if status.Outdated {
-		g.f.Service = watchdog.AnswerOf("`resilver supervise` is of an earlier release, and could not start mysqld after a rebuild by this one: restart it, and mysqld with it", nil)
+		g.f.Service = watchdog.AnswerOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
 		return
 	}
 	if why, err := g.s.AtWork(g.ctx); err != nil || why != "" {
@@ -103,7 +103,7 @@ func (g *gathering) service() {
 	}
 	pid, err := g.s.PID(g.ctx, g.f.Self)
 	if err == nil && (!status.Running || (status.PID != 0 && status.PID != pid)) {
-		g.f.Service = watchdog.AnswerOf(fmt.Sprintf("the manager of mysqld (%s) does not run the server on %s, which is process %d: is mysql.socket that of another one?", status.Managed, g.f.Self.Datadir, pid), nil)
+		g.f.Service = watchdog.AnswerOf(fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance", status.Managed, g.f.Self.Datadir, pid), nil)
 		return
 	}
 	g.f.Service = watchdog.AnswerOf("", err)

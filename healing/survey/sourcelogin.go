@@ -51,7 +51,7 @@ func (g *gathering) account() {
 	case err != nil:
 		g.f.Account = watchdog.AnswerOf("", err)
 	case g.f.Self.Flavor == "mysql" && len(source.Password.Reveal()) > longestPassword:
-		g.f.Account = watchdog.AnswerOf(fmt.Sprintf("the password in mysql.replication has more than the %d characters that MySQL takes for a source", longestPassword), nil)
+		g.f.Account = watchdog.AnswerOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
 	case g.anew: // a rollback brings its own password back
 		g.f.Account = watchdog.AnswerOf("", nil)
 	default:
@@ -60,31 +60,31 @@ func (g *gathering) account() {
 }
 
 // cure is where a refused login is mended.
-const cure = "; mend the account at the source, or user and password of the replica: stored in the server, else mysql.replication"
+const cure = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
 
 // RefusedReceiver is how the source refuses a replica that runs.
 func RefusedReceiver(obs state.Observation) string {
 	if why := state.Refused(obs); why != "" {
-		return "the source refuses this replica, and would refuse the copy: " + why + cure
+		return "the source rejects the replica's login and would also reject it after a rebuild: " + why + cure
 	}
 	return ""
 }
 
 // errAccount: there is nothing to log in with.
-var errAccount = errors.New("no account for the source")
+var errAccount = errors.New("no replication account")
 
 // source is what the rebuilt server will be attached with.
 func (g *gathering) source() (source replica.SourceConfig, err error) {
-	why := "the server has no password stored for its source that can be read"
+	why := "mysqld has no readable replication password stored"
 	switch {
 	case g.provision || g.rejoin:
 		return g.s.nextSource(g.ctx, g.f.Self, g.f.Primary, g.view, sparing{g.s})
 	case g.last == nil:
 		source, err = g.s.Server.SourceConfig(g.ctx)
 	case g.last.Source == nil:
-		err = fmt.Errorf("%w: it had no single source when it was last seen", errAccount)
+		err = fmt.Errorf("%w: mysqld did not have exactly one source when last seen", errAccount)
 	default:
-		source, why = *g.last.Source, "the password for its source is in the dead server, where it cannot be read"
+		source, why = *g.last.Source, "the stored replication password cannot be read while mysqld is down"
 	}
 	if err != nil {
 		return source, err
@@ -120,7 +120,7 @@ func (s *Survey) Refused(ctx context.Context, source replica.SourceConfig, self 
 	}
 	why, err := s.logins.ask(ctx, source, again, by.TryLogin)
 	if err != nil {
-		s.Logger.Debug("login at the source not judged", "error", err)
+		s.Logger.Debug("the test login to the source was inconclusive", "error", err)
 	}
 	if why != "" {
 		why += cure
@@ -179,7 +179,7 @@ func (l *logins) said() string {
 	if l.why == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s (tried again after %s, or at `resilver rebuild`)", l.why, state.StampOf(l.until))
+	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.why, state.StampOf(l.until))
 }
 
 // sparing is the caller of plans, which are made every few seconds. A login that only the

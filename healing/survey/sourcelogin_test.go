@@ -46,7 +46,7 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 		for _, got := range d.Guards {
 			if got.ID == "source-account" {
 				seen = true
-				if got.Verdict != watchdog.Fail || got.Overridable || !strings.Contains(got.Reason, c.message) || !strings.Contains(got.Reason, "mend the account") {
+				if got.Verdict != watchdog.Fail || got.Overridable || !strings.Contains(got.Reason, c.message) || !strings.Contains(got.Reason, "fix the replication account") {
 					t.Errorf("%s %d: %+v", c.flavor, c.errno, got)
 				}
 			}
@@ -65,7 +65,7 @@ func TestNothingToLogInWith(t *testing.T) {
 		o    Options
 		want string
 	}{
-		"no source":   {mysqld.Last{}, Options{Password: always("x")}, "no single source"},
+		"no source":   {mysqld.Last{}, Options{Password: always("x")}, "exactly one source"},
 		"no password": {mysqld.Last{Source: source}, Options{}, "set mysql.replication"},
 	} {
 		g := gathering{s: &Survey{Options: c.o}, ctx: t.Context(), last: &c.last}
@@ -118,7 +118,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 				if why != "" != c.refused || c.refused && err != nil || !c.refused && !errors.Is(err, c.answer) {
 					t.Fatalf("%s: %q, %v", name, why, err)
 				}
-				if next := "tried again after " + state.StampOf(l.until).String(); why != "" && (!strings.Contains(why, next) || !l.until.After(time.Now())) {
+				if next := "retries after " + state.StampOf(l.until).String(); why != "" && (!strings.Contains(why, next) || !l.until.After(time.Now())) {
 					t.Fatalf("%q does not say %q", why, next)
 				}
 			}
@@ -248,7 +248,7 @@ func TestNoSourceAnswers(t *testing.T) {
 			}
 		}()
 		err = replica.TryLogin(t.Context(), replica.SourceConfig{Host: "127.0.0.1", Port: at.Addr().(*net.TCPAddr).Port, User: "repl", Password: secret.New("x")})
-		if err == nil || errors.Is(err, replica.ErrRefused) || !strings.Contains(err.Error(), "no source") {
+		if err == nil || errors.Is(err, replica.ErrRefused) || !strings.Contains(err.Error(), "invalid MySQL protocol response") {
 			t.Errorf("%s: %v", name, err)
 		}
 		<-done

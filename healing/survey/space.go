@@ -24,7 +24,7 @@ func (g *gathering) space() {
 		}
 	}
 	if largest == 0 {
-		g.f.SpaceErr = "no candidate said how large its data is"
+		g.f.SpaceErr = "no donor candidate reported its data size"
 		return
 	}
 	g.f.DataBytes = largest

@@ -22,7 +22,7 @@ type taken struct {
 func (g *gathering) kept(device uint64) {
 	all, err := g.at.Quarantined()
 	if err != nil {
-		g.s.Logger.Warn("old data not listed", "error", err)
+		g.s.Logger.Warn("cannot list old datadirs", "error", err)
 		return
 	}
 	for _, k := range all {
@@ -49,7 +49,7 @@ func (s *Survey) takes(ref datadir.Ref) (taken, bool) {
 	}
 	bytes, all, err := datadir.Takes(ref, time.Now().Add(measureFor))
 	if err != nil {
-		s.Logger.Warn("old data not measured", "path", ref.Path, "error", err)
+		s.Logger.Warn("cannot measure the size of an old datadir", "path", ref.Path, "error", err)
 		return t, false
 	}
 	s.mu.Lock()

@@ -19,7 +19,7 @@ import (
 func (o *Options) Follower(ctx context.Context, self state.Observation, v state.View) func(next *watchdog.PeerState) watchdog.Login {
 	if o.OtherNetwork(ctx, self, false) {
 		return func(*watchdog.PeerState) watchdog.Login {
-			return watchdog.Login{Outcome: watchdog.LoginUntried, Why: "mysqld is not known to be in the sidecar's network"}
+			return watchdog.Login{Outcome: watchdog.LoginUntried, Why: "mysqld may be in a different network namespace from the sidecar"}
 		}
 	}
 	// Each server is asked once for all of them: its sidecar has few sessions there.

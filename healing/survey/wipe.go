@@ -18,7 +18,7 @@ func (g *gathering) wipe() {
 	}
 	g.f.Wipe.Login = g.login()
 	if g.root == "" {
-		g.f.Wipe.Layout = watchdog.AnswerOf("", errors.New("see guard staging-place"))
+		g.f.Wipe.Layout = watchdog.AnswerOf("", errors.New("see safety check staging-place"))
 		return
 	}
 	state, err := filepath.EvalSymlinks(g.s.StateDir)
@@ -60,7 +60,7 @@ func (g *gathering) login() watchdog.Answer {
 		return watchdog.AnswerOf("", err)
 	}
 	if g.s.OtherNetwork(g.ctx, g.f.Self, g.last != nil) {
-		return watchdog.AnswerOf("", errors.New("it cannot be tried from here: the server is in another network"))
+		return watchdog.AnswerOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
 	}
 	why, err := g.s.logins.ask(g.ctx, source, true, g.s.Server.TryLogin)
 	if errors.Is(err, replica.ErrUntried) {

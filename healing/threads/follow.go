@@ -70,9 +70,9 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	obs := m.Server.Observe(ctx)
 	switch src := obs.Source(); {
 	case !obs.Reachable:
-		return fmt.Errorf("%w: mysqld does not answer: %s", watchdog.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: mysqld is unreachable: %s", watchdog.ErrNotYet, obs.Err)
 	case obs.Writable():
-		return errors.New("the server accepts writes")
+		return errors.New("mysqld is writable")
 	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
 		return m.done()
 	}
@@ -86,7 +86,7 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	}
 	now := place{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
 	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && state.Shown(obs).Has(state.Ahead) {
-		return fmt.Errorf("%s refuses to send to this node, as it lacks what this one has, and no comparison says what that is: `resilver rebuild` here copies, and keeps it in the old datadir", primary)
+		return fmt.Errorf("%s refuses replication because the replica has errant transactions, which resilver cannot identify: run `resilver rebuild` on the replica; they will remain in the old datadir", primary)
 	}
 	m.given = now
 	if err := statedir.Store(m.intentPath(), in); err != nil {
@@ -133,7 +133,7 @@ func (m *Curer) Prepare(ctx context.Context, next string) error {
 	m.prepared = preparation{source, answer.Observation.ServerUUID, time.Now()}
 	obs := m.Server.Observe(ctx)
 	if !obs.Reachable {
-		return errors.New("mysqld does not answer: " + obs.Err)
+		return errors.New("mysqld is unreachable: " + obs.Err)
 	}
 	return m.nothingPurged(ctx, next, &answer, obs)
 }
@@ -159,7 +159,7 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 	answer, err := m.Peers.State(ctx, primary)
 	source := answer.Observation
 	if err != nil || !source.Writable() && !(source.Reachable && opening) {
-		return "", fmt.Errorf("%w: %s does not say that it is the primary: %w", watchdog.ErrNotYet, primary, errors.Join(err, errors.New(source.Err)))
+		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", watchdog.ErrNotYet, primary, errors.Join(err, errors.New(source.Err)))
 	}
 
 	errant, err = m.Server.GTIDBeyond(ctx, held, obs.ServerID, source)
@@ -170,7 +170,7 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 		return "", err
 	}
 	if errant != "" && !(keepErrant && state.WrittenBy(errant, obs.ServerUUID)) {
-		return "", fmt.Errorf("%s lacks what this node has: %s", primary, errant)
+		return "", fmt.Errorf("the node has errant transactions that %s lacks: %s", primary, errant)
 	}
 	return errant, m.nothingPurged(ctx, primary, &answer, obs)
 }
@@ -193,7 +193,7 @@ func (m *Curer) nothingPurged(ctx context.Context, primary string, source *watch
 		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.Coverable())
 	}
 	if err == nil && lacks != "" {
-		err = fmt.Errorf("%s has purged what this node lacks: %s", primary, lacks)
+		err = fmt.Errorf("%s has purged binary logs that the node needs: %s", primary, lacks)
 	}
 	return err
 }
@@ -211,7 +211,7 @@ func (m *Curer) Run(ctx context.Context) error {
 		if err := m.finish(ctx); err == nil {
 			said = ""
 		} else if ctx.Err() == nil && quote.News(&said, err.Error()) { // it may take as long as nobody is the primary
-			m.Logger.Warn("the primary is not followed yet", "error", err)
+			m.Logger.Warn("cannot repoint to the primary yet", "error", err)
 		}
 		if retry.Wait(ctx, retry.Beat(unfinishedPause)) != nil {
 			return nil
@@ -230,14 +230,14 @@ func (m *Curer) finish(ctx context.Context) error {
 		return err
 	}
 	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
-		return fmt.Errorf("%w: mysqld does not answer: %s", watchdog.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: mysqld is unreachable: %s", watchdog.ErrNotYet, obs.Err)
 	} else if obs.Writable() || obs.Source() != nil && was.isOver(obs.Source()) {
 		return m.done() // somebody has taken the server in hand, or it has started by itself
 	}
 	// Another one may be the primary since: the old one may even accept writes again.
 	primary := m.Primary()
 	if primary == "" {
-		return fmt.Errorf("%w: no other node is known to be the primary; it was %s", watchdog.ErrNotYet, was.Primary)
+		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", watchdog.ErrNotYet, was.Primary)
 	}
 	err := m.follow(ctx, intent{Primary: primary, Repoint: was.Repoint})
 	if err == nil || errors.Is(err, watchdog.ErrNotYet) || errors.Is(err, replica.ErrDown) || errors.Is(err, replica.ErrHung) {

@@ -48,7 +48,7 @@ func (r *Reconnector) Run(ctx context.Context) error {
 		case <-time.After(reconnectPoll):
 		}
 		if err := r.step(ctx, time.Now()); err != nil {
-			r.Logger.Debug("the receiver is not reconnected", "reason", err)
+			r.Logger.Debug("not restarting the I/O thread", "reason", err)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 			return nil
 		}
 		err := r.Reconnect(ctx)
-		r.Logger.Info("restarted the receiver because the primary answers again", "primary", record.Node, "error", err)
+		r.Logger.Info("restarted the I/O thread because the primary is reachable again", "primary", record.Node, "error", err)
 		return err
 	})
 }

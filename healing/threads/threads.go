@@ -104,11 +104,11 @@ func (m *Curer) still(ctx context.Context, s state.State) (state.Observation, er
 	}
 	switch now := state.Shown(obs).Fault().ID; {
 	case src == nil:
-		return obs, fmt.Errorf("%w: no single source is configured", watchdog.ErrNotYet)
+		return obs, fmt.Errorf("%w: the replica does not have exactly one source", watchdog.ErrNotYet)
 	case obs.Writable():
 		return obs, fmt.Errorf("%w: the server is writable", watchdog.ErrNotYet)
 	case now != shows:
-		return obs, fmt.Errorf("%w: the replica shows %q now", watchdog.ErrNotYet, now)
+		return obs, fmt.Errorf("%w: the replica's state changed to %q", watchdog.ErrNotYet, now)
 	case src.StoppedByOperator(time.Since(s.Since.Time)) && !obs.NeverStarted():
 		return obs, fmt.Errorf("%w: an operator has stopped replication", watchdog.ErrNotYet)
 	}
@@ -147,31 +147,31 @@ func (m *Curer) covered(ctx context.Context, source string) error {
 	obs := m.Server.Observe(ctx)
 	src := obs.Source()
 	if src == nil {
-		return fmt.Errorf("%w: the replica does not say what it has: %s", watchdog.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: cannot read the replica's status: %s", watchdog.ErrNotYet, obs.Err)
 	}
 	if !src.AutoPosition {
-		return errors.New("the replica does not go by GTIDs, so that its relay logs cannot be fetched anew")
+		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
 	}
 	state, err := m.Peers.State(ctx, source)
 	if err != nil || !state.Observation.Reachable {
-		return fmt.Errorf("%w: %s does not say what it has: %w", watchdog.ErrNotYet, source, errors.Join(err, errors.New(state.Observation.Err)))
+		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", watchdog.ErrNotYet, source, errors.Join(err, errors.New(state.Observation.Err)))
 	}
 	if src.UUID != "" && src.UUID != state.Observation.ServerUUID {
-		return fmt.Errorf("its source is %s, and not %s: what that still has is not known", src.UUID, source)
+		return fmt.Errorf("the replica's source is %s, not %s, so resilver cannot tell which binary logs it still has", src.UUID, source)
 	}
 	lacks, err := m.Server.GTIDSubtract(ctx, state.Observation.Purged, obs.Executed)
 	if err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
 	}
 	if lacks != "" {
-		return fmt.Errorf("%s has purged %s, which only the relay logs may have", source, lacks)
+		return fmt.Errorf("%s has purged %s, which may now exist only in the relay logs", source, lacks)
 	}
 	held, err := m.Server.GTIDSubtract(ctx, src.Retrieved, state.Observation.Logged())
 	if err != nil {
 		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
 	}
 	if held != "" {
-		return fmt.Errorf("%s lacks %s, which the relay logs may have", source, held)
+		return fmt.Errorf("%s lacks %s, which the relay logs may contain", source, held)
 	}
 	return nil
 }

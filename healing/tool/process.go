@@ -32,7 +32,7 @@ const (
 // Pipe is a large pipe between a program and its stream.
 func Pipe() (r, w *os.File, err error) {
 	if r, w, err = os.Pipe(); err != nil {
-		return nil, nil, fmt.Errorf("make a pipe: %w", err)
+		return nil, nil, fmt.Errorf("create a pipe: %w", err)
 	}
 	if raw, err := w.SyscallConn(); err == nil { // not every system allows it
 		_ = raw.Control(func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeSize) })
@@ -103,7 +103,7 @@ func (o Command) Output(ctx context.Context, limit time.Duration) (string, error
 }
 
 func (o Command) run(ctx context.Context, limit time.Duration) (*Process, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
 	defer cancel()
 	p, err := o.Start()
 	if err != nil {
@@ -174,7 +174,7 @@ func (p *Process) Succeeded(ctx context.Context) error {
 		return err
 	}
 	if last := p.log.last(); !strings.HasSuffix(last, success) {
-		return p.Failed(fmt.Errorf("ended with status 0, but without %q", success))
+		return p.Failed(fmt.Errorf("exited with status 0 but did not print %q", success))
 	}
 	return nil
 }

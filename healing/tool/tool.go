@@ -77,7 +77,7 @@ func (f *Finder) Program(names ...string) (string, error) {
 			}
 		}
 	}
-	return "", fmt.Errorf("%s is in none of %v: install it, or put its directory on the sidecar's PATH", names[0], f.Dirs)
+	return "", fmt.Errorf("%s not found in %v: install it, or add its directory to the sidecar's PATH", names[0], f.Dirs)
 }
 
 // Fit finds a tool that may copy a server of this flavour and version: it must
@@ -86,7 +86,7 @@ func (f *Finder) Fit(ctx context.Context, name Name, flavor string, server int) 
 	k := kinds[name]
 	switch {
 	case flavor != k.flavor:
-		return Programs{}, fmt.Errorf("%s is for %s, and this server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
+		return Programs{}, fmt.Errorf("%s requires %s, but the server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
 	case series.Refusal(flavor, server) != "":
 		return Programs{}, errors.New(series.Refusal(flavor, server))
 	}
@@ -96,7 +96,7 @@ func (f *Finder) Fit(ctx context.Context, name Name, flavor string, server int) 
 	}
 	is, err := f.versionOf(ctx, found.Backup)
 	if err == nil && is/100 != server/100 {
-		err = fmt.Errorf("%s here is of version %s, and the server of %s", name, series.Number(is/100), series.Number(server/100))
+		err = fmt.Errorf("the installed %s is version %s, but the server is version %s", name, series.Number(is/100), series.Number(server/100))
 	}
 	return found, err
 }
@@ -113,7 +113,7 @@ type version struct {
 func (f *Finder) versionOf(ctx context.Context, program string) (int, error) {
 	info, err := os.Stat(program)
 	if err != nil {
-		return 0, fmt.Errorf("ask for a version: %w", err)
+		return 0, fmt.Errorf("get the backup tool's version: %w", err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,7 +148,7 @@ func askVersion(ctx context.Context, program string) (int, error) {
 	said := out.text() + "\n" + p.log.text()
 	m := versionText.FindStringSubmatch(said)
 	if m == nil {
-		return 0, fmt.Errorf("what it says is not understood: %.80q", strings.TrimSpace(said))
+		return 0, fmt.Errorf("unexpected output: %.80q", strings.TrimSpace(said))
 	}
 	number := 0
 	for _, part := range m[1:] {

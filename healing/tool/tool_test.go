@@ -85,7 +85,7 @@ func TestProcessSucceeds(t *testing.T) {
 	for name, c := range map[string]struct{ script, says string }{
 		"ok":             {"echo '[00] 2026-11-23 09:15:46 completed OK!' >&2", ""},
 		"fails at last":  {"echo 'completed OK!' >&2; exit 1", "exit status 1"},
-		"says nothing":   {"exit 0", "without"},
+		"says nothing":   {"exit 0", "did not print"},
 		"says more":      {"echo 'completed OK!' >&2; echo 'error: not at all' >&2", "not at all"},
 		"is killed":      {"kill -9 $$", "killed"},
 		"does not start": {"", "no such file"},

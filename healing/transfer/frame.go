@@ -69,7 +69,7 @@ func donorError(line string) *DonorError {
 	return e
 }
 
-func (e *DonorError) Error() string { return "the donor says: " + e.Text }
+func (e *DonorError) Error() string { return "the donor reported: " + e.Text }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -163,10 +163,10 @@ func readGreeting(r io.Reader) (*frameReader, error) {
 	b := make([]byte, len(magic)+randomSize)
 	n, err := io.ReadFull(r, b)
 	if got := string(b[:n]); n > 0 && !strings.HasPrefix(got, magic) && !strings.HasPrefix(magic, got) {
-		return nil, torn("it is not one of resilver's: it begins with %q", got)
+		return nil, torn("not a resilver stream: it begins with %q", got)
 	}
 	if err != nil {
-		return nil, torn("it ended within its greeting: %w", unexpected(err))
+		return nil, torn("it ended inside its header: %w", unexpected(err))
 	}
 	return &frameReader{r: r, chain: newChain(b[len(magic):])}, nil
 }
@@ -182,14 +182,14 @@ func (f *frameReader) next() (byte, []byte, error) {
 		return 0, nil, torn("frame %d has an invalid header", f.chain.number)
 	}
 	if number != f.chain.number {
-		return 0, nil, torn("frame %d came in the place of frame %d", number, f.chain.number)
+		return 0, nil, torn("received frame %d, expected frame %d", number, f.chain.number)
 	}
 	if int(length) > len(f.buf) {
 		f.buf = make([]byte, max(length, bufferSize/4))
 	}
 	payload := f.buf[:length]
 	if _, err := io.ReadFull(f.r, payload); err != nil {
-		return 0, nil, torn("frame %d is cut: %w", number, unexpected(err))
+		return 0, nil, torn("frame %d is truncated: %w", number, unexpected(err))
 	}
 	if f.chain.next(header[:16], payload) != binary.BigEndian.Uint32(header[16:]) {
 		return 0, nil, torn("frame %d does not match its checksum", number)

@@ -354,7 +354,7 @@ func TestOneLine(t *testing.T) {
 			t.Errorf("%q: %q", in, got)
 		}
 	}
-	if got := fmt.Sprint(&DonorError{Text: "no"}); got != "the donor says: no" {
+	if got := fmt.Sprint(&DonorError{Text: "no"}); got != "the donor reported: no" {
 		t.Error(got)
 	}
 }

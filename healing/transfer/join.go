@@ -110,10 +110,10 @@ func (f *Flow) write(ctx context.Context, b []byte) error {
 func closeWrite(c net.Conn) error {
 	half, ok := c.(interface{ CloseWrite() error })
 	if !ok {
-		return fmt.Errorf("end a stream: a %T cannot be half-closed", c)
+		return fmt.Errorf("close a stream: a %T cannot be half-closed", c)
 	}
 	if err := half.CloseWrite(); err != nil && !errors.Is(err, net.ErrClosed) && !isNotConnected(err) {
-		return fmt.Errorf("end a stream: %w", err)
+		return fmt.Errorf("close a stream: %w", err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ type ReceiveOptions struct {
 type StallError struct{ After time.Duration }
 
 func (e *StallError) Error() string {
-	return fmt.Sprintf("the stream stalled: not a byte for %s", e.After)
+	return fmt.Sprintf("the stream stalled: no data received for %s", e.After)
 }
 
 // Receive reads one stream and returns its number of bytes only where it is
@@ -39,7 +39,7 @@ func (e *StallError) Error() string {
 // they know deadlines.
 func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) {
 	if o.To == nil {
-		return 0, errors.New("receive a stream: want To")
+		return 0, errors.New("receive a stream: To is required")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -118,7 +118,7 @@ func (v *receiving) run(r io.Reader) (int64, error) {
 			done += int64(len(payload))
 		case kindTotal:
 			if len(payload) != 8 {
-				return 0, torn("its estimate has %d bytes", len(payload))
+				return 0, torn("its size estimate has an invalid length of %d bytes", len(payload))
 			}
 			total = int64(min(binary.BigEndian.Uint64(payload), math.MaxInt64))
 		case kindError:
@@ -126,7 +126,7 @@ func (v *receiving) run(r io.Reader) (int64, error) {
 		case kindTrailer:
 			return done, v.end(in, frames.chain, payload)
 		default:
-			return 0, torn("frame %d is of an unknown kind", frames.chain.number-1)
+			return 0, torn("frame %d has an unknown type", frames.chain.number-1)
 		}
 		if v.o.Progress != nil {
 			v.o.Progress(done, max(total, done))
@@ -137,7 +137,7 @@ func (v *receiving) run(r io.Reader) (int64, error) {
 // end holds the trailer against what came, and wants nothing after it.
 func (v *receiving) end(in *bufio.Reader, s *chain, trailer []byte) error {
 	if len(trailer) != trailerSize || !bytes.Equal(trailer, s.trailer()) {
-		return torn("its trailer does not match the %d bytes that came", s.bytes)
+		return torn("its trailer does not match the %d bytes received", s.bytes)
 	}
 	if s.bytes == 0 {
 		return torn("it is empty")
@@ -146,7 +146,7 @@ func (v *receiving) end(in *bufio.Reader, s *chain, trailer []byte) error {
 	case err == nil:
 		return torn("there are bytes after its trailer")
 	case !errors.Is(err, io.EOF):
-		return torn("look for its end: %w", err)
+		return torn("read the end of the stream: %w", err)
 	}
 	return nil
 }

@@ -46,11 +46,11 @@ type Relay struct {
 // OpenRelay opens the port. It ends with ctx, and its connections with it.
 func OpenRelay(ctx context.Context, o RelayOptions) (*Relay, error) {
 	if o.Dial == nil || o.Logger == nil {
-		return nil, errors.New("relay: want Dial and a logger")
+		return nil, errors.New("relay: Dial and a logger are required")
 	}
 	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
-		return nil, fmt.Errorf("open the relay's port: %w", err)
+		return nil, fmt.Errorf("open the clone tunnel's port: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	r := &Relay{opts: o, listener: l, cancel: cancel}
@@ -92,7 +92,7 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 			}
 			return
 		case err != nil:
-			log.Warn("accept on the relay", "err", err)
+			log.Warn("clone tunnel cannot accept a connection", "err", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(100 * time.Millisecond):
@@ -100,7 +100,7 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 			continue
 		}
 		if err := r.allowed(conn); err != nil { // before it has a place that CLONE would lack
-			log.Warn("relay refused a connection", "from", conn.RemoteAddr().String(), "err", err)
+			log.Warn("clone tunnel refused a connection", "from", conn.RemoteAddr().String(), "err", err)
 			_ = conn.Close()
 			continue
 		}
@@ -111,7 +111,7 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 				r.serve(ctx, conn)
 			})
 		default:
-			log.Warn("relay is full", "limit", maxConns)
+			log.Warn("clone tunnel reached its connection limit", "limit", maxConns)
 			_ = conn.Close()
 		}
 	}
@@ -142,7 +142,7 @@ func (r *Relay) allowed(conn *net.TCPConn) error {
 		return fmt.Errorf("find the owner of the connection: %w", err)
 	}
 	if uid != r.opts.UID {
-		return fmt.Errorf("it belongs to uid %d, want %d", uid, r.opts.UID)
+		return fmt.Errorf("the connection belongs to uid %d, expected %d", uid, r.opts.UID)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (r *Relay) note(ctx context.Context, err error) {
 		return
 	}
 	if err != nil {
-		r.opts.Logger.Warn("relay lost a connection", "err", err)
+		r.opts.Logger.Warn("clone tunnel lost a connection", "err", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -39,7 +39,7 @@ type SendOptions struct {
 // line cannot be sent either. It closes nothing.
 func Send(ctx context.Context, w io.Writer, o SendOptions) error {
 	if o.From == nil || o.Finish == nil {
-		return errors.New("send a stream: want From and Finish")
+		return errors.New("send a stream: From and Finish are required")
 	}
 	line := &deadlineWriter{w: w, stall: o.Stall}
 	stop := context.AfterFunc(ctx, func() { line.interrupt(); interruptRead(o.From) })
@@ -85,7 +85,7 @@ func (o *SendOptions) run(ctx context.Context, frames *frameWriter) error {
 		case errors.Is(err, io.EOF):
 			return o.Finish()
 		case err != nil:
-			return fmt.Errorf("read the producer: %w", err)
+			return fmt.Errorf("read the backup tool's output: %w", err)
 		}
 	}
 }

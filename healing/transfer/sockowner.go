@@ -36,11 +36,11 @@ func socketOwner(local, remote netip.AddrPort) (uint32, error) {
 	defer func() { _ = unix.Close(fd) }()
 	wait := unix.NsecToTimeval(int64(2 * time.Second))
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &wait); err != nil {
-		return 0, fmt.Errorf("ask sock_diag: %w", err)
+		return 0, fmt.Errorf("query sock_diag: %w", err)
 	}
 	kernel := &unix.SockaddrNetlink{Family: unix.AF_NETLINK}
 	if err := unix.Sendto(fd, diagRequest(local, remote), 0, kernel); err != nil {
-		return 0, fmt.Errorf("ask sock_diag: %w", err)
+		return 0, fmt.Errorf("query sock_diag: %w", err)
 	}
 	buf := make([]byte, 4096)
 	for {
@@ -49,7 +49,7 @@ func socketOwner(local, remote netip.AddrPort) (uint32, error) {
 			continue
 		}
 		if err != nil {
-			return 0, fmt.Errorf("read the answer of sock_diag: %w", err)
+			return 0, fmt.Errorf("read the sock_diag response: %w", err)
 		}
 		if nl, ok := from.(*unix.SockaddrNetlink); !ok || nl.Pid != 0 {
 			continue // not from the kernel
@@ -82,7 +82,7 @@ func diagRequest(local, remote netip.AddrPort) []byte {
 func diagAnswer(b []byte, local, remote netip.AddrPort) (uint32, error) {
 	msgs, err := syscall.ParseNetlinkMessage(b)
 	if err != nil || len(msgs) == 0 {
-		return 0, errors.Join(errors.New("sock_diag's answer cannot be read"), err)
+		return 0, errors.Join(errors.New("cannot parse the sock_diag response"), err)
 	}
 	m := msgs[0]
 	if m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4 {
@@ -93,7 +93,7 @@ func diagAnswer(b []byte, local, remote netip.AddrPort) (uint32, error) {
 		return 0, fmt.Errorf("sock_diag: %w", errno)
 	}
 	if m.Header.Type != unix.SOCK_DIAG_BY_FAMILY || len(m.Data) < diagMsgLen {
-		return 0, errors.New("sock_diag's answer is not of the expected kind")
+		return 0, errors.New("unexpected sock_diag response type")
 	}
 	d := m.Data
 	src, dst := local.Addr().As4(), remote.Addr().As4()

@@ -74,7 +74,7 @@ func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation
 	}
 	is := state.Observation
 	if !is.Reachable || is.ServerUUID != now.Server {
-		return nil, false, errors.New("the primary does not answer, or is another server by now")
+		return nil, false, errors.New("the primary is unreachable or has been replaced")
 	}
 	now.Executed = is.Executed
 	gone, err := w.o.Server.GTIDGone(ctx, was.Executed, is.Executed)
@@ -151,11 +151,11 @@ func lossOf(was, now sight, again bool, gone string) *watchdog.Loss {
 	case again:
 		l.What, l.GTIDs = givenAgain(now.Node), ""
 	case was.Server == now.Server:
-		l.What = fmt.Sprintf("%s went back behind what it had executed: it was restored, or lost its last moments in a crash", now.Node)
+		l.What = fmt.Sprintf("%s lost transactions that it had executed: it was restored from a backup, or lost its latest commits in a crash", now.Node)
 	case was.Node == now.Node:
-		l.What = fmt.Sprintf("%s is another server than before", now.Node)
+		l.What = fmt.Sprintf("%s was replaced by a different server instance", now.Node)
 	default:
-		l.What = fmt.Sprintf("%s took the place of %s before it had everything", now.Node, was.Node)
+		l.What = fmt.Sprintf("%s replaced %s as primary before it had all transactions", now.Node, was.Node)
 	}
 	return l
 }

@@ -48,7 +48,7 @@ func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysql
 	w.next, w.pause = time.Now().Add(w.pause), min(2*w.pause, longestUnanswered)
 	same, err := w.sameOrigin(ctx, n, last)
 	if err != nil {
-		w.o.Logger.Debug("whether this node has the primary's history is not known", "error", err)
+		w.o.Logger.Debug("cannot determine whether this node's transaction history matches the primary's", "error", err)
 		return nil
 	}
 	if w.proven = same; same {
@@ -58,10 +58,10 @@ func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysql
 }
 
 // errNoneYet: a primary whose logs were just reset has given no number again so far.
-var errNoneYet = errors.New("the primary's logs have no transaction of its own yet")
+var errNoneYet = errors.New("the primary's binary logs contain no transaction that originated on it yet")
 
 // errNothingToCompare is the normal case right after a rebuild. The comparison is repeated later.
-var errNothingToCompare = errors.New("this node's binary logs have no transaction of the primary yet")
+var errNothingToCompare = errors.New("this node's binary logs contain no transaction from the primary yet")
 
 // sameOrigin says that a transaction that both have was made at one time.
 func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.Last) (bool, error) {
@@ -92,5 +92,5 @@ func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.
 }
 
 func givenAgain(primary string) string {
-	return fmt.Sprintf("%s's binary logs were reset, and it gives numbers again that other transactions have", primary)
+	return fmt.Sprintf("%s's binary logs were reset, and it is reusing the GTIDs of earlier transactions", primary)
 }

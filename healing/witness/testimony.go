@@ -55,7 +55,7 @@ func loadTestimony(stateDir string) (testimony, error) {
 	was := t
 	_, err := statedir.Load(testimonyPath(stateDir), &was)
 	if err == nil && was.Version != testimonyVersion {
-		err = fmt.Errorf("%s has version %d, this build reads %d", testimonyPath(stateDir), was.Version, testimonyVersion)
+		err = fmt.Errorf("%s has version %d, but this release reads version %d", testimonyPath(stateDir), was.Version, testimonyVersion)
 	}
 	if err != nil {
 		return t, err
@@ -81,7 +81,7 @@ func (w *Witness) change(do func(*testimony)) error {
 	}
 	if next.steady() != w.is.steady() || time.Since(w.saved) >= savePace {
 		if err := statedir.Store(testimonyPath(w.o.StateDir), next); err != nil {
-			return fmt.Errorf("keep what the primary had executed: %w", err)
+			return fmt.Errorf("save the primary's GTID history: %w", err)
 		}
 		w.saved = time.Now()
 	}

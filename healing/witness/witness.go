@@ -80,12 +80,12 @@ type Witness struct {
 // New begins with what an earlier process kept.
 func New(o Options) (*Witness, error) {
 	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.Known == nil || o.Server == nil || o.Cluster == nil || o.Leases == nil || o.Peers == nil || o.Origin == nil || o.Logger == nil {
-		return nil, errors.New("witness: a collaborator is missing")
+		return nil, errors.New("witness: a required dependency is missing")
 	}
 	is, err := loadTestimony(o.StateDir)
 	if err != nil {
 		// As if it had seen nothing: what is seen from now on is remembered.
-		o.Logger.Warn("what the primary had executed is forgotten", "error", err)
+		o.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
 	return &Witness{o: o, is: is}, nil
 }
@@ -94,7 +94,7 @@ func New(o Options) (*Witness, error) {
 func (w *Witness) Run(ctx context.Context) error {
 	for retry.Wait(ctx, retry.Beat(w.o.Interval)) == nil {
 		if err := w.look(ctx); err != nil && ctx.Err() == nil {
-			w.o.Logger.Debug("the primary's history is not known now", "error", err)
+			w.o.Logger.Debug("cannot check the primary's GTID history", "error", err)
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func (w *Witness) look(ctx context.Context) error {
 		return err
 	}
 	if found != nil {
-		w.o.Logger.Warn("the primary's history went backwards", "primary", name, "what", found.What, "lacks", found.GTIDs)
+		w.o.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.What, "lacks", found.GTIDs)
 		own, err := w.o.Server.Executed(ctx)
 		if err == nil {
 			err = w.change(func(t *testimony) { t.Losses[t.Data], t.Own, t.OwnLog = *found, own, log })
@@ -214,7 +214,7 @@ func (w *Witness) settled(dir string) error {
 	}
 	ended, err := datadir.ForgetRepairBefore(dir, a.At.Time)
 	if ended {
-		w.o.Logger.Info("the data count, though a repair of them has not come to its end", "by", a.By)
+		w.o.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", a.By)
 	}
 	return err
 }

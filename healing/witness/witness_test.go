@@ -126,12 +126,12 @@ func TestWitnessNoticesLostHistory(t *testing.T) {
 		{"logs reset, and all numbers given again", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }, "logs were reset"},
 		{"logs reset here as well", "a1", func(s *scene) { s.primary("db1", "u1", "a1", "", "binlog.000001@bb") }, ""},
 		{"rebuilt while it was a replica", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "a1 a2 a3", "binlog.000001@bb") }, ""},
-		{"its last second", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "went back behind"},
+		{"its last second", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "lost transactions that it had executed"},
 		{"its last second, which never came here", "a1 a2", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, ""},
-		{"its last second, received and not executed yet", "a1 a2", func(s *scene) { s.relayed = "a3"; s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "went back behind"},
-		{"restored as another server", "a1 a2 a3", func(s *scene) { s.primary("db1", "u9", "a1", "", "binlog.000001@bb") }, "another server"},
+		{"its last second, received and not executed yet", "a1 a2", func(s *scene) { s.relayed = "a3"; s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "lost transactions that it had executed"},
+		{"restored as another server", "a1 a2 a3", func(s *scene) { s.primary("db1", "u9", "a1", "", "binlog.000001@bb") }, "a different server instance"},
 		{"a failover", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 a2 a3", "", "binlog.000002@cc") }, ""},
-		{"a failover to a replica that lagged", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 c1", "", "binlog.000002@cc") }, "db3 took the place of db1"},
+		{"a failover to a replica that lagged", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 c1", "", "binlog.000002@cc") }, "db3 replaced db1 as primary"},
 		{"a stray write here", "a1 a2 a3 b1", func(s *scene) { s.primary("db3", "u3", "a1 a2 a3", "", "binlog.000002@cc") }, ""},
 	}
 	for _, c := range cases {
@@ -161,7 +161,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	lose(s)
 	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
-	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail(), "ann has accepted") {
+	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
 		t.Fatalf("%+v", d)
 	}
 	again, err := New(s.o)
