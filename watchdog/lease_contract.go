@@ -25,20 +25,20 @@ var (
 	// ErrLeaseLost is the cause of a lease's context that died.
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrNoQuorum means that no raft leader answered in time: nothing is known.
-	ErrNoQuorum = errors.New("no quorum: no raft leader answered")
+	ErrNoQuorum = errors.New("no quorum: no Raft leader responded")
 	// ErrTokenAhead means that this node has not applied the token yet: wait and ask again.
-	ErrTokenAhead = errors.New("token not applied here yet")
+	ErrTokenAhead = errors.New("the lease token has not reached this node yet")
 	// ErrTokenStale means that the token is not the one of the lease in force.
-	ErrTokenStale = errors.New("token is not that of the lease in force")
+	ErrTokenStale = errors.New("the token does not belong to the current rebuild lease")
 	// ErrChanged means that what a command was to follow on is not on record, and nothing was done.
-	ErrChanged = errors.New("the sidecars do not agree yet on what was before: try again in a moment")
+	ErrChanged = errors.New("the cluster state has just changed: try again in a moment")
 	// ErrNoDonor means that a node gives no such copy, and will not until somebody
 	// changes something there.
-	ErrNoDonor = errors.New("this node gives no such copy")
+	ErrNoDonor = errors.New("the node cannot be the donor for this clone")
 	// ErrRemoved means that an operator has taken the node out of the cluster.
 	ErrRemoved = errors.New("was removed from the cluster")
 	// ErrNoMember means that a node has not joined the cluster.
-	ErrNoMember = errors.New("is no member of the cluster")
+	ErrNoMember = errors.New("is not a member of the cluster")
 )
 
 // Refusal is the leader's definite no, with the guard it belongs to:
@@ -48,7 +48,9 @@ type Refusal struct {
 	Reason string `json:"reason"`
 }
 
-func (r *Refusal) Error() string { return fmt.Sprintf("refused by guard %s: %s", r.Guard, r.Reason) }
+func (r *Refusal) Error() string {
+	return fmt.Sprintf("refused by safety check %s: %s", r.Guard, r.Reason)
+}
 
 // Budget bounds rebuilds; it travels with the request, because the leader
 // judges by no configuration of its own.
@@ -98,9 +100,9 @@ func (p *Pause) Same(o Pause) bool { return p.Node == o.Node && p.By == o.By && 
 
 // Cure is what ends the pause.
 func (p Pause) Cure() string {
-	cure := "`resilver resume`"
+	cure := "run `resilver resume` on any node"
 	if p.Node != "" {
-		cure = "`resilver resume --node " + quote.Shell(p.Node) + "`"
+		cure = "run `resilver resume --node " + quote.Shell(p.Node) + "` on any node"
 	}
 	if !p.Until.IsZero() {
 		cure += "; " + passes(p.Until)

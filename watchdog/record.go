@@ -31,7 +31,9 @@ func NewID(now time.Time) string {
 }
 
 // WayOn says where more is told of a rebuild that came to nothing.
-func (r *Record) WayOn() string { return "`resilver history " + quote.Shell(r.ID) + "` has its steps" }
+func (r *Record) WayOn() string {
+	return "run `resilver history " + quote.Shell(r.ID) + "` for details"
+}
 
 // CopiesNothing says that rows were repaired or taken back instead: its donor was only reserved.
 func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodRewind }
@@ -71,10 +73,10 @@ type OnlyHere struct {
 func (o *OnlyHere) String() string {
 	var parts []string
 	if o.Rows > 0 {
-		parts = append(parts, fmt.Sprintf("%s of %s that the primary did not have, in %s", Rows(o.Rows), Few(o.Tables), o.File))
+		parts = append(parts, fmt.Sprintf("%s of %s that the primary did not have, saved in %s", Rows(o.Rows), Few(o.Tables), o.File))
 	}
 	if o.Unread != "" {
-		parts = append(parts, "some may stand in the old datadir alone: "+o.Unread)
+		parts = append(parts, "some rows may exist only in the old datadir: "+o.Unread)
 	}
 	return strings.Join(parts, "; ")
 }

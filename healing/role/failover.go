@@ -53,7 +53,7 @@ func (k *Keeper) watch(ctx context.Context) {
 			continue
 		}
 		if k.stays.Store(&c); ctx.Err() == nil && quote.News(&said, c.Object) {
-			k.o.Logger.Error("the primary is silent, and is not failed over", "primary", r.Node, "reason", c.Object, "way_out", c.Way, "error", err)
+			k.o.Logger.Error("the primary is unreachable, and automatic failover is blocked", "primary", r.Node, "reason", c.Object, "way_out", c.Way, "error", err)
 			k.o.Look()
 		}
 	}
@@ -64,7 +64,7 @@ func refusalOf(out watchdog.Switched, err error) state.Condition {
 	failing := watchdog.Failing(out.Guards)
 	switch {
 	case errors.Is(err, watchdog.ErrNoQuorum):
-		return state.Condition{ID: state.NotFailedOver, Object: "no majority of the sidecars answers, so it may be alive beyond a cut", Way: majorityCure}
+		return state.Condition{ID: state.NotFailedOver, Object: "there is no quorum of sidecars, so the primary may still be running behind a network partition", Way: majorityCure}
 	case len(failing) > 0 && failing[0].ID != guardDead:
 		return state.Condition{ID: state.NotFailedOver, Object: failing[0].Reason, Way: failing[0].Cure}
 	}
@@ -118,7 +118,7 @@ func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watc
 			pause = time.Second
 		}
 		if err := retry.Wait(ctx, pause); err != nil {
-			return out, fmt.Errorf("%s has yet to apply what the replicas have received, and takes over then, see `resilver status`: %w", q.next, err)
+			return out, fmt.Errorf("%s will be promoted once it has applied what the replicas received, see `resilver status`: %w", q.next, err)
 		}
 	}
 }
@@ -140,11 +140,11 @@ func (k *Keeper) overtaken(ctx context.Context, dead *state.PrimaryRecord, out w
 	})
 	for _, node := range nodes {
 		if err := moved[node].err; err != nil && node != r.Node {
-			out.Left = append(out.Left, fmt.Sprintf("%s does not follow yet: %v", node, err))
+			out.Left = append(out.Left, fmt.Sprintf("%s is not repointed yet: %v", node, err))
 		}
 	}
 	if err := moved[r.Node].err; err != nil {
-		return out, fmt.Errorf("%s is the primary on record, and its sidecar goes on to open it, see `resilver status`: %w", r.Node, err)
+		return out, fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", r.Node, err)
 	}
 	out.Failover = new(*r.Switch.Failover)
 	out.Failover.Opened = state.StampOf(time.Now())
@@ -163,7 +163,7 @@ func (k *Keeper) party(node string) watchdog.Party {
 func (k *Keeper) round(ctx context.Context, q *inquest) error {
 	r := q.record
 	if r.Stage() != state.StageEnding {
-		k.o.Logger.Warn("failing the primary over", "primary", r.Node, "silent", q.silent().Round(time.Millisecond), "by", cmp.Or(q.order.By, "auto"))
+		k.o.Logger.Warn("starting a failover", "primary", r.Node, "silent", q.silent().Round(time.Millisecond), "by", cmp.Or(q.order.By, "auto"))
 		return k.advance(ctx, r, r.Node, r.Server, q.switchOf(state.StageEnding))
 	}
 	k.o.Failpoint("failover-begun")
@@ -216,7 +216,7 @@ func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) 
 	defer cancel()
 	if t.PeerState = k.o.Self(ctx); t.Observation.Reachable {
 		if t.Duties, err = k.o.Server.Duties(ctx); err != nil { // it may have to do, as a witness
-			k.o.Logger.Debug("what this server could do as the primary is not known", "error", err)
+			k.o.Logger.Debug("cannot read the local semi-sync settings and scheduled events", "error", err)
 		}
 		t.Duties.Events = nil
 		t.Candidacy, t.Follows = k.candidacy(ctx), k.wouldFollow(&t.Observation)

@@ -258,7 +258,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			said, failures = "", 0
 			continue
 		case ctx.Err() == nil && quote.News(&said, err.Error()):
-			k.o.Logger.Warn("this server is not in its role yet", "error", err)
+			k.o.Logger.Warn("the role change is not complete yet", "error", err)
 		}
 		_, held := errors.AsType[heldBack](err)
 		if held || errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
@@ -356,7 +356,7 @@ func (k *Keeper) startAsConfigured() {
 		return
 	}
 	if err := k.o.Manager.StartAsConfigured(); err != nil {
-		k.o.Logger.Warn("mysqld would still start closed to writers", "error", err)
+		k.o.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
 	}
 }
 
@@ -474,11 +474,11 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	switch {
 	case t == nothing:
 	case t == yield: // for which nobody has to be asked
-		k.o.Holder.Close(ctx, "another node takes its place")
+		k.o.Holder.Close(ctx, "another node is being promoted")
 	case unconfirmed != nil && r != nil: // without a record nobody can have taken its place
 		err = unconfirmed
 	case t == giveUp:
-		why := "it was cut off: the sidecar of " + k.o.Node + " was restarted, or no majority answered"
+		why := "it was interrupted: the sidecar of " + k.o.Node + " restarted or lost quorum"
 		if r.FailedOver() != nil {
 			why = k.o.Node + " is back"
 		}

@@ -114,11 +114,11 @@ func (k *Keeper) terms(ctx context.Context, r *state.PrimaryRecord, obs *state.O
 	case after == 0:
 		return nil, unless
 	case len(group.Awaited) > 0:
-		return nil, unleased(state.AwaitedText(group.Awaited), "update the sidecars")
+		return nil, unleased(state.AwaitedText(group.Awaited), "upgrade the sidecars")
 	case len(group.Members) == 0: // raft does not run here, as for a full disk
 		return r.Lease, state.Condition{}
 	case len(group.Members) < leastMembers:
-		return nil, unleased("no majority would be left of fewer than three nodes", "add a node: docs/install.md")
+		return nil, unleased("a cluster of fewer than three nodes loses quorum with its primary", "add a node: docs/install.md")
 	case r.Lease == nil && (!obs.Writable() || r.Server != obs.ServerUUID):
 		return nil, state.Condition{}
 	}
@@ -134,9 +134,9 @@ func (k *Keeper) terms(ctx context.Context, r *state.PrimaryRecord, obs *state.O
 	duties, err := k.o.Server.Duties(ctx)
 	switch e.dutiesAt = time.Now(); {
 	case len(duties.Events) > promotion.MaxEvents:
-		return nil, unleased(fmt.Sprintf("%d events are moved at most", promotion.MaxEvents), "fail over by another tool, with `policy.failover: never`")
+		return nil, unleased(fmt.Sprintf("resilver moves at most %d scheduled events", promotion.MaxEvents), "set `policy.failover: never` and use another failover tool")
 	case err != nil && r.Lease == nil:
-		return nil, unleased("its events and semi-sync cannot be read", "`resilver doctor` there names the rights that are missing")
+		return nil, unleased("its scheduled events and semi-sync settings cannot be read", "run `resilver doctor` on "+k.o.Node+" to list the missing privileges")
 	case err == nil && !k.o.Holder.Fenced(): // which turns semi-sync off
 		l.Events, l.SemiSync = duties.Events, duties.SemiSync
 		l.Scheduler = duties.Scheduler && len(duties.Events) > 0 && (l.Scheduler || k.allOfThisRelease())
@@ -178,7 +178,7 @@ func (k *Keeper) whole(members []string) bool {
 // arm has the holders keep to these terms. It says why they cannot, or fails for want of a majority.
 func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.WriteLease, obs *state.Observation) (against state.Condition, err error) {
 	if !k.o.Holder.StandsBy() {
-		return unleased("no process stands by to close it where its sidecar cannot", state.StartsFence), nil
+		return unleased("no fence process is running to set it read-only if its sidecar fails", state.StartsFence), nil
 	}
 	if against := k.examine(ctx, obs); against.ID != "" {
 		return against, nil
@@ -201,7 +201,7 @@ func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.Write
 	if was != nil && k.o.Manager.StartsClosed() && was.Process == o.Process && was.TTL == o.TTL && len(was.Members) == len(o.Members) { // those in force will do
 		return state.Condition{}, nil
 	}
-	c := unleased("its sidecar cannot write to state_dir", "make room there")
+	c := unleased("its sidecar cannot write to state_dir", "free space in state_dir on "+k.o.Node)
 	c.Quoted = state.Short(err.Error())
 	return c, nil
 }
@@ -226,7 +226,7 @@ func (k *Keeper) examine(ctx context.Context, obs *state.Observation) state.Cond
 	*e = examined{started: obs.StartedAt, at: time.Now(), process: process}
 	switch {
 	case err != nil:
-		e.against = unleased("its server's process, or how it starts next, is not known", "`resilver doctor` there names the cause")
+		e.against = unleased("the mysqld process or its start options cannot be determined", "run `resilver doctor` on "+k.o.Node)
 		e.against.Quoted, e.at = state.Short(err.Error()), time.Time{} // it may have died just now
 	case !closes:
 		e.against = startsWritable()
@@ -235,7 +235,7 @@ func (k *Keeper) examine(ctx context.Context, obs *state.Observation) state.Cond
 }
 
 func startsWritable() state.Condition {
-	return unleased("after its next start it would accept writes beside the new primary", startClosed)
+	return unleased("mysqld would start writable after a failover, which risks split brain", startClosed)
 }
 
 // resetPersisted undoes SET PERSIST read_only=OFF on a MySQL primary that holds the lease: after a
@@ -290,7 +290,7 @@ func (k *Keeper) armFor(ctx context.Context, r *state.PrimaryRecord, obs *state.
 		}
 	}
 	if now := k.o.Server.Observe(ctx); !now.Reachable { // then it is to be failed over
-		return r, errors.New("mysqld does not answer: " + now.Err)
+		return r, errors.New("mysqld is not responding: " + now.Err)
 	}
 	if err := k.lease(ctx, r, nil); err != nil {
 		return r, err

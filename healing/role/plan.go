@@ -21,8 +21,8 @@ var clusterChecks = []struct {
 	judge    func(f *facts) (seen, why, cure string)
 }{
 	{"lease", "free", (*facts).lease},
-	{"primary", "open, and without a source", (*facts).primary},
-	{"starts-closed", "closed to writers after its next start", (*facts).startsClosed},
+	{"primary", "writable, with no source", (*facts).primary},
+	{"starts-closed", "read-only after its next start", (*facts).startsClosed},
 }
 
 // Overridable are the ids of the guards that an operator may let fail.
@@ -127,13 +127,13 @@ func (f *facts) following() []string {
 func (f *facts) lease() (seen, why, cure string) {
 	switch g := f.group; {
 	case len(g.Awaited) > 0:
-		return "older rules", state.AwaitedText(g.Awaited), "update the sidecars"
+		return "mixed releases", state.AwaitedText(g.Awaited), "upgrade the sidecars"
 	case len(g.KeptOut) > 0:
-		return "older rules", state.KeptOutText(g.KeptOut[0]), "update the sidecars"
+		return "mixed releases", state.KeptOutText(g.KeptOut[0]), "upgrade the sidecars"
 	case g.Primary.Switching():
-		return "a switch", g.Primary.Switch.Condition().Words(), "passes by itself; `resilver status` says what it waits for"
+		return "a switchover", g.Primary.Switch.Condition().Words(), "wait for it to finish; `resilver status` shows its progress"
 	case g.Lease != nil:
-		return "held", fmt.Sprintf("%s holds it, for %s %s", g.Lease.Holder, g.Lease.Trigger, g.Lease.ID), "passes by itself when that ends; `resilver cancel` there ends a copy"
+		return "held", fmt.Sprintf("%s holds the rebuild lease (%s, %s)", g.Lease.Holder, g.Lease.Trigger, g.Lease.ID), "wait for it to finish, or run `resilver cancel` on " + g.Lease.Holder
 	}
 	return "free", "", ""
 }
@@ -141,27 +141,27 @@ func (f *facts) lease() (seen, why, cure string) {
 func (f *facts) primary() (seen, why, cure string) {
 	switch obs, err := f.own().Observation, f.standings[f.self].err; {
 	case err != nil:
-		return "unknown", f.self + ": " + err.Error(), "mend that; where the primary is dead, promote a replica as docs/failover.md says"
+		return "unknown", f.self + ": " + err.Error(), "fix that error; if the primary has failed, promote a replica (docs/failover.md)"
 	case obs.ServerUUID != f.group.Primary.Server:
-		return "another server", f.self + " is another server than the one on record", "`resilver accept --role-only " + quote.Shell(f.self) + "`"
+		return "another server", f.self + " is not the server that was recorded as the primary", "run `resilver accept --role-only " + quote.Shell(f.self) + "`"
 	case !obs.Writable():
-		return "read-only", f.self + " is read-only", "`resilver open` there"
+		return "read-only", f.self + " is read-only", "run `resilver open` on " + f.self
 	case len(obs.Sources) > 0:
-		return "has a source", f.self + " has a source itself", "`STOP REPLICA; RESET REPLICA ALL` there"
+		return "has a source", f.self + " has a source itself", "run `STOP REPLICA; RESET REPLICA ALL` on " + f.self
 	case obs.GroupMember:
-		return "in a group", f.self + " is a member of a replication group", "none of resilver's: the group chooses its primary"
+		return "in a group", f.self + " is a member of a replication group", "change the primary with the replication group's own tools"
 	}
 	return f.self, "", ""
 }
 
-const startClosed = "add `read_only=ON` (MySQL: `super_read_only=ON`) to its option file, and remove a `read_only` that `SET PERSIST` has left"
+const startClosed = "add `read_only=ON` (MySQL: `super_read_only=ON`) to the primary's option file, and remove any `read_only` set with `SET PERSIST`"
 
 func (f *facts) startsClosed() (seen, why, cure string) {
 	switch {
 	case f.closes.err != nil:
-		return "unknown", "how " + f.self + " starts next is not known: " + f.closes.err.Error(), "`resilver doctor` there names the cause"
+		return "unknown", "cannot determine whether " + f.self + " starts read-only: " + f.closes.err.Error(), "run `resilver doctor` on " + f.self
 	case !f.closes.is:
-		return "open", "after its next start " + f.self + " would accept writes beside the new primary", startClosed
+		return "open", "after its next start " + f.self + " would be writable, which risks split brain", startClosed
 	}
 	return "closed", "", ""
 }
@@ -186,22 +186,22 @@ func (f *facts) switchOf(r *state.PrimaryRecord, by string) state.Switch {
 // steps say what the switch does.
 func (f *facts) steps() []string {
 	own := f.own().Duties
-	steps := []string{"wait until " + f.next + " has caught up; no rebuild begins from then on"}
+	steps := []string{"wait until " + f.next + " has caught up, then block new rebuilds"}
 	add := func(is bool, format string, args ...any) {
 		if is {
 			steps = append(steps, fmt.Sprintf(format, args...))
 		}
 	}
 	add(len(own.Events) > 0, "disable the events on %s (%d)", f.self, len(own.Events))
-	add(true, "close %s to writers, and end the sessions of its clients", f.self)
+	add(true, "set %s read-only and disconnect its clients", f.self)
 	add(len(own.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, linger)
-	add(true, "wait until %s has all of it, and record it as the primary; until then every failure opens %s again", f.next, f.self)
-	add(true, "have %s follow %s", strings.Join(f.following(), ", "), f.next)
-	add(own.SemiSync != nil, "turn semi-sync's source side off on %s and on on %s, and wait for replicas that acknowledge", f.self, f.next)
-	add(true, "open %s to writers, and remove its source", f.next)
+	add(true, "wait until %s has applied everything, and record it as the primary; any earlier failure makes %s writable again", f.next, f.self)
+	add(true, "repoint %s to %s", strings.Join(f.following(), ", "), f.next)
+	add(own.SemiSync != nil, "move the semi-sync source role from %s to %s, and wait for semi-sync replicas", f.self, f.next)
+	add(true, "make %s writable and remove its source", f.next)
 	add(len(own.Events) > 0, "enable these events on %s", f.next)
 	for _, node := range f.nodes {
-		add(f.standings[node].err != nil, "%s does not answer, and follows once it is back", node)
+		add(f.standings[node].err != nil, "%s is unreachable and will be repointed when it returns", node)
 	}
 	return steps
 }

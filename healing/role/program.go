@@ -125,9 +125,9 @@ func (p *Program) tell(ctx context.Context) bool {
 	ran := state.Condition{ID: state.OnRoleRan, Object: string(want.Role), At: state.StampOf(time.Now())}
 	if err != nil {
 		ran.ID, ran.Quoted = state.OnRoleFailed, state.Short(err.Error())
-		p.Logger.Warn("the program of node.on_role has failed", "role", want.Role, "error", err)
+		p.Logger.Warn("node.on_role hook failed", "role", want.Role, "error", err)
 	} else {
-		p.Logger.Info("the program of node.on_role has run", "role", want.Role)
+		p.Logger.Info("node.on_role hook ran", "role", want.Role)
 	}
 	p.mu.Lock()
 	if err != nil && p.ran.ID == ran.ID && again { // no news for the events

@@ -128,7 +128,7 @@ func (q *inquest) commitsWouldResume() promotion.Finding {
 		return src != nil && src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0
 	}
 	if fails(q.next) {
-		return promotion.Finding{Reason: q.next + " would have to catch up first, and its receiver fails", Fix: "fix " + q.next + "; `resilver status` says how"}
+		return promotion.Finding{Reason: q.next + " would have to catch up first, and its I/O thread fails", Fix: "fix " + q.next + "; `resilver status` says how"}
 	}
 
 	acknowledgers := slices.DeleteFunc(slices.Clone(q.ranking.Named(q.next).Acknowledgers), fails)
@@ -136,5 +136,5 @@ func (q *inquest) commitsWouldResume() promotion.Finding {
 		return promotion.Finding{}
 	}
 	return promotion.Finding{Reason: q.next + " would be promoted, but too few replicas would acknowledge its commits",
-		Fix: "have another replica receive with semi-sync enabled; `resilver status` says what keeps each from that"}
+		Fix: "get another replica replicating with semi-sync enabled; `resilver status` lists each replica's problem"}
 }

@@ -94,7 +94,7 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 		how.KeepErrant = r.Switch != nil && r.Switch.From != k.o.Node
 	}
 
-	err := errors.New("it accepts writes")
+	err := errors.New("it is writable")
 	if !obs.Writable() {
 		err = k.follow(ctx, r, obs.StartedAt, how)
 	}
@@ -109,7 +109,7 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 	if err := k.resume(ctx, &now, applied); err != nil {
 		return err
 	}
-	k.o.Logger.Warn("this server does not follow the primary at once", "primary", r.Node, "error", err)
+	k.o.Logger.Warn("cannot repoint to the new primary yet", "primary", r.Node, "error", err)
 	n := k.note
 	n.Stopped, n.Followed = false, cmp.Or(r.Switch, &state.Switch{}).Begun
 	k.keep(n)
@@ -145,7 +145,7 @@ func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started tim
 	}
 	k.o.Failpoint("switch-follows")
 	if err := k.o.Follower.Repoint(ctx, r.Node, how); err != nil {
-		return fmt.Errorf("follow %s: %w", r.Node, err)
+		return fmt.Errorf("repoint to %s: %w", r.Node, err)
 	}
 	k.keep(Note{Followed: s.Begun, Retired: k.note.Retired, Acknowledges: state.StampOf(started)})
 	return k.connected(ctx, r.Node, r.Server)

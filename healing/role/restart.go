@@ -157,7 +157,7 @@ func (rs *restart) decide(waited time.Duration) (handOver bool, hold state.Condi
 		return false, state.Condition{}
 	case 2*len(rs.absent) >= len(rs.members) && (rs.auto || rs.record.Lease.SemiSync != nil):
 		hold = waitFor("waiting for " + strings.Join(rs.absent, ", ") + ", because it cannot be compared with a quorum")
-		hold.Way = "start mysqld there; or run `resilver open` on " + rs.record.Node + " and lose what only they have"
+		hold.Way = "start mysqld on those nodes; or run `resilver open` on " + rs.record.Node + " and lose what only they have"
 		return false, hold
 	case len(rs.absent) > 0 && patient:
 		return false, waitFor("waiting up to " + state.Took(restartWait) + " for " + strings.Join(rs.absent, ", ") + ", which may have more")
@@ -186,7 +186,7 @@ func (rs *restart) behind() state.Condition {
 			c.Quoted += "; " + r.Name + " cannot be promoted: " + r.Obstacle().Reason
 		}
 	}
-	c.Way = "to keep them, make that replica eligible or promote it by hand (docs/failover.md); " + discard
+	c.Way = "to keep them, make that replica eligible or promote it manually (docs/failover.md); " + discard
 	if rs.automatic() && rs.next != "" {
 		c.Way = "to keep them, stop mysqld on " + name + ": in the failover that follows, " + rs.next + " fetches them and is promoted; " + discard
 	}
@@ -247,7 +247,7 @@ func (k *Keeper) revokeHandOver(ctx context.Context, r *state.PrimaryRecord) err
 	if err := k.propose(ctx, r, *r); err != nil {
 		return err
 	}
-	return heldBack{state.Condition{ID: state.CrashCheck, Object: "it is made writable next"}}
+	return heldBack{state.Condition{ID: state.CrashCheck, Object: "resilver is about to make it writable"}}
 }
 
 // handOverRestarted records the successor as the primary. No lease has to expire for that: as in a

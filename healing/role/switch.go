@@ -76,7 +76,7 @@ func (k *Keeper) catchUp(ctx context.Context, next string) error {
 		case took <= closeBy, time.Since(began) >= catchUpLimit/3 && took <= awaitLimit/2:
 			return nil
 		case time.Since(began) >= catchUpLimit:
-			return fmt.Errorf("%s stays %s behind: try again when less is written", next, state.Took(took))
+			return fmt.Errorf("%s is still %s behind: try again under a lower write load", next, state.Took(took))
 		}
 	}
 }
@@ -85,12 +85,12 @@ func (k *Keeper) catchUp(ctx context.Context, next string) error {
 func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by string, out *watchdog.Switched) error {
 	s := f.switchOf(r, by)
 	if err := k.advance(ctx, r, r.Node, r.Server, s); err != nil {
-		return fmt.Errorf("%s was not closed: %w", r.Node, err)
+		return fmt.Errorf("%s was not demoted: %w", r.Node, err)
 	}
 	if r = k.record(); r.Stage() != state.StageClosing {
 		return watchdog.ErrChanged
 	}
-	k.o.Logger.Info("switching the primary", "to", s.To, "by", by)
+	k.o.Logger.Info("starting a switchover", "to", s.To, "by", by)
 	k.o.Failpoint("switch-begun")
 	// No other server is to be opened while this one could come up open.
 	if err := errors.Join(k.o.Manager.StartClosed(), k.endEvents(ctx, s.Events)); err != nil {
@@ -101,7 +101,7 @@ func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by 
 	rests := time.Now()
 	closed, err := k.o.Server.Resign(ctx)
 	if err != nil {
-		return k.back(ctx, r, fmt.Errorf("close %s: %w", r.Node, err))
+		return k.back(ctx, r, fmt.Errorf("set %s read-only: %w", r.Node, err))
 	}
 	release := sync.OnceFunc(func() { closed.Release(ctx) })
 	defer release()
@@ -114,9 +114,9 @@ func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by 
 	s.Stage = state.StageOpening
 	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); errors.Is(err, watchdog.ErrChanged) {
 		release()
-		return k.back(ctx, r, errors.New("an operator has named a primary meanwhile"))
+		return k.back(ctx, r, errors.New("an operator has chosen a primary in the meantime"))
 	} else if err != nil {
-		return fmt.Errorf("%s is closed, and a majority has yet to say whether it is the primary or %s; that one is opened then, see `resilver status`: %w", s.From, s.To, err)
+		return fmt.Errorf("%s is read-only until a quorum confirms it or %s as the primary; resilver then makes that node writable, see `resilver status`: %w", s.From, s.To, err)
 	}
 	k.o.Failpoint("switch-recorded")
 	return k.forward(ctx, f, rests, release, out)
@@ -154,7 +154,7 @@ func (k *Keeper) handOver(ctx context.Context, closed watchdog.Resigned, next st
 	}
 	now, err := closed.Position(ctx)
 	if err == nil && now != position {
-		err = fmt.Errorf("%s has written %s while it was closed", k.o.Node, now)
+		err = fmt.Errorf("%s committed %s while it was read-only", k.o.Node, now)
 	}
 	return position, err
 }
@@ -163,16 +163,16 @@ func (k *Keeper) handOver(ctx context.Context, closed watchdog.Resigned, next st
 // undone here the record has this node do later.
 func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) error {
 	if now := k.record(); now.Node != r.Node { // by an operator's word, or a failover
-		return fmt.Errorf("the switch was given up, and the primary is %s now: %w", now.Node, why)
+		return fmt.Errorf("the switchover was aborted, and the primary is now %s: %w", now.Node, why)
 	}
-	is := "is open again"
+	is := "is writable again"
 	k.opens()
 	if now := k.o.Server.Observe(ctx); now.Reachable && !state.SameStart(now.StartedAt, k.writable.StartedAt) {
 		is = "was restarted, and is made writable once it has been checked"
 	} else if err := k.openServer(ctx, r.Switch.SemiSync); err != nil {
-		is = fmt.Sprintf("is opened again once it can be (%v)", err)
+		is = fmt.Sprintf("will be made writable as soon as possible (%v)", err)
 	} else if err := k.o.Server.RunEvents(ctx, r.Switch.Events, true); err != nil {
-		k.o.Logger.Warn("events do not run again yet", "error", err)
+		k.o.Logger.Warn("cannot re-enable the scheduled events yet", "error", err)
 	}
 	k.holds.Store(false)
 	k.o.Look()
@@ -180,7 +180,7 @@ func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) er
 	if err := k.giveUp(ctx, r, why.Error()); err == nil {
 		_, _ = k.move(ctx, true) // or at the next look
 	}
-	return fmt.Errorf("the switch was given up, and %s %s: %w", r.Node, is, why)
+	return fmt.Errorf("the switchover was aborted, and %s %s: %w", r.Node, is, why)
 }
 
 // forward has all nodes do their parts, side by side.
@@ -202,27 +202,27 @@ func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release
 	})
 	for _, node := range f.nodes {
 		if err := moved[node].err; err != nil && node != f.next {
-			out.Left = append(out.Left, fmt.Sprintf("%s does not follow yet: %v", node, err))
+			out.Left = append(out.Left, fmt.Sprintf("%s is not repointed yet: %v", node, err))
 		} else if !slices.Contains(nodes, node) {
-			out.Left = append(out.Left, node+" follows once it is back")
+			out.Left = append(out.Left, node+" will be repointed when it returns")
 		}
 	}
 	next := moved[f.next]
 	if next.err != nil {
-		return fmt.Errorf("%s is the primary on record, and its sidecar goes on to open it, see `resilver status`: %w", f.next, next.err)
+		return fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", f.next, next.err)
 	}
 	if next.is == 0 { // it had not waited to be asked
 		next.is = time.Since(asked)
 	}
 	out.RestedSeconds = new((asked.Sub(rests) + next.is).Seconds())
-	k.o.Logger.Info("switched the primary", "to", f.next, "rested", *out.RestedSeconds)
+	k.o.Logger.Info("switchover complete", "to", f.next, "rested", *out.RestedSeconds)
 	return nil
 }
 
 // Standing implements watchdog.Party.
 func (k *Keeper) Standing(ctx context.Context, next string) (s watchdog.Standing, err error) {
 	if s.PeerState = k.o.Self(ctx); !s.Observation.Reachable {
-		return s, errors.New("mysqld does not answer: " + s.Observation.Err)
+		return s, errors.New("mysqld is not responding: " + s.Observation.Err)
 	}
 	if s.Duties, err = k.o.Server.Duties(ctx); err != nil {
 		return s, err

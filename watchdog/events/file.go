@@ -42,12 +42,12 @@ func (f *file) add(events []watchdog.Event) error {
 	}
 	if info, err := os.Stat(f.path); err == nil && info.Size() > 0 && info.Size()+int64(lines.Len()) > maxFile {
 		if err := os.Rename(f.path, f.older()); err != nil {
-			return fmt.Errorf("set the older events aside: %w", err)
+			return fmt.Errorf("rotate the event log: %w", err)
 		}
 	}
 	to, err := os.OpenFile(f.path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
-		return fmt.Errorf("open the events: %w", err)
+		return fmt.Errorf("open the event log: %w", err)
 	}
 	if err := errors.Join(appendTo(to, lines.Bytes()), to.Close()); err != nil {
 		return fmt.Errorf("write events: %w", err)
@@ -123,7 +123,7 @@ func newest(path string) ([]byte, error) {
 
 func (f *file) complain(path string, err error) {
 	if !f.torn {
-		f.log.Warn("some events cannot be read, and are left out", "file", path, "error", err)
+		f.log.Warn("skipping unreadable events", "file", path, "error", err)
 	}
 	f.torn = true
 }

@@ -43,12 +43,12 @@ func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []watch
 	}
 	r.Times++
 	e := watchdog.Event{Time: state.StampOf(now), Node: node, Kind: watchdog.EventSidecar,
-		Text: "its sidecar runs again, and saw nothing for up to " + state.Took(gap.Round(time.Second))}
+		Text: "sidecar restarted; events may be missing for up to " + state.Took(gap.Round(time.Second))}
 	switch {
 	case r.Times > tooMany:
 		return nil
 	case r.Times == tooMany:
-		e.Text = "its sidecar keeps being started anew: its log says why"
+		e.Text = "sidecar keeps restarting: check its log"
 	}
 	return []watchdog.Event{e}
 }
@@ -101,7 +101,7 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 	if who == nobody {
 		hold = holdsSilent
 	}
-	c, tell := k.Primary.look(now, fact{is: who}, hold)
+	c, tell := k.Primary.look(now, fact{is: who, interim: who == nobody}, hold)
 	if !tell {
 		return nil
 	}
@@ -110,11 +110,11 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 	case c.now.is == unsteady:
 		e.Text = "the primary keeps changing: " + c.often()
 	case who == nobody:
-		e.Text = "no primary is known, so nothing is rebuilt: " + why
+		e.Text = "the primary is unknown, so rebuilds are suspended: " + why
 	case slices.Contains([]string{"", nobody, unsteady}, c.was.Is):
 		e.Node, e.Text = who, "is the primary"
 	default:
-		e.Node, e.Text = who, "is the primary now, in the place of "+c.was.Is
+		e.Node, e.Text = who, "is the primary now, replacing "+c.was.Is
 	}
 	return []watchdog.Event{e}
 }
@@ -126,7 +126,7 @@ func (k *Known) switched(r *state.PrimaryRecord, now time.Time) []watchdog.Event
 	}
 	k.Switched = r.Switch.Begun
 	k.Primary.tell(now, r.Node, "", "")
-	k.Primary.seen = fact{is: r.Node}
+	k.Primary.take(now, fact{is: r.Node})
 	if r.FailedOver() != nil && r.Switch.GivenUp == "" { // the history tells it, also where this sidecar was away
 		return nil
 	}
@@ -145,7 +145,7 @@ func (k *Known) programs(v state.View, now time.Time) (out []watchdog.Event) {
 			k.Programs = map[string]state.Stamp{}
 		}
 		k.Programs[name] = c.At
-		out = append(out, watchdog.Event{Time: state.StampOf(now), Node: name, Kind: watchdog.EventOnRole, Text: c.Detail(), Cure: c.Cure()})
+		out = append(out, watchdog.Event{Time: state.StampOf(now), Node: name, Kind: watchdog.EventOnRole, Text: c.Detail(), Cure: c.CureOn(name)})
 	}
 	return out
 }
@@ -182,11 +182,11 @@ func (k *Known) touch(s Seen, now time.Time) []watchdog.Event {
 	e := watchdog.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: watchdog.EventQuorum}
 	switch {
 	case c.now.is == unsteady:
-		e.Text = "its touch with the group keeps breaking: " + c.often()
+		e.Text = "its connection to the cluster is flapping: " + c.often()
 	case cut != nil:
 		e.Text = cut.String()
 	default:
-		e.Text = "in touch with its group again, after " + state.Took(c.at.Sub(c.was.Since.Time))
+		e.Text = "reconnected to the cluster after " + state.Took(c.at.Sub(c.was.Since.Time))
 	}
 	return []watchdog.Event{e}
 }

@@ -69,7 +69,7 @@ func (l *Log) knownPath() string { return filepath.Join(l.o.StateDir, knownFile)
 func (l *Log) resume(now time.Time) []watchdog.Event {
 	there, err := statedir.Load(l.knownPath(), &l.known)
 	if err != nil {
-		l.o.Logger.Warn("what events told last is lost: each node is told of anew", "error", err)
+		l.o.Logger.Warn("cannot read the event log's saved state; every node will be reported again", "error", err)
 		l.known = Known{}
 	}
 	maps.DeleteFunc(l.known.Nodes, func(_ string, t *Track) bool { return t == nil })
@@ -105,7 +105,7 @@ func (l *Log) keep() {
 		err = statedir.Store(l.knownPath(), &l.known)
 	}
 	if err != nil && !l.failing {
-		l.o.Logger.Warn("events are not kept: those since now are lost with this process", "error", err)
+		l.o.Logger.Warn("cannot write the event log; new events will be lost when the sidecar stops", "error", err)
 	}
 	l.failing = err != nil
 }

@@ -106,7 +106,7 @@ func (c *change) text() string {
 	words, well := c.words(), c.now.is == healthy && c.now.reason == "" && c.now.said().Detail == ""
 	switch {
 	case c.now.is == unsteady:
-		return "keeps changing: " + c.often()
+		return "is flapping: " + c.often()
 	case c.now.is == silent:
 		return state.Condition{ID: state.NoReport}.Words()
 	case c.another:
@@ -114,11 +114,11 @@ func (c *change) text() string {
 	case c.was.Is == "":
 		return "first seen: " + words
 	case c.was.Is == silent:
-		return "heard again after " + since + ": " + words
+		return "reachable again after " + since + ": " + words
 	case c.was.Is == unsteady:
-		return words + ", and steady for " + state.Took(calm)
+		return words + ", and stable for " + state.Took(calm)
 	case well && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
-		return "its rows are the primary's again, after " + since
+		return "its rows match the primary's again, after " + since
 	case well && c.was.Is == starting:
 		return "healthy, after " + since
 	case well:
@@ -132,7 +132,7 @@ func (c *change) text() string {
 
 // often says how restless something is, and when more is told of it.
 func (c *change) often() string {
-	return fmt.Sprintf("%d times in %s, now %s; it is told again once it has held for %s", c.changes, state.Took(c.in), c.latest, state.Took(calm))
+	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s", c.changes, state.Took(c.in), c.latest, state.Took(calm))
 }
 
 // words are the state and why.

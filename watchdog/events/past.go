@@ -36,12 +36,12 @@ func Merge(noted []watchdog.Event, history []watchdog.Record, since time.Time) [
 func failedOver(r watchdog.Record) []watchdog.Event {
 	f, by := r.Failover, ""
 	if r.By != "" {
-		by = ", by " + r.By
+		by = ", requested by " + r.By
 	}
 	return []watchdog.Event{
-		{Time: r.Started, Node: f.From, Kind: watchdog.EventPrimary, Text: "its last sign of life as the primary: " + f.Death, ID: r.ID},
+		{Time: r.Started, Node: f.From, Kind: watchdog.EventPrimary, Text: "the primary failed: " + f.Death, ID: r.ID},
 		{Time: r.Ended, Node: r.Node, Kind: watchdog.EventPrimary, ID: r.ID,
-			Text: fmt.Sprintf("is the primary now, in the place of %s: failed over%s; writes rested %s; %s", f.From, by, state.Took(r.Ended.Sub(r.Started.Time)), f.Kept)},
+			Text: fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s", f.From, by, state.Took(r.Ended.Sub(r.Started.Time)), f.Kept)},
 	}
 }
 
@@ -51,27 +51,27 @@ func what(r watchdog.Record) string {
 		return r.Trigger
 	}
 	if r.Trigger == state.TriggerScan {
-		return "repair of rows"
+		return "row repair"
 	}
 	return "rebuild"
 }
 
 func begin(r watchdog.Record) watchdog.Event {
 	if cure := state.Rung(r.Method).Words(); cure != "" {
-		return event(r, r.Started, cure+", for "+string(r.Cause.Reason))
+		return event(r, r.Started, cure+" because of "+string(r.Cause.Reason))
 	}
 	if r.Trigger == state.TriggerScan {
-		return event(r, r.Started, fmt.Sprintf("rows are not the primary's: they are repaired, as they are at %s (token %d)", r.Donor, r.Token))
+		return event(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
 	}
-	text, by := what(r)+" begins", r.Trigger
+	text, by := what(r)+" started", r.Trigger
 	if r.Joins {
-		text = "is made a replica"
+		text = "provisioning started"
 	} else if r.Cause.Reason != "" && r.Rebuilds() && !r.Rollback() {
 		text += " for " + string(r.Cause.Reason)
 	}
 	switch {
 	case r.CopiesNothing():
-		text += fmt.Sprintf(": by %s, without a copy, token %d", r.Method, r.Token)
+		text += fmt.Sprintf(": by %s, without a clone, token %d", r.Method, r.Token)
 	case r.Donor != "":
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)
 	}
@@ -87,12 +87,12 @@ func end(r watchdog.Record) watchdog.Event {
 		if r.Outcome == watchdog.Healed {
 			return watchdog.Event{}
 		}
-		return event(r, r.Ended, colons("not healed by this", cure, short(r.Error)))
+		return event(r, r.Ended, colons("recovery action did not help", cure, short(r.Error)))
 	}
 	in := state.Took(r.Ended.Sub(r.Started.Time))
 	away := ""
 	if r.OutageSeconds != nil {
-		away = ", away for " + state.Took(time.Duration(*r.OutageSeconds*float64(time.Second)))
+		away = ", downtime " + state.Took(time.Duration(*r.OutageSeconds*float64(time.Second)))
 	}
 	var text string
 	switch {
@@ -106,10 +106,10 @@ func end(r watchdog.Record) watchdog.Event {
 	case r.Outcome == watchdog.Healed:
 		text = "healed in " + in + away
 		if r.Method == watchdog.MethodRepair {
-			text += ": rows were repaired, and nothing copied"
+			text += ": rows were repaired in place"
 		}
 		if r.Method == watchdog.MethodRewind {
-			text += ": what only it had is archived and taken back, and nothing copied"
+			text += ": errant transactions were archived and rolled back in place"
 		}
 	case r.CopyWaits:
 		text = short(r.Error)
@@ -118,7 +118,7 @@ func end(r watchdog.Record) watchdog.Event {
 	case r.Outcome == watchdog.Passed:
 		text = r.Trigger + " passed in " + in
 	case r.Rollback() && r.Outcome == watchdog.RolledBack:
-		text = "went back to its old data in " + in + away
+		text = "restored its old datadir in " + in + away
 	default:
 		e := event(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", what(r), r.Outcome, in, away, short(cmp.Or(r.Error, "no reason was given"))))
 		e.Cure = r.WayOn()

@@ -20,7 +20,7 @@ func (k *Known) raft(l watchdog.LeaseState, now time.Time) []watchdog.Event {
 	out := append(k.breaker(l.Breaker, now), k.pauses(l.Pauses, now)...)
 	if a := l.Accepted; a != nil && (k.Accepted == nil || !k.Accepted.At.Equal(a.At.Time)) {
 		out = append(out, watchdog.Event{Time: a.At, Node: a.Node, Kind: watchdog.EventAccept,
-			Text: "its data count, says " + a.By + ": nodes that have others are rebuilt"})
+			Text: "declared the source of truth by " + a.By + ": diverged nodes will be rebuilt"})
 	}
 	k.Applied, k.Breaker, k.Pauses, k.Accepted = l.Applied, l.Breaker, l.Pauses, l.Accepted
 	return out
@@ -30,9 +30,9 @@ func (k *Known) breaker(b watchdog.Breaker, now time.Time) []watchdog.Event {
 	e := watchdog.Event{Kind: watchdog.EventBreaker}
 	switch was := k.Breaker; {
 	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
-		e.Time, e.Text, e.Cure = b.Since, "breaker opened, and no node is rebuilt: "+short(b.Reason), watchdog.CureOf("breaker")
+		e.Time, e.Text, e.Cure = b.Since, "circuit breaker opened, rebuilds are suspended: "+short(b.Reason), watchdog.CureOf("breaker")
 	case was.Open && !b.Open:
-		e.Time, e.Text = state.StampOf(now), "breaker closed by `resilver ack`, after "+state.Took(now.Sub(was.Since.Time))
+		e.Time, e.Text = state.StampOf(now), "circuit breaker closed by `resilver ack`, after "+state.Took(now.Sub(was.Since.Time))
 	default:
 		return nil
 	}
@@ -52,9 +52,9 @@ func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event
 		if slices.ContainsFunc(ps, func(p watchdog.Pause) bool { return was.Same(p) || !over && p.Node == was.Node }) {
 			continue
 		}
-		e := watchdog.Event{Time: state.StampOf(now), Node: was.Node, Kind: watchdog.EventPause, Text: "resumed: the pause of " + was.By + " is ended"}
+		e := watchdog.Event{Time: state.StampOf(now), Node: was.Node, Kind: watchdog.EventPause, Text: "resumed: the pause by " + was.By + " was lifted"}
 		if over {
-			e.Time, e.Text = was.Until, "the pause of "+was.By+" is over"
+			e.Time, e.Text = was.Until, "the pause by "+was.By+" has expired"
 		}
 		out = append(out, e)
 	}

@@ -29,6 +29,9 @@ type fact struct {
 	reason  string
 	outline outline
 	report  *state.Report // of a node
+	// interim marks a state on the way between two others, such as "no primary" in a failover.
+	// Passing through it counts as one change, not two.
+	interim bool
 }
 
 // outline are the ids of the conditions that are told of a node: that their arguments change is no
@@ -110,7 +113,7 @@ func (t *Track) take(now time.Time, f fact) {
 		if t.changes == 0 {
 			t.restless = now
 		}
-		if t.seen.is != "" { // the first look is no change
+		if t.seen.is != "" && !t.seen.interim { // the first look is no change
 			t.changes++
 		}
 		t.began, t.turned = now, now

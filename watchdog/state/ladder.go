@@ -224,11 +224,11 @@ const (
 
 // What the rungs do that need no copy.
 const (
-	restarting = "replication is started again"
-	refetching = "the relay logs are fetched anew"
+	restarting = "resilver restarts replication"
+	refetching = "resilver refetches the relay logs"
 )
 
 // Words say what a rung does that needs no copy; empty for all others.
 func (r Rung) Words() string {
-	return map[Rung]string{RungRestart: restarting, RungRefetch: refetching, RungFollow: "it is to follow the primary"}[r]
+	return map[Rung]string{RungRestart: restarting, RungRefetch: refetching, RungFollow: "resilver repoints it to the primary"}[r]
 }

@@ -41,7 +41,7 @@ func ifPrimary(n NodeView) string {
 	if !n.Writable {
 		return ""
 	}
-	return fmt.Sprintf("; if %s is the primary, run there: %s", n.Node, detach(n))
+	return fmt.Sprintf("; if %s is the primary, run on %[1]s: %s", n.Node, detach(n))
 }
 
 // detach are the statements that end a node's replication for good.

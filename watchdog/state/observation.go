@@ -214,5 +214,5 @@ func (o *Observation) NoRoomForCopy() string {
 	if o.MaxConnections == 0 || o.Connections+forCopy <= o.MaxConnections {
 		return ""
 	}
-	return fmt.Sprintf("has no connection left for a copy: %d of max_connections=%d are taken", o.Connections, o.MaxConnections)
+	return fmt.Sprintf("has no connection left for a clone: %d of max_connections=%d are in use", o.Connections, o.MaxConnections)
 }

@@ -187,13 +187,13 @@ func Appointable(v View, node string, fresh time.Duration) error {
 	n := v.Nodes[node]
 	switch {
 	case !n.Fresh(fresh):
-		return fmt.Errorf("nothing is heard of %s: start its sidecar first (`systemctl start resilver` there)", node)
+		return fmt.Errorf("the sidecar of %s is unreachable: run `systemctl start resilver` on %[1]s first", node)
 	case !n.Reachable || n.ServerUUID == "":
-		return fmt.Errorf("the server of %s does not answer: start it first", node)
+		return fmt.Errorf("mysqld on %s is not responding: start it first", node)
 	case n.Channels > 0 && !n.Halted:
-		return fmt.Errorf("%s replicates from %s; to make it the primary, run there first: %s; SET GLOBAL read_only=OFF", node, SourceName(v, node), detach(n))
+		return fmt.Errorf("%s replicates from %s; to make it the primary, first run on %[1]s: %[3]s; SET GLOBAL read_only=OFF", node, SourceName(v, node), detach(n))
 	case !n.Writable:
-		return fmt.Errorf("%s accepts no writes; to make it the primary, run there first: SET GLOBAL read_only=OFF", node)
+		return fmt.Errorf("%s is read-only; to make it the primary, first run on %[1]s: SET GLOBAL read_only=OFF", node)
 	}
 	return nil
 }
@@ -218,11 +218,11 @@ func AwaitedText(members []string) string {
 	for _, m := range members {
 		remove = append(remove, "`resilver node remove "+quote.Shell(m)+"`")
 	}
-	return fmt.Sprintf("the sidecars go by older rules, and wait for %s: start or update the sidecar there, or run %s where a node is gone for good",
+	return fmt.Sprintf("the cluster upgrade is waiting for %s: start or upgrade those sidecars, or run %s if a node is gone for good",
 		strings.Join(members, ", "), strings.Join(remove, ", "))
 }
 
 // KeptOutText says why a member takes no part in the group, and what ends that.
 func KeptOutText(member string) string {
-	return "the sidecar of " + member + " is of an earlier release, and the others have changed to a log that it cannot read: update it"
+	return "the sidecar of " + member + " runs an older release that cannot read the cluster's Raft log: upgrade it"
 }

@@ -27,7 +27,7 @@ func (r *Readiness) Summary() string {
 	if r.Lossless {
 		text += " without data loss"
 	} else {
-		text += ", and the last writes could be lost"
+		text += ", but the last writes could be lost"
 	}
 	if r.Reason != "" {
 		text += "; " + r.Reason

@@ -103,7 +103,7 @@ func (r *Report) Say() Sentences {
 	if !r.Worded() || r.Sentences != (Sentences{}) || r.Progress != nil {
 		return r.Sentences
 	}
-	return State{Conditions: r.Conditions}.Say(r.Outlook...)
+	return State{Conditions: r.Conditions}.SayOf(r.Node, r.Outlook...)
 }
 
 // Worded says that the sidecar which made it has this table of conditions.

@@ -25,7 +25,7 @@ type RoleVerdict struct {
 func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
 	n, ok := v.Nodes[node]
 	if !ok || !n.Fresh(fresh) {
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no fresh report of %s itself", node)}
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no recent status from %s", node)}
 	}
 	if v.Primary != nil {
 		return v.roleByRecord(n, fresh)
@@ -36,13 +36,13 @@ func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
 	followers := followersOf(v, n)
 	switch {
 	case v.heads(n) && len(followers) > 0:
-		return RoleVerdict{RolePrimary, node, "replicated from by " + strings.Join(followers, ", ")}
+		return RoleVerdict{RolePrimary, node, "it is the source of " + strings.Join(followers, ", ")}
 	case n.Writable && len(followers) > 0:
-		return RoleVerdict{RolePrimary, node, "writable, and replicated from by " + strings.Join(followers, ", ")}
+		return RoleVerdict{RolePrimary, node, "writable, and the source of " + strings.Join(followers, ", ")}
 	case n.Writable && v.heads(n):
 		return RoleVerdict{RolePrimary, node, "writable, with no source"}
 	case v.heads(n):
-		return RoleVerdict{RoleUnknown, "", "neither writable nor a replica of anything"}
+		return RoleVerdict{RoleUnknown, "", "read-only, with no source"}
 	}
 	return sourceChain(v, n, fresh)
 }
@@ -53,15 +53,15 @@ func (v View) roleByRecord(n NodeView, fresh time.Duration) RoleVerdict {
 	followers := followersOf(v, n)
 	switch {
 	case v.Primary.Names(n) && (n.Channels == 0 || n.Writable):
-		return RoleVerdict{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
+		return RoleVerdict{RolePrimary, n.Node, "the recorded primary since " + v.Primary.Since.String()}
 	case n.Channels == 0 && n.Writable:
-		return RoleVerdict{RoleUnknown, "", "it accepts writes and follows nobody, but the primary is " + v.Primary.Node}
+		return RoleVerdict{RoleUnknown, "", "it is writable and has no source, but the primary is " + v.Primary.Node}
 	case n.Channels == 0 && len(followers) > 0:
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s follow it, but the primary is %s", strings.Join(followers, ", "), v.Primary.Node)}
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("it is the source of %s, but the primary is %s", strings.Join(followers, ", "), v.Primary.Node)}
 	case n.Channels == 0:
-		return RoleVerdict{RoleUnknown, "", "neither writable nor a replica of anything"}
+		return RoleVerdict{RoleUnknown, "", "read-only, with no source"}
 	case n.Writable && n.Halted:
-		return RoleVerdict{RoleUnknown, "", "it accepts writes and does not replicate, but the primary is " + v.Primary.Node}
+		return RoleVerdict{RoleUnknown, "", "it is writable and not replicating, but the primary is " + v.Primary.Node}
 	}
 	s := sourceChain(v, n, fresh)
 	if s.Role == RoleReplica && !v.Primary.Names(v.Nodes[s.Primary]) {
@@ -77,10 +77,10 @@ func sourceChain(v View, n NodeView, fresh time.Duration) RoleVerdict {
 	for range v.Nodes {
 		next, ok := sourceOf(v, at)
 		if !ok {
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s's source %s is no node of this cluster", at.Node, at.SourceAddress) + ifPrimary(at)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s's source %s is not a node of this cluster", at.Node, at.SourceAddress) + ifPrimary(at)}
 		}
 		if next.Node == n.Node {
-			return RoleVerdict{RoleUnknown, "", "its source chain is a circle" + ifPrimary(at)}
+			return RoleVerdict{RoleUnknown, "", "its replication chain is circular" + ifPrimary(at)}
 		}
 		if !v.heads(next) {
 			at = next
@@ -88,15 +88,15 @@ func sourceChain(v View, n NodeView, fresh time.Duration) RoleVerdict {
 		}
 		switch {
 		case !next.Fresh(fresh):
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no fresh report of %s, the end of its source chain; is its sidecar down?", next.Node)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no recent status from %s, the top of its replication chain; is its sidecar down?", next.Node)}
 		case !next.Reachable:
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s, the end of its source chain, does not answer its sidecar", next.Node)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("mysqld on %s, the top of its replication chain, is not responding", next.Node)}
 		case !next.Writable:
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s, the end of its source chain, is not writable", next.Node)}
+			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s, the top of its replication chain, is not writable", next.Node)}
 		}
-		return RoleVerdict{RoleReplica, next.Node, fmt.Sprintf("replicates from %s, which is alive and writable", next.Node)}
+		return RoleVerdict{RoleReplica, next.Node, fmt.Sprintf("replicates from %s, which is up and writable", next.Node)}
 	}
-	return RoleVerdict{RoleUnknown, "", "its source chain does not end"}
+	return RoleVerdict{RoleUnknown, "", "its replication chain contains a loop"}
 }
 
 // sourceOf finds the node that n replicates from: by server_uuid once it has
@@ -188,17 +188,17 @@ func (v View) Joining(s RoleVerdict, fresh time.Duration) RoleVerdict {
 	case s.Role == RolePrimary:
 		return s
 	case v.Primary == nil:
-		return RoleVerdict{RoleUnknown, "", "the group has not agreed on a primary yet: " + s.Why}
+		return RoleVerdict{RoleUnknown, "", "the cluster has not agreed on a primary yet: " + s.Why}
 	case !n.Fresh(fresh) || !n.Reachable:
-		return RoleVerdict{RoleUnknown, "", "no fresh report of this node itself"}
+		return RoleVerdict{RoleUnknown, "", "no recent status of its mysqld"}
 	case v.Primary.Names(n):
-		return RoleVerdict{RolePrimary, n.Node, "the group's primary since " + v.Primary.Since.String()}
+		return RoleVerdict{RolePrimary, n.Node, "the recorded primary since " + v.Primary.Since.String()}
 	case n.Writable:
-		return RoleVerdict{RoleUnknown, "", "it accepts writes, but the primary is " + v.Primary.Node}
+		return RoleVerdict{RoleUnknown, "", "it is writable, but the primary is " + v.Primary.Node}
 	case !v.PrimaryServes(fresh):
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("the primary %s does not answer, or accepts no writes", v.Primary.Node)}
+		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("the primary %s is unreachable or read-only", v.Primary.Node)}
 	}
-	return RoleVerdict{RoleReplica, v.Primary.Node, fmt.Sprintf("it is to follow %s, the group's primary since %s", v.Primary.Node, v.Primary.Since)}
+	return RoleVerdict{RoleReplica, v.Primary.Node, fmt.Sprintf("it should replicate from %s, the recorded primary since %s", v.Primary.Node, v.Primary.Since)}
 }
 
 func nodeByUUID(v View, uuid string) string {

@@ -154,9 +154,9 @@ func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
 		if n.SemiSync.Off {
 			start = n.SemiSync.enableReplicaSide() + "; " + start
 		}
-		return "has a stopped receiver: " + run(start)
+		return "has a stopped I/O thread: " + run(start)
 	case receiverFault.ID != "":
-		return "does not receive: " + s.Says(receiverFault)
+		return "is not receiving transactions: " + s.Says(receiverFault)
 	case n.SemiSync.Off:
 		return "has semi-sync off: " + run(n.SemiSync.enableReplicaSide()+sql("; STOP REPLICA[ {channel}] IO_THREAD; START REPLICA[ {channel}] IO_THREAD"))
 	}

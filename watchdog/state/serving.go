@@ -78,7 +78,7 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 	case s.State.Role == RolePrimary || len(s.Observation.Sources) == 0:
 		return "not a replica"
 	case !lag.Known:
-		return "how far it is behind is not known"
+		return "its replication lag is unknown"
 	case lag.Behind > limit:
 		return Condition{ID: Behind, Lag: SecondsOf(lag.Behind), Limit: SecondsOf(limit)}.Words()
 	}

@@ -90,12 +90,12 @@ func wants(semiSync map[string]string) int {
 // Outcome says what a switch has come to that is done.
 func (s *Switch) Outcome() string {
 	if s.Failover != nil && s.GivenUp != "" {
-		return "stays the primary: it was back before another took its place"
+		return "stays the primary: it recovered before a replica was promoted"
 	}
 	if s.GivenUp != "" {
-		return fmt.Sprintf("stays the primary: the switch to %s by %s was given up: %s", s.To, s.By, s.GivenUp)
+		return fmt.Sprintf("stays the primary: the switchover to %s requested by %s was aborted: %s", s.To, s.By, s.GivenUp)
 	}
-	return fmt.Sprintf("is the primary now, in the place of %s: switched by %s", s.From, s.By)
+	return fmt.Sprintf("is the primary now: switchover from %s, requested by %s", s.From, s.By)
 }
 
 // AfterSwitch is the view in which the old primary is closed, as it is by the record, though its

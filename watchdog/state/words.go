@@ -19,7 +19,7 @@ import (
 func (c Condition) Words() string {
 	words := c.fill(c.ID.row().words, c.argument, described)
 	if c.Errno != 0 && c.Thread != "" {
-		words += fmt.Sprintf(": %s error %d", c.Thread, c.Errno)
+		words += fmt.Sprintf(": %s error %d", cmp.Or(threadNames[c.Thread], string(c.Thread)), c.Errno)
 	}
 	return words
 }
@@ -33,7 +33,22 @@ func (c Condition) Detail() string {
 }
 
 // Cure is what an operator does about it, with commands between backquotes; empty for nothing.
-func (c Condition) Cure() string { return c.fill(c.ID.row().way, c.inCommand, nil) }
+// Use CureOn if the node is known.
+func (c Condition) Cure() string { return c.CureOn("") }
+
+// CureOn is Cure for the node that has the condition. It names that node as the host of each command.
+func (c Condition) CureOn(node string) string {
+	argument := func(name string) string {
+		if name == "self" {
+			return cmp.Or(node, "the affected node")
+		}
+		return c.inCommand(name)
+	}
+	return c.fill(c.ID.row().way, argument, nil)
+}
+
+// threadNames are the names that both engines use in SHOW REPLICA STATUS.
+var threadNames = map[place]string{receiver: "I/O thread", applier: "SQL thread"}
 
 // The places in the table's words.
 var (
@@ -137,7 +152,10 @@ type Sentences struct {
 }
 
 // Say words a state, and its outlook.
-func (s State) Say(outlook ...Condition) Sentences {
+func (s State) Say(outlook ...Condition) Sentences { return s.SayOf("", outlook...) }
+
+// SayOf is Say with the node's name in the fix.
+func (s State) SayOf(node string, outlook ...Condition) Sentences {
 	spoken := s.Spoken()
 	var detail, plain []string
 	for _, c := range slices.Concat(spoken, outlook) {
@@ -145,10 +163,10 @@ func (s State) Say(outlook ...Condition) Sentences {
 	}
 	said := Sentences{Detail: strings.Join(detail, "; "), Plain: strings.Join(plain, "; ")}
 	if len(spoken) > 0 && (spoken[0].needsHand() || !(State{Conditions: outlook}).Is(Passes)) {
-		said.Cure = spoken[0].Cure()
+		said.Cure = spoken[0].CureOn(node)
 	}
 	for _, c := range outlook {
-		said.Cure = cmp.Or(c.Cure(), said.Cure)
+		said.Cure = cmp.Or(c.CureOn(node), said.Cure)
 	}
 	return said
 }

@@ -30,8 +30,8 @@ func WritesOf(v View, l Group, fresh time.Duration) Writes {
 		return (n.Fresh(fresh) && n.Writable || v.Primary.Names(n) && n.Unseen(fresh)) && RoleOf(v, name, fresh).Role == RolePrimary
 	})
 	if len(takes) == 0 && v.isolatedPrimary(l, fresh) {
-		return Writes{Isolated: true, Cure: Condition{ID: Fenced}.Cure(),
-			Reason: v.Self + " is fenced and cut off from the quorum of sidecars; another node may be the primary by now, so check the status on the other nodes"}
+		return Writes{Isolated: true, Cure: Condition{ID: Fenced}.CureOn(v.Self),
+			Reason: v.Self + " is fenced (read-only) because it cannot reach a quorum of sidecars; another node may be the primary by now, so check the status on the other nodes"}
 	}
 	if len(takes) == 0 {
 		return v.noWrites(l.Former, fresh)
@@ -41,13 +41,13 @@ func WritesOf(v View, l Group, fresh time.Duration) Writes {
 	switch {
 	case v.Primary == nil:
 	case !l.Quorum:
-		w.Reason = fmt.Sprintf("%s was the primary when a majority of the sidecars last agreed; if another node has been promoted since, there are two", w.Node)
-		w.Cure = "start the sidecars that are silent, or mend the network"
+		w.Reason = fmt.Sprintf("%s was the primary when quorum was lost; if another node has been promoted since, the cluster has a split brain", w.Node)
+		w.Cure = "start the unreachable sidecars, or restore the network"
 	case len(beside) > 0: // where there are more, the next is named after it
 		n, followers := v.Nodes[beside[0]], v.followersNow(v.Nodes[beside[0]], fresh)
-		w.Reason = n.Node + " accepts writes, too, and no replica follows it"
+		w.Reason = n.Node + " is also writable (risk of split brain) and has no replicas"
 		if len(followers) > 0 {
-			w.Reason = fmt.Sprintf("%s accepts writes, too, and %s follows it", n.Node, strings.Join(followers, ", "))
+			w.Reason = fmt.Sprintf("%s is also writable (risk of split brain) and is the source of %s", n.Node, strings.Join(followers, ", "))
 		}
 		w.Cure = v.ClosingBeside(n, fresh)
 	}
@@ -70,12 +70,12 @@ func (v View) ClosingBeside(n NodeView, fresh time.Duration) string {
 	if n.Promoted || len(v.followersNow(n, fresh)) > 0 {
 		c.Object = n.Node
 	}
-	return c.Cure()
+	return c.CureOn(n.Node)
 }
 
 // accepting is the command by which an operator says who the primary is.
 func accepting(node string) string {
-	return "`resilver accept --role-only " + quote.Shell(node) + "`"
+	return "run `resilver accept --role-only " + quote.Shell(node) + "`"
 }
 
 // noWrites is why no node takes writes, and who can be made the primary. One
@@ -88,14 +88,14 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	})
 	switch {
 	case v.Primary == nil && len(open) > 1:
-		return Writes{Reason: strings.Join(open, " and ") + " accept writes, and which of them is the primary is not known",
-			Cure: "`SET GLOBAL read_only=ON` on all but the primary"}
+		return Writes{Reason: strings.Join(open, " and ") + " are writable (risk of split brain), and the primary is unknown",
+			Cure: "run `SET GLOBAL read_only=ON` on every node except the primary"}
 	case v.Primary == nil && len(open) == 0 && len(closed) == 1:
-		return Writes{Reason: "no node is known to be the primary; " + closed[0] + " is followed, but read-only", Cure: "`resilver open` on " + closed[0]}
+		return Writes{Reason: "the primary is unknown; " + closed[0] + " has replicas, but is read-only", Cure: "run `resilver open` on " + closed[0]}
 	case v.Primary == nil && v.isNew(fresh):
 		return Writes{Reason: "the cluster is new, and has no primary yet", Starting: true}
 	case v.Primary == nil:
-		return Writes{Reason: "no node is known to be the primary", Cure: "`resilver plan` on a replica says what is in doubt"}
+		return Writes{Reason: "the primary is unknown", Cure: "run `resilver plan` on a replica to see why"}
 	}
 	if c := v.whyNoFailover(fresh); c.ID != "" {
 		return Writes{Reason: c.Words(), Cure: c.Cure()}
@@ -108,18 +108,18 @@ func (v View) noWrites(former []string, fresh time.Duration) Writes {
 	closed = slices.DeleteFunc(closed, func(name string) bool { return back != "" && slices.Contains(former, v.Nodes[name].ServerUUID) })
 	switch {
 	case len(closed) == 1 && v.Primary.Lease == nil: // with a lease, a promotion by SQL does not change the record
-		w.Reason += fmt.Sprintf("; %s is followed, but read-only", closed[0])
-		w.Cure, back = "`SET GLOBAL read_only=OFF` on "+closed[0], ""
+		w.Reason += fmt.Sprintf("; %s has replicas, but is read-only", closed[0])
+		w.Cure, back = "run `SET GLOBAL read_only=OFF` on "+closed[0], ""
 	case len(open) == 1:
-		w.Reason += fmt.Sprintf("; %s accepts writes, but %s", open[0], v.unproven(v.Nodes[open[0]], fresh))
-		w.Cure = accepting(open[0]) + " if its data count"
+		w.Reason += fmt.Sprintf("; %s is writable, but %s", open[0], v.unproven(v.Nodes[open[0]], fresh))
+		w.Cure = accepting(open[0]) + " on any node if that server has the right data"
 	case len(open) > 1:
-		w.Reason += "; " + strings.Join(open, " and ") + " accept writes"
-		w.Cure, back = accepting(open[0])+", or another one of them, says whose data count", ""
+		w.Reason += "; " + strings.Join(open, " and ") + " are writable"
+		w.Cure, back = accepting(open[0])+" on any node, or name whichever of them has the right data", ""
 	case v.Primary.Lease != nil:
-		w.Cure = fmt.Sprintf("wait: a server that gives no sign of life for %s is failed over, where a majority of the sidecars answers", Took(v.Primary.Lease.After))
+		w.Cure = fmt.Sprintf("wait for the automatic failover, which starts after %s without a response and needs a quorum of sidecars", Took(v.Primary.Lease.After))
 	default:
-		w.Cure = "have your failover tool promote a replica"
+		w.Cure = "promote a replica manually or with your failover tool; automatic failover is not active (docs/failover.md)"
 	}
 	if back != "" {
 		w.Cure = back + ", or " + w.Cure
@@ -138,16 +138,16 @@ func (v View) aboutToOpen(fresh time.Duration) Writes {
 	n := v.Nodes[v.Primary.Node]
 	told := n.Told()
 	if c := cmp.Or(told.Get(PrimaryBehind), told.Get(CrashCheck), told.Get(KeptClosed), told.Get(Fenced), told.Get(Unopened)); c.ID != "" && n.Fresh(fresh) {
-		return Writes{Reason: "the primary " + n.Node + " is read-only: " + c.Words(), Cure: c.Cure()}
+		return Writes{Reason: "the primary " + n.Node + " is read-only: " + c.Words(), Cure: c.CureOn(n.Node)}
 	}
 	if reported := v.Primary.Stage() == "" || !n.Fresh(fresh) || n.Epoch >= v.Primary.Epoch; reported && !v.Primary.Switching() {
 		return Writes{}
 	}
 	if v.Primary.Stage() == StageEnding {
-		return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: "it goes on by itself while a majority of the sidecars answers, once the next primary has applied all that the replicas have received"}
+		return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: "wait: the failover completes once the new primary has applied everything that the replicas received, provided that quorum holds"}
 	}
-	return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: fmt.Sprintf("it goes on by itself while sidecar and server of %s run, and a majority answers; "+
-		"where that node is lost, promote another by hand, and name it by `resilver accept --role-only NODE`", v.Primary.Node)}
+	return Writes{Reason: v.Primary.Switch.Condition().Words(), Cure: fmt.Sprintf("wait: it completes as long as the sidecar and mysqld of %s are running and quorum holds; "+
+		"if that node is lost, promote another manually and run `resilver accept --role-only NODE` on any node", v.Primary.Node)}
 }
 
 // back is what has the recorded primary take writes again; empty where it has left for good.
@@ -158,7 +158,7 @@ func (v View) back(fresh time.Duration) string {
 	case !n.Fresh(fresh), !n.Reachable:
 		return "start " + n.Node
 	case n.Channels == 0:
-		return "`resilver open` on " + n.Node // unlike SQL, it checks that no other node was promoted
+		return "run `resilver open` on " + n.Node // unlike SQL, it checks that no other node was promoted
 	}
 	return ""
 }
@@ -169,11 +169,11 @@ func (v View) ails(fresh time.Duration) string {
 	case !member:
 		return "was removed"
 	case !n.Fresh(fresh):
-		return "is not heard"
+		return "is unreachable"
 	case !n.Reachable:
-		return "does not answer"
+		return "is not responding"
 	case !v.Primary.Names(n):
-		return "is another server now"
+		return "was replaced by a different server"
 	case n.Channels > 0 && !n.Halted:
 		return "was made a replica of " + SourceName(v, n.Node)
 	}
@@ -183,13 +183,13 @@ func (v View) ails(fresh time.Duration) string {
 // unproven is why a server that accepts writes is not taken for the new primary.
 func (v View) unproven(n NodeView, fresh time.Duration) string {
 	if !n.Promoted && n.Open > 0 {
-		return "a statement may have opened it before another took its place"
+		return "it may have been made writable before the last promotion"
 	}
 	if !n.Promoted {
-		return "has done so since its start, as an old primary does"
+		return "it started that way, so it may be a former primary"
 	}
 	if len(v.followersNow(n, fresh)) == 0 {
-		return "no replica follows it"
+		return "it has no replicas"
 	}
-	return "it was not recorded yet"
+	return "it is not yet recorded as the primary"
 }

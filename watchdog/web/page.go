@@ -62,8 +62,8 @@ func (o Options) page(tell func(any) json.Marshaler) http.Handler {
 
 func (o Options) answer(w http.ResponseWriter, value any, err error) {
 	if err != nil {
-		o.Logger.Warn("the status page cannot be answered", "error", err)
-		http.Error(w, "nothing can be told now: the sidecar's log says why", http.StatusServiceUnavailable)
+		o.Logger.Warn("status page request failed", "error", err)
+		http.Error(w, "status unavailable: see the sidecar's log", http.StatusServiceUnavailable)
 		return
 	}
 	unixhttp.WriteJSON(w, http.StatusOK, value)

@@ -27,8 +27,8 @@ func (o Options) protect(l net.Listener, open, all http.Handler) (http.Handler, 
 			open.ServeHTTP(w, r)
 			return
 		}
-		http.Error(w, "The status page is shown to other machines only where http.web_config names passwords.\n"+
-			"On this machine, or through ssh -L 7375:127.0.0.1:7375, it is there without. `resilver status` says the same.", http.StatusForbidden)
+		http.Error(w, "Remote access to the status page requires passwords in http.web_config.\n"+
+			"No password is needed on the node itself or through ssh -L 7375:127.0.0.1:7375. `resilver status` shows the same information.", http.StatusForbidden)
 	})
 	if o.Config == "" {
 		return guarded, nil, nil
@@ -71,7 +71,7 @@ func (o Options) keepLast(c *tls.Config) *tls.Config {
 			return nil, err
 		}
 		if quote.News(&said, err.Error()) {
-			o.Logger.Warn("http.web_config cannot be read; TLS goes on as it was", "error", err)
+			o.Logger.Warn("cannot read http.web_config; keeping the previous TLS settings", "error", err)
 		}
 		return last, nil
 	}

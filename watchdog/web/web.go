@@ -73,7 +73,7 @@ type Web struct {
 // Listen binds the port; Serve answers at it.
 func Listen(o Options) (*Web, error) {
 	if o.Gatherer == nil || o.Node == nil || o.Logger == nil {
-		return nil, errors.New("web: a collaborator is missing")
+		return nil, errors.New("web: a required option is missing")
 	}
 	if o.Open == nil {
 		o.Open = func(address string) (net.Listener, error) {
@@ -138,7 +138,7 @@ func inTurn(h http.Handler) http.Handler {
 		case <-r.Context().Done():
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-	}), answerWithin, "no answer in time\n")
+	}), answerWithin, "request timed out\n")
 }
 
 // Serve answers until ctx ends; then it returns nil.
