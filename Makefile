@@ -282,7 +282,7 @@ lint: ## check format, go vet and the linters of .golangci.yml
 
 .PHONY: screenshots
 screenshots: clients cc lab ## take the manual's pictures of the status page anew, from a real rebuild
-	RESILVER_SCREENSHOTS=$(CURDIR)/docs go test -race -tags proof -timeout 10m -count=1 -run '^TestStatusPage$$' ./cmd/resilver-lab/e2e
+	RESILVER_SCREENSHOTS=$(CURDIR)/docs go test -race -tags proof -timeout 10m -count=1 -run '^TestStatusPage$$|^TestDataLossStaysInView$$/mariadb' ./cmd/resilver-lab/e2e
 
 .PHONY: docs
 docs: ## write the lists in the manual that are made from the code

@@ -20,6 +20,9 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 		c = unless(Failing(l.decision.Guards), state.Condition{ID: state.CopyWaits}, state.Condition{ID: state.RebuiltSoon})
 	case c.ID == state.RebuiltSoon && l.gaveUp != "" && now.Before(l.notBefore):
 		c = state.Condition{ID: state.TriedAgain, At: state.StampOf(l.notBefore), Quoted: state.Short(l.gaveUp)}
+	case c.ID == state.FollowsAt && !l.decision.Weighed && s.Has(state.OwnTransactions) && l.o.Policy().Errant != config.ErrantArchive:
+		// The check that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
+		c = state.Condition{ID: state.NotFollowing, Node: c.Node, Object: "errant", Way: rejoinFix(l.o.Node, c.Node)}
 	case c.ID != "":
 	case s.Is(state.Closes):
 		c = l.closing()

@@ -187,6 +187,10 @@ type FailedOver struct {
 	Lacks    string `json:"lacks" tell:"always,all"`
 	Death    string `json:"death" tell:"all"`
 	Kept     string `json:"kept" tell:"all"`
+	// DataLoss also considers Missing, which is counted when the former primary returns.
+	DataLoss state.DataLoss `json:"data_loss" tell:"all"`
+	Missing  state.Missing  `json:"missing" tell:"all"`
+	AckedBy  string         `json:"acked_by" tell:"always,all"`
 }
 
 // FailoverRecord is the history's record of one that is done.
@@ -194,5 +198,6 @@ func FailoverRecord(s state.Switch) Record {
 	f := s.Failover
 	return Record{ID: fmt.Sprintf("%s-failover-%d", f.Died.UTC().Format("20060102-150405"), s.Begun), Node: s.To, Trigger: state.TriggerFailover, By: s.By,
 		Cause: state.State{}.With(state.Condition{ID: f.Cause}).Cause(), Started: f.Died, Ended: f.Opened, Outcome: Healed, OutageSeconds: new(f.Rested().Seconds()),
-		Failover: &FailedOver{From: s.From, Lossless: f.Lossless, Lacks: f.Lacks, Death: f.Death(s.From), Kept: f.Kept(s.From)}}
+		Failover: &FailedOver{From: s.From, Lossless: f.Lossless, Lacks: f.Lacks, Death: f.Death(s.From), Kept: f.Kept(s.From),
+			DataLoss: f.DataLoss(), Missing: f.Missing, AckedBy: f.AckedBy}}
 }

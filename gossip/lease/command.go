@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
+	"resilver/watchdog/state"
 )
 
 // commandVersion is that of the commands of all releases; another one is answered with codeInvalid.
@@ -34,6 +35,8 @@ const (
 	opSwitch    op = "switch"
 	opLose      op = "lose-node" // local
 	opConfigure op = "configure"
+	opCountLoss op = "count-loss"
+	opAckLoss   op = "ack-loss"
 	maxReqSize     = 200
 )
 
@@ -60,6 +63,8 @@ type command struct {
 	// Set are keys of the configuration for all nodes; null takes one back.
 	Set    map[string]*string `json:"set,omitempty"`
 	Config *shared            `json:"config,omitempty"`
+	// Missing is about the failover whose Switch.Begun is Was.
+	Missing *state.Missing `json:"missing,omitempty"`
 
 	// What the leader adds, and no other node can say.
 	step  int64 // of its clock since the last command, in milliseconds

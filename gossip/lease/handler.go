@@ -13,7 +13,7 @@ import (
 
 // fromMembers are the operations that another node may ask for. All that
 // concern a lease name the asker as its holder, so each acts for itself alone.
-var fromMembers = []op{opAcquire, opRenew, opEnter, opRelease, opAdopt, opPause, opResume, opAck, opAccept, opRemove, opPrimary, opSwitch, opConfigure}
+var fromMembers = []op{opAcquire, opRenew, opEnter, opRelease, opAdopt, opPause, opResume, opAck, opAccept, opRemove, opPrimary, opSwitch, opConfigure, opCountLoss, opAckLoss}
 
 // Handle answers another sidecar. caller is the name in its certificate. An
 // error means that the question was not one, or not allowed.

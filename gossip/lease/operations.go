@@ -16,6 +16,7 @@ var operations = map[op]func(s *ledger, serial uint64, c command) answer{
 	opRelease: (*ledger).release, opExpire: (*ledger).expire, opOverdue: (*ledger).overdue,
 	opPause: (*ledger).pause, opResume: (*ledger).resume, opAck: (*ledger).ack, opAccept: (*ledger).accept, opRemove: (*ledger).remove,
 	opPrimary: (*ledger).appoint, opSwitch: (*ledger).advance, opLose: (*ledger).lose, opConfigure: (*ledger).configure, opTick: (*ledger).tick,
+	opCountLoss: (*ledger).countLoss, opAckLoss: (*ledger).ackLoss,
 }
 
 func (s *ledger) renew(serial uint64, c command) answer {

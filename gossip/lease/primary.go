@@ -61,9 +61,6 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 	return answer{Code: codeOK}
 }
 
-// maxFailovers bounds how many are remembered.
-const maxFailovers = 16
-
 // advance records the next stage of a switch, or other terms of the primary's lease. A switch begins
 // only while no node is rebuilt; a failover cannot wait for that, and passes that node over.
 func (s *ledger) advance(serial uint64, c command) answer {
@@ -84,7 +81,7 @@ func (s *ledger) advance(serial uint64, c command) answer {
 	}
 	a := s.appoint(serial, c)
 	if a.Code == codeOK && was.Switching() && !next.Switching() && next.FailedOver() != nil && next.Switch.GivenUp == "" {
-		s.Failovers = append([]state.Switch{*next.Switch}, s.Failovers[:min(len(s.Failovers), maxFailovers-1)]...)
+		s.addFailover(*next.Switch)
 	}
 	return a
 }

@@ -36,6 +36,7 @@ type inquest struct {
 	applied bool              // it has executed all that it is going to get
 	lacks   string            // what it is known not to get,
 	stuck   promotion.Finding // and where that is
+	missing int64             // the number of transactions in lacks
 	stale   string            // the part of that which the primary had well before it failed
 }
 
@@ -45,7 +46,7 @@ const (
 	guardFenced = "fenced"
 )
 
-const majorityCure = "start the sidecars that are silent, or mend the network; where most nodes are lost for good, `resilver node remove NODE... --majority-lost`, then `resilver switch`"
+const majorityCure = "start the unreachable sidecars or restore the network; if most nodes are lost for good, run `resilver node remove NODE... --majority-lost`, then `resilver switch`, on a surviving node"
 
 // verdict has the guards in the order in which they are told.
 func (q *inquest) verdict() watchdog.Switched {
@@ -54,14 +55,14 @@ func (q *inquest) verdict() watchdog.Switched {
 		id, want string
 		judge    func() (seen, why, cure string)
 	}{
-		{guardDead, "no sign of life for " + state.Took(q.record.Lease.TTL()), q.dead},
-		{"majority", "of the sidecars answers", q.majority},
-		{"brakes", "none, or an operator's word", q.brakes},
-		{guardFenced, "it is closed where it lives on", q.fenced},
+		{guardDead, "no response for " + state.Took(q.record.Lease.TTL()), q.dead},
+		{"majority", "a quorum of sidecars", q.majority},
+		{"brakes", "not paused or flapping, or requested by an operator", q.brakes},
+		{guardFenced, "the old primary is down or fenced", q.fenced},
 		{"rival", "no other server was promoted", q.rival},
-		{"candidate", "a whole replica", q.candidate},
-		{"acknowledged", "all that was acknowledged is there, or semi-sync was off", q.acknowledged},
-		{"current", "it lacks no more than the primary's last moments", q.current},
+		{"candidate", "an eligible replica", q.candidate},
+		{"acknowledged", "every acknowledged write is available, or semi-sync was off", q.acknowledged},
+		{"current", "the candidate was up to date shortly before the failure", q.current},
 	} {
 		g := watchdog.Guard{ID: c.id, Want: c.want, Overridable: c.id == guardFenced, Verdict: watchdog.Pass}
 		switch g.Value, g.Reason, g.Cure = c.judge(); {
@@ -79,8 +80,8 @@ func (q *inquest) verdict() watchdog.Switched {
 	if next := q.ranking.Named(q.next); next != nil {
 		out.Warnings = reasonsOf(next.Drawbacks)
 	}
-	out.Steps = []string{"end the lease of " + out.From + ", and stop the receivers", "wait until " + q.next + " has all that can be had: " + out.Failover.Kept(out.From),
-		"record it as the primary, have the others follow it, and open it"}
+	out.Steps = []string{"revoke the primary lease of " + out.From + ", and stop the replicas' I/O threads", "wait until " + q.next + " has applied every available transaction; expected result: " + out.Failover.Kept(out.From),
+		"record it as the primary, repoint the other nodes to it, and make it writable"}
 	return out
 }
 
@@ -116,9 +117,9 @@ func (q *inquest) last() (last *watchdog.LastSeen) {
 func (q *inquest) dead() (seen, why, cure string) {
 	name, silent := q.record.Node, q.silent()
 	if back := q.old != nil && q.old.Observation.Reachable && q.old.Observation.ServerUUID == q.record.Server; back || silent < q.record.Lease.TTL() {
-		return "alive", name + " has given a sign of life", "try again: a primary that lives is switched by its own sidecar"
+		return "alive", name + " has responded recently", "try again: if the primary is up, resilver performs a switchover instead"
 	}
-	return "silent for " + state.Took(silent), "", ""
+	return "no response for " + state.Took(silent), "", ""
 }
 
 // voters are those of whom it takes a majority. Nodes that were removed as lost while the primary was dead
@@ -145,7 +146,7 @@ func (q *inquest) majority() (seen, why, cure string) {
 		n++
 	}
 	if seen = fmt.Sprintf("%d of %d", n, len(q.voters())); n <= len(q.voters())/2 {
-		return seen, "no majority of the sidecars answers, so it may be alive beyond a cut", majorityCure
+		return seen, "there is no quorum of sidecars, so the primary may still be running behind a network partition", majorityCure
 	}
 	return seen, "", ""
 }
@@ -187,12 +188,12 @@ func (q *inquest) keepsReceiving() bool {
 }
 
 func (q *inquest) brakes() (seen, why, cure string) {
-	const byWord = "`resilver switch` fails it over"
+	const byWord = "run `resilver switch` on a replica to fail over manually"
 	if q.order.By != "" {
 		return "by " + q.order.By, "", ""
 	}
 	if q.record.Stage() == state.StageEnding {
-		return "it is under way", "", ""
+		return "already in progress", "", ""
 	}
 	if !q.auto {
 		return "policy", cmp.Or(q.unless.Object, "policy.failover is never"), byWord
@@ -201,7 +202,7 @@ func (q *inquest) brakes() (seen, why, cure string) {
 		return "paused", "resilver is paused by " + p.By, byWord + "; or " + p.Cure()
 	}
 	if at := q.record.Lease.Unwhole; !at.IsZero() && time.Since(at.Time) < againAfter {
-		return "a second one", "it is the second failover since " + at.String() + ", and not all nodes had followed after the first", byWord
+		return "second failover", "there was already a failover at " + at.String() + ", and not every node has rejoined since", byWord
 	}
 	return "none", "", ""
 }
@@ -218,16 +219,16 @@ func (q *inquest) pause(node string) (watchdog.Pause, bool) {
 // fenced refuses where nobody may have been there to close the server: it has answered when both that hold
 // its lease were silent, or no sidecar that runs now has ever heard that it was open under one.
 func (q *inquest) fenced() (seen, why, cure string) {
-	cure = "start " + q.record.Node + "; or make sure that its server is down or closed, then `resilver switch --override fenced`"
+	cure = "start " + q.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on a replica"
 	greeted, answered := q.newest(func(s watchdog.Signs) *time.Duration { return s.Greeted })
 	renewed, _ := q.newest(func(s watchdog.Signs) *time.Duration { return &s.Unrenewed })
 	switch {
 	case q.last() == nil:
-		return "not known", "no sidecar has heard of it since its own start, so it may only be starting, too", cure
+		return "unknown", "no sidecar has reached the primary since starting, so it may still be starting too", cure
 	case answered && greeted+q.record.Lease.TTL()/4 < renewed && q.old == nil:
-		return "not known", "its server has gone on without anybody to close it, and may be open beyond a cut", cure
+		return "unknown", "its mysqld kept running after its sidecar and fence stopped, so it may still be writable behind a network partition", cure
 	}
-	return "by its lease", "", ""
+	return "its lease has expired", "", ""
 }
 
 func (q *inquest) rival() (seen, why, cure string) {
@@ -235,7 +236,7 @@ func (q *inquest) rival() (seen, why, cure string) {
 		obs := &q.said[name].Observation
 		if src := obs.Source(); obs.Writable() && (src == nil || src.Applier.Running == state.ThreadStopped) {
 			c := state.Condition{ID: state.KeptClosed, Node: name}
-			return name, name + " accepts writes and follows nobody", c.Cure()
+			return name, name + " is writable and has no source", c.Cure()
 		}
 	}
 	return "none", "", ""
@@ -261,7 +262,7 @@ func (q *inquest) candidate() (seen, why, cure string) {
 			fixes = append(fixes, obstacle.Fix)
 		}
 	}
-	fixes = append(fixes, "promote a replica by hand (docs/failover.md), and run `resilver accept --role-only NODE`")
+	fixes = append(fixes, "promote a replica manually (docs/failover.md), and run `resilver accept --role-only NODE` on it")
 	return "none", "no replica is eligible (" + strings.Join(reasons, "; ") + ")", strings.Join(fixes, "; or ")
 }
 
@@ -303,12 +304,15 @@ func (q *inquest) compare(ctx context.Context, by sets) error {
 func (q *inquest) findLoss(c *counter, complete *promotion.Candidate) {
 	if last := q.last(); last != nil {
 		q.lacks = complete.Lacks(c, q.withoutCovered(c, last.Executed), complete.Expected)
-		q.stuck = promotion.Finding{Reason: "no replica that answers has received them"}
+		q.stuck = promotion.Finding{Reason: "no reachable replica has received them"}
 	}
 	for _, r := range q.ranking.Present() {
 		if more := complete.Lacks(c, r.Received, complete.Expected); more != "" {
 			q.lacks, q.stuck = c.Union(q.lacks, more), holding(r)
 		}
+	}
+	if q.lacks != "" {
+		q.missing = state.CountBeyond(c.Union(q.lacks, complete.Expected), complete.Expected)
 	}
 }
 
@@ -341,10 +345,10 @@ func (q *inquest) condition() state.Condition {
 	}
 	name := q.awaits[0].Name
 	c := state.Condition{ID: state.NotFailedOver, Source: q.record.Node,
-		Object: name + " has received transactions that no replica has applied, and its applier makes no progress",
-		Way:    "the failover goes on when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")"}
+		Object: name + " has received transactions that no replica has applied, and its SQL thread is stalled",
+		Way:    "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")"}
 	if q.hasUnstalledCandidate() {
-		c.Way += "; or accept the loss with `resilver switch --lose`"
+		c.Way += "; or accept the loss with `resilver switch --lose` on a replica"
 	}
 	return c
 }

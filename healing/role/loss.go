@@ -27,15 +27,15 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 	if !q.awaited() {
 		return "semi-sync was off", "", ""
 	}
-	const lose = "accept the loss with `resilver switch --lose`"
+	const lose = "accept the loss with `resilver switch --lose` on a replica"
 	missing := q.unproven()
 	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)
 	switch {
 	case len(missing) >= q.record.Lease.Wants():
-		return seen, "what it has acknowledged may be only there and on " + strings.Join(missing, ", ") + ", whose server does not answer or was restarted", "start " + q.record.Node + ", or that node; or " + lose
+		return seen, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + q.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
 	case q.lacks != "":
 		fixes := slices.DeleteFunc([]string{q.stuck.Fix, "start " + q.record.Node, lose}, func(fix string) bool { return fix == "" })
-		return seen, "transactions would be lost that may have been acknowledged: " + state.Short(q.lacks) + "; " + q.stuck.Reason, strings.Join(fixes, "; or ")
+		return seen, "promoting a replica would lose transactions that may have been acknowledged: " + state.Short(q.lacks) + "; " + q.stuck.Reason, strings.Join(fixes, "; or ")
 	}
 	return seen, "", ""
 }
@@ -52,6 +52,7 @@ func (q *inquest) unproven() []string {
 // failover is what is told of it.
 func (q *inquest) failover() *state.Failover {
 	f := &state.Failover{Cause: state.NoReport, Died: state.StampOf(time.Now().Add(-q.silent())), Lacks: state.Short(q.lacks)}
+	f.Missing.Transactions = q.missing
 	if began := q.record.FailedOver(); began != nil && q.record.Stage() == state.StageEnding { // its server may have been killed since
 		f.Cause, f.Died = began.Cause, began.Died
 	} else if q.old != nil {

@@ -28,7 +28,7 @@ const (
 func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, prompted bool) (opened time.Time, err error) {
 	s := *r.Switch
 	if obs.ServerUUID != r.Server {
-		return opened, fmt.Errorf("this server is not the one that the switch has named: `resilver accept --role-only %s` names the primary once it is open", quote.Shell(s.From))
+		return opened, fmt.Errorf("mysqld was replaced during the switchover: make the old primary writable, then run `resilver accept --role-only %s`", quote.Shell(s.From))
 	}
 	if !obs.Writable() && !prompted {
 		if err := k.unrivalled(ctx); err != nil {
@@ -52,14 +52,29 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 	if s.Failover != nil {
 		s.Failover = new(*s.Failover)
 		s.Failover.Opened = state.StampOf(cmp.Or(opened, time.Now()))
+		s.Failover.PromotedAt = r.Switch.Position
 	}
 	if err = k.advance(ctx, r, r.Node, r.Server, s); err == nil {
+		k.logPromotion(s)
 		n := k.note
 		n.Open, n.Held, n.Sourced, n.Async, n.Opens, n.Stopped = true, false, false, s.SemiSync == nil, false, false
 		k.keep(n)
 	}
 	k.o.Look()
 	return opened, err
+}
+
+// logPromotion puts the role change into the new primary's log: another node may have coordinated it.
+func (k *Keeper) logPromotion(s state.Switch) {
+	if s.GivenUp != "" {
+		return
+	}
+	if s.Failover == nil {
+		k.o.Logger.Info("promoted to primary by a switchover", "from", s.From, "by", s.By)
+		return
+	}
+	k.o.Logger.Warn("promoted to primary by a failover", "from", s.From, "write_downtime", s.Failover.Rested(),
+		"data_loss", s.Failover.DataLoss(), "detail", s.Failover.Kept(s.From))
 }
 
 // startScheduler lets the primary's events run on, although this server's option file may turn the
@@ -85,7 +100,7 @@ func (k *Keeper) opens() {
 func (k *Keeper) withdraw(ctx context.Context) error {
 	closed, err := k.o.Server.Resign(ctx)
 	if err != nil {
-		return fmt.Errorf("close this server, as an operator has named another primary: %w", err)
+		return fmt.Errorf("set mysqld read-only, because an operator chose another primary: %w", err)
 	}
 	closed.Release(ctx)
 	k.keep(Note{})
@@ -133,7 +148,7 @@ func (k *Keeper) openServer(ctx context.Context, semiSync map[string]string) err
 func (k *Keeper) ready(ctx context.Context, s *state.Switch, obs *state.Observation) error {
 	// It had all that, unless its machine has crashed since.
 	if err := k.o.Server.Await(ctx, s.Position, awaitLimit); err != nil {
-		return fmt.Errorf("wait for all that %s had: %w; where that does not come, promote %[1]s by hand, and `resilver accept --role-only %[3]s`", s.From, err, quote.Shell(s.From))
+		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", s.From, err, quote.Shell(s.From))
 	}
 	if len(obs.Sources) > 0 {
 		k.stopped(obs.Sources[0].Applier.Running == state.ThreadRunning) // another may yet become the primary
@@ -169,7 +184,7 @@ func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.
 	}
 	k.startScheduler(ctx, r)
 	k.o.Confirmed(obs.StartedAt)
-	k.o.Logger.Info("opened the primary to writers")
+	k.o.Logger.Info("made the primary writable")
 	return nil
 }
 
@@ -235,18 +250,18 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 		}
 		switch {
 		case r != nil && r.Node != k.o.Node && unconfirmed != nil:
-			return no("the primary was %s when a majority last agreed; where most nodes are lost for good, promote this one by hand (docs/failover.md), "+
-				"and name them in `resilver node remove NODE... --majority-lost`", r.Node)
+			return no("the primary was %s when quorum was lost; if most nodes are lost for good, promote this node manually (docs/failover.md), "+
+				"and remove them with `resilver node remove NODE... --majority-lost`", r.Node)
 		case r != nil && r.Node != k.o.Node:
-			return no("the primary is %s: `resilver switch %s` makes this node that", r.Node, quote.Shell(k.o.Node))
+			return no("the primary is %s; to promote this node, run `resilver switch %s`", r.Node, quote.Shell(k.o.Node))
 		case !obs.Reachable:
-			return no("mysqld does not answer: start it")
+			return no("mysqld is not responding: start it")
 		case len(obs.Sources) > 0 && !k.note.Sourced && !r.Switching():
-			return no("this server has a source: where it is to be the primary, `STOP REPLICA; RESET REPLICA ALL` there")
+			return no("this server has a source; if it should be the primary, first run `STOP REPLICA; RESET REPLICA ALL` on it")
 		case unconfirmed != nil && !noMajority:
-			return no("no majority of the sidecars says who the primary is: start those that are silent; where you know that no other node was promoted, `resilver open --no-majority`")
+			return no("there is no quorum to confirm the primary: start the unreachable sidecars; if you are sure that no other node was promoted, run `resilver open --no-majority`")
 		case r.Stage() == state.StageClosing, r.Stage() == state.StageEnding:
-			return no("%s, and only a majority knows how that has ended: start the sidecars that are silent, or name those that are lost in `resilver node remove NODE... --majority-lost`", r.Switch.Condition().Words())
+			return no("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", r.Switch.Condition().Words())
 		}
 		if err := k.unrivalled(ctx); err != nil {
 			return no("%v", err)

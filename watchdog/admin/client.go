@@ -25,16 +25,16 @@ type Unreachable struct {
 func (e *Unreachable) Unwrap() error { return e.Err }
 
 func (e *Unreachable) Error() string {
-	cure := "is `resilver run` running there?"
+	cure := "is `resilver run` running?"
 	switch {
 	case errors.Is(e.Err, fs.ErrNotExist):
-		return fmt.Sprintf("the daemon cannot be reached: there is no %s; start `resilver run`, or name its socket with --socket", e.Socket)
+		return fmt.Sprintf("the sidecar cannot be reached: %s does not exist; start the resilver service (`resilver run`), or name its socket with --socket", e.Socket)
 	case errors.Is(e.Err, syscall.ECONNREFUSED):
-		return fmt.Sprintf("the daemon cannot be reached: no process listens at %s; start `resilver run`", e.Socket)
+		return fmt.Sprintf("the sidecar cannot be reached: no process listens at %s; start the resilver service (`resilver run`)", e.Socket)
 	case errors.Is(e.Err, fs.ErrPermission):
-		return fmt.Sprintf("the daemon cannot be reached: %s is closed to this user; use root, or join the group of its directory", e.Socket)
+		return fmt.Sprintf("the sidecar cannot be reached: permission denied on %s; use root, or join the group of its directory", e.Socket)
 	}
-	return fmt.Sprintf("the daemon cannot be reached at %s: %v; %s", e.Socket, e.Err, cure)
+	return fmt.Sprintf("the sidecar cannot be reached at %s: %v; %s", e.Socket, e.Err, cure)
 }
 
 // Client asks a daemon over its admin socket. A no is an *Error, silence an
@@ -124,6 +124,12 @@ func (c *Client) Resume(ctx context.Context, r ResumeRequest) error {
 	return c.post(ctx, "resume", r, nil)
 }
 
+// AckDataLoss acknowledges every failover that lost data, or may have.
+func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossAnswer, err error) {
+	err = c.post(ctx, "ack/data-loss", struct{}{}, &out)
+	return out, err
+}
+
 // Ack closes the breaker, and ends a critical lease whose holder will not finish.
 func (c *Client) Ack(ctx context.Context) (out AckAnswer, err error) {
 	err = c.post(ctx, "ack", struct{}{}, &out)
@@ -154,7 +160,7 @@ func get[T any](ctx context.Context, c *Client, route string) (T, error) {
 		return out, err
 	}
 	if err := json.Unmarshal(raw, &out); err != nil {
-		return out, fmt.Errorf("read the daemon's %s: %w", route, err)
+		return out, fmt.Errorf("read the sidecar's %s: %w", route, err)
 	}
 	return out, nil
 }
@@ -165,7 +171,7 @@ func (c *Client) post(ctx context.Context, route string, in, out any) error {
 		return err
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("read the daemon's answer to %s: %w", route, err)
+		return fmt.Errorf("read the sidecar's answer to %s: %w", route, err)
 	}
 	return nil
 }
@@ -176,7 +182,7 @@ func (c *Client) do(ctx context.Context, method, route string, in any) (json.Raw
 	status, raw, err := unixhttp.Ask(within, c.socket, method, "/v1/"+route, in)
 	switch {
 	case ctx.Err() != nil && err != nil:
-		return nil, fmt.Errorf("ask the daemon for %s: %w", route, context.Cause(ctx))
+		return nil, fmt.Errorf("ask the sidecar for %s: %w", route, context.Cause(ctx))
 	case err != nil:
 		return nil, &Unreachable{Socket: c.socket, Err: err}
 	case status == http.StatusOK:
@@ -184,7 +190,7 @@ func (c *Client) do(ctx context.Context, method, route string, in any) (json.Raw
 	}
 	var e Error
 	if err := json.Unmarshal(raw, &e); err != nil || e.Code == "" {
-		return nil, fmt.Errorf("ask the daemon for %s: it answers with HTTP status %d without a reason", route, status)
+		return nil, fmt.Errorf("ask the sidecar for %s: HTTP status %d without a reason", route, status)
 	}
 	return nil, &e
 }

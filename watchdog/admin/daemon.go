@@ -37,6 +37,8 @@ type Daemon interface {
 	// Resume ends the pause of the node, or of the cluster where node is empty.
 	Resume(ctx context.Context, node, by string) error
 	Ack(ctx context.Context, by string) (AckAnswer, error)
+	// AckDataLoss acknowledges every failover that lost data, or may have.
+	AckDataLoss(ctx context.Context, by string) (AckDataLossAnswer, error)
 	// Accept says that the node is the primary, and its data count where it lacks what
 	// the primary once had: the others are rebuilt.
 	Accept(ctx context.Context, r AcceptRequest, by string) error

@@ -74,7 +74,7 @@ func errorOf(err error) *Error {
 			{ID: refusal.Guard, Verdict: watchdog.Fail, Reason: refusal.Reason, Cure: watchdog.CureOf(refusal.Guard)}}}
 	case errors.Is(err, watchdog.ErrNoQuorum):
 		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: []watchdog.Guard{
-			{ID: "lease", Verdict: watchdog.Unknown, Want: "a raft leader", Reason: err.Error(), Cure: watchdog.CureOf("lease")}}}
+			{ID: "lease", Verdict: watchdog.Unknown, Want: "a Raft leader", Reason: err.Error(), Cure: watchdog.CureOf("lease")}}}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, Message: err.Error()}
 	}
@@ -82,7 +82,7 @@ func errorOf(err error) *Error {
 }
 
 // findsQuorum is what ends that.
-const findsQuorum = "start the sidecars that are silent (`resilver status`): a majority must answer"
+const findsQuorum = "start the unreachable sidecars (`resilver status`): quorum needs a majority of them"
 
 // httpStatus is the only place that turns an Error into HTTP.
 func (e *Error) httpStatus() int {

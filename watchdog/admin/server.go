@@ -72,7 +72,7 @@ func Listen(o Options) (*Server, error) {
 		return nil, err
 	}
 	if s.file, err = os.Lstat(o.Socket); err != nil {
-		return nil, errors.Join(fmt.Errorf("look at the admin socket: %w", err), l.Close())
+		return nil, errors.Join(fmt.Errorf("check the admin socket: %w", err), l.Close())
 	}
 	s.http = &http.Server{
 		Handler: s.routes(), ConnContext: unixhttp.WithPeer,
@@ -111,7 +111,7 @@ func (s *Server) routes() http.Handler {
 		q := r.URL.Query()
 		wish := PlanWish{Rollback: q.Has("rollback"), WipeFirst: q.Has("wipe_first"), Provision: q.Has("provision"), Rejoin: q.Has("rejoin")}
 		if wish.Rollback && wish.WipeFirst || wish.Provision && (wish.Rollback || wish.WipeFirst) {
-			return nil, Usage("a plan is of a rollback, or of a rebuild that wipes first, or of one that provisions")
+			return nil, Usage("--rollback, --wipe-first and --provision cannot be combined")
 		}
 		return d.Plan(r.Context(), wish)
 	})
@@ -135,6 +135,7 @@ func (s *Server) routes() http.Handler {
 	act("/v1/pause", quickRoute, change(s.pause))
 	act("/v1/resume", quickRoute, change(func(ctx context.Context, req ResumeRequest, by string) error { return d.Resume(ctx, req.Node, by) }))
 	act("/v1/ack", quickRoute, func(r *http.Request, by string) (any, error) { return d.Ack(r.Context(), by) })
+	act("/v1/ack/data-loss", memberRoute, func(r *http.Request, by string) (any, error) { return d.AckDataLoss(r.Context(), by) })
 	act("/v1/accept", memberRoute, change(d.Accept))
 	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
 		q := r.URL.Query()
@@ -152,7 +153,7 @@ func (s *Server) routes() http.Handler {
 	look("/v1/scan", func(r *http.Request, _ string) (any, error) { return d.Scan(r.Context()) })
 	act("/v1/scan", weighRoute, answering(d.BeginScan))
 	mux.Handle("/", s.wrap("", quickRoute, false, func(r *http.Request, _ string) (any, error) {
-		return nil, Usage("there is no %s %s here; is the client newer than the daemon?", r.Method, r.URL.Path)
+		return nil, Usage("unknown request %s %s; is the client newer than the sidecar?", r.Method, r.URL.Path)
 	}))
 	return mux
 }
@@ -163,7 +164,7 @@ func (s *Server) events(r *http.Request, _ string) (any, error) {
 	if text := r.URL.Query().Get("since"); text != "" {
 		var err error
 		if since, err = time.Parse(time.RFC3339, text); err != nil {
-			return nil, Usage("since %q is no time such as 2026-12-20T02:00:00Z", text)
+			return nil, Usage("since %q is not a time such as 2026-12-20T02:00:00Z", text)
 		}
 	}
 	happened, err := s.o.Daemon.Events(r.Context(), since)
@@ -200,16 +201,16 @@ func (s *Server) rebuild(trigger string) handler {
 			return nil, err
 		}
 		if backup := trigger == state.TriggerBackup; backup != (req.To != "") {
-			return nil, Usage("a backup needs a directory to leave the copy in, and only a backup takes one")
+			return nil, Usage("a target directory is required for a backup, and allowed only for a backup")
 		}
 		if trigger == state.TriggerRollback && req.From+req.Method != "" {
-			return nil, Usage("a rollback copies nothing: it has neither donor nor method")
+			return nil, Usage("a rollback takes no donor or method, because it clones nothing")
 		}
 		if (req.WipeFirst || req.Provision) && trigger != state.TriggerManual {
 			return nil, Usage("only a rebuild can wipe first or provision")
 		}
 		if req.Provision && req.WipeFirst {
-			return nil, Usage("a rebuild provisions an empty node or wipes a replica first, not both")
+			return nil, Usage("--provision and --wipe-first cannot be combined")
 		}
 		if req.By, req.Trigger = by, trigger; trigger == rejoining {
 			req.Trigger, req.Rejoin = state.TriggerManual, true
@@ -280,7 +281,7 @@ func (s *Server) allowed(r *http.Request, who caller, write bool, h handler) (va
 	defer func() {
 		if p := recover(); p != nil {
 			s.o.Logger.Error("admin handler panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			value, err = nil, &Error{Code: CodeFailed, Message: "internal error: see the daemon's log"}
+			value, err = nil, &Error{Code: CodeFailed, Message: "internal error: see the sidecar's log"}
 		}
 	}()
 	if write && !s.access.mayWrite(who) || !s.access.mayRead(who) {
@@ -288,7 +289,7 @@ func (s *Server) allowed(r *http.Request, who caller, write bool, h handler) (va
 		if write {
 			verb, list = "act", "admin.writers"
 		}
-		return nil, &Error{Code: CodeDenied, Message: fmt.Sprintf("%s may not %s here: ask root, or have the name added to %s", who.name(), verb, list)}
+		return nil, &Error{Code: CodeDenied, Message: fmt.Sprintf("%s may not %s on this sidecar: use root, or add the user to %s", who.name(), verb, list)}
 	}
 	select { // only now, or those who may do nothing could take all places
 	case s.slots <- struct{}{}:
@@ -318,11 +319,11 @@ func (s *Server) audit(route string, who caller, write bool, body []byte, err er
 	case err == nil && write:
 		s.o.Logger.Info("admin change", attrs...)
 	case write && errorOf(err).Code == CodeDenied:
-		s.denials.Warn("admin change not done", attrs...)
+		s.denials.Warn("admin change failed", attrs...)
 	case write:
-		s.o.Logger.Warn("admin change not done", attrs...)
+		s.o.Logger.Warn("admin change failed", attrs...)
 	case err != nil:
-		s.o.Logger.Debug("admin request not answered", attrs...)
+		s.o.Logger.Debug("admin request failed", attrs...)
 	}
 }
 

@@ -94,6 +94,9 @@ func (d *daemon) Resume(_ context.Context, node, by string) error {
 func (d *daemon) Ack(_ context.Context, by string) (AckAnswer, error) {
 	return AckOf(d.lease, d.lease), d.note("ack by %s", by)
 }
+func (d *daemon) AckDataLoss(_ context.Context, by string) (AckDataLossAnswer, error) {
+	return AckDataLossAnswer{}, d.note("ack of data loss by %s", by)
+}
 func (d *daemon) Nodes(context.Context) (Nodes, error) { return d.nodes, nil }
 
 func (d *daemon) RemoveNode(_ context.Context, r RemoveRequest, by string) error {
@@ -215,6 +218,7 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 			return err
 		},
 		"cancel by " + me:                       func() error { _, err := c.Cancel(ctx); return err },
+		"ack of data loss by " + me:             func() error { _, err := c.AckDataLoss(ctx); return err },
 		"ack by " + me:                          func() error { _, err := c.Ack(ctx); return err },
 		"open without a majority true by " + me: func() error { return c.Open(ctx, OpenRequest{NoMajority: true}) },
 		"switch to db&2 plan true override [series] by " + me: func() error {

@@ -43,12 +43,12 @@ func prepareDir(dir string) error {
 	info, err := os.Stat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(dir, dirMode); err != nil {
-			return fmt.Errorf("make the admin socket's directory: %w", err)
+			return fmt.Errorf("create the admin socket's directory: %w", err)
 		}
 		return os.Chmod(dir, dirMode) // whatever the umask
 	}
 	if err != nil {
-		return fmt.Errorf("look at the admin socket's directory: %w", err)
+		return fmt.Errorf("check the admin socket's directory: %w", err)
 	}
 	if info.Mode().Perm()&0o002 != 0 && info.Mode()&os.ModeSticky == 0 {
 		return fmt.Errorf("the admin socket's directory %s is world-writable: run `chmod o-w %s`", dir, quote.Shell(dir))
@@ -63,7 +63,7 @@ func checkStale(path string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at the admin socket: %w", err)
+		return fmt.Errorf("check the admin socket: %w", err)
 	}
 	if info.Mode().Type() != os.ModeSocket {
 		return fmt.Errorf("%s exists and is not a socket: move it away, or choose another admin.socket", path)

@@ -8,7 +8,7 @@ import (
 )
 
 // A field of `resilver status` is declared here, filled by cmd/internal/sidecar/status.go, and printed
-// by cmd/internal/cli/status.go. The status page shows it without a password as its tag says: see
+// by cmd/internal/cli/status_text.go. The status page shows it without a password as its tag says: see
 // wire.go.
 
 // Status is the cluster as one sidecar sees it.
@@ -55,6 +55,10 @@ type Status struct {
 	// Secret is what is amiss with the secret of a cluster of containers, or under way; a finding
 	// that fails says that this node's is not the group's.
 	Secret []Finding `json:"secret" tell:"always"`
+	// RecentFailovers are the last failover, for a day, and all with an unacknowledged data loss.
+	RecentFailovers []RecentFailover `json:"recent_failovers" tell:"always,all"`
+	// Verdict sums up the other fields.
+	Verdict Verdict `json:"verdict" tell:"all"`
 }
 
 // NodeStatus is one node of a Status.
@@ -114,7 +118,7 @@ func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Stat
 	return Status{
 		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.InForce(),
 		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.Lapsed,
-		Awaited: l.Awaited, KeptOut: l.KeptOut,
+		Awaited: l.Awaited, KeptOut: l.KeptOut, RecentFailovers: recentFailovers(l, now.Time),
 	}
 }
 

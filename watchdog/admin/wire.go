@@ -32,8 +32,8 @@ func Open(value any) json.Marshaler { return wire{value: reflect.ValueOf(value),
 
 // elsewhere is where the rest is told, in the place of what is left out.
 var elsewhere = map[string]string{
-	"status":  "more is told by `resilver status`, or here with a password (http.web_config)",
-	"history": "told by `resilver history ID`, or here with a password (http.web_config)",
+	"status":  "details are in `resilver status`, or on this page with a password (http.web_config)",
+	"history": "details are in `resilver history ID`, or on this page with a password (http.web_config)",
 	"record":  "see `resilver history ID`",
 }
 

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"strconv"
 	"time"
 )
@@ -58,6 +57,12 @@ type Failover struct {
 	Lacks    string `json:"lacks" tell:"always,all"`
 	// Opened is when the next primary took writes; absent before.
 	Opened Stamp `json:"opened"`
+	// PromotedAt is the GTID set of the new primary when it was promoted; empty from older releases.
+	PromotedAt string `json:"promoted_at,omitempty" tell:"-"`
+	// Missing starts as a count of Lacks, and is replaced when the former primary returns.
+	Missing Missing `json:"missing,omitzero" tell:"all"`
+	// AckedBy is the operator who has acknowledged the data loss.
+	AckedBy string `json:"acked_by,omitempty" tell:"all"`
 }
 
 // FailedOver is what the last switch tells as a failover, nil where it is none.
@@ -75,28 +80,15 @@ func (f *Failover) Rested() time.Duration { return max(0, f.Opened.Sub(f.Died.Ti
 func (f *Failover) Death(node string) string {
 	switch f.Cause {
 	case ShutDown:
-		return node + " was shut down (`resilver switch` beforehand saves the wait)"
+		return node + " was shut down (run `resilver switch` first to avoid the downtime)"
 	case NoReport:
-		return node + " went silent with its sidecar: its machine is down or cut off"
+		return node + " became unreachable (host down or network partition)"
 	case PrimaryBehind:
 		return "mysqld on " + node + " crashed and may have lacked rows after its restart"
 	case NoAnswer:
-		return "the server of " + node + " hung"
+		return "mysqld on " + node + " hung"
 	}
-	return "the server of " + node + " died"
-}
-
-// Kept says what became of the old primary's last transactions.
-func (f *Failover) Kept(node string) string {
-	switch {
-	case f.Lossless && f.Cause == NoReport: // the other nodes cannot know what was done there
-		return "nothing that was acknowledged is lost, unless mysqld on " + node + " was shut down or its sessions were killed while it was unreachable"
-	case f.Lossless:
-		return "nothing that was acknowledged is lost"
-	case f.Lacks != "":
-		return fmt.Sprintf("missing are %s, and whatever else %s had not sent: that is named and kept when it is back", f.Lacks, node)
-	}
-	return fmt.Sprintf("what %s had not sent, if anything, is missing: that is named and kept when it is back", node)
+	return "mysqld on " + node + " crashed"
 }
 
 // AgainstTakingOver is the gravest condition that keeps a node from taking a dead primary's place; one
@@ -127,4 +119,4 @@ func (v View) whyNoFailover(fresh time.Duration) Condition {
 const TriggerFailover = "failover"
 
 // StartsFence is the way to a process that stands by for a sidecar.
-const StartsFence = "`systemctl start resilver-fence`; under `resilver supervise` restart that; else have `resilver fence` run beside the sidecar"
+const StartsFence = "on the primary, run `systemctl start resilver-fence`; without systemd, restart `resilver supervise` or run `resilver fence` beside the sidecar"

@@ -20,7 +20,7 @@ import (
 func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "history [ID]", GroupID: "look", Args: cobra.MaximumNArgs(1),
-		Short: "show the cluster's rebuilds and failovers, newest first, or one of them in full",
+		Short: "List rebuilds and failovers, newest first, or show one in full",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return show(a, c, "history", func(rs []watchdog.Record) { historyText(a.Stdout, rs) })
@@ -48,9 +48,9 @@ func (a *app) oneRecord(ctx context.Context, daemon *admin.Client, id string) er
 	found = slices.DeleteFunc(found, func(r came[watchdog.Record]) bool { return !strings.HasPrefix(r.is.ID, id) })
 	switch {
 	case len(found) == 0:
-		return &usageError{fmt.Errorf("there is no rebuild %s in the history: `resilver history` lists them", id)}
+		return &usageError{fmt.Errorf("the history has no entry %s: `resilver history` lists them", id)}
 	case len(found) > 1:
-		return &usageError{fmt.Errorf("%d rebuilds begin with %s: give more of the id", len(found), id)}
+		return &usageError{fmt.Errorf("%d entries begin with %s: give more of the id", len(found), id)}
 	case a.json():
 		return a.printJSON([]json.RawMessage{found[0].raw})
 	}
@@ -60,10 +60,10 @@ func (a *app) oneRecord(ctx context.Context, daemon *admin.Client, id string) er
 
 func historyText(w io.Writer, records []watchdog.Record) {
 	if len(records) == 0 {
-		say(w, "nothing was rebuilt yet\n")
+		say(w, "no rebuilds or failovers yet\n")
 		return
 	}
-	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "OUTAGE", "REMARK"}}
+	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "DOWNTIME", "REMARK"}}
 	for _, r := range records {
 		cause := causeText(r.Cause)
 		if r.Joins {
@@ -91,36 +91,42 @@ func recordText(w io.Writer, r watchdog.Record) {
 		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {remark, orDash(r.Error)},
 		{"cause", cause}, {"trigger", triggerText(r)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
 		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
-		{"total", totalText(r)}, {"outage", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
+		{"total", totalText(r)}, {"downtime", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
 	}
 	if f := r.Failover; f != nil {
-		rows = append(rows, []string{"took over", f.Death}, []string{"kept", f.Kept})
+		rows = append(rows, []string{"failure", f.Death}, []string{"data", f.Kept})
+		if f.Lacks != "" {
+			rows = append(rows, []string{"missing GTIDs", "at least " + f.Lacks})
+		}
+		if f.AckedBy != "" {
+			rows = append(rows, []string{"acknowledged by", f.AckedBy})
+		}
 	}
 	if a := r.Archive; a != nil {
-		rows = append(rows, []string{"archive", fmt.Sprintf("%d transactions (%s, %s) and the definitions of %d objects that existed only here, in %s", a.Transactions, orDash(a.GTIDs), size.Text(a.Bytes), a.Objects, a.Path)})
+		rows = append(rows, []string{"archive", fmt.Sprintf("%d errant transactions (%s, %s) and the definitions of %d local-only objects, in %s", a.Transactions, orDash(a.GTIDs), size.Text(a.Bytes), a.Objects, a.Path)})
 	}
 	if o := r.OnlyHere; o != nil {
-		rows = append(rows, []string{"only here", o.String()})
+		rows = append(rows, []string{"extra rows", o.String()})
 	}
 	if p := r.Repaired; p != nil {
 		rows = append(rows, []string{"repaired", p.String()})
 	}
 	if len(r.Lost) > 0 {
-		rows = append(rows, []string{"lost", strings.Join(r.Lost, ", ") + ": set at run time, and in no option file"})
+		rows = append(rows, []string{"lost settings", strings.Join(r.Lost, ", ") + ": runtime settings that were not in an option file"})
 	}
 	if o := r.Extensions; o != nil {
-		rows = append(rows, []string{"own", cmp.Or(strings.Join(o.Kept, ", "), "nothing") + ": as this node had it, and not the donor"})
+		rows = append(rows, []string{"plugins, servers", cmp.Or(strings.Join(o.Kept, ", "), "nothing") + ": kept from the old datadir instead of the donor's"})
 		if o.Foreign != "" {
-			rows = append(rows, []string{"donor's", o.Foreign})
+			rows = append(rows, []string{"from the donor", o.Foreign})
 		}
 	}
 	if h := r.Held; h != nil {
-		rows = append(rows, []string{"structure", h.String()})
+		rows = append(rows, []string{"schema check", h.String()})
 	}
 	if c := r.Compared; c != nil {
 		rows = append(rows, []string{"compared", c.String()})
 		for _, o := range c.LeftOut {
-			rows = append(rows, []string{"left out", o.Table + ": " + o.Reason})
+			rows = append(rows, []string{"not compared", o.Table + ": " + o.Reason})
 		}
 	}
 	table(w, rows)
@@ -147,9 +153,23 @@ func triggerText(r watchdog.Record) string {
 
 func outcomeText(r watchdog.Record) string {
 	if r.CopyWaits {
-		return "waits"
+		return "waiting"
+	}
+	if r.Failover != nil {
+		return failoverOutcome(r.Failover)
 	}
 	return cmp.Or(string(r.Outcome), "running")
+}
+
+// failoverOutcome replaces "healed", which JSON keeps for every finished failover.
+func failoverOutcome(f *watchdog.FailedOver) string {
+	switch {
+	case f.Lossless, f.DataLoss == state.LossNone:
+		return "promoted"
+	case f.Lacks != "", f.DataLoss == state.LossConfirmed:
+		return "DATA-LOSS"
+	}
+	return "POSSIBLE-LOSS"
 }
 
 func causeText(c state.Cause) string {

@@ -14,7 +14,7 @@ import (
 func (a *app) leaseCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "lease", GroupID: "look", Args: cobra.NoArgs,
-		Short: "show what this node's copy of the raft log says of the lease",
+		Short: "Show the rebuild lease and the Raft state, as this node sees them",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return show(a, c, "lease", func(l admin.Lease) { leaseText(a.Stdout, l) })
 		},
@@ -61,11 +61,11 @@ func leaseLine(s admin.Status) string {
 	what := "rebuilds"
 	switch l.Trigger {
 	case state.TriggerDrill, state.TriggerBackup:
-		what = "makes a " + l.Trigger
+		what = "runs a " + l.Trigger
 	case state.TriggerRollback:
-		what = "goes back to its old datadir"
+		what = "restores its old datadir"
 	case state.TriggerScan:
-		what = "repairs rows, as they are at " + l.Donor
+		what = "repairs rows from " + l.Donor
 	}
 	if l.Trigger != state.TriggerScan { // which copies nothing
 		if l.Donor != "" {
@@ -75,7 +75,7 @@ func leaseLine(s admin.Status) string {
 	}
 	heard := ""
 	if s.Leader == "" {
-		heard = ", as last heard"
+		heard = " (last known state)"
 	}
 	return fmt.Sprintf("%s %s, token %d%s", l.Holder, what, l.Token, heard)
 }
@@ -83,5 +83,5 @@ func leaseLine(s admin.Status) string {
 // leaseUnknown stands for a lease that must have expired, where nothing is known of
 // what came after it.
 func leaseUnknown(since state.Stamp) string {
-	return "not known since " + since.String() + ", when the last that was heard of had expired"
+	return "unknown since " + since.String() + ", when the last known lease expired"
 }

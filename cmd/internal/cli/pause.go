@@ -20,11 +20,11 @@ func (a *app) pauseCommand() *cobra.Command {
 	var length time.Duration
 	c := &cobra.Command{
 		Use: "pause --reason R", GroupID: "brake", Args: cobra.NoArgs,
-		Short: "let no rebuild or failover begin, on any node or on one; one under way goes on",
+		Short: "Suspend new rebuilds and failovers, for the cluster or one node",
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
 			case req.Reason == "":
-				return &usageError{errors.New("the reason is empty: give one by --reason, for the other operators")}
+				return &usageError{errors.New("the reason is empty: give one with --reason, for the other operators")}
 			case length < 0:
 				return &usageError{fmt.Errorf("--for %v is negative", length)}
 			}
@@ -42,15 +42,15 @@ func (a *app) pauseCommand() *cobra.Command {
 					}
 				}
 				if req.Node != "" {
-					done += fmt.Sprintf("; the pause does not keep %s from giving copies to others: `node.donor: false` in its configuration does", req.Node)
+					done += fmt.Sprintf("; %s can still be a donor: set `node.donor: false` in its configuration to prevent that", req.Node)
 				}
 				return daemon.Pause(ctx, req)
 			})
 		},
 	}
-	c.Flags().StringVar(&req.Reason, "reason", "", "why, for the others (required)")
-	c.Flags().DurationVar(&length, "for", 0, "for how long, such as 2h; without it until resume")
-	c.Flags().StringVar(&req.Node, "node", "", "only this node; it goes on giving copies, unless it has node.donor: false")
+	c.Flags().StringVar(&req.Reason, "reason", "", "reason to show to other operators (required)")
+	c.Flags().DurationVar(&length, "for", 0, "duration, such as 2h or 7d (default: until resume)")
+	c.Flags().StringVar(&req.Node, "node", "", "pause only this node; it can still be a donor unless it has node.donor: false")
 	_ = c.MarkFlagRequired("reason")
 	return c
 }
@@ -67,7 +67,7 @@ func (a *app) resumeCommand() *cobra.Command {
 	var req admin.ResumeRequest
 	c := &cobra.Command{
 		Use: "resume", GroupID: "brake", Args: cobra.NoArgs,
-		Short: "end all pauses of the cluster, or of one node",
+		Short: "Lift all pauses of the cluster, or of one node",
 		RunE: func(c *cobra.Command, _ []string) error {
 			done := "the cluster is not paused"
 			if req.Node != "" {
@@ -77,7 +77,7 @@ func (a *app) resumeCommand() *cobra.Command {
 				before, _ := daemon.Status(ctx) // for the words alone
 				for _, p := range before.Pauses {
 					if p.Node == req.Node {
-						done += fmt.Sprintf("; ended: the pause of %s (%s)", orDash(p.By), p.Reason)
+						done += fmt.Sprintf("; lifted the pause by %s (%s)", orDash(p.By), p.Reason)
 					} else if p.Node == "" || req.Node == "" {
 						done += "; still " + pauseText(p)
 					}
@@ -86,23 +86,50 @@ func (a *app) resumeCommand() *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&req.Node, "node", "", "the pauses of this node")
+	c.Flags().StringVar(&req.Node, "node", "", "lift the pauses of this node")
 	return c
 }
 
 func (a *app) ackCommand() *cobra.Command {
-	return &cobra.Command{
+	var dataLoss bool
+	c := &cobra.Command{
 		Use: "ack", GroupID: "brake", Args: cobra.NoArgs,
-		Short: "close the breaker, once an operator has looked at what opened it",
+		Short: "Close the circuit breaker, or acknowledge a failover's data loss",
+		Long: `Close the circuit breaker, so that rebuilds can start again. First find out why it
+opened, with "resilver history".
+
+With --data-loss, acknowledge instead that a failover lost data, or may have. This
+only clears the warning in "resilver status". It changes no data, and leaves the
+circuit breaker as it is.
+
+Run either on any node.`,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if dataLoss {
+				return told(a, c, (*admin.Client).AckDataLoss, ackDataLossText)
+			}
 			return told(a, c, (*admin.Client).Ack, ackText)
 		},
 	}
+	c.Flags().BoolVar(&dataLoss, "data-loss", false, "acknowledge the data loss that status reports, instead of closing the circuit breaker")
+	return c
+}
+
+func ackDataLossText(answer admin.AckDataLossAnswer) string {
+	if len(answer.Failovers) == 0 {
+		return "there is no data loss to acknowledge"
+	}
+
+	var lines []string
+	for _, r := range answer.Failovers {
+		line := fmt.Sprintf("acknowledged the failover %s -> %s at %s: %s", r.Failover.From, r.Node, stampText(r.Ended), r.Failover.Kept)
+		lines = append(lines, quote.Line(line))
+	}
+	return strings.Join(lines, "\n")
 }
 
 // ackText says what an ack has ended; an older daemon does not tell.
 func ackText(ended admin.AckAnswer) string {
-	const closed = "the breaker is closed"
+	const closed = "the circuit breaker is closed"
 	var out []string
 	switch b := ended.Breaker; {
 	case b == nil:
@@ -111,10 +138,10 @@ func ackText(ended admin.AckAnswer) string {
 		out = append(out, quote.Line(fmt.Sprintf("%s; it was open since %s: %s", closed, stampText(b.Since), b.Reason)))
 	}
 	if l := ended.Lease; l != nil {
-		out = append(out, quote.Line(fmt.Sprintf("the lease of %s is ended, which it held since %s and was critical for too long: rebuild %s", l.Holder, stampText(l.Since), l.ID)))
+		out = append(out, quote.Line(fmt.Sprintf("revoked the rebuild lease of %s, held since %s and stuck in its critical phase: rebuild %s", l.Holder, stampText(l.Since), l.ID)))
 	}
 	if len(out) == 0 {
-		return "there was nothing to end: the breaker was not open, and no lease was critical for too long"
+		return "nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)"
 	}
 	return strings.Join(out, "\n")
 }

@@ -25,7 +25,7 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 				not = append(not, n.Name)
 			}
 		case n.Rows != nil && n.Rows.Oldest != "":
-			proven = append(proven, fmt.Sprintf("%s at %s (the oldest: %s)", n.Name, n.RowsProven, n.Rows.Oldest))
+			proven = append(proven, fmt.Sprintf("%s at %s (oldest table: %s)", n.Name, n.RowsProven, n.Rows.Oldest))
 		default:
 			proven = append(proven, n.Name+" at "+n.RowsProven.String())
 		}
@@ -34,10 +34,10 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 		return
 	}
 	if len(not) > 0 {
-		proven = append(proven, "not "+strings.Join(not, ", "))
+		proven = append(proven, "not yet: "+strings.Join(not, ", "))
 	}
 	if len(proven) > 0 { // none is known to be a replica while the primary is away
-		say(w, "rows last proven equal to the primary's: %s\n", strings.Join(proven, ", "))
+		say(w, "rows last verified by checksum: %s\n", strings.Join(proven, ", "))
 	}
 	if here != nil {
 		rowsHere(w, here.Name, here.Rows)
@@ -47,7 +47,7 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 // rowsHere is what an operator may want to mend of the comparison on this node.
 func rowsHere(w io.Writer, node string, r *admin.RowsStatus) {
 	if r.Overdue {
-		say(w, "%s: %s was not compared for longer than scan.every; `resilver scan --status` says what it waits for\n", node, r.Oldest)
+		say(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n", node, r.Oldest)
 	}
 	if r.Omitted == 0 {
 		return
@@ -60,5 +60,5 @@ func rowsHere(w io.Writer, node string, r *admin.RowsStatus) {
 	if r.Omitted > some {
 		names = append(names, "…")
 	}
-	say(w, "%s: tables that are not compared: %d (%s); `resilver scan --status` says why\n", node, r.Omitted, strings.Join(names, ", "))
+	say(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n", node, r.Omitted, strings.Join(names, ", "))
 }

@@ -84,14 +84,14 @@ func (d *daemon) Lease(context.Context) (watchdog.LeaseState, error) { return d.
 // rollback has guards of its own.
 func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.RebuildAnswer, error) {
 	if r.Method != "" && r.Method != "auto" && !slices.Contains([]string{"clone", "mariabackup", "xtrabackup"}, r.Method) {
-		return admin.RebuildAnswer{}, admin.Usage("method %q is not known; there are clone, mariabackup and xtrabackup", r.Method)
+		return admin.RebuildAnswer{}, admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", r.Method)
 	}
 	for _, id := range r.Override {
 		if !slices.Contains(watchdog.GuardIDs(), id) {
-			return admin.RebuildAnswer{}, admin.Usage("no guard is called %q; `resilver plan` lists them", id)
+			return admin.RebuildAnswer{}, admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
 		}
 		if !slices.Contains(watchdog.Overridable(), id) {
-			return admin.RebuildAnswer{}, admin.Usage("guard %s cannot be overridden; these can be: %s", id, strings.Join(watchdog.Overridable(), ", "))
+			return admin.RebuildAnswer{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(watchdog.Overridable(), ", "))
 		}
 	}
 	if wrong := watchdog.WrongDonor(d.gossip.View(), r.From); wrong != "" {
@@ -108,7 +108,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	}
 	decision, order := d.loop.Weigh(ctx, wish)
 	if primary := d.homeAt(decision); r.Rejoin && primary != "" {
-		return admin.RebuildAnswer{}, admin.Usage("this node replicates from %s, the primary: `resilver plan` says what is wrong where it is not healthy", primary)
+		return admin.RebuildAnswer{}, admin.Usage("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
 		return admin.RebuildAnswer{}, admin.Refuse(watchdog.Failing(decision.Guards))
@@ -150,11 +150,11 @@ func (d *daemon) into(r admin.RebuildRequest) (string, error) {
 		return "", nil
 	}
 	if len(d.cfg.Backup.Dirs) == 0 {
-		return "", admin.Usage("no directory is for backups: name it in backup.dirs, and run `systemctl reload resilver`")
+		return "", admin.Usage("no backup directory is configured: add one to backup.dirs, and run `systemctl reload resilver`")
 	}
 	into, err := datadir.BackupInto(r.To, d.cfg.Backup.Dirs)
 	if err != nil {
-		return "", admin.Usage("--to: %v; it is a directory in backup.dirs that exists and that not everybody may write to", err)
+		return "", admin.Usage("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
 	}
 	return into.Path, nil
 }
@@ -188,7 +188,7 @@ func (d *daemon) Pause(ctx context.Context, p watchdog.Pause) error {
 // isNode refuses the name of a node that there is not; empty names none.
 func (d *daemon) isNode(node string) error {
 	if _, known := d.gossip.View().Nodes[node]; node != "" && !known {
-		return admin.Usage("no node is called %q; `resilver status` lists them", node)
+		return admin.Usage("unknown node %q; `resilver status` lists the nodes", node)
 	}
 	return nil
 }
@@ -208,7 +208,7 @@ func (d *daemon) Resume(ctx context.Context, node, by string) error {
 // rebuilt from it.
 func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) error {
 	if r.Node == "" {
-		return admin.Usage("name the node whose data count")
+		return admin.Usage("name the node that is the source of truth")
 	}
 	if err := d.isNode(r.Node); err != nil {
 		return err

@@ -54,24 +54,24 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m := &metrics{
 		registry: r,
 		others:   prometheus.WrapRegistererWith(labels, r),
-		nodes:    gauge("resilver_configured_nodes", "Nodes that the cluster has; until it has formed, those of cluster.join."),
-		role:     gauge("resilver_role", "1 for the role that the node has now, 0 for the others.", "role"),
-		writes:   gauge("resilver_takes_writes", "1 where load balancers send the cluster's writes, by /primary."),
-		class:    gauge("resilver_diagnosis", "1 for the class that the replica is in now, 0 for the others.", "class"),
+		nodes:    gauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join."),
+		role:     gauge("resilver_role", "1 for the node's current role, 0 for the others.", "role"),
+		writes:   gauge("resilver_takes_writes", "1 if the node takes the cluster's writes, as reported by /primary."),
+		class:    gauge("resilver_diagnosis", "1 for the replica's current fault class, 0 for the others.", "class"),
 		is:       gauge("resilver_condition", "1 for each condition that the node is in; absent for the others.", "condition"),
-		lag:      gauge("resilver_replica_lag_seconds", "How old the replica's data are; absent where unknown."),
-		guards:   gauge("resilver_guard_failing", "1 where a guard keeps a rebuild that is due from beginning.", "guard"),
+		lag:      gauge("resilver_replica_lag_seconds", "Replication lag; absent if unknown."),
+		guards:   gauge("resilver_guard_failing", "1 if this safety check blocks a rebuild that is due.", "guard"),
 		copied:   counter("resilver_copied_bytes_total", "Bytes copied from donors for rebuilds of this node."),
-		sent:     counter("resilver_donated_bytes_total", "Bytes given to other nodes as their donor."),
-		outage:   gauge("resilver_last_outage_seconds", "How long the replica was away in its last rebuild; absent before one."),
-		failover: gauge("resilver_failover_timestamp_seconds", "When the cluster's last failover opened the next primary; absent before one."),
-		rested:   gauge("resilver_failover_rested_seconds", "How long writes rested in the cluster's last failover; absent before one."),
-		lossless: gauge("resilver_failover_lossless", "1 where the last failover kept all that was acknowledged, 0 where that is not certain; absent before one."),
-		failing:  gauge("resilver_drill_failing", "1 where the node's last drill or backup failed, 0 where it passed; absent before one."),
-		drillEnd: gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup passed or failed; absent before one."),
-		cutOff:   gauge("resilver_cut_off_timestamp_seconds", "Since when this node is cut off from its group; absent while it is in touch."),
-		purged:   gauge("resilver_logs_purged_seconds", "Time left until the primary's binary logs that this replica needs are purged; absent where nothing threatens them."),
-		drills: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_drills_total", Help: "Drills and backups of this node, by what asked for them and how they ended.",
+		sent:     counter("resilver_donated_bytes_total", "Bytes sent to other nodes as their donor."),
+		outage:   gauge("resilver_last_outage_seconds", "Downtime of the replica in its last rebuild; absent before the first."),
+		failover: gauge("resilver_failover_timestamp_seconds", "When the last failover made the new primary writable; absent before the first."),
+		rested:   gauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first."),
+		lossless: gauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first."),
+		failing:  gauge("resilver_drill_failing", "1 if the node's last drill or backup failed, 0 if it passed; absent before the first."),
+		drillEnd: gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup ended; absent before the first."),
+		cutOff:   gauge("resilver_cut_off_timestamp_seconds", "When this node lost contact with the cluster; absent while it has contact."),
+		purged:   gauge("resilver_logs_purged_seconds", "Time left until the primary purges binary logs that this replica needs; absent if there is no such risk."),
+		drills: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_drills_total", Help: "Drills and backups of this node, by trigger and outcome.",
 			ConstLabels: labels}, []string{"trigger", "outcome"}),
 		rebuilds: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_rebuilds_total", Help: "Rebuilds of this node by outcome, without rollbacks.", ConstLabels: labels}, []string{"outcome"}),
 		steps: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "resilver_step_duration_seconds", Help: "How long each step of a rebuild took.",
@@ -81,7 +81,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m.readyLossless = gauge("resilver_failover_ready_lossless", "1 if a failover would succeed now and keep every acknowledged write, 0 if not; only on the primary, with policy.failover: auto.")
 	m.candidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
 	m.scan = newScanMetrics(gauge)
-	build := gauge("resilver_build_info", "The version that runs.", "version", "goversion")
+	build := gauge("resilver_build_info", "The running version.", "version", "goversion")
 	build.WithLabelValues(version, runtime.Version()).Set(1)
 	r.MustRegister(m.rebuilds, m.drills, m.steps, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.showRole(state.RoleUnknown)
@@ -108,7 +108,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 // lease shows whether this node holds the lease.
 func (m *metrics) lease(held func() bool) {
 	m.others.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
-		Help: "1 while this node holds the lease to rebuild."}, func() float64 { return truth(held()) }))
+		Help: "1 while this node holds the rebuild lease."}, func() float64 { return truth(held()) }))
 }
 
 // expects shows how many nodes the cluster should have, so that one is missed of

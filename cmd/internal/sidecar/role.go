@@ -76,6 +76,7 @@ func (s *Sidecar) runOnRole(ctx context.Context, t role.Told) error {
 // seenInRole hands a pass of the loop on.
 func (s *Sidecar) seenInRole(obs state.Observation, serving *state.Serving) {
 	if p := s.healer.Progress(); p == nil || p.Drill() {
+		s.noteDemoted(obs)
 		s.role.Seen(obs)
 	}
 	if started := serving.Observation.StartedAt; len(s.cfg.Node.OnRole) > 0 {
@@ -90,7 +91,7 @@ func (d *daemon) Switch(ctx context.Context, o watchdog.SwitchOrder, by string) 
 	}
 	for _, id := range o.Override {
 		if !slices.Contains(role.Overridable(), id) {
-			return out, admin.Usage("no guard of a switch that can be overridden is called %q; these are: %s", id, strings.Join(role.Overridable(), ", "))
+			return out, admin.Usage("%q is not a safety check that a switchover can override; use one of: %s", id, strings.Join(role.Overridable(), ", "))
 		}
 	}
 	o.By = by
@@ -108,7 +109,7 @@ func (d *daemon) Switch(ctx context.Context, o watchdog.SwitchOrder, by string) 
 	case err == nil && !o.Plan && len(watchdog.Failing(out.Guards)) > 0:
 		no := admin.Refuse(out.Guards)
 		for _, c := range out.PassedOver {
-			no.Message += "; nor does " + c.Name + " fit: " + strings.Join(c.Reasons, "; ")
+			no.Message += "; " + c.Name + " is not eligible either: " + strings.Join(c.Reasons, "; ")
 		}
 		return out, no
 	case out.RestedSeconds != nil:
@@ -130,7 +131,7 @@ func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watch
 	r := group.Primary
 	switch {
 	case len(group.Awaited) > 0:
-		return refuse("lease", state.AwaitedText(group.Awaited), "update the sidecars")
+		return refuse("lease", state.AwaitedText(group.Awaited), "upgrade the sidecars")
 	case r == nil:
 		return refuse("primary", "the sidecars have not agreed on a primary yet", "`resilver status` says why")
 	case r.Lease != nil && d.dead(within, r) && r.Node != o.To:
@@ -142,8 +143,8 @@ func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watch
 	if o.Epoch = r.Epoch; r.Node == d.cfg.Node.Name {
 		primary = d.role
 	} else if _, err := d.port.Client().State(within, r.Node); err != nil {
-		return refuse("primary", "the primary's sidecar makes a switch, and does not answer: "+err.Error(),
-			"start it; where that node is dead, promote a replica as docs/failover.md says")
+		return refuse("primary", "a switchover needs the primary's sidecar, which is unreachable: "+err.Error(),
+			"start resilver on "+r.Node+"; if that host has failed, promote a replica (docs/failover.md)")
 	}
 	out, err := primary.Switch(ctx, o)
 	out.From = r.Node
@@ -151,7 +152,7 @@ func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watch
 		return out, said
 	}
 	if err != nil && !o.Plan && r.Node != d.cfg.Node.Name {
-		err = fmt.Errorf("the switch ends by itself, with one primary or the other, see `resilver status`: %w", err)
+		err = fmt.Errorf("the switchover will complete or roll back automatically, see `resilver status`: %w", err)
 	}
 	return out, err
 }
@@ -175,7 +176,7 @@ func (d *daemon) isUp(ctx context.Context, node string) bool {
 func (d *daemon) failOver(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder) (watchdog.Switched, error) {
 	if r.Node == d.cfg.Node.Name || !d.seen().Reachable {
 		return watchdog.Switched{From: r.Node, To: o.To, Guards: []watchdog.Guard{{ID: "primary", Verdict: watchdog.Fail,
-			Reason: "the primary is dead, and this node's server does not answer", Cure: "run this on a replica"}}}, nil
+			Reason: "the primary has failed, and mysqld on " + d.cfg.Node.Name + " is not responding", Cure: "run this command on a working replica"}}}, nil
 	}
 	return d.role.FailOver(ctx, o)
 }

@@ -110,11 +110,12 @@ type Sidecar struct {
 	mysqld      *donor.Mysqld                   // what a donor knows of the server
 	others      lasting[[]watchdog.Record]      // cures of the other nodes
 	readiness   atomic.Pointer[state.Readiness] // nil unless this node is the primary
-	candidate   lasting[role.Advice]            // why this node is none
-	ending      lasting[string]                 // see certificatesEnding
-	looked      chan struct{}                   // closed after the first look at the server
-	once        sync.Once                       // closes it
-	comparing   chan struct{}                   // one question for checksums at a time
+	demoted     atomic.Pointer[demotedServer]
+	candidate   lasting[role.Advice] // why this node is none
+	ending      lasting[string]      // see certificatesEnding
+	looked      chan struct{}        // closed after the first look at the server
+	once        sync.Once            // closes it
+	comparing   chan struct{}        // one question for checksums at a time
 	answers     answers
 	silent      silentPrimary
 	cores       cores
@@ -190,7 +191,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	}
 	if unit, ok := s.service.(*service.Systemd); ok {
 		if err := unit.Check(ctx); err != nil {
-			s.o.Logger.Warn("the server's unit is not fit for a rebuild", "error", err)
+			s.o.Logger.Warn("mysqld's systemd unit is not set up for rebuilds", "error", err)
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -213,7 +214,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	proof := watchdog.Drills{Schedule: config.Night(s.cfg.Node.Name), By: "resilver", Wanted: s.loop.WantsProof, Waits: time.Hour, Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run, s.errant.Run,
-		s.forecastFailover,
+		s.forecastFailover, s.countLosses,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

@@ -45,13 +45,14 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		w = state.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
 	}
 	if unheard := d.unheard(); w.Starting && len(unheard) > 0 { // it may be an old cluster, of which only emptied nodes are up
-		w = state.Writes{Reason: "no node that is heard has data, and " + strings.Join(unheard, ", ") + " may have", Cure: "start these, or mend the network"}
+		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(unheard, ", ") + " may have some", Cure: "start those nodes, or restore the network"}
 	}
 	if l := group.Primary.Leased(); l != nil {
 		out.FailoverSeconds = new(l.After.Seconds())
 	}
 	out.Failover = view.Readiness(d.fresh())
 	out.Writes, out.Unheard, out.Secret = &w, d.unheard(), d.secret.findings()
+	out.Verdict = admin.VerdictOf(out)
 	return out, nil
 }
 
@@ -72,11 +73,11 @@ func (d *daemon) firstStart(view state.View, group watchdog.LeaseState) watchdog
 func (s *Sidecar) starting() state.Condition {
 	switch phase, _ := boot.FirstStart(s.cfg.StateDir); {
 	case phase == boot.PhaseFounds:
-		return state.Condition{ID: state.Starting, Object: "it makes the cluster's first data"}
+		return state.Condition{ID: state.Starting, Object: "it is initialising the cluster's data"}
 	case phase.Leads():
-		return state.Condition{ID: state.Starting, Object: "it becomes the primary"}
+		return state.Condition{ID: state.Starting, Object: "it is becoming the primary"}
 	case phase == boot.PhaseJoins:
-		return state.Condition{ID: state.Starting, Object: "it becomes a replica, by a copy"}
+		return state.Condition{ID: state.Starting, Object: "it is being cloned as a replica"}
 	}
 	return state.Condition{}
 }

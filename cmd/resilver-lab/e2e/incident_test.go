@@ -295,24 +295,33 @@ func (r *incidentRun) checkRows(primary *lab.Node, want outcome) int {
 	case len(missing) == 0:
 	case !want.mayLose:
 		r.t.Fatalf("%s lacks %d acknowledged rows, the first is %+v", primary.Name, len(missing), missing[0])
-	case !r.lossReported(primary):
-		r.t.Fatalf("%s lacks %d acknowledged rows, and resilver reported no loss", primary.Name, len(missing))
+	case !r.lossReported(primary, len(missing)):
+		r.t.Fatalf("%s lacks %d acknowledged rows, and resilver reported no loss or a smaller one", primary.Name, len(missing))
 	}
 	return len(missing)
 }
 
 // lossReported says that the primary warns of a possible loss, or that the history has a failover
-// that was not lossless.
-func (r *incidentRun) lossReported(primary *lab.Node) bool {
+// that may have lost that many rows. Each of the clients' transactions has one row.
+func (r *incidentRun) lossReported(primary *lab.Node, rows int) bool {
 	self, err := primary.Self(r.ctx)
 	must(r.t, err)
 	if (state.State{Conditions: self.Conditions}).Has(state.CrashPossibleLoss) {
 		return true
 	}
-	for _, record := range r.told {
-		if !record.Failover.Lossless {
+
+	history, err := primary.History(r.ctx)
+	must(r.t, err)
+	var counted int64
+	for _, record := range history {
+		f := record.Failover
+		if f == nil || f.Lossless {
+			continue
+		}
+		if !f.Missing.Exact {
 			return true
 		}
+		counted += f.Missing.Transactions
 	}
-	return false
+	return counted >= int64(rows)
 }

@@ -33,26 +33,26 @@ func TestStatusPage(t *testing.T) {
 		}
 		return self.Rebuild.Bytes > 20<<20, fmt.Sprint(self.Rebuild.Bytes)
 	}))
-	shown(t, page, "db2 is being healed.", "db2 is rebuilt from db3 by clone", `aria-current="step">stage<`, `role="progressbar"`, "behind db1, gives the copy",
+	shown(t, page, "DEGRADED: the primary db1 is writable; db2 is being rebuilt", "db2 is being rebuilt from db3 with clone", `aria-current="step">stage<`, `role="progressbar"`, "behind db1, donor (BACKUPING)",
 		">passed<", "rehearse: ")
 	pictures := cmp.Or(os.Getenv("RESILVER_SCREENSHOTS"), t.TempDir())
-	chromium(t, page, "--window-size=1100,960", "--screenshot="+filepath.Join(pictures, "page.png"))
-	chromium(t, page, "--window-size=500,1210", "--force-dark-mode", "--screenshot="+filepath.Join(pictures, "page-phone.png"))
+	chromium(t, page, "--window-size=1100,1000", "--screenshot="+filepath.Join(pictures, "page.png"))
+	chromium(t, page, "--window-size=500,1320", "--force-dark-mode", "--screenshot="+filepath.Join(pictures, "page-phone.png"))
 
 	// What somebody wrote stays text.
 	if code, said := resilver(t, c.Node(3), "pause", "--node", "db3", "--reason", `<img src=x onerror="document.title='taken'">`); code != 0 {
 		t.Fatal(said)
 	}
 	healed(t, db2, 1)
-	shown(t, page, "All 3 nodes are healthy.", ">healed<", "row-missing, copied from db3", "&lt;img src=x onerror=", "<title>All 3 nodes are healthy.")
+	shown(t, page, ">healed<", "row-missing, cloned from db3", "&lt;img src=x onerror=", "<title>DEGRADED: the primary db1 is writable; automatic recovery is paused")
 
 	// Why a broken node is not healed, and what ends that.
 	breakIt(t, c, c.Node(3), "row-missing")
 	must(t, lab.WaitFor(t.Context(), time.Minute, "db3 to be refused a rebuild", func(ctx context.Context) (bool, string) {
 		self, err := c.Node(3).Self(ctx)
-		return err == nil && strings.Contains(self.Detail, "not rebuilt: paused"), fmt.Sprint(self, err)
+		return err == nil && strings.Contains(self.Detail, "blocked by safety check paused"), fmt.Sprint(self, err)
 	}))
-	shown(t, page, "db3: broken.", "not rebuilt: paused", `class="way"`, "<code>resilver resume --node db3</code>")
+	shown(t, page, "db3 is not replicating", "blocked by safety check paused", `class="way"`, "<code>resilver resume --node db3</code>")
 }
 
 // shown reads the page as it stands after some seconds, and wants each text in it.

@@ -42,6 +42,7 @@ func (hostile) Status(context.Context) (admin.Status, error) {
 			Sentences: state.Sentences{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, state.RoleReplica, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
 	s.Nodes[2].Drill = admin.DrillOf([]watchdog.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: watchdog.Failed, Error: hostileText}}, "db3")
+	s.Verdict = admin.VerdictOf(s)
 	return s, nil
 }
 
@@ -66,8 +67,8 @@ func TestPageShowsTextAsText(t *testing.T) {
 		want   []string
 		times  int // that the page has the text
 	}{
-		"everybody":       {"", []string{"applier error 1062; more is told by `resilver status`"}, 1}, // the pause, by and reason
-		"with a password": {file, []string{"applier error 1062: " + quoted, "It waits: " + quoted, "the last drill failed: " + quoted}, 6},
+		"everybody":       {"", []string{"applier error 1062; details are in `resilver status`"}, 1}, // the pause, by and reason
+		"with a password": {file, []string{"applier error 1062: " + quoted, "Waiting: " + quoted, "the last drill failed: " + quoted}, 6},
 	} {
 		dom := chromium(t, serve(t, c.config), "--dump-dom")
 		for _, text := range append(c.want, "<code>resilver rebuild</code>", "<code>resilver resume</code>", "<code>resilver history d1</code>") {

@@ -10,7 +10,7 @@ export function history(records) {
   const longest = Math.max(...list.map(total), 1);
   const open = new Set([...area.querySelectorAll("details[open]")].map(d => d.dataset.id));
   const focused = document.activeElement?.closest?.("#history details")?.dataset.id;
-  show(area, list, () => list.length ? list.map(r => entry(r, longest, open)) : el("p", {}, "Nothing was rebuilt yet."));
+  show(area, list, () => list.length ? list.map(r => entry(r, longest, open)) : el("p", {}, "No rebuilds or failovers yet."));
   if (focused && !document.activeElement?.closest?.("#history")) {
     [...area.querySelectorAll("details")].find(d => d.dataset.id === focused)?.querySelector("summary").focus();
   }
@@ -24,7 +24,7 @@ const total = r => r.ended && r.started ? (new Date(r.ended) - new Date(r.starte
 function entry(r, longest, open) {
   const d = el("details", { "data-id": r.id },
     el("summary", {},
-      el("span", { class: "outcome " + (r.outcome ?? "") }, r.outcome ?? "under way"),
+      outcome(r),
       el("b", {}, r.node),
       el("span", { class: "what" }, wording(r)),
       clock(r.started),
@@ -35,15 +35,22 @@ function entry(r, longest, open) {
   return d;
 }
 
+// outcome judges a failover by its data loss: the record of every finished one says "healed".
+function outcome(r) {
+  if (!r.failover) return el("span", { class: "outcome " + (r.outcome ?? "") }, r.outcome ?? "running");
+  const loss = r.failover.data_loss;
+  return el("span", { class: "outcome loss-" + loss }, { none: "promoted", possible: "possible loss", confirmed: "DATA LOSS" }[loss]);
+}
+
 function wording(r) {
   const cause = r.cause.reason ?? r.cause.class ?? "";
   switch (r.trigger) {
     case "drill": case "backup": return r.trigger + " from " + r.donor;
-    case "failover": return "took over from " + r.failover.from + (r.failover.lossless ? ", nothing lost" : ", perhaps without its last writes");
-    case "rollback": return "went back to its old data";
-    case "scan": return "rows repaired, as they are at " + r.donor;
+    case "failover": return "failover from " + r.failover.from;
+    case "rollback": return "restored its old datadir";
+    case "scan": return "rows repaired from " + r.donor;
   }
-  const how = r.method === "repair" ? "rows repaired, nothing copied" : r.donor ? "copied from " + r.donor : r.method;
+  const how = r.method === "repair" ? "rows repaired in place" : r.method === "rewind" ? "errant transactions rolled back" : r.donor ? "cloned from " + r.donor : r.method;
   return [cause, how].filter(Boolean).join(", ");
 }
 
@@ -59,10 +66,10 @@ function chart(r, longest) {
 }
 
 function facts(r) {
-  const rows = [["id", r.id], ["asked for by", r.by ?? "the sidecar"], ["method", r.method], ["copied", r.bytes ? bytes(r.bytes) : null],
-    ["what died", r.failover?.death], ["kept", r.failover?.kept],
-    [r.failover ? "writes rested" : "closed to clients", r.outage_seconds === null ? null : seconds(r.outage_seconds)], ["error", r.error], ["kept in", r.backup],
-    ["rows", r.repaired ? `${r.repaired.removed} removed, ${r.repaired.added} written as at ${r.repaired.from}` : null], ["they are in", r.repaired?.file]];
+  const rows = [["id", r.id], ["requested by", r.by ?? "resilver (automatic)"], ["method", r.method], ["copied", r.bytes ? bytes(r.bytes) : null],
+    ["cause", r.failover?.death], ["data", r.failover?.kept],
+    [r.failover ? "write downtime" : "downtime", r.outage_seconds === null ? null : seconds(r.outage_seconds)], ["error", r.error], ["backup directory", r.backup],
+    ["rows", r.repaired ? `${r.repaired.removed} removed, ${r.repaired.added} copied from ${r.repaired.from}` : null], ["old rows saved in", r.repaired?.file]];
   for (const s of r.steps ?? []) rows.push([s.name, seconds(s.seconds)]);
   return el("dl", {}, ...rows.filter(([, value]) => value).flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]));
 }

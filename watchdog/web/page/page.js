@@ -24,7 +24,7 @@ async function look() {
   try {
     last = await ask("status.json");
     render(last);
-    const now = JSON.stringify([last.lease?.id, last.writes?.node, last.nodes.map(n => n.health)]);
+    const now = JSON.stringify([last.lease?.id, last.writes?.node, last.recent_failovers, last.nodes.map(n => n.health)]);
     if (now !== work || Date.now() - asked > slowly) {
       history(await ask("history.json"));
       [work, asked] = [now, Date.now()];
@@ -37,14 +37,16 @@ async function look() {
 // silent keeps what was last said, and says how old that is.
 function silent(error) {
   document.body.classList.add("old");
-  verdict("bad", `No news from this sidecar (${error.message}).` + (last ? " Below is what it said last." : ""));
+  verdict("bad", `This sidecar is not responding (${error.message}).` + (last ? " The last known status is shown below." : ""));
 }
 
 function render(s) {
   document.body.classList.remove("old");
   show($("cluster"), s.cluster, () => s.cluster);
   show($("seen"), [s.node, s.time], () => ["seen by ", el("b", {}, s.node), ", ", clock(s.time)]);
-  verdict(...judge(s));
+  verdict(level(s), s.verdict.summary);
+  show($("readiness"), [s.verdict.failover, s.failover], () => [s.verdict.failover, cure(s.failover?.fix) ?? ""]);
+  show($("failovers"), s.recent_failovers, () => s.recent_failovers.map(failover));
   show($("notices"), notices(s), () => notices(s).map(([who, text, way, since]) =>
     el("li", {}, el("b", {}, who + ":"), " ", ...(since ? ["since ", clock(since), ": "] : []), text, cure(way))));
   picture(s);
@@ -63,43 +65,41 @@ function verdict(level, text) {
   if (link.getAttribute("href") !== icon) link.setAttribute("href", icon);
 }
 
-// taken says which node takes writes, and why none does.
-const taken = s => s.writes ?? { node: s.nodes.find(n => n.role === "primary")?.name ?? null, reason: "no node is known to be the primary", cure: null };
-
-// judge says in one line how the cluster is.
-function judge(s) {
-  const names = nodes => nodes.map(n => n.name).join(", ");
-  const healing = ["rebuilding", "catching-up"];
-  const healed = s.nodes.filter(n => healing.includes(n.health));
-  const starting = s.nodes.filter(n => !healed.includes(n) && n.conditions?.some(c => c.id === "starting"));
-  const unwell = s.nodes.filter(n => n.health !== "healthy" && !healed.includes(n) && !starting.includes(n));
-  if (taken(s).starting) return ["busy", `Starting: ${taken(s).reason}.`];
-  if (!taken(s).node) return ["bad", `${taken(s).isolated ? "This node takes no writes" : "No node takes writes"}: ${taken(s).reason}.`];
-  if (s.breaker.open) return ["bad", "The breaker is open: nothing is rebuilt until an operator has looked."];
-  if (!s.quorum) return ["bad", "No quorum of sidecars: nothing can be rebuilt."];
-  const bad = [];
-  if (unwell.length) bad.push(`${names(unwell)}: ${unwell.length > 1 ? "not well" : unwell[0].health}.`);
-  if (s.unheard.length) bad.push(`Never heard: ${s.unheard.join(", ")}.`);
-  const busy = healed.length ? [`${names(healed)} is being healed.`] : [];
-  if (starting.length) busy.push(`First start of ${names(starting)}.`);
-  if (bad.length) return ["bad", [...bad, ...busy].join(" ")];
-  if (busy.length) return ["busy", busy.join(" ")];
-  const flawed = s.nodes.filter(n => n.reason);
-  if (flawed.length) return ["busy", `All nodes are healthy, but see ${flawed.map(n => `${n.name} (${n.reason})`).join(", ")}.`];
-  return ["good", s.nodes.length > 1 ? `All ${s.nodes.length} nodes are healthy.` : `${names(s.nodes)} is healthy.`];
+// level is the colour of the verdict. Work that resilver finishes unattended is not red.
+function level(s) {
+  if (s.verdict.state === "healthy") return "good";
+  if (s.writes?.starting) return "busy";
+  const broken = s.nodes.some(n => !["healthy", "rebuilding", "catching-up"].includes(n.health));
+  const lostData = s.recent_failovers.some(f => f.needs_ack);
+  const urgent = s.verdict.state === "no-writes" || s.writes?.reason || s.breaker.open || !s.quorum || s.unheard.length;
+  return broken || lostData || urgent ? "bad" : "busy";
 }
 
-// notices are what holds back a rebuild, of the cluster and of each node: who, why, what
-// ends that, and since when.
+function failover(f) {
+  return el("article", { class: "failover" + (f.needs_ack ? " bad" : "") },
+    el("h3", {}, `Failover ${f.from} → ${f.to}`),
+    el("p", {}, clock(f.time), `, write downtime ${seconds(f.write_downtime_seconds)}. Cause: ${f.death}.`),
+    el("p", { class: "data" }, f.kept, f.acked_by && ` (acknowledged by ${f.acked_by})`),
+    cure(f.fix));
+}
+
+// notices are the problems of the cluster and of each node, as [subject, statement, fix, since].
 function notices(s) {
-  const out = [], writes = taken(s);
-  if (!writes.node || writes.reason && s.writes) out.push([writes.blocked ? "Writes are blocked" : writes.node ? `Writes go to ${writes.node}` : writes.starting ? "Starting" : writes.isolated ? "This node takes no writes" : "No node takes writes", writes.reason, writes.cure]);
-  if (s.breaker.open) out.push(["Breaker open", s.breaker.reason, s.breaker.cure, s.breaker.since]);
-  if (s.cut_off_since) out.push([`${s.node} is cut off`, `not reached: ${s.unreached.join(", ") || "the leader"}. The others are shown as they were last heard.`, null, s.cut_off_since]);
+  const out = [];
+  if (s.writes?.reason) out.push(["Writes", s.writes.reason, s.writes.cure]);
+  if (s.breaker.open) out.push(["Circuit breaker open", s.breaker.reason, s.breaker.cure, s.breaker.since]);
+  if (s.cut_off_since) {
+    const text = `it cannot reach ${s.unreached.join(", ") || "the Raft leader"}. The other nodes are shown in their last known state.`;
+    out.push([`${s.node} is isolated`, text, "start the unreachable sidecars, or restore the network", s.cut_off_since]);
+  }
   for (const p of s.pauses) out.push(["Paused", `${p.node ?? "the cluster"}, by ${p.by}: ${p.reason}`, p.cure]);
-  for (const n of s.nodes) if (n.detail) out.push([n.name, n.detail, n.cure]);
-  for (const n of s.nodes) if (n.drill?.outcome === "failed") out.push([n.name, `the last ${n.drill.trigger} failed: ${n.drill.error ?? ""}`, n.drill.cure]);
-  for (const address of s.unheard) out.push([address, "no sidecar was ever heard there", "start it; where that machine is gone for good, `resilver node remove NODE`"]);
+  for (const n of s.nodes) {
+    if (n.detail) out.push([n.name, n.detail, n.cure]);
+    if (n.drill?.outcome === "failed") out.push([n.name, `the last ${n.drill.trigger} failed: ${n.drill.error ?? ""}`, n.drill.cure]);
+  }
+  for (const address of s.unheard) {
+    out.push([address, "no sidecar has responded at this address", "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node"]);
+  }
   return out;
 }
 
@@ -111,13 +111,13 @@ function rebuild(n) {
   const facts = [`${bytes(r.bytes)} of ${bytes(r.bytes_total)}`];
   if (r.rate) facts.push(bytes(r.rate) + "/s");
   if (r.eta_seconds !== null) facts.push(seconds(r.eta_seconds) + " left");
-  const title = { drill: "rehearses a rebuild", backup: "makes a backup", rollback: "goes back to its old data" }[r.trigger] ?? "is rebuilt";
+  const title = { drill: "is running a drill (test rebuild)", backup: "is taking a backup", rollback: "is restoring its old datadir" }[r.trigger] ?? "is being rebuilt";
   return el("article", { class: "rebuild" },
-    el("h3", {}, `${n.name} ${title}` + (r.donor ? ` from ${r.donor} by ${r.method}` : "")),
+    el("h3", {}, `${n.name} ${title}` + (r.donor ? ` from ${r.donor} with ${r.method}` : "")),
     r.bytes_total ? bar : null,
     r.bytes_total ? el("p", {}, facts.join(", ")) : null,
     el("ol", {}, ...list.map((name, i) => el("li", i === at ? { class: "now", "aria-current": "step" } : { class: i < at ? "done" : "next" }, name))),
-    el("p", {}, el("b", {}, r.step), ": ", steps[r.step]?.[0] ?? "", r.waits ? `. It waits: ${r.waits}` : "", cure(r.cure)));
+    el("p", {}, el("b", {}, r.step), ": ", steps[r.step]?.[0] ?? "", r.waits ? `. Waiting: ${r.waits}` : "", cure(r.cure)));
 }
 
 new ResizeObserver(() => last && lines(last)).observe($("picture"));

@@ -13,16 +13,26 @@ function levels(nodes) {
   return rows.filter(Boolean);
 }
 
+function role(n) {
+  if (n.role !== "unknown") return n.role;
+  return n.reason === "former-primary" ? "former primary" : "role unknown";
+}
+
+function health(n) {
+  if (n.health === "unknown" && ["former-primary", "no-source"].includes(n.reason)) return "read-only, not replicating";
+  return n.health + (n.health !== "healthy" && n.reason ? ": " + n.reason : "");
+}
+
 function card(n) {
   const facts = [];
-  if (n.source) facts.push((n.lag_seconds === null ? "follows " : seconds(n.lag_seconds) + " behind ") + n.source);
-  if (n.donor_state === "BACKUPING") facts.push("gives the copy");
+  if (n.source) facts.push((n.lag_seconds === null ? "source: " : seconds(n.lag_seconds) + " behind ") + n.source);
+  if (n.donor_state === "BACKUPING") facts.push("donor (BACKUPING)");
   return el("article", { class: "node " + n.health, "data-node": n.name },
-    el("h3", {}, n.name, " ", el("small", {}, n.role === "unknown" ? "role unknown" : n.role)),
-    el("p", { class: "health" }, n.health + (n.health !== "healthy" && n.reason ? ": " + n.reason : "")),
+    el("h3", {}, n.name, " ", el("small", {}, role(n))),
+    el("p", { class: "health" }, health(n)),
     el("p", {}, facts.join(", ") || "\u00a0"),
-    n.rows_proven ? el("p", { class: "fine" }, "rows last proven equal: ", clock(n.rows_proven)) : null,
-    n.rows?.omitted ? el("p", { class: "fine" }, "tables that are not compared: " + n.rows.omitted) : null,
+    n.rows_proven ? el("p", { class: "fine" }, "rows last verified: ", clock(n.rows_proven)) : null,
+    n.rows?.omitted ? el("p", { class: "fine" }, "tables excluded from scans: " + n.rows.omitted) : null,
     el("p", { class: "fine" }, [n.version, n.address].filter(Boolean).join(" at ")));
 }
 

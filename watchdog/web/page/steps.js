@@ -1,24 +1,24 @@
 // The steps of a rebuild in plain words, in the order in which they come.
 export const steps = {
-  preflight: ["asks every guard once more", "before"],
+  preflight: ["repeats the safety checks", "before"],
   repair: ["replaces the rows that differ", "rows"],
-  quarantine: ["makes a place for the old data", "before"],
-  wipe: ["removes the old data first, as was asked", "away"],
-  stage: ["copies beside the live data", "copy"],
-  prepare: ["makes the copy consistent", "copy"],
-  own: ["gives the copy this node's owner and identity", "copy"],
-  rehearse: ["starts the copy in private, to try it", "trial"],
-  keep: ["leaves the copy where backups go", "copy"],
-  stop: ["ends the old server", "away"],
-  swap: ["exchanges copy and live data", "away"],
-  start: ["starts the new server", "away"],
-  attach: ["has it replicate", "away"],
-  verify: ["sees it replicate and catch up", "proof"],
-  settle: ["tidies up", "proof"],
+  quarantine: ["prepares a directory for the old datadir", "before"],
+  wipe: ["removes the old data first, as requested", "away"],
+  stage: ["clones the donor beside the live datadir", "copy"],
+  prepare: ["makes the clone consistent", "copy"],
+  own: ["sets the clone's file ownership and server identity", "copy"],
+  rehearse: ["test-starts the clone with a temporary mysqld", "trial"],
+  keep: ["moves the clone to the backup directory", "copy"],
+  stop: ["stops mysqld", "away"],
+  swap: ["swaps the clone with the live datadir", "away"],
+  start: ["starts mysqld on the new datadir", "away"],
+  attach: ["starts replication", "away"],
+  verify: ["checks that replication runs and catches up", "proof"],
+  settle: ["cleans up", "proof"],
 };
 
 // phases of the chart.
-export const phases = { before: "preparing", rows: "repairing rows", copy: "copying", trial: "trying the copy", away: "exchanging the servers", proof: "catching up" };
+export const phases = { before: "preparing", rows: "repairing rows", copy: "cloning", trial: "testing the clone", away: "swapping datadirs", proof: "catching up" };
 
 const of = {
   drill: ["preflight", "quarantine", "stage", "prepare", "own", "rehearse"],

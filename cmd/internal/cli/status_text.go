@@ -1,0 +1,215 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// statusText prints the most urgent first: the verdict, recent failovers, the nodes, their problems.
+func statusText(w io.Writer, s admin.Status) {
+	clusterVerdictText(w, s)
+	for _, f := range s.RecentFailovers {
+		recentFailoverText(w, f, s.Time)
+	}
+
+	say(w, "\n")
+	nodesTable(w, s)
+
+	var problems strings.Builder
+	for _, n := range s.Nodes {
+		nodeProblems(&problems, n)
+	}
+	clusterProblems(&problems, s)
+	if problems.Len() > 0 {
+		_, _ = io.WriteString(w, "\n"+problems.String())
+	}
+
+	say(w, "\ncluster %s, seen by %s at %s; Raft leader (unrelated to the primary): %s\n", s.Cluster, s.Node, stampText(s.Time), cmp.Or(s.Leader, "none"))
+	if lease := leaseLine(s); lease != "" {
+		say(w, "rebuild lease: %s\n", lease)
+	}
+	rowsText(w, s.Nodes)
+}
+
+// fixLine prints the advice for the statement above it, if there is any.
+func fixLine(w io.Writer, fix string) {
+	if fix != "" {
+		say(w, "  Fix: %s\n", fix)
+	}
+}
+
+func clusterVerdictText(w io.Writer, s admin.Status) {
+	verdict := admin.VerdictOf(s)
+	say(w, "%s\n", verdict.Summary)
+
+	if s.Writes != nil && s.Writes.Reason != "" {
+		say(w, "%s: %s\n", writesLabel(*s.Writes), s.Writes.Reason)
+		fixLine(w, s.Writes.Cure)
+	}
+
+	say(w, "%s\n", verdict.Failover)
+	if s.FailoverSeconds != nil && s.Failover != nil {
+		fixLine(w, s.Failover.Fix)
+	}
+}
+
+// writesLabel is a line prefix that the manual tells people to look for.
+func writesLabel(writes state.Writes) string {
+	switch {
+	case writes.Blocked:
+		return "WRITES ARE BLOCKED"
+	case writes.Node != "":
+		return "writes go to " + writes.Node
+	case writes.Isolated:
+		return "THIS NODE TAKES NO WRITES"
+	case writes.Starting:
+		return "starting"
+	}
+	return "NO NODE TAKES WRITES"
+}
+
+func recentFailoverText(w io.Writer, f admin.RecentFailover, now state.Stamp) {
+	age := state.Took(now.Sub(f.Time.Time))
+	say(w, "\nFailover %s -> %s at %s (%s ago), write downtime %s\n", f.From, f.To, stampText(f.Time), age, secondsText(f.WriteDowntimeSeconds))
+	say(w, "  cause: %s\n", f.Death)
+	say(w, "  %s\n", f.Kept)
+	if f.AckedBy != "" {
+		say(w, "  acknowledged by %s\n", f.AckedBy)
+	}
+	fixLine(w, f.Fix)
+}
+
+func nodesTable(w io.Writer, s admin.Status) {
+	rows := [][]string{{"NODE", "ROLE", "HEALTH", "LAG", "DONOR", "VERSION", "ADDRESS", "NOTE"}}
+	for _, n := range s.Nodes {
+		donor := "-"
+		if n.DonorState == admin.DonorBackuping {
+			donor = string(n.DonorState)
+		}
+		role, health := roleAndHealth(n)
+		rows = append(rows, []string{n.Name, role, health, secondsOrDash(n.LagSeconds), donor, orDash(n.Version), orDash(n.Address), nodeText(n)})
+	}
+	table(w, rows)
+}
+
+// roleAndHealth are more specific than the JSON values, which are "unknown" for any node without a source.
+func roleAndHealth(n admin.NodeStatus) (role, health string) {
+	role, health = string(n.Role), string(n.Health)
+	if n.Role == state.RoleUnknown && n.Reason == state.FormerPrimary {
+		role = "ex-primary"
+	}
+	if n.Health == state.HealthUnknown && (n.Reason == state.FormerPrimary || n.Reason == state.NoSource) {
+		health = "read-only"
+	}
+	return role, health
+}
+
+func nodeProblems(w io.Writer, n admin.NodeStatus) {
+	if n.Detail != "" {
+		lines := statements(n)
+		say(w, "%s: %s\n", n.Name, lines[0])
+		for _, line := range lines[1:] {
+			say(w, "  %s\n", line)
+		}
+		if n.Cure == "" && (state.State{Conditions: n.Outlook}).Is(state.Passes) {
+			fixLine(w, "no action is needed")
+		}
+		fixLine(w, n.Cure)
+	}
+
+	if n.Drill != nil && n.Drill.Outcome == watchdog.Failed {
+		say(w, "%s: %s failed at %s: %s\n", n.Name, n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
+		fixLine(w, n.Drill.Cure)
+	}
+}
+
+// statements is a node's detail with one condition a line, unless another release has worded it.
+func statements(n admin.NodeStatus) []string {
+	is := state.State{Conditions: n.Conditions}
+	if is.Say(n.Outlook...).Detail != n.Detail {
+		return []string{n.Detail}
+	}
+
+	var lines []string
+	for _, c := range slices.Concat(is.Spoken(), n.Outlook) {
+		repeated := c.ID == state.OwnTransactions && slices.ContainsFunc(n.Outlook, func(refusal state.Condition) bool {
+			return c.Quoted != "" && strings.Contains(refusal.Quoted, c.Quoted)
+		})
+		if !repeated {
+			lines = append(lines, c.Detail())
+		}
+	}
+	return lines
+}
+
+func clusterProblems(w io.Writer, s admin.Status) {
+	for _, address := range s.Unheard {
+		say(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)
+		fixLine(w, "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node")
+	}
+
+	if !s.CutOffSince.IsZero() {
+		say(w, "%s: %s\n", s.Node, &watchdog.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})
+		if s.Refused == "" {
+			fixLine(w, "start the unreachable sidecars, or restore the network")
+		}
+	} else if s.Leader == "" { // an older sidecar does not report quorum
+		say(w, "no quorum: rebuilds and failovers are blocked\n")
+		fixLine(w, "start a majority of the sidecars; a new cluster needs every node of cluster.join")
+	}
+
+	if len(s.Awaited) > 0 {
+		say(w, "%s\n", state.AwaitedText(s.Awaited))
+	}
+	for _, node := range s.KeptOut {
+		say(w, "%s\n", state.KeptOutText(node))
+	}
+	for _, p := range s.Pauses {
+		say(w, "%s\n", pauseText(p))
+		fixLine(w, p.Cure())
+	}
+	if s.Breaker.Open {
+		say(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(s.Breaker.Since), s.Breaker.Reason)
+		fixLine(w, "find the cause in `resilver history`, then run `resilver ack` on any node")
+	}
+	secretFindings(w, s.Secret)
+}
+
+// nodeText says in a few words what is going on with a node.
+func nodeText(n admin.NodeStatus) string {
+	if p := n.Rebuild; p != nil {
+		switch text := progressText(*p); {
+		case p.Trigger == state.TriggerRollback:
+			return "rollback: " + text
+		case p.Drill():
+			return p.Trigger + " from " + p.Donor + ": " + text
+		default:
+			return "from " + p.Donor + ": " + text
+		}
+	}
+	if is := (state.State{Conditions: n.Conditions}); is.Has(state.NoData) || is.Has(state.Starting) {
+		return "first start, see below"
+	}
+	if n.Detail != "" && n.Reason != "" {
+		return string(n.Reason) + ", see below"
+	}
+	if n.Health == state.HealthHealthy {
+		return ""
+	}
+	return string(n.Reason)
+}
+
+func pauseText(p watchdog.Pause) string {
+	until := resumeOf(p.Node)
+	if !p.Until.IsZero() {
+		until = p.Until.String()
+	}
+	return fmt.Sprintf("paused: %s, by %s, until %s: %s", cmp.Or(p.Node, "the cluster"), orDash(p.By), until, p.Reason)
+}

@@ -1,0 +1,94 @@
+package sidecar
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"resilver/healing/retry"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// demotedServer is an observation of the server, with the last crash that may have cost it rows.
+type demotedServer struct {
+	state.Observation
+	crashNoticed state.Stamp
+}
+
+// noteDemoted remembers the server while it is read-only and has no source. A former primary can
+// rejoin, and roll its last transactions back, before Raft has told it of the finished failover.
+func (s *Sidecar) noteDemoted(obs state.Observation) {
+	switch {
+	case obs.Writable():
+		s.demoted.Store(nil)
+	case obs.Reachable && len(obs.Sources) == 0:
+		crash, _ := s.crashes.Crash()
+		s.demoted.Store(&demotedServer{Observation: obs, crashNoticed: crash.Noticed})
+	}
+}
+
+// countLosses tells the cluster what each failover from this node left behind, until ctx ends.
+func (s *Sidecar) countLosses(ctx context.Context) error {
+	for retry.Wait(ctx, retry.Beat(time.Second)) == nil {
+		if err := s.countLoss(ctx); err != nil {
+			s.o.Logger.Debug("cannot count the transactions that a failover left behind", "error", err)
+		}
+	}
+	return nil
+}
+
+func (s *Sidecar) countLoss(ctx context.Context) error {
+	demoted := s.demoted.Load()
+	if demoted == nil {
+		return nil
+	}
+	failover, ok := uncountedFailover(s.leases.State(), s.cfg.Node.Name, demoted.At)
+	if !ok {
+		return nil
+	}
+
+	durable := demoted.crashNoticed.Before(failover.Failover.Died.Add(-watchdog.MaxSkew))
+	missing, ok := failover.CountMissing(demoted.Observation, durable)
+	if !ok {
+		return nil
+	}
+	return s.leases.CountLoss(ctx, failover, missing)
+}
+
+// uncountedFailover is the last failover from a node, if an observation of that node at the given
+// time still shows what it had when it failed.
+func uncountedFailover(group watchdog.LeaseState, node string, observed time.Time) (state.Switch, bool) {
+	i := slices.IndexFunc(group.Failovers, func(s state.Switch) bool { return s.From == node })
+	if i < 0 || group.Primary == nil || group.Failovers[i].Failover.Missing.Compared {
+		return state.Switch{}, false
+	}
+	failover := group.Failovers[i]
+	failed := failover.Failover.Died.Time
+
+	latest := group.Primary.Switch
+	demotedAgain := latest != nil && latest.From == node && latest.Begun != failover.Begun
+	rebuilt := slices.ContainsFunc(group.History, func(r watchdog.Record) bool {
+		return r.Node == node && r.Started.After(failed) && r.Started.Before(observed)
+	})
+	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
+}
+
+// AckDataLoss acknowledges every failover that lost data, or may have.
+func (d *daemon) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossAnswer, error) {
+	var answer admin.AckDataLossAnswer
+	for _, s := range d.leases.State().Failovers {
+		if !s.Failover.NeedsAck() {
+			continue
+		}
+		if err := d.leases.AckLoss(ctx, s, by); err != nil {
+			return answer, err
+		}
+
+		record := watchdog.FailoverRecord(s)
+		record.Failover.AckedBy = by
+		answer.Failovers = append(answer.Failovers, record)
+	}
+	return answer, nil
+}

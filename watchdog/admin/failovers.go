@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// recentFor is how long status shows the last failover if there is nothing to acknowledge.
+const recentFor = 24 * time.Hour
+
+// RecentFailover is a failover that status shows.
+type RecentFailover struct {
+	ID                   string      `json:"id" tell:"all"` // in the history
+	To                   string      `json:"to" tell:"all"`
+	Time                 state.Stamp `json:"time"` // when To became writable
+	WriteDowntimeSeconds float64     `json:"write_downtime_seconds"`
+	watchdog.FailedOver
+	NeedsAck bool   `json:"needs_ack"`
+	Fix      string `json:"fix" tell:"always,all"`
+}
+
+// AckDataLossAnswer lists the failovers whose data loss was acknowledged.
+type AckDataLossAnswer struct {
+	Failovers []watchdog.Record `json:"failovers" tell:"always"`
+}
+
+// recentFailovers are the last failover, if it is recent, and all with an unacknowledged loss.
+func recentFailovers(group watchdog.LeaseState, now time.Time) []RecentFailover {
+	var out []RecentFailover
+	for i, s := range group.Failovers {
+		recent := i == 0 && now.Sub(s.Failover.Opened.Time) < recentFor
+		if !recent && !s.Failover.NeedsAck() {
+			continue
+		}
+
+		record := watchdog.FailoverRecord(s)
+		shown := RecentFailover{
+			ID:                   record.ID,
+			To:                   s.To,
+			Time:                 record.Ended,
+			WriteDowntimeSeconds: *record.OutageSeconds,
+			FailedOver:           *record.Failover,
+			NeedsAck:             s.Failover.NeedsAck(),
+		}
+		if shown.NeedsAck {
+			shown.Fix = recoveryStep(s, group.History) + "; then run `resilver ack --data-loss` on any node (docs/after-failover.md)"
+		}
+		out = append(out, shown)
+	}
+	return out
+}
+
+// recoveryStep is the next step towards getting a failover's missing transactions back.
+func recoveryStep(s state.Switch, history []watchdog.Record) string {
+	const checkApplication = "check the application's last writes before the failover"
+
+	// Only the first rebuild after the failover can have archived them.
+	for _, r := range slices.Backward(history) {
+		if r.Node != s.From || r.Started.Before(s.Failover.Died.Time) {
+			continue
+		}
+		if r.Archive != nil {
+			return fmt.Sprintf("review the archived transactions in %s on %s, and replay them on the primary", r.Archive.Path, s.From)
+		}
+		if r.Rebuilds() && r.Outcome == watchdog.Healed {
+			return checkApplication
+		}
+	}
+
+	switch missing := s.Failover.Missing; {
+	case !missing.Compared:
+		return fmt.Sprintf("if %s is down, start it with its data so that the transactions can be recovered; otherwise %s", s.From, checkApplication)
+	case missing.Transactions == 0:
+		return checkApplication
+	}
+	return fmt.Sprintf("run `resilver rejoin` on %s to archive the transactions that it still has, and replay the archive on the primary", s.From)
+}

@@ -1,0 +1,164 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// ClusterState is the overall state of the cluster, as one sidecar sees it.
+type ClusterState string
+
+// The values of ClusterState.
+const (
+	ClusterHealthy  ClusterState = "healthy"
+	ClusterDegraded ClusterState = "degraded"
+	ClusterNoWrites ClusterState = "no-writes"
+)
+
+// Verdict is what `resilver status` and the status page begin with. It quotes no server.
+type Verdict struct {
+	State   ClusterState `json:"state" tell:"all"`
+	Summary string       `json:"summary" tell:"all"`
+	// Failover says whether an automatic failover is possible now, and would be lossless.
+	Failover string `json:"failover" tell:"all"`
+}
+
+// VerdictOf judges a status, which may come from a sidecar of an older release.
+func VerdictOf(s Status) Verdict {
+	v := Verdict{State: ClusterNoWrites, Failover: s.failoverOutlook()}
+	writes, loss, problems := s.writes(), s.unacknowledgedLoss(), s.problems()
+
+	switch {
+	case writes.Starting:
+		v.Summary, problems = "NO WRITES: the cluster is starting", nil
+	case writes.Isolated:
+		v.Summary, problems = "NO WRITES on "+s.Node+": it is isolated, and cannot see the rest of the cluster", nil
+	case writes.Node == "" && !s.Quorum:
+		v.Summary = "NO WRITES: " + s.Node + " sees no writable primary"
+	case writes.Node == "":
+		v.Summary = "NO WRITES: there is no writable primary"
+	case writes.Blocked:
+		v.Summary = "NO WRITES: the primary " + writes.Node + " cannot commit"
+	case len(loss) > 0, len(problems) > 0:
+		v.State, v.Summary = ClusterDegraded, "DEGRADED: the primary "+writes.Node+" is writable"
+	default:
+		v.State, v.Summary = ClusterHealthy, "HEALTHY: the primary "+writes.Node+" is writable, and all nodes are healthy"
+	}
+
+	for _, problem := range slices.Concat(loss, problems) {
+		v.Summary += "; " + problem
+	}
+	return v
+}
+
+// writes falls back on the roles for a sidecar that is too old to report where writes go.
+func (s *Status) writes() state.Writes {
+	if s.Writes != nil {
+		return *s.Writes
+	}
+	for _, n := range s.Nodes {
+		if n.Role == state.RolePrimary && n.Health == state.HealthHealthy {
+			return state.Writes{Node: n.Name}
+		}
+	}
+	return state.Writes{}
+}
+
+// unacknowledgedLoss names the worst such loss, if there is one.
+func (s *Status) unacknowledgedLoss() (problem []string) {
+	for _, f := range s.RecentFailovers {
+		switch {
+		case f.NeedsAck && f.DataLoss == state.LossConfirmed:
+			return []string{"a failover LOST DATA"}
+		case f.NeedsAck:
+			problem = []string{"a failover may have lost data"}
+		}
+	}
+	return problem
+}
+
+// problems names in a few words each thing that keeps the cluster from being healthy now.
+func (s *Status) problems() []string {
+	var out []string
+	add := func(applies bool, problem string) {
+		if applies {
+			out = append(out, problem)
+		}
+	}
+
+	writes := s.writes()
+	add(!s.Quorum && s.Leader == "", "there is no quorum")
+	add(writes.Node != "" && writes.Reason != "" && !writes.Blocked, "split brain is possible")
+	for _, n := range s.Nodes {
+		problem := n.problem()
+		add(problem != "", n.Name+" "+problem)
+	}
+	add(len(s.Unheard) > 0, "no contact with "+strings.Join(s.Unheard, ", "))
+	add(s.Quorum && !s.CutOffSince.IsZero(), s.Node+" is isolated")
+	add(len(s.KeptOut) > 0, "the sidecar on "+strings.Join(s.KeptOut, ", ")+" is too old")
+	add(s.Failover != nil && !s.Failover.Ready, "failover is not ready")
+	add(s.Breaker.Open, "the circuit breaker is open")
+	add(len(s.Pauses) > 0, "automatic recovery is paused")
+	add(len(s.Secret) > 0, "the cluster secret needs attention")
+	return out
+}
+
+// problem completes a sentence that begins with the node's name; empty if it has none.
+func (n *NodeStatus) problem() string {
+	is := state.State{Conditions: n.Conditions}
+	switch {
+	case n.Health == state.HealthRebuilding:
+		return "is being rebuilt"
+	case n.Health == state.HealthCatchingUp:
+		return "is catching up"
+	case is.Has(state.NoReport):
+		return "is unreachable"
+	case is.Has(state.Starting), is.Has(state.NoData):
+		return "is starting"
+	case is.Is(state.Dead):
+		return "is down"
+	case is.Has(state.FormerPrimary):
+		return "has not rejoined"
+	case is.Has(state.Standstill):
+		return "is not replicating"
+	case n.Health == state.HealthLagging:
+		return "is lagging"
+	case n.Health != state.HealthHealthy:
+		return fmt.Sprintf("is unhealthy (%s)", cmp.Or(string(n.Reason), "state unknown"))
+	case is.Has(state.Offline):
+		return "is in offline_mode"
+	case is.Has(state.Crowded):
+		return "has too many connections"
+	case n.Reason != "", n.Detail != "":
+		return "has a warning"
+	case n.Role != state.RolePrimary && n.Drill != nil && n.Drill.Outcome == watchdog.Failed:
+		return "failed its last " + n.Drill.Trigger
+	}
+	return ""
+}
+
+// failoverOutlook contains "failover:" only while automatic failover is active. The manual tells
+// operators to wait for that prefix to appear or disappear.
+func (s *Status) failoverOutlook() string {
+	if s.FailoverSeconds == nil {
+		return "automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)"
+	}
+
+	text := fmt.Sprintf("failover: after %g s without a response", *s.FailoverSeconds)
+	if s.Paused != nil && s.Paused.Node == "" {
+		text += "; held by a pause"
+	}
+
+	switch {
+	case s.Failover != nil:
+		return text + "; " + s.Failover.Summary()
+	case s.writes().Node == "":
+		return text
+	}
+	return text + "; readiness unknown, because the primary's sidecar has not reported it"
+}

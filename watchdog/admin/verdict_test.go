@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+func TestVerdict(t *testing.T) {
+	for says, c := range map[string]struct {
+		change func(*Status)
+		want   ClusterState
+	}{
+		"HEALTHY: the primary db1": {func(*Status) {}, ClusterHealthy},
+		"no writable primary":      {func(s *Status) { s.Writes.Node = "" }, ClusterNoWrites},
+		"db1 cannot commit":        {func(s *Status) { s.Writes.Blocked = true }, ClusterNoWrites},
+		"NO WRITES on db1":         {func(s *Status) { s.Writes = &state.Writes{Isolated: true} }, ClusterNoWrites},
+		"split brain":              {func(s *Status) { s.Writes.Reason = "db2 is also writable" }, ClusterDegraded},
+		"no quorum":                {func(s *Status) { s.Quorum = false }, ClusterDegraded},
+		"db2 is unhealthy":         {func(s *Status) { s.Nodes[1].Health = state.HealthUnknown }, ClusterDegraded},
+		"db2 has a warning":        {func(s *Status) { s.Nodes[1].Reason = state.RowsDiffer }, ClusterDegraded},
+		"no contact with db3":      {func(s *Status) { s.Unheard = []string{"db3:7373"} }, ClusterDegraded},
+		"failover is not ready":    {func(s *Status) { s.Failover = &state.Readiness{} }, ClusterDegraded},
+		"circuit breaker":          {func(s *Status) { s.Breaker.Open = true }, ClusterDegraded},
+		"paused":                   {func(s *Status) { s.Pauses = []watchdog.Pause{{}} }, ClusterDegraded},
+		"may have lost data":       {func(s *Status) { s.RecentFailovers = []RecentFailover{{NeedsAck: true}} }, ClusterDegraded},
+	} {
+		s := Status{Node: "db1", Quorum: true, Writes: &state.Writes{Node: "db1"}, Nodes: []NodeStatus{
+			{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy},
+			{Name: "db2", Role: state.RoleReplica, Health: state.HealthHealthy},
+		}}
+		c.change(&s)
+
+		v := VerdictOf(s)
+		if v.State != c.want || !strings.Contains(v.Summary, says) {
+			t.Errorf("got %+v, want %s and %q", v, c.want, says)
+		}
+		if strings.Contains(v.Failover, "failover:") {
+			t.Errorf("the prefix of an active failover appears in %q", v.Failover)
+		}
+	}
+}
+
+func TestRecentFailovers(t *testing.T) {
+	then := state.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
+	group := watchdog.LeaseState{Failovers: []state.Switch{
+		{From: "db3", Failover: &state.Failover{Opened: then, Lossless: true}},
+		{From: "db2", Failover: &state.Failover{Opened: then, AckedBy: "ann"}},
+		{From: "db1", Failover: &state.Failover{Opened: then}},
+	}}
+
+	for age, want := range map[time.Duration]string{time.Hour: "db3 db1", 100 * recentFor: "db1"} {
+		var from []string
+		for _, f := range recentFailovers(group, then.Add(age)) {
+			from = append(from, f.From)
+		}
+		if got := strings.Join(from, " "); got != want {
+			t.Errorf("after %s status shows the failovers from %q, want %q", age, got, want)
+		}
+	}
+}

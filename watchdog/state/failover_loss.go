@@ -1,0 +1,104 @@
+package state
+
+import "fmt"
+
+// DataLoss says whether a failover lost writes that clients may have seen succeed.
+type DataLoss string
+
+// The values of DataLoss.
+const (
+	LossNone      DataLoss = "none"
+	LossPossible  DataLoss = "possible"
+	LossConfirmed DataLoss = "confirmed"
+)
+
+// Missing counts the former primary's transactions that its successor did not get.
+type Missing struct {
+	Transactions int64 `json:"transactions"`
+	// Compared says that the former primary has returned and its GTIDs were counted.
+	Compared bool `json:"compared"`
+	// Exact says that it had lost nothing itself. Otherwise Transactions is a lower bound.
+	Exact bool `json:"exact"`
+}
+
+// DataLoss is the verdict on the evidence so far.
+func (f *Failover) DataLoss() DataLoss {
+	switch {
+	case f.Lossless:
+		return LossNone
+	case f.Missing.Transactions > 0, f.Lacks != "":
+		return LossConfirmed
+	case f.Missing.Exact:
+		return LossNone
+	}
+	return LossPossible
+}
+
+// NeedsAck says that data was or may have been lost, and no operator has acknowledged that.
+func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedBy == "" }
+
+// CountMissing compares the returned former primary with its successor at the time of the promotion.
+// durable says that no crash can have cost it transactions. ok is false if its data is not what it
+// had when it failed, as after a restore.
+func (s *Switch) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
+	f := s.Failover
+	if f.PromotedAt == "" || former.ServerUUID != s.FromServer {
+		return missing, false
+	}
+	for _, extra := range lackedBy(f.PromotedAt, former.Executed) {
+		if !isOf(extra.source, s.FromServer) {
+			return missing, false
+		}
+	}
+
+	count := CountBeyond(former.Executed, f.PromotedAt)
+	hasReplicated := len(lackedBy(former.Executed, WrittenOn(f.PromotedAt, s.FromServer))) == 0
+	intact := durable && hasReplicated && count >= f.Missing.Transactions && f.Cause != PrimaryBehind
+	return Missing{Transactions: max(count, f.Missing.Transactions), Compared: true, Exact: intact}, true
+}
+
+// Kept says what became of the last transactions of the former primary.
+func (f *Failover) Kept(former string) string {
+	if f.Lossless {
+		return f.losslessText(former)
+	}
+
+	unknown := "resilver counts them if " + former + " returns with its data"
+	if f.Missing.Compared {
+		unknown = "the exact number is unknown, because " + former + " may have lost some in its crash"
+	}
+
+	count := transactions(f.Missing.Transactions)
+	switch {
+	case f.DataLoss() == LossNone:
+		return "no data was lost: " + former + " returned, and all its transactions had been replicated"
+	case f.DataLoss() == LossPossible:
+		return fmt.Sprintf("POSSIBLE DATA LOSS: the last transactions on %s may not have reached the new primary; %s", former, unknown)
+	case f.Missing.Transactions == 0: // recorded by an older release
+		return fmt.Sprintf("DATA LOSS: transactions committed on %s did not reach the new primary (GTIDs: at least %s)", former, f.Lacks)
+	case f.Missing.Exact:
+		return fmt.Sprintf("DATA LOSS: %s committed on %s did not reach the new primary", count, former)
+	}
+	return fmt.Sprintf("DATA LOSS: at least %s committed on %s did not reach the new primary; %s", count, former, unknown)
+}
+
+func (f *Failover) losslessText(former string) string {
+	text := "no acknowledged write was lost"
+	if f.Missing.Transactions > 0 {
+		text += fmt.Sprintf(" (%s had %s still waiting for semi-sync)", former, transactions(f.Missing.Transactions))
+	}
+
+	// The other nodes cannot know what was done on an unreachable host.
+	nothingMissing := f.Missing.Exact && f.Missing.Transactions == 0
+	if f.Cause == NoReport && !nothingMissing {
+		text += ", unless someone shut down mysqld on " + former + " or killed its sessions during a network partition"
+	}
+	return text
+}
+
+func transactions(n int64) string {
+	if n == 1 {
+		return "1 transaction"
+	}
+	return fmt.Sprintf("%d transactions", n)
+}
