@@ -49,7 +49,7 @@ type assessed struct {
 
 func assess(m state.Memory, in state.Looks, at time.Time) (assessed, state.Memory) {
 	s, m := state.Assess(m, in, at)
-	return assessed{state.Diagnose(s, nil), s, s.Lag}, m
+	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
 // once assesses a server that was never seen before.

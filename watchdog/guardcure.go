@@ -27,9 +27,6 @@ func CureOn(id, node string) string {
 // affectedNode stands in for the name of the node if none is available, as in the manual.
 const affectedNode = "the affected node"
 
-// NameNode names the host in a fix that package state has worded without knowing the node.
-func NameNode(fix, node string) string { return strings.ReplaceAll(fix, affectedNode, node) }
-
 // withNode fills in the {node} placeholder of a fix.
 func withNode(fix, node string) string { return strings.ReplaceAll(fix, "{node}", node) }
 

@@ -155,13 +155,13 @@ func (g *guards) fault() {
 		why = noneErrant
 	}
 	lost := down && !g.in.Facts.known() // whether it is dead is not known, and `resilver rebuild` refuses, too
-	way := NameNode(s.MachineWay(), g.node())
+	way := s.MachineWay(g.node())
 	if !lost && (down || s.Is(state.Dead)) && way == "" {
 		why = "resilver does not rebuild automatically while mysqld is down; run `resilver rebuild` on " + g.node()
 	}
 	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.Underway) || g.in.Manual || g.in.Wiped != nil, class, why)
 	if lost && fixable.Verdict != Pass {
-		fixable.Cure = NameNode(g.in.Facts.Self.Trouble.WayOut(), g.node())
+		fixable.Cure = g.in.Facts.Self.Trouble.WayOut(g.node())
 	}
 	if way != "" && fixable.Verdict != Pass {
 		fixable.Cure = way
@@ -205,13 +205,13 @@ func (g *guards) server() {
 	case d == nil:
 		g.pass(id, "responding")
 	case d.Dead.Open() != "":
-		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = NameNode(cmp.Or(g.in.State.MachineWay(), f.Self.Trouble.WayOut()), g.node())
+		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = cmp.Or(g.in.State.MachineWay(g.node()), f.Self.Trouble.WayOut(g.node()))
 		return
 	case d.Untold && !g.in.Manual && g.in.Wiped == nil:
 		g.add(id, false, d.words(), d.words()+", and the service manager cannot tell a crash from a deliberate stop; run `resilver rebuild` on "+g.node())
 	default:
 		if dead := g.add(id, d.Dead.Text == "", d.words(), d.words()+": "+d.Dead.Text); dead.Verdict != Pass {
-			dead.Cure = NameNode(cmp.Or(g.in.State.MachineWay(), state.TroubleDown.WayOut()), g.node())
+			dead.Cure = cmp.Or(g.in.State.MachineWay(g.node()), state.TroubleDown.WayOut(g.node()))
 		}
 		seen = ", as last seen"
 	}

@@ -387,9 +387,7 @@ func (l *Loop) Diagnosis() state.Diagnosis {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	d := state.Diagnose(l.state, l.outlook(time.Now()))
-	d.Cure = NameNode(d.Cure, l.o.Node)
-	return d
+	return state.Diagnose(l.o.Node, l.state, l.outlook(time.Now()))
 }
 
 // State is what this node is, as of the last pass.

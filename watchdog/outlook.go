@@ -28,7 +28,7 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 		c = l.closing()
 	case s.Chief().ID == "" && s.InTime():
 		c = l.unproven(state.NotProven, &l.obs)
-	case s.Chief().Is(state.Dead) && s.MachineWay() == "" && l.lastSeen.Reachable && len(l.lastSeen.Sources) == 0:
+	case s.Chief().Is(state.Dead) && !s.HasHostFault() && l.lastSeen.Reachable && len(l.lastSeen.Sources) == 0:
 		c.ID = state.DownAlone
 	}
 	var byWord state.Condition
@@ -85,7 +85,7 @@ func prospect(s state.State, d Decision, brokenFor time.Duration, node string) s
 // another one stands for it.
 func atPrimary(s state.State) state.ID {
 	switch {
-	case s.MachineWay() != "", s.Chief().Is(state.Unanswered) && !s.Is(state.Dead):
+	case s.HasHostFault(), s.Chief().Is(state.Unanswered) && !s.Is(state.Dead):
 		return state.NeverRebuilt
 	case s.Has(state.NoSource) && s.Explained(): // resilver keeps it read-only, and that condition has the fix
 		return state.NeverRebuilt

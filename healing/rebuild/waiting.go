@@ -56,7 +56,7 @@ func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish, is state.State) wa
 	d := watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: rec.ID, Donor: rec.Donor, Method: rec.Method}
 	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.j.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
 		why := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s", rec.ID, rec.Donor, rec.Method, rec.Node)
-		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: watchdog.Fail, Value: why, Want: "none", Reason: why, Cure: watchdog.WaitingWays}}
+		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: watchdog.Fail, Value: why, Want: "none", Reason: why, Cure: "on " + rec.Node + ", " + watchdog.WaitingWays}}
 		return d
 	}
 	r.asked(w)
@@ -75,7 +75,7 @@ func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish, is state.State) wa
 		if errors.Is(err, errUseless) {
 			verdict = watchdog.Fail
 		}
-		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Cure: watchdog.CureOf("copy")}}
+		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Cure: watchdog.CureOn("copy", rec.Node)}}
 	}
 	d.WouldAct, d.Useless = len(watchdog.Failing(d.Guards)) == 0, watchdog.Voiding(d.Guards)
 	return d

@@ -178,7 +178,7 @@ func (k *Keeper) whole(members []string) bool {
 // arm has the holders keep to these terms. It says why they cannot, or fails for want of a majority.
 func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.WriteLease, obs *state.Observation) (against state.Condition, err error) {
 	if !k.o.Holder.StandsBy() {
-		return unleased("no fence process is running to set it read-only if its sidecar fails", state.StartsFence), nil
+		return unleased("no fence process is running to set it read-only if its sidecar fails", state.StartsFence(k.o.Node)), nil
 	}
 	if against := k.examine(ctx, obs); against.ID != "" {
 		return against, nil

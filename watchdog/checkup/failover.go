@@ -2,7 +2,6 @@ package checkup
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"resilver/watchdog/state"
@@ -45,7 +44,7 @@ func (f *Findings) failover(node string, is Failover, durable bool) {
 		f.Pass(id, "resilver fails over %s after the primary fails, and no acknowledged write is lost", state.Took(l.After))
 	}
 	if is.Auto && !is.StandsBy {
-		f.Warn("fence", "no fence process is running on "+node+", so there is no automatic failover while it is the primary", strings.Replace(state.StartsFence, "on the primary", "on "+node, 1))
+		f.Warn("fence", "no fence process is running on "+node+", so there is no automatic failover while it is the primary", state.StartsFence(node))
 	}
 	if is.Auto && is.Lease != nil && len(is.Lease.Events) > 0 && is.Grant != "" {
 		f.Warn("failover-events", "the primary's scheduled events would not run on "+node+" after a failover", "run as root on the primary: "+is.Grant)

@@ -117,8 +117,8 @@ func (f *Findings) server(facts Facts) {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
 		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+grant(facts, facts.Grants)+";")
 	case !s.Reachable:
-		fix := cmp.Or(facts.State.MachineWay(), s.Trouble.WayOut())
-		f.Fail("server", facts.unanswered().Say().Detail, watchdog.NameNode(fix, facts.Node))
+		fix := cmp.Or(facts.State.MachineWay(facts.Node), s.Trouble.WayOut(facts.Node))
+		f.Fail("server", facts.unanswered().Say().Detail, fix)
 	case facts.GrantsErr != "":
 		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr, "compare them with the output of `resilver grants` on "+facts.Node)
 	default:
@@ -216,8 +216,8 @@ func (f *Findings) unit(facts Facts) {
 func (f *Findings) replica(facts Facts) {
 	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "provision" && g.Verdict == watchdog.Pass }) {
 		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
-	} else if way := facts.State.MachineWay(); facts.Server.Reachable && way != "" {
-		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Say().Detail, watchdog.NameNode(way, facts.Node))
+	} else if way := facts.State.MachineWay(facts.Node); facts.Server.Reachable && way != "" {
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Say().Detail, way)
 	} else if facts.Server.Reachable && !facts.State.Replicates() {
 		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Says(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
 	}

@@ -146,7 +146,7 @@ func (c *change) words() string {
 	case f.is == healthy:
 		return colons("healthy, but "+f.reason, detail)
 	case f.reason == string(state.Behind):
-		return f.is + ", " + detail
+		return colons(f.is, detail)
 	}
 	return colons(f.is, f.reason, detail)
 }

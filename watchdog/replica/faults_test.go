@@ -133,7 +133,7 @@ func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state
 	for {
 		in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
 		s, m = state.Assess(m, in, time.Now())
-		d := state.Diagnose(s, nil)
+		d := state.Diagnose("db2", s, nil)
 		if d.Class == class && d.Reason == reason {
 			return s.Fault()
 		}

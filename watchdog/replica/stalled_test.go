@@ -99,7 +99,7 @@ func TestStalled(t *testing.T) {
 						"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
 					}}}
 				s, m = state.Assess(m, in, time.Now().Add(after))
-				d = state.Diagnose(s, nil)
+				d = state.Diagnose("db2", s, nil)
 			}
 			look(0)
 			l.dead.Store(true)

@@ -29,7 +29,7 @@ type assessed struct {
 
 func assess(m Memory, in Looks, at time.Time) (assessed, Memory) {
 	s, m := Assess(m, in, at)
-	return assessed{Diagnose(s, nil), s, s.Lag}, m
+	return assessed{Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
 // diagnose assesses a server of which nothing else is known than that of the primary, if anything.

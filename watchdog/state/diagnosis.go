@@ -131,12 +131,12 @@ type Diagnosis struct {
 }
 
 // Diagnose is the diagnosis of a state with that outlook. What guards refuse, a plan says itself.
-func Diagnose(s State, outlook []Condition) Diagnosis {
+func Diagnose(node string, s State, outlook []Condition) Diagnosis {
 	if (State{Conditions: outlook}).Is(refusal) {
 		outlook = []Condition{{ID: Undecided}}
 	}
 	c := s.Cause()
-	d := Diagnosis{Class: c.Class, Reason: c.Reason, Detail: s.Say().Detail, Cure: s.Say(outlook...).Cure, Since: s.Since, Ladder: s.Turn.Ladder()}
+	d := Diagnosis{Class: c.Class, Reason: c.Reason, Detail: s.Say().Detail, Cure: s.SayOf(node, outlook...).Cure, Since: s.Since, Ladder: s.Turn.Ladder()}
 	switch d.Evidence.GTID = c.GTID; {
 	case d.Detail != "" || !s.InTime():
 	case s.sourced:

@@ -118,5 +118,7 @@ func (v View) whyNoFailover(fresh time.Duration) Condition {
 // TriggerFailover is of the history's record of one. It has held no lease, and is in no budget.
 const TriggerFailover = "failover"
 
-// StartsFence is the way to a process that stands by for a sidecar.
-const StartsFence = "on the primary, run `systemctl start resilver-fence`; without systemd, restart `resilver supervise` or run `resilver fence` beside the sidecar"
+// StartsFence says how to start the fence process on a node.
+func StartsFence(node string) string {
+	return "on " + node + ", run `systemctl start resilver-fence`; without systemd, restart `resilver supervise` or run `resilver fence` beside the sidecar"
+}

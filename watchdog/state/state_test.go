@@ -49,7 +49,7 @@ func (a *answer) State(name, primary string) State {
 func known(t *testing.T, in Looks) (own, heard, asked State) {
 	t.Helper()
 	own, m := Assess(Memory{}, in, now)
-	sent, err := json.Marshal(answer{Report: m.Report(own, nil, in.Own, in.Own, now), Observation: in.Own, Diagnosis: Diagnose(own, nil)})
+	sent, err := json.Marshal(answer{Report: m.Report(own, nil, in.Own, in.Own, now), Observation: in.Own, Diagnosis: Diagnose("db2", own, nil)})
 	var got answer
 	if err != nil || json.Unmarshal(sent, &got) != nil {
 		t.Fatalf("%s: %v", sent, err)
@@ -155,7 +155,7 @@ func TestWhoAsksGoesByTheNewestLook(t *testing.T) {
 		"it has just been opened too": {seen(), opened(world(seen())).Own, "read write prefer"},
 	} {
 		s, m := Assess(Memory{}, world(c.was), now)
-		p := answer{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose(s, nil)}
+		p := answer{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose("db2", s, nil)}
 		if got := fitFor(p.State("db2", "db1")); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}

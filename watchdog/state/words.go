@@ -180,20 +180,23 @@ func (c Condition) needsHand() bool {
 
 // MachineWay is what ends a condition that the server's machine tells, where a rebuild does not;
 // empty where there is none.
-func (s State) MachineWay() string {
+func (s State) MachineWay(node string) string {
 	if c := s.Find(OfMachine); c.ID != ServerDies {
-		return c.Cure()
+		return c.CureOn(node)
 	}
 	return ""
 }
 
+// HasHostFault says that MachineWay has a fix.
+func (s State) HasHostFault() bool { return s.MachineWay("") != "" }
+
 // WayOut is what ends the trouble of a server that cannot be looked at, where it is not
 // known to be dead: else a rebuild can make it anew.
-func (t Trouble) WayOut() string {
+func (t Trouble) WayOut(node string) string {
 	if t == TroubleDown || t == TroubleNone {
-		return Condition{ID: MaybeAlive}.Cure()
+		return Condition{ID: MaybeAlive}.CureOn(node)
 	}
-	return Condition{ID: t.condition()}.Cure()
+	return Condition{ID: t.condition()}.CureOn(node)
 }
 
 // maxQuoted bounds what is quoted, in bytes: messages quote statements.

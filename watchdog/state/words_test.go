@@ -24,7 +24,7 @@ func TestEveryRowHasWords(t *testing.T) {
 		}
 		c := full(r.id)
 		for _, place := range arguments.FindAllStringSubmatch(r.words+r.way, -1) {
-			if c.argument(place[1]) == "" {
+			if c.argument(place[1]) == "" && place[1] != "self" {
 				t.Errorf("%s has a place for %s, which is no argument", r.id, place[0])
 			}
 		}
@@ -75,5 +75,16 @@ func TestWhatIsSaidOfASilentNode(t *testing.T) {
 	r := Report{Edition: edition, Conditions: []Condition{{ID: RowMissing}, {ID: RowsDiffer}}, Outlook: []Condition{{ID: RebuiltSoon}}, Sentences: Sentences{Detail: "old"}}.Unheard()
 	if want := (Condition{ID: NoReport}).Words() + "; " + (Condition{ID: RowsDiffer}).Words(); r.Say().Detail != want || r.Health != HealthUnreachable || r.Reason != NoReport {
 		t.Errorf("%+v, %+v", r, r.Say())
+	}
+}
+
+// TestFixesNameTheHost: status prints every node's problems on every host.
+func TestFixesNameTheHost(t *testing.T) {
+	vague := regexp.MustCompile(`\b(here|there|this node|affected node|SELF)\b`)
+	for _, r := range table {
+		c := full(r.id)
+		if text := c.Words() + "; " + c.CureOn("db2"); vague.MatchString(text) {
+			t.Errorf("%s says %q", r.id, text)
+		}
 	}
 }
