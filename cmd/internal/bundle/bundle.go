@@ -52,7 +52,7 @@ type Node struct {
 	Address string `yaml:"address"` // host name or address
 }
 
-const head = "# All that node %s of cluster %s needs, for `resilver install`. It holds keys: remove it there afterwards.\n"
+const head = "# Bundle for `resilver install` on node %s of cluster %s. It contains keys: delete it after the installation.\n"
 
 // Write writes it to a file that only its owner can read, in the place of an
 // earlier one.
@@ -71,10 +71,10 @@ func Read(path string) (Bundle, error) {
 	var b Bundle
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return b, fmt.Errorf("read the bundle: %w; `resilver setup` makes one for each node", err)
+		return b, fmt.Errorf("read the bundle: %w; run `resilver setup` to create one for each node", err)
 	}
 	if err == nil && (info.Size() > maxFile || !info.Mode().IsRegular()) {
-		return b, fmt.Errorf("%s is no bundle", path)
+		return b, fmt.Errorf("%s is not a bundle", path)
 	}
 	if err != nil {
 		return b, fmt.Errorf("read the bundle: %w", err)
@@ -85,10 +85,10 @@ func Read(path string) (Bundle, error) {
 	}
 	err = yaml.Unmarshal(text, &b)
 	if b.Format > Format {
-		return b, fmt.Errorf("%s was made by a newer resilver (format %d, here %d): copy that program to this node, too", path, b.Format, Format)
+		return b, fmt.Errorf("%s was created by a newer resilver (format %d, supported: %d): copy the newer binary to this node too", path, b.Format, Format)
 	}
 	if err != nil || !b.Whole {
-		return b, fmt.Errorf("%s is no bundle of `resilver setup`, or was cut on its way: copy it once more", path)
+		return b, fmt.Errorf("%s is truncated or is not a bundle from `resilver setup`: copy it again", path)
 	}
 	return b, b.check(path)
 }
@@ -97,16 +97,16 @@ func Read(path string) (Bundle, error) {
 func (b Bundle) check(path string) error {
 	for _, name := range []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", "gossip.key"} {
 		if b.Files[name] == "" {
-			return fmt.Errorf("%s has no %s: make it anew with `resilver setup --cluster %s --renew %s`", path, name, b.Cluster, b.Node)
+			return fmt.Errorf("%s has no %s: recreate it with `resilver setup --cluster %s --renew %s`", path, name, b.Cluster, b.Node)
 		}
 	}
 	for name := range b.Files {
 		if name != filepath.Base(name) || strings.HasPrefix(name, ".") {
-			return fmt.Errorf("%s has a file named %q, which `resilver setup` never makes", path, name)
+			return fmt.Errorf("%s contains a file named %q, which `resilver setup` never creates", path, name)
 		}
 	}
 	if !slices.ContainsFunc(b.Nodes, func(n Node) bool { return n.Name == b.Node }) {
-		return fmt.Errorf("%s does not say where %s is", path, b.Node)
+		return fmt.Errorf("%s has no address for %s", path, b.Node)
 	}
 	return nil
 }

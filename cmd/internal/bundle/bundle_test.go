@@ -76,7 +76,7 @@ func TestReadRefuses(t *testing.T) {
 	for name, text := range b.Files {
 		leading.Files[name] = text
 	}
-	for want, b := range map[string]Bundle{"made by a newer resilver": newer, "has no ca.crt": lacking, `a file named "../passwd"`: leading} {
+	for want, b := range map[string]Bundle{"created by a newer resilver": newer, "has no ca.crt": lacking, `a file named "../passwd"`: leading} {
 		path := filepath.Join(t.TempDir(), "db1"+Suffix)
 		if err := b.Write(path); err != nil {
 			t.Fatal(err)

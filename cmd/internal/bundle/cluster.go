@@ -44,7 +44,7 @@ type Cluster struct {
 }
 
 // ErrNotMade means that the directory holds no cluster yet.
-var ErrNotMade = errors.New("no cluster was made there")
+var ErrNotMade = errors.New("the directory contains no cluster")
 
 // Make makes a cluster of these nodes in dir: authority, gossip key, password. Keys
 // that `resilver certs init` has made there are taken as they are.
@@ -119,7 +119,7 @@ func (c *Cluster) Move(ctx context.Context, nodes []Node) (moved bool, err error
 	for _, n := range nodes {
 		i := slices.IndexFunc(all, func(known Node) bool { return known.Name == n.Name })
 		if i < 0 {
-			return false, fmt.Errorf("no node of %s is called %q: --add adds one", c.Name, n.Name)
+			return false, fmt.Errorf("cluster %s has no node %q: use --add to add it", c.Name, n.Name)
 		}
 		if n.Address != "" && n.Address != all[i].Address {
 			all[i].Address, moved = n.Address, true
@@ -149,10 +149,10 @@ func (c *Cluster) with(ctx context.Context, nodes []Node) ([]Node, error) {
 		for _, known := range all {
 			cure := ""
 			if n.Name == known.Name && slices.Contains(c.Nodes, known) {
-				cure = fmt.Sprintf("; `resilver setup --cluster %s --renew %s` makes it a new bundle", quote.Shell(c.Name), quote.Shell(n.Name+"="+n.Address))
+				cure = fmt.Sprintf("; run `resilver setup --cluster %s --renew %s` to create a new bundle for it", quote.Shell(c.Name), quote.Shell(n.Name+"="+n.Address))
 			}
 			if n.Name == known.Name || n.Address == known.Address {
-				return nil, fmt.Errorf("%s=%s: there is already %s=%s%s", n.Name, n.Address, known.Name, known.Address, cure)
+				return nil, fmt.Errorf("%s=%s conflicts with the existing node %s=%s%s", n.Name, n.Address, known.Name, known.Address, cure)
 			}
 		}
 		all = append(all, n)
@@ -165,7 +165,7 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	b := Bundle{Format: Format, Cluster: c.Name, Node: name, Nodes: c.Nodes, Files: map[string]string{}}
 	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Name == name })
 	if i < 0 {
-		return b, fmt.Errorf("no node of %s is called %q", c.Name, name)
+		return b, fmt.Errorf("cluster %s has no node %q", c.Name, name)
 	}
 	dir, err := os.MkdirTemp(c.Dir, ".issue-")
 	if err != nil {
@@ -178,13 +178,22 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	for name, from := range map[string]string{peer.CACertFile: dir, name + ".crt": dir, name + ".key": dir, GossipKeyFile: c.Dir, PasswordFile: c.Dir} {
 		text, err := os.ReadFile(filepath.Join(from, name))
 		if err != nil {
-			return b, fmt.Errorf("make the bundle: %w", err)
+			return b, fmt.Errorf("create the bundle: %w", err)
 		}
 		b.Files[name] = string(text)
 	}
 	b.Files[ConfigFile], err = c.config(ctx, c.Nodes[i])
 	return b, err
 }
+
+// policyComment goes above the section, because the comments at the ends of its lines
+// decide whether they count as generated.
+const policyComment = `# The generated policy lines are initial values, NOT necessarily those in effect:
+# "resilver mode heal" and "resilver config set" override them cluster-wide without
+# rewriting this file. Run "resilver config" to see the values in effect.
+# To pin one of these lines on this node, end it with a comment of your own, replacing
+# any generated comment. Other keys that you add always override cluster-wide values.
+`
 
 // config is the configuration of a node but for what its server decides.
 func (c *Cluster) config(ctx context.Context, n Node) (string, error) {
@@ -196,7 +205,8 @@ func (c *Cluster) config(ctx context.Context, n Node) (string, error) {
 	for _, other := range c.Nodes {
 		join = append(join, quote.YAML(net.JoinHostPort(other.Address, strconv.Itoa(config.Default().Cluster.GossipPort))))
 	}
-	text := fmt.Sprintf(`# resilver on %[1]s. docs/configuration.md has every key; `+"`resilver check-config FILE`"+` checks them.
+	text := fmt.Sprintf(`# resilver configuration for %[1]s. See docs/configuration.md for all keys.
+# Validate changes with "resilver check-config FILE".
 node:
   name: %[7]s
 cluster:
@@ -208,7 +218,7 @@ cluster:
     ca: %[6]s
     cert: %[8]s%[1]s.crt
     key: %[8]s%[1]s.key
-`+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), Etc+GossipKeyFile, Etc+peer.CACertFile, quote.YAML(n.Name), Etc)
+`+policyComment+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), Etc+GossipKeyFile, Etc+peer.CACertFile, quote.YAML(n.Name), Etc)
 	if c.Failover != "" {
 		text += "  failover: " + c.Failover + "\n"
 	}
@@ -233,7 +243,7 @@ func advertised(ctx context.Context, address string) (string, error) {
 		}
 	}
 	if host, port, err := net.SplitHostPort(address); err == nil {
-		return "", fmt.Errorf("%s: write %s, without the port %s: install finds the server by itself", address, host, port)
+		return "", fmt.Errorf("%s: write %s, without the port %s: install detects the server automatically", address, host, port)
 	}
-	return "", fmt.Errorf("no address is found for %s: write it in its place", address)
+	return "", fmt.Errorf("cannot resolve %s: specify its IP address instead", address)
 }

@@ -54,10 +54,10 @@ func Open(o Options) (*Ring, error) {
 	if r.read(); r.unread != nil {
 		return nil, r.unread
 	} else if len(r.file) == 0 {
-		return nil, fmt.Errorf("%s has no secret: give all nodes the same, such as `%s` makes", o.Source, Make)
+		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes", o.Source, Make)
 	}
 	if _, err := statedir.Load(filepath.Join(o.StateDir, endedFile), &r.ended); err != nil {
-		return nil, fmt.Errorf("read which secrets were ended: %w; remove that file, and them from %s", err, o.Source)
+		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s", err, o.Source)
 	}
 	r.stored = len(r.ended)
 	oldest := materialOf(rand.Text() + rand.Text()) // with an ended one it would be at one with the nodes that were removed
@@ -67,7 +67,7 @@ func Open(o Options) (*Ring, error) {
 		r.outcast = oldest.id
 	}
 	if n := len(oldest.text.Reveal()); n < least {
-		return nil, fmt.Errorf("the cluster's secret has %d characters: use one that `%s` makes", n, Make)
+		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`", n, Make)
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (r *Ring) set(oldest material, uses string) {
 		}
 	}
 	if r.unsaved = errors.Join(unwritten, unstored); r.unsaved != nil {
-		r.unsaved = fmt.Errorf("write this node's keys: %w", r.unsaved)
+		r.unsaved = fmt.Errorf("write the node's keys: %w", r.unsaved)
 	}
 }
 
@@ -183,7 +183,7 @@ func (r *Ring) EndBefore(id string) error {
 	defer r.mu.Unlock()
 	i := index(r.valid, id)
 	if i < 0 {
-		return fmt.Errorf("%s has the new secret no more", r.o.Source)
+		return fmt.Errorf("%s no longer contains the new secret", r.o.Source)
 	}
 	r.ended = append(r.ended, r.said().Valid[:i]...)
 	r.set(r.valid[i], id)

@@ -187,7 +187,7 @@ func TestUsedOnceAllHaveIt(t *testing.T) {
 	c.settle()
 	for _, n := range c {
 		n.has(t, next, old, next)
-		if says := c.says(n); !strings.HasSuffix(says, "-> `resilver secret end`") {
+		if says := c.says(n); !strings.HasSuffix(says, "-> run `resilver secret end`") {
 			t.Error(says)
 		}
 	}
@@ -224,12 +224,12 @@ func TestEndedForGood(t *testing.T) {
 	c.settle()
 	c[1].start(t)
 	c[1].has(t, next, next)
-	if c[1].file = next + "\nnew: " + old; !strings.Contains(c.says(c[1]), "is not taken: it was ended") {
+	if c[1].file = next + "\nnew: " + old; !strings.Contains(c.says(c[1]), "is rejected: it was revoked") {
 		t.Error(c.says(c[1]))
 	}
 	c[2].file = old
 	c[2].start(t)
-	if says := c.says(c[2]); slices.Contains(c[2].Said().Valid, materialOf(old).id) || c[2].Agreed(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was ended") {
+	if says := c.says(c[2]); slices.Contains(c[2].Said().Valid, materialOf(old).id) || c[2].Agreed(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was revoked") {
 		t.Errorf("with the ended one alone it has %+v: %s", c[2].Said(), says)
 	}
 	c[2].file = next
@@ -243,10 +243,10 @@ func TestAnotherSecretIsNamed(t *testing.T) {
 	c[0].file = other
 	c[0].start(t)
 	c.settle()
-	if says := c.says(c[0]); c[0].Agreed(c.seenBy(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, is not that of db2, db3") {
+	if says := c.says(c[0]); c[0].Agreed(c.seenBy(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, differs from that of db2, db3") {
 		t.Error(says)
 	}
-	if says := c.says(c[1]); !c[1].Agreed(c.seenBy(c[1])) || !strings.HasPrefix(says, "warn: db1 has another secret than the group") {
+	if says := c.says(c[1]); !c[1].Agreed(c.seenBy(c[1])) || !strings.HasPrefix(says, "warn: db1 has a different secret") {
 		t.Error(says)
 	}
 	c[0].file = old
@@ -254,7 +254,7 @@ func TestAnotherSecretIsNamed(t *testing.T) {
 	c[0].has(t, old, old)
 
 	two := cluster{c[0], started(t, "db2", other)}
-	if says := two.says(two[0]); !strings.Contains(says, "is not that of db2, and neither has a majority") {
+	if says := two.says(two[0]); !strings.Contains(says, "differs from that of db2, and neither has a majority") {
 		t.Error(says)
 	}
 	two[1].file = old
@@ -266,7 +266,7 @@ func TestAnotherSecretIsNamed(t *testing.T) {
 func TestOwnPasswordNeedsAMajority(t *testing.T) {
 	c := three(t, old)
 	for i, agreed := range []bool{false, true} {
-		if c[i].OwnPassword(secret.New("of an operator")); c[0].Agreed(c.seenBy(c[0])) != agreed || !strings.Contains(c.says(c[0]), "db1 has another password") {
+		if c[i].OwnPassword(secret.New("of an operator")); c[0].Agreed(c.seenBy(c[0])) != agreed || !strings.Contains(c.says(c[0]), "db1 has a different replication password") {
 			t.Errorf("with %d nodes: %s", i+1, c.says(c[0]))
 		}
 	}
@@ -285,9 +285,9 @@ func TestLinesInAnotherOrder(t *testing.T) {
 // TestFilesThatAreAmiss: a node that runs keeps the group's secret, and says what it has not taken.
 func TestFilesThatAreAmiss(t *testing.T) {
 	for file, want := range map[string]string{
-		old + "\nnew: passwordpassword": "the new secret in the file is not taken",
-		old + "\nnew: x":                "the new secret in the file is not taken",
-		"":                              "the file lacks the group's secret",
+		old + "\nnew: passwordpassword": "the new secret in the file is rejected",
+		old + "\nnew: x":                "the new secret in the file is rejected",
+		"":                              "the file lacks the cluster's secret",
 	} {
 		c := three(t, old)
 		c[0].file = file

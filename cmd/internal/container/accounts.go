@@ -96,7 +96,7 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 // script has the statements a line each, as the server reads them.
 func script(statements []string) (string, error) {
 	if slices.ContainsFunc(statements, func(statement string) bool { return strings.Contains(statement, "\n") }) {
-		return "", errors.New("the name or the password of an account has more than one line")
+		return "", errors.New("an account name or password contains a line break")
 	}
 	return strings.Join(slices.Concat(statements, []string{""}), ";\n"), nil
 }

@@ -250,7 +250,7 @@ func (c *kept) changedOnReplicas() {
 	must(c.t, c.nodes[2].Alone(c.t.Context(), "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"))
 	c.keep(c.nodes[1:]...)
 	c.pending("is missing", c.nodes[1])
-	c.pending("has another password", c.nodes[2])
+	c.pending("has a different password", c.nodes[2])
 	c.keep(c.nodes[0]) // which asks for them at once, and then rarely
 	c.right()
 }
@@ -294,8 +294,8 @@ func (c *kept) newSecret() {
 	if on[0].keeper.State().Pending == "" {
 		t.Error("all is done before anything was")
 	}
-	c.pending("no majority", on[0])
-	c.pending("has not arrived", on[1])
+	c.pending("waiting for a quorum", on[0])
+	c.pending("has not replicated", on[1])
 	c.until("more passes", func() (bool, string) { return c.asked.Load() > asked+1, "" })
 	for _, n := range on {
 		if own := n.keeper.Logins()[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
@@ -358,7 +358,7 @@ func (c *kept) stored(n *keptNode) {
 	c.t.Helper()
 	c.until(n.Name+" to store the wanted password", func() (bool, string) {
 		source, err := mysqld.Live{Server: n.db}.SourceConfig(c.t.Context())
-		return source.Password == c.wanted().Replication && !strings.Contains(n.keeper.State().Pending, "for its source"), fmt.Sprint(n.keeper.State(), err)
+		return source.Password == c.wanted().Replication && !strings.Contains(n.keeper.State().Pending, "source "), fmt.Sprint(n.keeper.State(), err)
 	})
 }
 
@@ -373,7 +373,7 @@ func (c *kept) stoppedThreads() {
 	c.refused()
 	c.stored(c.nodes[1])
 	c.threads(c.nodes[1], "Yes No 0")
-	c.pending("an operator has stopped its receiver", c.nodes[2])
+	c.pending("an operator stopped the I/O thread", c.nodes[2])
 	c.threads(c.nodes[2], "No Yes 0")
 	c.sql(c.nodes[1], "START REPLICA SQL_THREAD")
 	c.sql(c.nodes[2], "START REPLICA IO_THREAD")
@@ -395,7 +395,7 @@ func (c *kept) relayLogsStay() {
 	c.refused()
 	c.stored(broken)
 	c.threads(broken, "Yes No 1062")
-	c.pending("the relay logs would be thrown away", behind)
+	c.pending("would discard relay logs", behind)
 	c.sql(behind, "START REPLICA SQL_THREAD")
 	must(c.t, broken.Alone(ctx, "DELETE FROM purged.t"))
 	c.sql(broken, "START REPLICA SQL_THREAD")

@@ -43,7 +43,7 @@ func contentsOf(dir string) (_ contents, names string, err error) {
 		return noData, "", nil
 	}
 	if err != nil {
-		return "", "", fmt.Errorf("look into the datadir: %w", err)
+		return "", "", fmt.Errorf("read the datadir: %w", err)
 	}
 	var all []string
 	for _, e := range entries {
@@ -82,7 +82,7 @@ func (n *node) makeData(ctx context.Context) error {
 			return err
 		}
 		if err := s.initialise(ctx, half); err != nil {
-			return fmt.Errorf("make a new datadir: %w", err)
+			return fmt.Errorf("initialize a new datadir: %w", err)
 		}
 	}
 	if err := n.stillEmpty(); err != nil { // making it may take minutes
@@ -116,7 +116,7 @@ func moveEntries(from, to string) error {
 	})
 	for _, e := range entries {
 		if err := os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
-			return fmt.Errorf("move the new datadir into its place: %w", err)
+			return fmt.Errorf("move the new datadir into place: %w", err)
 		}
 	}
 	return errors.Join(os.Remove(from), statedir.Sync(to))

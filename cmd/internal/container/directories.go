@@ -16,12 +16,12 @@ import (
 // its own. A socket whose directory cannot be given moves to spare.
 func (n *node) directories(spare string) error {
 	if err := os.MkdirAll(n.cfg.StateDir, 0o700); err != nil {
-		return fmt.Errorf("make state_dir: %w", err)
+		return fmt.Errorf("create state_dir: %w", err)
 	}
 	s := n.server
 	kept := []string{n.cfg.StateDir, filepath.Dir(n.cfg.Admin.Socket), runDir, "/tmp", "/var/tmp", "/var/log"}
 	if err := s.give(s.datadir, 0o750, kept); err != nil {
-		return fmt.Errorf("the datadir is not given to the server: %w; name a directory that is the server's alone, such as --datadir=%s", err, usualDatadir)
+		return fmt.Errorf("cannot make mysqld the owner of the datadir: %w; use a dedicated directory, such as --datadir=%s", err, usualDatadir)
 	}
 	dir := filepath.Dir(s.socket)
 	if info, err := os.Stat(dir); err == nil && info.IsDir() && info.Mode()&0o002 != 0 {
@@ -32,11 +32,11 @@ func (n *node) directories(spare string) error {
 		return nil
 	}
 	if err := s.give(filepath.Dir(spare), 0o755, kept); err != nil {
-		return fmt.Errorf("the directory of the socket is not given to the server: %w; name one that is the server's alone by --socket", refused)
+		return fmt.Errorf("cannot make mysqld the owner of the socket directory: %w; use --socket with a dedicated directory", refused)
 	}
 	linked := link(s.socket, spare)
-	n.o.Logger.Warn("the server's socket is moved, as its directory is not the server's alone", "from", s.socket, "to", spare,
-		"reason", refused.Error(), "linked", linked == nil, "cure", "name the new one by --socket")
+	n.o.Logger.Warn("moved mysqld's socket because its directory is shared", "from", s.socket, "to", spare,
+		"reason", refused.Error(), "linked", linked == nil, "cure", "specify the new path with --socket")
 	s.socket, s.own = spare, append(s.own, "--socket="+spare)
 	return nil
 }
@@ -69,7 +69,7 @@ func (s *server) give(dir string, mode fs.FileMode, kept []string) error {
 			other = real
 		}
 		if strings.HasPrefix(other+"/", strings.TrimSuffix(dir, "/")+"/") {
-			return fmt.Errorf("with %s it would have %s", dir, other)
+			return fmt.Errorf("owning %s would give it control of %s", dir, other)
 		}
 	}
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
@@ -84,7 +84,7 @@ func (s *server) give(dir string, mode fs.FileMode, kept []string) error {
 	}
 	for _, e := range entries {
 		if info, err := e.Info(); (err != nil || !s.owns(info)) && e.Name() != "lost+found" && !isDatadir(dir) {
-			return fmt.Errorf("%s holds %s, which is not the server's", dir, e.Name())
+			return fmt.Errorf("%s contains %s, which mysqld does not own", dir, e.Name())
 		}
 	}
 	return os.Lchown(dir, int(s.UID), int(s.GID))

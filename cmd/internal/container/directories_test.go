@@ -40,11 +40,11 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		{"volume", "etc/passwd", "spare volume", "", false},
 		{"volume", "tmp/planted/s", "spare volume", "", false},
 		{"volume", "tmp/planted/below/s", "spare volume", "", false},
-		{"lib", "tmp/s", "", "holds mysql", false},
-		{"tmp/planted", "tmp/s", "", "is a link of user", false},
-		{".", "tmp/s", "", "it would have", false},
+		{"lib", "tmp/s", "", "contains mysql", false},
+		{"tmp/planted", "tmp/s", "", "is a symlink owned by user", false},
+		{".", "tmp/s", "", "would give it control of", false},
 	} {
-		if os.Geteuid() != 0 && c.refused != "it would have" { // root alone can give one away
+		if os.Geteuid() != 0 && c.refused != "would give it control of" { // root alone can give one away
 			continue
 		}
 		top := t.TempDir()

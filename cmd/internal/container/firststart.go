@@ -39,16 +39,16 @@ func (n *node) firstPhase() error {
 	case err != nil:
 		return err
 	case rebuild != nil && has == noData:
-		return fmt.Errorf("%s is empty, and %s knows of a rebuild of data there: remove what is in that volume, too", dir, stateDir)
+		return fmt.Errorf("%s is empty, but %s records a rebuild of that datadir: empty the state volume too", dir, stateDir)
 	case rebuild != nil, unread != nil, boot.StartGuard(stateDir, dir) != nil:
 		if phase.Undecided() { // else it would be taken for an empty one
 			return boot.NoteFirstStart(stateDir, boot.PhaseNone)
 		}
 		return nil // the sidecar goes on with it, and whoever starts the server asks again
 	case has != noData && phase == boot.PhaseFounds && entrypointOf(n.environ) != "":
-		return fmt.Errorf("the first start of this server was cut off (its log says by what), and its data are not complete: remove the volume that is mounted at %s, and start anew; where you have put other data there since, remove %s instead", dir, boot.FirstStartPath(stateDir))
+		return fmt.Errorf("the first start of this server was interrupted (see its log), and its data is incomplete: remove the volume mounted at %s and start again; if you have since replaced the data, remove %s instead", dir, boot.FirstStartPath(stateDir))
 	case has == foreignData:
-		return fmt.Errorf("%s has no data of a server in it, but %s: nothing is made there; mount an empty volume, or one with a server's data", dir, names)
+		return fmt.Errorf("%s is not a datadir but contains %s, so it was not initialized: mount an empty volume or an existing datadir", dir, names)
 	case has == hasData && phase == boot.PhaseFounds:
 		return boot.NoteFirstStart(stateDir, boot.PhaseLeads) // they were complete when they got there
 	case has == hasData && (phase == boot.PhaseNone || phase.Undecided()): // somebody has put them there
@@ -68,7 +68,7 @@ func (n *node) firstStart(ctx context.Context) error {
 		return err
 	}
 	if err = n.settle(ctx, phase); errors.Is(err, errArrived) {
-		n.o.Logger.Warn("this server does not start yet", "reason", err)
+		n.o.Logger.Warn("waiting to start mysqld", "reason", err)
 		<-ctx.Done()
 	}
 	return err
@@ -158,10 +158,10 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 		first, err := n.askRole(ctx)
 		why := first.Why
 		if err != nil {
-			why = "the sidecar has not begun yet"
+			why = "the sidecar has not started yet"
 		}
 		if quote.News(&said, why) {
-			n.o.Logger.Info("this server does not start yet", "as", first.As, "reason", why)
+			n.o.Logger.Info("waiting to start mysqld", "as", first.As, "reason", why)
 		}
 		if err == nil && first.As != state.RoleUnknown {
 			return first.As, nil
@@ -172,7 +172,7 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 	}
 }
 
-var errNotAsked = errors.New("the sidecar does not know yet that there are no data")
+var errNotAsked = errors.New("the sidecar has not detected the empty datadir yet")
 
 func (n *node) askRole(ctx context.Context) (watchdog.FirstStart, error) {
 	status, err := n.status(ctx)
@@ -213,14 +213,14 @@ func (n *node) join(ctx context.Context) {
 			continue // another new node has asked in the same moment
 		}
 		if ctx.Err() == nil && quote.News(&said, err.Error()) {
-			n.o.Logger.Warn("this server is empty, and not a replica yet", "error", err, "cure", "`resilver plan --provision` here says what ends that; it is tried again")
+			n.o.Logger.Warn("cannot provision the empty server as a replica yet; retrying", "error", err, "cure", "run `resilver plan --provision` on "+n.cfg.Node.Name+" to see how to fix it")
 		}
 		if retry.Wait(ctx, joinPace) != nil {
 			return
 		}
 	}
 	if err := boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseNone); err != nil {
-		n.o.Logger.Warn("the end of the first start is not noted", "error", err)
+		n.o.Logger.Warn("cannot record that the first start is complete", "error", err)
 	}
 }
 

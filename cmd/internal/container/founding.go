@@ -72,7 +72,7 @@ func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 		select {
 		case err := <-ended:
 			if err == nil {
-				err = errors.New("it ended before there was a server")
+				err = errors.New("exited before mysqld started")
 			}
 			return fmt.Errorf("the image's entrypoint %s: %w", entrypoint, err)
 		default:

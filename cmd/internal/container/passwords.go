@@ -32,8 +32,8 @@ func (n *node) warnOfSecrets(ctx context.Context) {
 			continue
 		}
 		if _, err := (tool.Command{Argv: []string{"test", "-r", path}, UID: n.server.UID, GID: n.server.GID}).Output(ctx, askLimit); err == nil {
-			n.o.Logger.Warn("mysqld can read a secret, and so can accounts with the right FILE", "variable", name, "file", path,
-				"cure", "where it is mounted from: `chown root` and `chmod 400` it")
+			n.o.Logger.Warn("mysqld can read a secret, and so can accounts with the FILE privilege", "variable", name, "file", path,
+				"cure", "run `chown root` and `chmod 400` on the file, on the host that it is mounted from")
 		}
 	}
 }

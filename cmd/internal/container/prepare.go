@@ -42,7 +42,7 @@ func prepare(ctx context.Context, o Options) (*node, error) {
 	n := &node{o: o, environ: lookupIn(o.Environ)}
 	name, cluster := nodeName(n.environ), n.environ("RESILVER_CLUSTER_NAME")
 	if err := errors.Join(peer.CheckName("node", name), peer.CheckName("cluster", cluster)); err != nil {
-		return nil, fmt.Errorf("RESILVER_CLUSTER_NAME names the cluster, and the host name the node: %w", err)
+		return nil, fmt.Errorf("check RESILVER_CLUSTER_NAME (the cluster name) and the host name (the node name): %w", err)
 	}
 	if err := errors.Join(os.MkdirAll(runDir, 0o755), os.RemoveAll(keysDir)); err != nil {
 		return nil, err

@@ -40,7 +40,7 @@ func Secret(environ []string) (*clustersecret.Ring, error) {
 
 func secretIn(environ lookup, dir string) (*clustersecret.Ring, error) {
 	if environ(secretVariable)+environ(secretVariable+"_FILE") == "" {
-		return nil, fmt.Errorf("%[1]s_FILE names no file, and %[1]s is not set: give all nodes the same secret, such as `%s` makes", secretVariable, clustersecret.Make)
+		return nil, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: generate a secret with `%s` and give it to all nodes", secretVariable, clustersecret.Make)
 	}
 	return clustersecret.Open(clustersecret.Options{
 		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Dir: dir, StateDir: stateDirOf(environ),

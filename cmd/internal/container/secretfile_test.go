@@ -16,9 +16,9 @@ func TestSharedSecret(t *testing.T) {
 	for variable, fails := range map[string]string{
 		"RESILVER_SECRET_FILE=" + file:       "",
 		"RESILVER_SECRET=0123456789abcdef":   "",
-		"RESILVER_SECRET=short":              "has 5 characters: use one that `openssl rand",
+		"RESILVER_SECRET=short":              "has only 5 characters: generate one with `openssl rand",
 		"RESILVER_SECRET_FILE=" + file + "x": "no such file",
-		"RESILVER_SECRET_FILE=/dev/null":     "/dev/null has no secret",
+		"RESILVER_SECRET_FILE=/dev/null":     "/dev/null contains no secret",
 		"RESILVER_SECRET=":                   "openssl rand",
 	} {
 		ring, err := secretIn(lookupIn([]string{variable, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())

@@ -48,7 +48,7 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 		return nil, fmt.Errorf("find the server: %w; the image must have mysqld or mariadbd", err)
 	}
 	if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--defaults-") || arg == "--no-defaults" }); i >= 0 {
-		return nil, fmt.Errorf("%s is not supported here: mount option files into the directory that the image reads, such as /etc/mysql/conf.d", args[i])
+		return nil, fmt.Errorf("%s is not supported in containers: mount option files into the directory that the image reads, such as /etc/mysql/conf.d", args[i])
 	}
 	uid, gid, err := idsOf(usualUser)
 	if err != nil {
@@ -64,7 +64,7 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	}
 	number, err := series.Parse(strings.Join(strings.Split(text, ".")[:2], "."))
 	if s.version = number*100 + 99; err != nil || !series.Supported(s.flavor, s.version) {
-		return nil, fmt.Errorf("%s %s is not supported; docs/limits.md has those that are", series.Engine(s.flavor), text)
+		return nil, fmt.Errorf("%s %s is not supported; see docs/limits.md for the supported versions", series.Engine(s.flavor), text)
 	}
 	files, err := private.OptionFiles(ctx, s.Program)
 	if err != nil {

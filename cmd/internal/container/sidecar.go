@@ -39,7 +39,7 @@ func (n *node) runSidecar(ctx context.Context) {
 			n.sidecar.Store(0)
 		}
 		if ctx.Err() == nil {
-			n.o.Logger.Error("the sidecar ended, and is started again", "error", err)
+			n.o.Logger.Error("the sidecar exited; restarting it", "error", err)
 		}
 		_ = retry.Wait(ctx, sidecarPause)
 	}

@@ -31,7 +31,7 @@ func (p *planning) planProgram(ctx context.Context) error {
 	}
 	text, err := os.ReadFile(p.Program)
 	if err != nil {
-		return fmt.Errorf("read this program's own file: %w", err)
+		return fmt.Errorf("read the resilver binary: %w", err)
 	}
 	if there, err := os.ReadFile(p.Root + p.program); err == nil && bytes.Equal(there, text) {
 		return nil
@@ -41,7 +41,7 @@ func (p *planning) planProgram(ctx context.Context) error {
 	if p.exists(p.program) {
 		what = "replace " + p.program
 		if is, err := p.Run(ctx, p.program, "version"); err == nil {
-			what += ", which is " + strings.TrimSpace(is)
+			what += ", currently " + strings.TrimSpace(is)
 		}
 	}
 	_, err = p.put(file{p.program, 0o755, string(text)}, what)
@@ -91,8 +91,8 @@ func (p *planning) planOptions(ctx context.Context) error {
 	p.lacking = lacking(s.wanted(opens), has, s.plugins())
 	p.Notes = append(p.Notes, append(p.lacking.Contrary, s.doubts(has, opens)...)...)
 	if note := filepath.Join(p.Config.StateDir, role.NoteFile); opens && s.Seen.Writable() && !s.Replica() && !s.bare && !p.exists(note) {
-		p.Notes = append(p.Notes, "this primary comes up read-only from now on, and its sidecar opens it; where a failover tool is to do that: `resilver config set policy.open_primary=never`")
-		p.change("note in "+note+" that it is open", func(context.Context) error { // its next start may come before its sidecar's first
+		p.Notes = append(p.Notes, "from now on this primary starts read-only, and its sidecar makes it writable; if another failover tool does that, run `resilver config set policy.open_primary=never`")
+		p.change("record in "+note+" that the primary is writable", func(context.Context) error { // its next start may come before its sidecar's first
 			return errors.Join(os.MkdirAll(p.Root+p.Config.StateDir, 0o700), statedir.Store(p.Root+note, role.Note{Open: true}))
 		})
 	}
@@ -101,7 +101,7 @@ func (p *planning) planOptions(ctx context.Context) error {
 	}
 	at := placeOf(s.Program.Args)
 	if at.main == "" {
-		return fmt.Errorf("the server reads no option file: add these lines to one that it reads, and run this again: %s", strings.Join(p.lacking.Lines, ", "))
+		return fmt.Errorf("mysqld reads no option file: create one with these lines, then retry: %s", strings.Join(p.lacking.Lines, ", "))
 	}
 	text, err := readOptions(p.Root + at.own)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -113,7 +113,7 @@ func (p *planning) planOptions(ctx context.Context) error {
 		line := "!include " + at.own
 		p.change("add to "+at.main+": "+line, func(context.Context) error { return p.appendLine(at.main, line) })
 	}
-	p.change("see that the server reads them", func(ctx context.Context) error { return s.reads(ctx, at.own, p.lacking.Lines) })
+	p.change("verify that mysqld reads these options", func(ctx context.Context) error { return s.reads(ctx, at.own, p.lacking.Lines) })
 	return nil
 }
 
@@ -141,7 +141,7 @@ func (s *Server) reads(ctx context.Context, path string, lines []string) error {
 	for _, line := range lines {
 		name, value, _ := strings.Cut(line, "=")
 		if !strings.Contains(has[name], value) {
-			return fmt.Errorf("the server does not read %s: put its lines into the file that it reads, and run this again", path)
+			return fmt.Errorf("mysqld does not read %s: copy its lines into an option file that mysqld reads, then retry", path)
 		}
 	}
 	return nil
@@ -173,13 +173,13 @@ func (p *planning) planAccounts(ctx context.Context) error {
 		what = append(what, "load the plugin "+plugin)
 	}
 	for _, o := range e.Accounts {
-		what = append(what, "make the account "+o.Name+"@localhost")
+		what = append(what, "create the account "+o.Name+"@localhost")
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.Globals)) {
 		what = append(what, "set "+name+"="+e.Globals[name])
 	}
 	if len(what) > 0 {
-		p.change("in the server, without its binary log: "+strings.Join(what, ", "), func(ctx context.Context) error { return s.sql.Install(ctx, e) })
+		p.change("in mysqld, with sql_log_bin=0: "+strings.Join(what, ", "), func(ctx context.Context) error { return s.sql.Install(ctx, e) })
 	}
 	return nil
 }

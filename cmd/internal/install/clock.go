@@ -20,11 +20,11 @@ func (p *planning) refuseClock(context.Context) error {
 	}
 	// With a certificate that counts only later nobody can be asked.
 	if cert, err := peer.Show(p.Config.Cluster.TLS.Cert); err == nil && time.Now().Before(cert.NotBefore) {
-		return fmt.Errorf("%s that of the machine that made the bundle. Mend it: %s. If that machine was wrong, set its clock, and make the bundle anew: `%s`",
+		return fmt.Errorf("%s that of the host that created the bundle. To correct it, run %s. If the other host's clock was wrong, correct that one and recreate the bundle: `%s`",
 			apart(time.Until(cert.Issued)), p.setsClock(), quote.Shell("resilver", "setup", "--cluster", p.Bundle.Cluster, "--renew", p.Node))
 	}
 	if node, ahead := p.others.nearest(); ahead.Abs() > maxOff {
-		return fmt.Errorf("%s that of %s. Mend it, or that one, and run this again: %s", apart(ahead), node, p.setsClock())
+		return fmt.Errorf("%s that of %s. Correct the clock that is wrong, then retry: %s", apart(ahead), node, p.setsClock())
 	}
 	return nil
 }
@@ -35,7 +35,7 @@ func apart(ahead time.Duration) string {
 	if ahead < 0 {
 		word = "ahead of"
 	}
-	return fmt.Sprintf("the clock of this machine is %s %s", ahead.Abs().Round(time.Second), word)
+	return fmt.Sprintf("the clock of this host is %s %s", ahead.Abs().Round(time.Second), word)
 }
 
 // nearest is the node whose clock is the closest to this machine's, and how far that one

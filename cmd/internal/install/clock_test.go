@@ -21,8 +21,8 @@ func TestRefuseClock(t *testing.T) {
 	p := &planning{Options: Options{Machine: Machine{Root: root}, Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}}
 	for want, ahead := range map[string]map[string]time.Duration{
 		"": {"db2": time.Hour, "db3": -2 * time.Second},
-		"the clock of this machine is 5m0s behind that of db2":     {"db2": 5 * time.Minute, "db3": time.Hour},
-		"the clock of this machine is 1h0m0s ahead of that of db3": {"db3": -time.Hour},
+		"the clock of this host is 5m0s behind that of db2":     {"db2": 5 * time.Minute, "db3": time.Hour},
+		"the clock of this host is 1h0m0s ahead of that of db3": {"db3": -time.Hour},
 	} {
 		p.others.Ahead = ahead
 		if err := p.refuseClock(t.Context()); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "timedatectl")) {
@@ -47,7 +47,7 @@ func TestRefuseClock(t *testing.T) {
 		t.Errorf("a certificate that counts: %v", err)
 	}
 	synctest.Test(t, func(t *testing.T) { // whose clock begins in the year 2000
-		if err := p.refuseClock(t.Context()); err == nil || !strings.Contains(err.Error(), "behind that of the machine that made the bundle") || !strings.Contains(err.Error(), "--renew db1") {
+		if err := p.refuseClock(t.Context()); err == nil || !strings.Contains(err.Error(), "behind that of the host that created the bundle") || !strings.Contains(err.Error(), "--renew db1") {
 			t.Errorf("a certificate that counts only later: %v", err)
 		}
 	})

@@ -28,7 +28,7 @@ func (p *planning) configure(ctx context.Context) error {
 	existing, err := os.ReadFile(p.Root + bundle.Etc + bundle.ConfigFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && p.Bundle == nil:
-		return fmt.Errorf("this node has no %s%s yet: `resilver setup` makes a bundle for each node, and `resilver install NODE%s` installs it", bundle.Etc, bundle.ConfigFile, bundle.Suffix)
+		return fmt.Errorf("this node has no %s%s yet: run `resilver setup` to create a bundle for each node, then `resilver install NODE%s`", bundle.Etc, bundle.ConfigFile, bundle.Suffix)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("read the configuration: %w", err)
 	}
@@ -61,9 +61,9 @@ func (p *planning) unpack(ctx context.Context) error {
 	case b.Node:
 	case "":
 		i := slices.IndexFunc(b.Nodes, func(n bundle.Node) bool { return n.Name == b.Node })
-		p.Notes = append(p.Notes, fmt.Sprintf("%s is no address of this machine: the others must reach it there all the same. If it is a mistake: `resilver setup --cluster %s --renew %s=ADDRESS`, and install the new bundles", b.Nodes[i].Address, b.Cluster, b.Node))
+		p.Notes = append(p.Notes, fmt.Sprintf("%s is not a local address of this host, but the other nodes will connect to it. If it is wrong, run `resilver setup --cluster %s --renew %s=ADDRESS` and install the new bundles", b.Nodes[i].Address, b.Cluster, b.Node))
 	default:
-		return fmt.Errorf("this machine is %s, and the bundle is of %s: install %s%s here", here, b.Node, here, bundle.Suffix)
+		return fmt.Errorf("this host is %s, but the bundle is for %s: install %s%s instead", here, b.Node, here, bundle.Suffix)
 	}
 	for name, text := range b.Files {
 		if name != bundle.ConfigFile && (name != bundle.PasswordFile || p.hasPassword()) {
@@ -131,7 +131,7 @@ func (p *planning) chooseFailover(first bool) (err error) {
 		return err
 	}
 	if p.Failover == config.FailoverAuto {
-		p.Notes = append(p.Notes, "policy.failover has to be auto on all nodes: `resilver config set policy.failover=auto` does that, once they are installed")
+		p.Notes = append(p.Notes, "policy.failover must be auto on all nodes: after installing them, run `resilver config set policy.failover=auto`")
 	}
 	return p.set("policy.failover", p.Failover)
 }
@@ -185,7 +185,7 @@ func (p *planning) load() error {
 	p.Config = cfg
 	p.Node = p.Config.Node.Name
 	if b := p.Bundle; b != nil && (b.Node != p.Node || b.Cluster != p.Config.Cluster.Name) {
-		return fmt.Errorf("this node is already %s of cluster %s, and the bundle is of %s of %s: if it is to be that, run `resilver uninstall --purge` first", p.Node, p.Config.Cluster.Name, b.Node, b.Cluster)
+		return fmt.Errorf("this node is already %s of cluster %s, but the bundle is for %s of cluster %s: to replace the installation, run `resilver uninstall --purge` first", p.Node, p.Config.Cluster.Name, b.Node, b.Cluster)
 	}
 	return nil
 }

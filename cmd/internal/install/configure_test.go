@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/config"
 	"resilver/watchdog/state"
 )
 
@@ -68,6 +69,44 @@ func TestFailoverIsAskedForOnce(t *testing.T) {
 		p := &planning{Options: Options{Bundle: &b, Server: s, AskFailover: func() (string, error) { return "auto", nil }}, text: b.Files[bundle.ConfigFile]}
 		if err = errors.Join(err, failed, p.chooseFailover(c.first)); err != nil || !strings.Contains(p.text, c.want) || c.want == "" && strings.Contains(p.text, "failover") {
 			t.Errorf("%+v: %v\n%s", c, err, p.text)
+		}
+	}
+}
+
+// TestGeneratedPolicyPrecedence checks what the comment in the generated file promises.
+func TestGeneratedPolicyPrecedence(t *testing.T) {
+	cluster, err := bundle.Make(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := cluster.Bundle(t.Context(), "db1")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	generated := b.Files[bundle.ConfigFile]
+	if !strings.Contains(generated, `"resilver mode heal" and "resilver config set" override them`) {
+		t.Errorf("the file does not explain the precedence:\n%s", generated)
+	}
+
+	for comment, want := range map[string]string{
+		config.SetupComment: config.ModeHeal,
+		"# pinned":          config.ModeObserve,
+	} {
+		server := &Server{Process: Process{Socket: "/run/mysqld/mysqld.sock", Unit: "mysql.service"}}
+		p := &planning{Options: Options{Bundle: &b, Server: server}, files: b.Files}
+		p.text = strings.Replace(generated, config.SetupComment, comment, 1) + p.mysqlSection()
+		if err := p.load(); err != nil {
+			t.Fatal(err)
+		}
+
+		got, refused := p.Config.With(map[string]string{"policy.mode": config.ModeHeal})
+		if len(refused) > 0 || got.Policy.Mode != want {
+			t.Errorf("%s: mode %s, want %s; refused: %v", comment, got.Policy.Mode, want, refused)
+		}
+
+		for _, f := range p.staged {
+			_ = f.Close()
 		}
 	}
 }

@@ -103,7 +103,7 @@ func (p *Plan) Do(ctx context.Context, say func(what string)) error {
 	for _, c := range p.Changes {
 		say(c.What)
 		if err := c.do(ctx); err != nil {
-			return fmt.Errorf("%s: %w; nothing was changed after that: the same command goes on there", c.What, err)
+			return fmt.Errorf("%s: %w; the remaining steps were skipped: run the same command again to resume", c.What, err)
 		}
 	}
 	return nil
@@ -151,10 +151,10 @@ const leastRoom = 64 << 20
 // refuseMachine: what is wrong before anything is looked at.
 func (p *planning) refuseMachine(ctx context.Context) error {
 	if !p.Bare && !p.exists("/run/systemd/system") {
-		return errors.New("systemd does not run this machine: `resilver install --no-systemd` does all the rest, and says how mysqld and the sidecar are run then")
+		return errors.New("this host does not run systemd: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld and the sidecar")
 	}
 	if !p.Bare && p.Server.Unit == "" {
-		return fmt.Errorf("the mysqld on %s is not run by systemd, which would have to stop and start it: `resilver install --no-systemd` does all the rest, and says how it is run then", p.Server.Socket)
+		return fmt.Errorf("the mysqld on %s is not managed by systemd, so resilver cannot stop and start it: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld", p.Server.Socket)
 	}
 	if !p.Bare {
 		if err := p.refuseSystemd(ctx); err != nil {

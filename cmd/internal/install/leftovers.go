@@ -107,7 +107,7 @@ func (p *planning) clear(left []leftover, purge bool) []Kept {
 	kept := []Kept{}
 	for _, l := range left {
 		if l.shared {
-			p.Notes = append(p.Notes, "what is not resilver's in "+l.dir)
+			p.Notes = append(p.Notes, "files that do not belong to resilver in "+l.dir)
 		}
 		for _, path := range l.whole() {
 			if purge {
@@ -123,7 +123,7 @@ func (p *planning) clear(left []leftover, purge bool) []Kept {
 // noteLeftovers writes leftoversFile. It names each file, as anything may come into a directory
 // until the purge. A full disk must not keep the package from being removed.
 func (p *planning) noteLeftovers(left []leftover) {
-	p.change("note in "+leftoversFile+" what stays", func(context.Context) error {
+	p.change("record in "+leftoversFile+" which files are kept", func(context.Context) error {
 		var text strings.Builder
 		for _, l := range left {
 			if !l.keys {
@@ -137,7 +137,7 @@ func (p *planning) noteLeftovers(left []leftover) {
 			text.WriteString("dir " + quote.Line(l.dir) + "\n")
 		}
 		if err := p.write(file{leftoversFile, 0o644, text.String()}); err != nil {
-			p.Notes = append(p.Notes, "state and keys, also at a purge: "+err.Error())
+			p.Notes = append(p.Notes, "state and keys, which a package purge will not remove either: "+err.Error())
 		}
 		return nil
 	})

@@ -37,7 +37,7 @@ func realPath(path string, links *int) (string, error) {
 	case err != nil:
 		return "", err
 	case !trusted(info) && othersWrite(dir):
-		return "", fmt.Errorf("%s is a link of user %d, which root does not follow: remove it, or make it root's by `chown --no-dereference`", path, ownerOf(info))
+		return "", fmt.Errorf("%s is a symlink owned by user %d, which resilver does not follow as root: remove it, or make root its owner with `chown --no-dereference`", path, ownerOf(info))
 	}
 	if *links--; *links < 0 {
 		return "", &fs.PathError{Op: "follow", Path: path, Err: syscall.ELOOP}
@@ -82,7 +82,7 @@ func openOptions(path string, flag int) (*os.File, error) {
 	return f, err
 }
 
-const notPlain = "%s is no plain file with a single name: put one in its place, and run this again"
+const notPlain = "%s is not a regular file, or has several hard links: replace it with a regular file, then retry"
 
 func readOptions(path string) ([]byte, error) {
 	f, err := openOptions(path, os.O_RDONLY)

@@ -22,7 +22,7 @@ func (p *planning) refuseNamesake(ctx context.Context) error {
 	if at == "" || at == p.Config.Cluster.Advertise && p.runsHere(ctx) {
 		return nil
 	}
-	return fmt.Errorf("%s is alive at %s, which is another machine. If this one is a node of its own, install its own bundle: `%s` makes it. If this one is to replace %s, stop the sidecar there first: `sudo systemctl disable --now resilver`",
+	return fmt.Errorf("%s is already running on another host, at %s. If this host is a new node, create its own bundle with `%s` and install that. If it replaces %s, first stop the sidecar on the old host: `sudo systemctl disable --now resilver`",
 		p.Node, at, quote.Shell("resilver", "setup", "--cluster", p.Bundle.Cluster, "--add", "NODE=ADDRESS"), p.Node)
 }
 

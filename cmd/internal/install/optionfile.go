@@ -80,7 +80,7 @@ func included(file string, depth int) (dirs []string) {
 // withLines adds options to the text of our option file, each once.
 func withLines(text, section string, lines []string) string {
 	if text == "" {
-		text = "# What resilver needs of this server. Options that were set elsewhere are not here.\n" + section + "\n"
+		text = "# Server options that resilver requires, except those already set elsewhere.\n" + section + "\n"
 	}
 	for _, line := range lines {
 		if !slices.Contains(strings.Split(text, "\n"), line) {

@@ -28,20 +28,20 @@ type option struct {
 func (s *Server) wanted(opens bool) []option {
 	on := func(is bool) string { return map[bool]string{true: "ON", false: "OFF"}[is] }
 	out := []option{
-		{"log_slave_updates", "ON", on(s.Seen.LogUpdates), false, "others can then be copied from it"},
+		{"log_slave_updates", "ON", on(s.Seen.LogUpdates), false, "required to act as a donor"},
 		// MySQL does not change it while an applier runs (error 3747).
-		{"binlog_format", "ROW", s.Variables["binlog_format"], s.mariadb(), "replicas then notice rows that differ"},
+		{"binlog_format", "ROW", s.Variables["binlog_format"], s.mariadb(), "lets replicas detect rows that differ"},
 	}
 	if !s.Seen.LogBin {
-		out = append(out, option{"log_bin", "binlog", "OFF", false, "others can then be copied from it"})
+		out = append(out, option{"log_bin", "binlog", "OFF", false, "required to act as a donor"})
 	}
 	if _, has := s.Paths["ignore_db_dirs"]; has && s.mounted && !strings.Contains(s.Paths["ignore_db_dirs"], datadir.NameOutside) {
-		out = append(out, option{"ignore_db_dirs", datadir.NameOutside, "", false, "the datadir is a mount point, in which copies are made, too"})
+		out = append(out, option{"ignore_db_dirs", datadir.NameOutside, "", false, "the datadir is a mount point, so clones are stored inside it"})
 	}
 	if s.bare {
 		out = append(out, s.joining()...)
 	}
-	closing := option{"super_read_only", "ON", on(s.Seen.SuperReadOnly), true, "every server must come up closed to writers"}
+	closing := option{"super_read_only", "ON", on(s.Seen.SuperReadOnly), true, "every server must start read-only"}
 	if s.mariadb() {
 		closing.name, closing.now = "read_only", on(s.Seen.ReadOnly)
 	}
@@ -59,12 +59,12 @@ func (s *Server) wanted(opens bool) []option {
 // they are for one that is alone.
 func (s *Server) joining() (out []option) {
 	if private.Given(s.Given)["server_id"] == "" {
-		out = append(out, option{"server_id", strconv.FormatUint(uint64(s.id), 10), s.Variables["server_id"], true, "no two servers of a cluster have the same"})
+		out = append(out, option{"server_id", strconv.FormatUint(uint64(s.id), 10), s.Variables["server_id"], true, "must be unique in the cluster"})
 	}
 	if s.mariadb() {
 		return out
 	}
-	const why = "replicas are made and healed by GTID"
+	const why = "provisioning and healing require GTIDs"
 	return append(out, option{"enforce_gtid_consistency", "ON", s.Variables["enforce_gtid_consistency"], false, why},
 		option{"gtid_mode", "ON", s.Variables["gtid_mode"], false, why})
 }
@@ -96,9 +96,9 @@ func (s *Server) doubts(given map[string]string, opens bool) (out []string) {
 	closed := given["read_only"] == "ON" || given["super_read_only"] == "ON"
 	switch {
 	case s.Replica() && !s.closes():
-		out = append(out, "this server can be written to although it has a source: if it is the primary now, remove that source (RESET REPLICA ALL), else set read_only=ON and run this again")
+		out = append(out, "this server is writable although it has a replication source: if it is now the primary, run RESET REPLICA ALL; otherwise set read_only=ON and run this command again")
 	case !s.Replica() && !s.bare && closed && !opens:
-		out = append(out, "its option files say read_only=ON, and it follows nobody: a primary is closed to writers after its next start; with policy.open_primary: auto its sidecar opens it")
+		out = append(out, "this server has no replication source, but its option files set read_only=ON, so it will be read-only after a restart; set policy.open_primary: auto to have the sidecar make the primary writable")
 	}
 	return out
 }
@@ -138,7 +138,7 @@ func lacking(wanted []option, given map[string]string, plugins []string) Lacking
 			set = o.value // whatever name the log has
 		}
 		if is && !strings.EqualFold(set, o.value) {
-			out.Contrary = append(out.Contrary, fmt.Sprintf("%s=%s is set in the server's options, and stays; wanted is %s: %s", o.name, set, o.value, o.why))
+			out.Contrary = append(out.Contrary, fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", o.name, set, o.value, o.why))
 			continue
 		}
 		// What must hold at the next start has to be in a file, whatever it is now.

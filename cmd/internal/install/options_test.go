@@ -91,7 +91,7 @@ func TestNeverClosesAPrimary(t *testing.T) {
 	}
 	promoted := replicaOf("mariadb")
 	promoted.Seen.Sources, promoted.Seen.ReadOnly = nil, false
-	if got := promoted.doubts(private.Given([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "after its next start") {
+	if got := promoted.doubts(private.Given([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
 		t.Errorf("a promoted server that starts closed: %q", got)
 	}
 }

@@ -107,7 +107,7 @@ func TestRefuseNamesake(t *testing.T) {
 	cfg := &config.Config{}
 	cfg.Cluster.Advertise, cfg.Admin.Socket = "203.0.113.2", filepath.Join(t.TempDir(), "none.sock")
 	p := &planning{Options: Options{Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}, others: Others{Namesakes: []string{"203.0.113.2:7374"}}}
-	if err := p.refuseNamesake(t.Context()); err == nil || !strings.Contains(err.Error(), "db1 is alive at 203.0.113.2") || !strings.Contains(err.Error(), "disable --now resilver") {
+	if err := p.refuseNamesake(t.Context()); err == nil || !strings.Contains(err.Error(), "db1 is already running on another host, at 203.0.113.2") || !strings.Contains(err.Error(), "disable --now resilver") {
 		t.Errorf("a machine without a sidecar: %v", err)
 	}
 	p.Bundle = nil

@@ -27,13 +27,13 @@ func (p *planning) packages(context.Context) error {
 	cure := "install the package " + name
 	switch {
 	case p.exists("/usr/bin/apt-get"):
-		cure = "`sudo apt-get install " + name + "`"
+		cure = "run `sudo apt-get install " + name + "`"
 	case p.exists("/usr/bin/dnf"):
-		cure = "`sudo dnf install " + name + "`"
+		cure = "run `sudo dnf install " + name + "`"
 	}
 	if p.Provision && p.Server.bare {
-		return fmt.Errorf("%s is missing, which brings the data: %s, and run this again", name, cure)
+		return fmt.Errorf("%s is missing, and provisioning requires it: %s, then retry", name, cure)
 	}
-	p.Notes = append(p.Notes, fmt.Sprintf("%s is missing, without which no data can be copied to this node or from it: %s", name, cure))
+	p.Notes = append(p.Notes, fmt.Sprintf("%s is missing, so this node cannot be rebuilt or act as a donor: %s", name, cure))
 	return nil
 }

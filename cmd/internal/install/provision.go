@@ -10,7 +10,7 @@ func (p *planning) provide(primary string) (err error) {
 	const later = "`sudo resilver install --provision`"
 	if p.Bare {
 		p.Provision = false
-		p.Notes = append(p.Notes, "this server is empty: once its sidecar runs, `resilver rebuild --provision --follow` makes it a replica")
+		p.Notes = append(p.Notes, "this server is empty: once its sidecar is running, run `resilver rebuild --provision --follow` to make it a replica")
 		return nil
 	}
 	if !p.Provision && p.Agree != nil {
@@ -19,7 +19,7 @@ func (p *planning) provide(primary string) (err error) {
 		}
 	}
 	if !p.Provision {
-		p.Notes = append(p.Notes, fmt.Sprintf("this server is empty: %s makes it a replica of %s", later, primary))
+		p.Notes = append(p.Notes, fmt.Sprintf("this server is empty: run %s to make it a replica of %s", later, primary))
 		return nil
 	}
 	p.Restart = true // nobody uses it yet
@@ -35,6 +35,6 @@ func (p *planning) planJoin(context.Context) error {
 	if p.others.Primary != "" {
 		what += " of " + p.others.Primary
 	}
-	p.change(what+", by a copy of another node's data", func(ctx context.Context) error { return p.Join(ctx, p.Config.Admin.Socket) })
+	p.change(what+" by cloning another node", func(ctx context.Context) error { return p.Join(ctx, p.Config.Admin.Socket) })
 	return nil
 }

@@ -22,7 +22,7 @@ func (p *planning) room(least uint64, dirs ...string) error {
 			return err
 		}
 		if free < least {
-			return fmt.Errorf("%d MiB are free in %s, and %d are needed: `du -xh --max-depth=2 %s | sort -h | tail` shows what takes the room", free>>20, dir, least>>20, quote.Shell(dir))
+			return fmt.Errorf("%d MiB are free in %s, but %d are needed: run `du -xh --max-depth=2 %s | sort -h | tail` to see what uses the space", free>>20, dir, least>>20, quote.Shell(dir))
 		}
 	}
 	return nil
@@ -41,7 +41,7 @@ func (p *planning) refuseSystemd(ctx context.Context) error {
 	if _, err := fmt.Sscanf(out, "systemd %d", &version); err != nil || version >= leastSystemd {
 		return nil // its own check of the unit says what is missing
 	}
-	return fmt.Errorf("systemd %d cannot keep mysqld down in the middle of an exchange (ExecCondition=, from %d): `resilver install --no-systemd` does all the rest, and mysqld is then run by `resilver supervise`", version, leastSystemd)
+	return fmt.Errorf("systemd %d cannot keep mysqld stopped during a datadir swap (ExecCondition= requires %d): run `resilver install --no-systemd`, and start mysqld with `resilver supervise`", version, leastSystemd)
 }
 
 // refuseServer: a server for which no sidecar can do anything, or one that is in the
@@ -49,14 +49,14 @@ func (p *planning) refuseSystemd(ctx context.Context) error {
 func (p *planning) refuseServer(ctx context.Context) error {
 	s := p.Server
 	if s.Seen.GroupMember {
-		return errors.New("this server is a member of a replication group, which provisions its members itself: resilver is for replicas of one source")
+		return errors.New("this server is a member of a replication group, which provisions its own members: resilver supports only primary/replica replication")
 	}
 	if s.Variables["master_info_repository"] == "FILE" {
 		return replica.SourceInFile(s.Replica(), s.Seen.SuperReadOnly)
 	}
 	for _, source := range s.Seen.Sources {
 		if !source.AutoPosition { // which the server refuses without GTIDs
-			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not follow %s by GTID: run there first: %s", source.Host, s.byGTID(source.Channel)))
+			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not use GTIDs to replicate from %s: first run on this replica: %s", source.Host, s.byGTID(source.Channel)))
 		}
 	}
 	if !s.Replica() {
@@ -69,7 +69,7 @@ func (p *planning) refuseServer(ctx context.Context) error {
 
 func (s *Server) refuseWithoutGTIDs() error {
 	if mode := s.Variables["gtid_mode"]; !s.mariadb() && !s.bare && mode != "ON" {
-		return fmt.Errorf("gtid_mode is %s here, and replicas are rebuilt by GTID alone: turn it on first, on every node, step by step and without a stop: https://dev.mysql.com/doc/refman/8.4/en/replication-mode-change-online-enable-gtids.html", mode)
+		return fmt.Errorf("gtid_mode is %s, but resilver requires GTIDs: first enable them on every node, which needs no downtime: https://dev.mysql.com/doc/refman/8.4/en/replication-mode-change-online-enable-gtids.html", mode)
 	}
 	return nil
 }
@@ -84,12 +84,12 @@ func (p *planning) refuseAlone(ctx context.Context, primary string) error {
 	case err != nil:
 		return err
 	case !empty && primary != "":
-		return fmt.Errorf("%s is the primary, and this server follows nobody and can be written to: with two primaries nothing is ever healed. Make it a replica of %s first, or, if it is to be the primary, %s a replica of this one", primary, primary, primary)
+		return fmt.Errorf("%s is the primary, but this server is also writable and has no replication source: resilver heals nothing while there are two primaries. First make this server a replica of %s, or make %s a replica of this server", primary, primary, primary)
 	case !empty:
-		p.Notes = append(p.Notes, "this server has schemas or tables, and stays what it is: --provision is for an empty one")
+		p.Notes = append(p.Notes, "--provision is ignored because this server is not empty: it has schemas or tables")
 		return nil
 	case primary == "" && p.Bundle != nil:
-		return errors.New("--provision: no sidecar that answers has the primary beside it: install there first, then run this again")
+		return errors.New("cannot provision: no reachable sidecar reports a primary. Install resilver on the primary, then retry")
 	}
 	p.Server.bare, p.Server.id = true, ServerID(p.Config.Cluster.Advertise)
 	return p.provide(primary)
@@ -138,10 +138,10 @@ func (p *planning) findProgram(context.Context) error {
 		}
 	}
 	if p.packaged && p.program != p.Program {
-		p.Notes = append(p.Notes, p.program+" stays the program that runs: a package or `make install` has put it there, and upgrades it")
+		p.Notes = append(p.Notes, p.program+" remains the binary in use: it came from a package or `make install`, so upgrade it the same way")
 	}
 	if _, err := os.Stat(p.Program); err != nil {
-		return fmt.Errorf("find this program's own file: %w", err)
+		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
 	return nil
 }

@@ -28,13 +28,13 @@ func TestRefuseMachine(t *testing.T) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
-	refuses("systemd does not run this machine")
+	refuses("this host does not run systemd")
 	if err := os.MkdirAll(filepath.Join(root, "/run/systemd/system"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	refuses("is not run by systemd")
+	refuses("is not managed by systemd")
 	p.Server.Unit = "mysql.service"
-	refuses("systemd 239 cannot keep mysqld down")
+	refuses("systemd 239 cannot keep mysqld stopped")
 	version = "systemd 252 (252.39-1~deb12u1)\n"
 	if err := p.refuseMachine(t.Context()); err != nil {
 		t.Error(err)
@@ -47,13 +47,13 @@ func TestRefuseMachine(t *testing.T) {
 // TestRefuseServer: a server for which a sidecar could do nothing.
 func TestRefuseServer(t *testing.T) {
 	for want, change := range map[string]func(*Server){
-		"member of a replication group":                    func(s *Server) { s.Seen.GroupMember = true },
-		"gtid_mode is OFF_PERMISSIVE":                      func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
-		"there: SET GLOBAL master_info_repository='TABLE'": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
-		"there: STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA": func(s *Server) {
+		"member of a replication group":                             func(s *Server) { s.Seen.GroupMember = true },
+		"gtid_mode is OFF_PERMISSIVE":                               func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
+		"on that server: SET GLOBAL master_info_repository='TABLE'": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
+		"on that server: STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA": func(s *Server) {
 			s.Variables["master_info_repository"], s.Seen.SuperReadOnly, s.Seen.Sources = "FILE", true, []state.SourceStatus{{AutoPosition: true}}
 		},
-		"gtid_mode is OFF here": func(s *Server) {
+		"gtid_mode is OFF, but resilver requires GTIDs": func(s *Server) {
 			s.Variables["gtid_mode"], s.Seen.Sources = "OFF", []state.SourceStatus{{Host: "db1"}}
 		},
 		"=1 FOR CHANNEL 'east'; START": func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Channel: "east"}} },

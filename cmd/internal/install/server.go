@@ -99,7 +99,7 @@ func find(ctx context.Context, socket string) (Process, error) {
 	return p, err
 }
 
-var errNoServer = errors.New("no mysqld runs here: start it first, `systemctl start mysql` or mariadb")
+var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb)")
 
 // one is the only server found, or what to do.
 func one(found []Process, socket string) (Process, error) {
@@ -111,7 +111,7 @@ func one(found []Process, socket string) (Process, error) {
 		for _, p := range found {
 			sockets = append(sockets, p.Socket)
 		}
-		return Process{}, fmt.Errorf("%d mysqlds run here: name the socket of one with --mysql-socket: %s", len(found), strings.Join(sockets, ", "))
+		return Process{}, fmt.Errorf("%d mysqld instances are running on this host: choose one with --mysql-socket: %s", len(found), strings.Join(sockets, ", "))
 	case socket != "":
 		return Process{}, fmt.Errorf("no mysqld listens on %s", socket)
 	}
@@ -186,7 +186,7 @@ func (e *LoginError) Error() string {
 	if e.Trouble == state.TroubleVersion {
 		return e.Reason
 	}
-	return fmt.Sprintf("the server does not answer %s: %s", e.User, e.Reason)
+	return fmt.Sprintf("cannot connect to mysqld as %s: %s", e.User, e.Reason)
 }
 
 func (s *Server) read(ctx context.Context) (err error) {
@@ -204,7 +204,7 @@ func (s *Server) read(ctx context.Context) (err error) {
 	}
 	var of unix.Stat_t // its process's directory is of its user
 	if err := unix.Stat(fmt.Sprintf("/proc/%d", s.PID), &of); err != nil {
-		return fmt.Errorf("the server has ended: %w", err)
+		return fmt.Errorf("mysqld has exited: %w", err)
 	}
 	owner, err := user.LookupId(strconv.FormatUint(uint64(of.Uid), 10))
 	if err != nil {
@@ -242,15 +242,15 @@ func (s *Server) Leads() int {
 
 // String says in a line what it is.
 func (s *Server) String() string {
-	role := "follows nobody"
+	role := "no replication source"
 	if source := s.Seen.Source(); source != nil {
 		role = "replica of " + source.Host
 	} else if s.Leads() > 0 {
 		role = fmt.Sprintf("primary of %d replicas", s.Leads())
 	}
-	run := "not run by systemd"
+	run := "not managed by systemd"
 	if s.Unit != "" {
-		run = "run by " + s.Unit
+		run = "managed by " + s.Unit
 	}
 	return fmt.Sprintf("%s %s, %s, data in %s, %s", s.engine(), s.Seen.Version, role, s.Seen.Datadir, run)
 }

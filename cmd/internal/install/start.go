@@ -60,7 +60,7 @@ func (p *planning) planRestart(context.Context) error {
 	switch {
 	case len(p.lacking.Restart) == 0:
 	case p.Restart && !p.Bare && p.exists(filepath.Join(p.Config.StateDir, fence.OrdersFile)):
-		return errors.New("this is the primary, and a restart that takes long would be failed over: `resilver switch` first, and run this again")
+		return errors.New("this node is the primary, and a slow restart would trigger a failover: run `resilver switch` first, then retry")
 	case p.Restart && !p.Bare:
 		p.change("systemctl restart "+p.Server.Unit, func(ctx context.Context) error {
 			if _, err := p.Run(ctx, "systemctl", "restart", p.Server.Unit); err != nil {
@@ -82,7 +82,7 @@ func (s *Server) answers(ctx context.Context) error {
 		if seen.Reachable {
 			return true, nil
 		}
-		return false, fmt.Errorf("it does not answer %s after its restart: %s; `journalctl --unit %s` says why", answerLimit, seen.Err, quote.Shell(s.Unit))
+		return false, fmt.Errorf("mysqld does not respond %s after its restart: %s; see `journalctl --unit %s`", answerLimit, seen.Err, quote.Shell(s.Unit))
 	})
 }
 
@@ -122,7 +122,7 @@ func (p *planning) idle(ctx context.Context) error {
 	}
 	for _, n := range status.Nodes {
 		if n.Name == status.Node && (n.Rebuild != nil || n.DonorState == admin.DonorBackuping) {
-			return errors.New("a copy to or from this node is under way, which a restart of the sidecar would throw away: run this again when `resilver status` shows none")
+			return errors.New("a clone to or from this node is in progress, and restarting the sidecar would discard it: retry when `resilver status` shows that it has finished")
 		}
 	}
 	return nil

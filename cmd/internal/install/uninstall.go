@@ -61,7 +61,7 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	p.Config = cfg
 	last, err := mysqld.LoadLast(p.Root + cfg.StateDir)
 	if err != nil {
-		p.Notes = append(p.Notes, "whether old data of rebuilds lie here is not known, look beside the datadir: "+err.Error())
+		p.Notes = append(p.Notes, "any old datadirs kept by rebuilds, which could not be listed (look next to the datadir): "+err.Error())
 	}
 	if err := p.atRest(ctx, last.Datadir); err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	if flavor := last.Observation.Flavor; flavor != "" || p.exists(file) {
 		r.DropAccounts = dropAccounts(cfg, flavor)
 		if name := cfg.MySQL.User; name != config.Default().MySQL.User {
-			p.Notes = append(p.Notes, "the account "+name+"@localhost of mysql.user, which may serve others, too")
+			p.Notes = append(p.Notes, "the account "+name+"@localhost (configuration key mysql.user), which other clients may also use")
 		}
 	}
 	p.removeUnits(ctx)
@@ -116,7 +116,7 @@ func (p *planning) heard(ctx context.Context) (node string, others []string) {
 // atRest refuses while there are files without which nobody would know which data
 // are the right ones, or how open the server was.
 func (p *planning) atRest(ctx context.Context, live string) error {
-	const wait = "`resilver cancel` ends it as long as it copies, or its copy waits; otherwise wait until `resilver status` shows none, and run this again"
+	const wait = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
 	dir := p.Config.StateDir
 	paths := []string{journal.Path(dir), journal.LabelPath(dir), mysqld.WipedPath(dir), mysqld.ClosedNotePath(dir), donor.RecordPath(dir)}
 	if live != "" {
@@ -124,7 +124,7 @@ func (p *planning) atRest(ctx context.Context, live string) error {
 	}
 	for _, path := range paths {
 		if p.exists(path) {
-			return fmt.Errorf("a rebuild is not finished here (%s): %s", path, wait)
+			return fmt.Errorf("this node has an unfinished rebuild (%s): %s", path, wait)
 		}
 	}
 	return p.idle(ctx)
@@ -183,17 +183,17 @@ func (p *planning) removeProgram() {
 		return
 	}
 	if p.Config.MySQL.Service.Kind == config.ServiceSupervise {
-		p.Notes = append(p.Notes, shippedPath+": mysqld is run by `resilver supervise`; let another manager start it, and remove the program then")
+		p.Notes = append(p.Notes, shippedPath+": mysqld runs under `resilver supervise`; move it to another service manager, then delete the binary")
 		return
 	}
 	p.change("remove "+shippedPath, func(ctx context.Context) error {
 		asked := append([]string{"systemctl", "show", "--property=ExecCondition", "--value", p.Config.MySQL.Service.Unit}, knownUnits...)
 		guards, err := p.Run(ctx, asked...)
 		if err != nil && p.exists("/run/systemd/system") {
-			return fmt.Errorf("whether mysqld's unit still asks it is not known: %w", err)
+			return fmt.Errorf("cannot determine whether mysqld's unit still runs this binary: %w", err)
 		}
 		if strings.Contains(guards, "start-guard") {
-			return fmt.Errorf("mysqld's unit still asks it before every start, and would stay down: `systemctl cat %s` shows which file says so; remove that and run `systemctl daemon-reload`", quote.Shell(p.Config.MySQL.Service.Unit))
+			return fmt.Errorf("mysqld's unit still runs this binary before every start, and could not start without it: find the drop-in with `systemctl cat %s`, remove it, and run `systemctl daemon-reload`", quote.Shell(p.Config.MySQL.Service.Unit))
 		}
 		return os.Remove(p.Root + shippedPath)
 	})

@@ -20,17 +20,17 @@ func (p Process) vouch(ctx context.Context, pid int) error {
 	dir := "/proc/" + strconv.Itoa(pid)
 	program, err := os.Stat(dir + "/exe") // the file itself, whatever its name leads to now
 	if err != nil {
-		return fmt.Errorf("look at the program of process %d: %w", pid, err)
+		return fmt.Errorf("inspect the binary of process %d: %w", pid, err)
 	}
 	process, err := os.Stat(dir)
 	if err != nil {
-		return fmt.Errorf("look at process %d: %w", pid, err)
+		return fmt.Errorf("inspect process %d: %w", pid, err)
 	}
 	if ownerOf(program) != 0 || program.Mode().Perm()&0o022 != 0 {
-		return fmt.Errorf("others than root may change the program of process %d", pid)
+		return fmt.Errorf("users other than root can modify the binary of process %d", pid)
 	}
 	if uid := ownerOf(process); uid >= ordinaryUsers && !p.mainOfUnit(ctx, pid) {
-		return fmt.Errorf("process %d is of an ordinary user (%d)", pid, uid)
+		return fmt.Errorf("process %d belongs to an ordinary user (%d)", pid, uid)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (p Process) knows(ctx context.Context) func(pid int) error {
 			return nil
 		}
 		if err := p.vouch(ctx, pid); err != nil {
-			return fmt.Errorf("%s is not the server's any more: %w", p.Socket, err)
+			return fmt.Errorf("%s no longer belongs to mysqld: %w", p.Socket, err)
 		}
 		return nil
 	}
@@ -69,7 +69,7 @@ func (p Process) knows(ctx context.Context) func(pid int) error {
 func ours(ctx context.Context, found []Process) (out []Process, why error) {
 	for _, p := range found {
 		if err := p.vouch(ctx, p.PID); err != nil {
-			why = errors.Join(why, fmt.Errorf("what listens on %s is left alone: %w; if it is the server that you mean, name it with --mysql-socket", p.Socket, err))
+			why = errors.Join(why, fmt.Errorf("ignoring the process that listens on %s: %w; if it is the intended server, specify it with --mysql-socket", p.Socket, err))
 			continue
 		}
 		out = append(out, p)

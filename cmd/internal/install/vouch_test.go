@@ -38,7 +38,7 @@ func TestOurs(t *testing.T) {
 		program string
 		uid     uint32
 		want    string
-	}{{sleep, 101, ""}, {sleep, 0, ""}, {sleep, 1234, "of an ordinary user (1234)"}, {theirs, 0, "others than root may change the program"}} {
+	}{{sleep, 101, ""}, {sleep, 0, ""}, {sleep, 1234, "belongs to an ordinary user (1234)"}, {theirs, 0, "users other than root can modify the binary"}} {
 		cmd := exec.CommandContext(t.Context(), c.program, "60")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: c.uid, Gid: c.uid}}
 		if err := cmd.Start(); err != nil {
@@ -82,7 +82,7 @@ func TestNothingIsSentToOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Read(t.Context(), Process{PID: os.Getppid(), Socket: socket}, Login{User: "root", Password: secret.New("told to nobody")})
-	if err == nil || !strings.Contains(err.Error(), "is not the server's any more") {
+	if err == nil || !strings.Contains(err.Error(), "no longer belongs to mysqld") {
 		t.Errorf("it went on: %v", err)
 	}
 	if heard := <-said; heard != "" {

@@ -13,7 +13,7 @@ import (
 func setKey(text, path, value string) (string, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil || len(doc.Content) == 0 {
-		return text, errors.Join(errors.New("the configuration is no YAML"), err)
+		return text, errors.Join(errors.New("the configuration is not valid YAML"), err)
 	}
 	lines := strings.SplitAfter(text, "\n")
 	name, old := keyAt(doc.Content[0], path)
@@ -24,7 +24,7 @@ func setKey(text, path, value string) (string, error) {
 			return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", section, key, value), nil
 		}
 		if parent.Kind != yaml.MappingNode || len(parent.Content) == 0 {
-			return text, fmt.Errorf("set %s: %s by hand: the section has another form", path, value)
+			return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its section", path, value)
 		}
 		first := parent.Content[0]
 		return insert(lines, first.Line, first.Column, key+": "+value, parent.Style&yaml.FlowStyle != 0), nil
@@ -33,7 +33,7 @@ func setKey(text, path, value string) (string, error) {
 	end, ok := endOf(lines, old)
 	colon := strings.IndexByte(text[from:], ':')
 	if !whole || !ok || colon < 0 {
-		return text, fmt.Errorf("set %s: %s by hand: its present value has another form", path, value)
+		return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its current value", path, value)
 	}
 	return text[:from+colon+1] + " " + value + text[end:], nil
 }

@@ -31,7 +31,7 @@ import (
 // for life: neither a second sidecar nor `resilver finish` may act by it.
 func (s *Sidecar) buildState() error {
 	if err := os.MkdirAll(s.cfg.StateDir, 0o700); err != nil {
-		return fmt.Errorf("make state_dir: %w", err)
+		return fmt.Errorf("create state_dir: %w", err)
 	}
 	unlock, err := statedir.Lock(s.cfg.StateDir, lockPatience)
 	if err != nil {
@@ -94,7 +94,7 @@ func (s *Sidecar) buildService() error {
 		}
 		s.service = command
 	default:
-		return fmt.Errorf("mysql.service.kind: %q is not known", m.Kind)
+		return fmt.Errorf("mysql.service.kind: unknown value %q", m.Kind)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func SuperviseSocket(stateDir string) string { return filepath.Join(stateDir, "s
 func (s *Sidecar) buildPeer() error {
 	c := s.cfg.Cluster
 	if !c.TLS.Configured() {
-		return errors.New("cluster.tls names no certificates: make them with `resilver certs init` and `resilver certs issue`")
+		return errors.New("cluster.tls specifies no certificates: create them with `resilver certs init` and `resilver certs issue`")
 	}
 	port, err := peer.Listen(peer.Options{
 		Address: net.JoinHostPort(c.Bind, strconv.Itoa(c.PeerPort)), Advertise: s.peerAddress(),
@@ -221,7 +221,7 @@ func (s *Sidecar) buildGossip() error {
 		for _, c := range s.leases.GossipKeys() {
 			parsed, err := gossip.ParseKeys([]byte(c.Key))
 			if err != nil {
-				s.o.Logger.Error("a gossip key that the cluster has agreed on cannot be read", "error", err)
+				s.o.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
 				continue
 			}
 			out = append(out, gossip.KeyChange{Key: parsed[0], From: c.From})
@@ -279,7 +279,7 @@ func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Dec
 	s.metrics.serves(leads)
 	if leads && !s.leads { // what only it had is everybody's now
 		if err := s.forgetOwn(); err != nil {
-			s.o.Logger.Warn("what only this node had before it became the primary is not forgotten", "error", err)
+			s.o.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}
 	s.leads = leads

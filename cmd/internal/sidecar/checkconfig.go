@@ -24,7 +24,7 @@ func Check(cfg *config.Config) config.Problems {
 		}
 	}
 	if cfg.Lease.TTL < lease.LeastTTL {
-		out = append(out, cfg.Problem("lease.ttl", fmt.Sprintf("%v is too short", cfg.Lease.TTL), fmt.Sprintf("at least %v", lease.LeastTTL)))
+		out = append(out, cfg.Problem("lease.ttl", fmt.Sprintf("%v is too short", cfg.Lease.TTL), fmt.Sprintf("use at least %v", lease.LeastTTL)))
 	}
 	for path, tool := range map[string]config.Tool{"rebuild.mariabackup": cfg.Rebuild.Mariabackup, "rebuild.xtrabackup": cfg.Rebuild.Xtrabackup} {
 		for i, arg := range tool.Args {
@@ -35,7 +35,7 @@ func Check(cfg *config.Config) config.Problems {
 	}
 	if file := cfg.HTTP.WebConfig; file != "" {
 		if err := web.CheckConfig(file); err != nil {
-			out = append(out, cfg.Problem("http.web_config", err.Error(), "write it as the Prometheus exporter toolkit wants it, or leave it empty"))
+			out = append(out, cfg.Problem("http.web_config", err.Error(), "use the web configuration format of the Prometheus exporter toolkit, or leave it empty"))
 		}
 	}
 	return out
@@ -55,8 +55,8 @@ func CheckCertificates(cfg *config.Config) (problems, warnings config.Problems) 
 	case err == nil, errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case errors.Is(err, fs.ErrPermission):
-		return nil, config.Problems{cfg.Problem("cluster.tls", "the certificate was not checked: "+err.Error(), "check as the user that runs the sidecar")}
+		return nil, config.Problems{cfg.Problem("cluster.tls", "the certificate was not checked: "+err.Error(), "run the check as the user that runs the sidecar")}
 	}
 	return config.Problems{cfg.Problem("cluster.tls.cert", err.Error(),
-		"it must fit node.name, cluster.name, key and ca; `resilver certs show "+quote.Shell(t.Cert)+"` tells whose it is")}, nil
+		"use a certificate that matches node.name, cluster.name, key and ca; run `resilver certs show "+quote.Shell(t.Cert)+"` to see which node it belongs to")}, nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // errComparing means that an earlier question for checksums is still answered.
-var errComparing = errors.New("tables are being read for an earlier question")
+var errComparing = errors.New("an earlier checksum request is still running")
 
 // comparingFor is how long a question waits for an earlier one.
 const comparingFor = 10 * time.Second

@@ -52,7 +52,7 @@ func (s *Sidecar) crashConditions() []state.Condition {
 		crash = recovery.Progress(crash, facts)
 		s.crashes.Resolve(crash)
 		if crash.Verified && !before.Verified {
-			s.o.Logger.Info("the data of mysqld are trusted again after its crash", "possible_loss", crash.PossibleLoss)
+			s.o.Logger.Info("mysqld's data is trusted again after its crash", "possible_loss", crash.PossibleLoss)
 		}
 	}
 	return recovery.Conditions(crash, facts)

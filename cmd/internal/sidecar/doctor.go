@@ -52,7 +52,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	if facts.Server.Reachable {
 		var err error
 		if facts.Closes, err = s.instance.ReadOnlyAtStart(ctx, facts.Server); err != nil {
-			s.o.Logger.Debug("whether the server's next start is read-only is not known", "error", err)
+			s.o.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
 		}
 		facts.Opens = err == nil && len(facts.Closes) == 0
 		facts.Reopens = s.now().Policy.OpenPrimary == config.OpenAuto || s.leases.Primary().Switched() || s.leases.Primary().Leased() != nil
@@ -74,8 +74,8 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
 	if early { // of a server that is not there yet nothing is to be mended; the way to the others may be
 		found = slices.DeleteFunc(found, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
-		found = append(found, admin.Finding{ID: "server", Verdict: admin.Warn, Text: "this is the node's first start, and its server is not checked before it runs",
-			Cure: "ask again then; `resilver status` says how far it is"})
+		found = append(found, admin.Finding{ID: "server", Verdict: admin.Warn, Text: s.cfg.Node.Name + " is starting for the first time; mysqld cannot be checked until it is running",
+			Cure: "retry when mysqld is running; `resilver status` shows the progress"})
 	}
 	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
 	found = append(found, s.secret.findingsNow(ctx)...)
@@ -120,7 +120,7 @@ func (s *Sidecar) askServer(ctx context.Context, facts *checkup.Facts) {
 		}
 	}
 	if facts.Settings, err = s.checkupSettings(ctx); err != nil {
-		s.o.Logger.Debug("the server's variables are not known", "error", err)
+		s.o.Logger.Debug("cannot read the server variables", "error", err)
 	}
 	if facts.Server.Reachable && s.cfg.Node.Donor {
 		facts.Lacks = s.mysqld.Lacks(ctx, facts.Server)
@@ -138,7 +138,7 @@ func (s *Sidecar) askUnit(ctx context.Context, facts *checkup.Facts) {
 	}
 	sockets, err := unit.Insistent(ctx)
 	if err != nil {
-		s.o.Logger.Debug("whether a socket starts mysqld is not known", "error", err)
+		s.o.Logger.Debug("cannot determine whether mysqld is socket-activated", "error", err)
 	}
 	facts.Sockets = sockets
 }

@@ -63,7 +63,7 @@ func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*wat
 				logins[i] = &watchdog.Login{Outcome: watchdog.LoginUntried, Why: err.Error()}
 			case !mayLead(next, s.roleOf(node).Role):
 			case loopback(hostOf(address)) && !loopback(s.advertise()): // this node's own server would answer
-				logins[i] = &watchdog.Login{Outcome: watchdog.LoginUntried, Why: "that server names " + address + " as its address"}
+				logins[i] = &watchdog.Login{Outcome: watchdog.LoginUntried, Why: node + " reports the loopback address " + address + " as its own"}
 			default:
 				logins[i] = new(try(&next))
 			}

@@ -89,10 +89,10 @@ func (s *Sidecar) lacksData(ctx context.Context) (out []string) {
 	}
 	forgives, err := s.server.Forgives(ctx)
 	if err != nil {
-		out = append(out, "whether it skips errors is not known: "+err.Error())
+		out = append(out, "cannot determine whether it skips replication errors: "+err.Error())
 	}
 	if forgives != "" {
-		out = append(out, "its applier goes on past errors, so that it may lack rows: "+forgives)
+		out = append(out, "its SQL thread skips errors, so it may lack rows: "+forgives)
 	}
 	return out
 }

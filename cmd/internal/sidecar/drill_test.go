@@ -32,7 +32,7 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 	}{
 		{state.TriggerDrill, "", nil, "", ""},
 		{state.TriggerBackup, dir, nil, "", "backup.dirs"},
-		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is in none of"},
+		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is outside the allowed directories"},
 		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
 	} {
 		d := &daemon{&Sidecar{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}

@@ -89,11 +89,11 @@ func (s *Sidecar) failsOver(ctx context.Context) (after time.Duration, unless st
 	case p.Failover != config.FailoverAuto:
 		return 0, state.Condition{}
 	case p.Mode == config.ModeObserve:
-		return 0, state.Condition{ID: state.Unleased, Object: "policy.mode is observe", Way: "`resilver config set policy.mode=heal`"}
+		return 0, state.Condition{ID: state.Unleased, Object: "policy.mode is observe", Way: "run `resilver config set policy.mode=heal` on any node"}
 	}
 	if nodes := s.ending.answer(ctx, s.certificatesEnding); nodes != "" {
-		renew := "`resilver setup --cluster " + quote.Shell(s.cfg.Cluster.Name) + " --renew`, and install its bundles"
-		return 0, state.Condition{ID: state.Unleased, Object: "the certificates of " + nodes + " end", Way: renew}
+		renew := "run `resilver setup --cluster " + quote.Shell(s.cfg.Cluster.Name) + " --renew` on the host that has the CA directory, and install the new bundles"
+		return 0, state.Condition{ID: state.Unleased, Object: "the certificates of " + nodes + " have expired or are about to expire", Way: renew}
 	}
 	return p.FailoverAfter, state.Condition{}
 }
@@ -110,7 +110,7 @@ func StandBy(ctx context.Context, stateDir string, log *slog.Logger) error {
 	for said := ""; retry.Wait(ctx, retry.Beat(time.Second)) == nil; {
 		if access, given := files.Given(); given {
 			if err := standBy(ctx, files, access, log); err != nil && quote.News(&said, err.Error()) {
-				log.Error("nobody stands by for the sidecar", "error", err)
+				log.Error("the fence process is not working; it cannot take over if the sidecar fails", "error", err)
 			}
 		}
 	}
@@ -125,7 +125,7 @@ func StandByBeside(ctx context.Context, stateDir string, log *slog.Logger) (end 
 	runs.Go(func() {
 		for said := ""; ctx.Err() == nil; _ = retry.Wait(ctx, 5*time.Second) {
 			if err := StandBy(ctx, stateDir, log); err != nil && quote.News(&said, err.Error()) {
-				log.Warn("this process does not stand by for the sidecar", "error", err)
+				log.Warn("cannot run the built-in fence process", "error", err)
 			}
 		}
 	})

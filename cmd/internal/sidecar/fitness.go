@@ -52,7 +52,7 @@ func (f *fitness) waits() (why string, examining bool) {
 	if asked.IsZero() || asked.Equal(f.passed.Time) {
 		return "", false
 	}
-	return cmp.Or(f.why, "it is being examined"), f.why == ""
+	return cmp.Or(f.why, "the checks are still running"), f.why == ""
 }
 
 // run examines the node while that is wanted.
@@ -74,7 +74,7 @@ func (f *fitness) examine(ctx context.Context, asked state.Stamp) bool {
 	found := (&daemon{f.s}).doctor(within, false)
 	why := ""
 	if err := within.Err(); err != nil {
-		why = "the examination did not end: " + err.Error()
+		why = "the checks did not finish: " + err.Error()
 	}
 	for _, one := range found.Findings {
 		if one.Verdict == watchdog.Fail && why == "" {
@@ -83,7 +83,7 @@ func (f *fitness) examine(ctx context.Context, asked state.Stamp) bool {
 	}
 	if why == "" {
 		f.s.keep(keptFitness, asked)
-		f.s.o.Logger.Info("this node heals from now on, as was set for all nodes")
+		f.s.o.Logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

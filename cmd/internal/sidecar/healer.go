@@ -154,7 +154,7 @@ func (s *Sidecar) methodNamed(name string) (method.Method, error) {
 		return method.NewClone(method.CloneOptions{Account: donor.CloneAccount, StallTimeout: s.cfg.Rebuild.StallTimeout,
 			BootTimeout: bootTimeout, Logger: s.o.Logger})
 	}
-	return nil, fmt.Errorf("no method is called %q", name)
+	return nil, fmt.Errorf("unknown method %q", name)
 }
 
 // bootTimeout is what a scratch server gets until it answers.

@@ -87,7 +87,7 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 		return d.formAnew(ctx, append([]string{r.Node}, r.Others...), by)
 	}
 	if len(r.Others) > 0 {
-		return admin.Usage("nodes are removed one at a time, but where a majority is lost for good: --majority-lost")
+		return admin.Usage("remove one node at a time, or use --majority-lost if quorum is permanently lost")
 	}
 	all := d.nodes()
 	i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == r.Node })
@@ -95,13 +95,13 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 	case r.Node == d.cfg.Node.Name:
 		return admin.Usage("%s cannot remove itself: run this on another node", r.Node)
 	case i < 0 && !r.Force:
-		return admin.Usage("no node is called %q; `resilver node list` lists them. With --force, a certificate of that name is shut out all the same", r.Node)
+		return admin.Usage("unknown node %q; see `resilver node list`. Use --force to revoke certificates with that name anyway", r.Node)
 	case i >= 0 && all[i].Alive && !r.Force:
-		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: stop its sidecar first (`systemctl disable --now resilver` there), or add --force, as where its key was stolen"}
+		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: first run `systemctl disable --now resilver` on " + r.Node + ", or add --force (for example if its key was stolen)"}
 	case i >= 0 && all[i].Alive && d.roleOf(r.Node).Role == state.RolePrimary:
-		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, which load balancers would not find any more: make another node the primary first. (Where its key was stolen, a new authority shuts that out without a pause: docs/install.md)"}
+		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)"}
 	case i >= 0 && all[i].Alive && len(lacking(all, r.Node)) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " most votes would be of sidecars that are away, and nothing could be rebuilt or removed any more: first start or remove " + strings.Join(lacking(all, r.Node), ", ")}
+		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(lacking(all, r.Node), ", ")}
 	case !d.leases.State().Quorum && len(lacking(all, "")) > 0:
 		return &admin.Error{Code: admin.CodeRefused, Message: withoutMajority(lacking(all, ""))}
 	}
@@ -111,15 +111,15 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 	}
 	err := d.changeKey(ctx, removal)
 	if busy, is := errors.AsType[*watchdog.Refusal](err); is {
-		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for its end, or run `resilver cancel` on the node that is rebuilt; where that machine died in it for good, `resilver ack` ends it once the breaker has opened"}
+		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node being rebuilt; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
 	}
 	return err
 }
 
 // withoutMajority says what can be done where those voters are away.
 func withoutMajority(away []string) string {
-	return "nothing can be changed while " + strings.Join(away, ", ") + " are away, a majority is needed: start them. Only where they are lost for good, `resilver node remove " +
-		quote.Shell(away...) + " --majority-lost` goes on without them"
+	return "the cluster has no quorum while " + strings.Join(away, ", ") + " are unreachable: start them. Only if they are permanently lost, run `resilver node remove " +
+		quote.Shell(away...) + " --majority-lost` to continue without them"
 }
 
 // formAnew has this node form a new group, which the other survivors join.
@@ -129,7 +129,7 @@ func (d *daemon) formAnew(ctx context.Context, lost []string, by string) error {
 	for _, name := range lost {
 		i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == name })
 		if i < 0 || name == d.cfg.Node.Name {
-			return admin.Usage("%q is no other node; `resilver node list` lists them", name)
+			return admin.Usage("%q is not one of the other nodes; see `resilver node list`", name)
 		}
 		removals = append(removals, watchdog.Removal{Node: name, By: by, Address: d.gossipAddress(all[i])})
 	}
@@ -229,7 +229,7 @@ func (d *daemon) newKey(ctx context.Context, by string) error {
 	})
 }
 
-var errKeyWaits = errors.New("the key changes once no node's sidecar is of an earlier release: `resilver node list` shows them")
+var errKeyWaits = errors.New("the key will be rotated once no sidecar runs an older release: see `resilver node list`")
 
 // lastKey is the newest that the cluster has agreed on; empty where that of the file is
 // in force.

@@ -45,7 +45,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 		contents = s.contents.known(ctx)
 		contents.Lacks = s.mysqld.Lacks(ctx, obs)
 		if stuck, err := s.server.StuckCommits(ctx, obs); err != nil {
-			s.o.Logger.Debug("commits that wait are not known", "error", err)
+			s.o.Logger.Debug("cannot check for blocked commits", "error", err)
 		} else {
 			contents.Lacks = append(contents.Lacks, stuck...)
 		}
@@ -71,7 +71,7 @@ func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 	if c = s.completed(c); c.Password.IsZero() && errors.Is(err, replica.ErrNotReplica) { // a promotion has removed it from the server
 		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)
 		if err != nil {
-			s.o.Logger.Warn("cannot give the replication account to a peer", "error", err)
+			s.o.Logger.Warn("cannot send the replication account to a peer", "error", err)
 		}
 		c.User, c.Password = saved.User, saved.Password
 	}
@@ -130,7 +130,7 @@ type contents struct {
 }
 
 func newContents() *contents {
-	return &contents{renew: make(chan struct{}, 1), last: watchdog.Contents{Err: "not asked yet"}}
+	return &contents{renew: make(chan struct{}, 1), last: watchdog.Contents{Err: "not queried yet"}}
 }
 
 func (c *contents) latest() watchdog.Contents {
@@ -163,7 +163,7 @@ func (c *contents) known(ctx context.Context) (last watchdog.Contents) {
 func (c *contents) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last, c.at = watchdog.Contents{Err: "not asked yet"}, time.Time{}
+	c.last, c.at = watchdog.Contents{Err: "not queried yet"}, time.Time{}
 }
 
 // run asks again and again until ctx ends.

@@ -9,10 +9,10 @@ import (
 // Busy says for what this sidecar should not be restarted now; empty: nothing.
 func (s *Sidecar) Busy() string {
 	if !s.resumed.Load() {
-		return "it is starting"
+		return "the sidecar is starting"
 	}
 	if r := s.healer.Running(); r != nil {
-		return fmt.Sprintf("rebuild %s of this node is under way", r.ID)
+		return fmt.Sprintf("rebuild %s of this node is in progress", r.ID)
 	}
 	return underWay(s.leases.State())
 }
@@ -25,14 +25,14 @@ func underWay(s watchdog.LeaseState) string {
 	if l == nil || l.Phase == watchdog.PhaseCritical && s.Breaker.Open {
 		return ""
 	}
-	return fmt.Sprintf("rebuild %s of %s from %s is under way", l.ID, l.Holder, l.Donor)
+	return fmt.Sprintf("rebuild %s of %s from %s is in progress", l.ID, l.Holder, l.Donor)
 }
 
 // Retire is Busy for a caller that ends this sidecar where nothing keeps it: then
 // nothing begins here any more.
 func (s *Sidecar) Retire() (busy string) {
 	if busy = s.Busy(); busy == "" && !s.healer.Retire() {
-		busy = "a rebuild of this node begins"
+		busy = "a rebuild of this node is starting"
 	}
 	return busy
 }

@@ -42,6 +42,6 @@ func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) 
 	if err != nil {
 		return watchdog.Scan{}, err
 	}
-	d.o.Logger.Info("an operator has tables compared", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveSurplus)
+	d.o.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveSurplus)
 	return d.scanner.Status(), nil
 }

@@ -18,11 +18,11 @@ type scanMetrics struct {
 
 func newScanMetrics(gauge func(name, help string, names ...string) *prometheus.GaugeVec) scanMetrics {
 	return scanMetrics{
-		proven:     gauge("resilver_scan_proven_timestamp_seconds", "Since when all rows of this replica are known to be the primary's; absent where they are not."),
-		overdue:    gauge("resilver_scan_overdue", "1 where a table was not compared with the primary's for longer than scan.every."),
-		rows:       gauge("resilver_scan_rows_differ", "Rows that are known not to be the primary's, by how they differ.", "kind"),
-		unrepaired: gauge("resilver_scan_tables_unrepaired", "Tables with rows that are not the primary's, and are not repaired by themselves."),
-		leftOut:    gauge("resilver_scan_tables_left_out", "Tables that are not compared."),
+		proven:     gauge("resilver_scan_proven_timestamp_seconds", "Time since which every table of this replica has been verified against the primary by checksum; absent if any is unverified."),
+		overdue:    gauge("resilver_scan_overdue", "1 if a table has not been compared with the primary for longer than scan.every."),
+		rows:       gauge("resilver_scan_rows_differ", "Rows known to differ from the primary, by kind of difference.", "kind"),
+		unrepaired: gauge("resilver_scan_tables_unrepaired", "Tables with rows that differ from the primary and are not repaired automatically."),
+		leftOut:    gauge("resilver_scan_tables_left_out", "Tables that the scan skips."),
 	}
 }
 

@@ -108,7 +108,7 @@ func (k *sharedSecret) run(ctx context.Context) error {
 		found := k.findings()
 		for _, f := range found {
 			if !slices.Contains(said, f) {
-				k.s.o.Logger.Warn("the cluster's secret", "finding", f.Text, "cure", f.Cure)
+				k.s.o.Logger.Warn("problem with the cluster secret", "finding", f.Text, "cure", f.Cure)
 			}
 		}
 		said = found
@@ -219,7 +219,7 @@ func (k *sharedSecret) said() watchdog.Secrets {
 		own.Pending = append(own.Pending, kept.Pending)
 	}
 	if k.oldKey() || k.keyTurns() {
-		own.Pending = append(own.Pending, "the gossip key changes")
+		own.Pending = append(own.Pending, "gossip key rotation in progress")
 	}
 	return own
 }
@@ -255,7 +255,7 @@ func (k *sharedSecret) renewKey(ctx context.Context, others clustersecret.Others
 	}
 	k.keyTried = time.Now()
 	if err := k.s.changeKey(ctx, watchdog.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
-		k.s.o.Logger.Warn("the gossip key is not changed yet", "error", err)
+		k.s.o.Logger.Warn("cannot rotate the gossip key yet", "error", err)
 	}
 }
 
@@ -265,15 +265,15 @@ func (k *sharedSecret) holdsFirstStart(first watchdog.FirstStart, view state.Vie
 	if k == nil || first.As == state.RoleReplica || view.Primary != nil || k.ring.Simple() == "" {
 		return first
 	}
-	why := fmt.Sprintf("no new cluster is begun with the secret in %s, which %s: put one in its place that `%s` makes, and restart all nodes",
+	why := fmt.Sprintf("cannot create a new cluster with the secret in %s, which %s: replace it with the output of `%s`, and restart all nodes",
 		k.ring.Source(), k.ring.Simple(), clustersecret.Make)
 	if first.As == state.RoleUnknown {
-		why += "; where it is that of an older cluster: " + first.Why
+		why += "; if the secret belongs to an existing cluster: " + first.Why
 	}
 	return watchdog.FirstStart{As: state.RoleUnknown, Why: why}
 }
 
-var errNoSecret = admin.Usage("only nodes in containers have keys that are made of a secret; docs/install.md says how those of this cluster are changed")
+var errNoSecret = admin.Usage("only nodes in containers derive their keys from a secret; see docs/install.md for how to rotate this cluster's keys")
 
 // Secrets asks all nodes which they have.
 func (d *daemon) Secrets(ctx context.Context) (admin.Secrets, error) {
@@ -312,12 +312,12 @@ func (d *daemon) EndSecret(ctx context.Context, r admin.EndSecretRequest, _ stri
 		return now, &admin.Error{Code: admin.CodeRefused, Message: why}
 	}
 	if why := d.notYet(*k.heard.Load(), newest); why != "" && !r.Force {
-		return now, &admin.Error{Code: admin.CodeRefused, Message: why + "; --force ends the old secret all the same, as where a thief is among them"}
+		return now, &admin.Error{Code: admin.CodeRefused, Message: why + "; use --force to revoke the old secret anyway, for example if a node is compromised"}
 	}
 	defer k.ring.Announce(newest)()
 	err = retry.Until(ctx, secretFollow, secretPace/4, func() (bool, error) {
 		if late := k.ask(ctx).Which(func(p clustersecret.Peer) bool { return slices.Contains(p.Has(), newest) && p.Uses != newest }); len(late) > 0 {
-			return false, fmt.Errorf("nothing is ended, as the new secret is not used yet by %s: their logs say why", strings.Join(late, ", "))
+			return false, fmt.Errorf("nothing was revoked because the new secret is not yet used by %s: check their logs", strings.Join(late, ", "))
 		}
 		return true, nil
 	})
@@ -327,7 +327,7 @@ func (d *daemon) EndSecret(ctx context.Context, r admin.EndSecretRequest, _ stri
 	if err := k.ring.EndBefore(newest); err != nil {
 		return now, err
 	}
-	d.o.Logger.Info("secrets ended", "valid", newest)
+	d.o.Logger.Info("old secrets revoked", "valid", newest)
 	return d.Secrets(ctx)
 }
 
@@ -337,13 +337,13 @@ func (d *daemon) notYet(others clustersecret.Others, id string) string {
 	away := others.Which(func(p clustersecret.Peer) bool { return p.Has() == nil })
 	switch lease, primary := d.leases.State().InForce(), d.leases.Primary(); {
 	case len(lack) > 0:
-		return "the new secret is not valid on " + strings.Join(lack, ", ") + ": add it there, and restart a node that is of an earlier release with this one"
+		return "the new secret is not valid on " + strings.Join(lack, ", ") + ": add it to each of them, and upgrade any that runs an older release"
 	case !others.MostHave(id):
-		return "a majority is needed: start " + strings.Join(away, ", ")
+		return "quorum is required: start " + strings.Join(away, ", ")
 	case primary != nil && slices.Contains(away, primary.Node):
-		return primary.Node + " is the primary, and does not answer: start it, or make another node the primary"
+		return primary.Node + " is the primary and does not respond: start it, or promote another node"
 	case lease != nil:
-		return "rebuild " + lease.ID + " of " + lease.Holder + " is under way: wait for its end, or run `resilver cancel` there"
+		return "rebuild " + lease.ID + " of " + lease.Holder + " is in progress: wait for it to finish, or run `resilver cancel` on " + lease.Holder
 	}
 	return ""
 }

@@ -119,7 +119,7 @@ func TestSecretIsChanged(t *testing.T) {
 		ask[i] = nodes[i].start(t, simpleSecret)
 	}
 	eventually(t, func() error { return nodes[0].leases.Confirm(ctx) })
-	statusSays(t, ask[0], "a stranger who reaches a node can guess it")
+	statusSays(t, ask[0], "anyone who can connect to a node could guess it")
 	refuses := func(why string) {
 		t.Helper()
 		if _, err := ask[0].EndSecret(ctx, admin.EndSecretRequest{}); err == nil || !strings.Contains(err.Error(), why) {
@@ -132,7 +132,7 @@ func TestSecretIsChanged(t *testing.T) {
 	}
 	holds := func() bool {
 		status, err := ask[0].Status(ctx)
-		return err == nil && strings.Contains(status.FirstStart.Why, "no new cluster is begun with the secret in its file")
+		return err == nil && strings.Contains(status.FirstStart.Why, "cannot create a new cluster with the secret in its file")
 	}
 	if !holds() {
 		t.Error("a cluster would be begun with a simple secret")
@@ -146,8 +146,8 @@ func TestSecretIsChanged(t *testing.T) {
 	if _, err := ask[0].EndSecret(ctx, admin.EndSecretRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
-	statusSays(t, ask[2], "the secret of db3, in its file, is not that of db1, db2")
-	statusSays(t, ask[1], "db3 has another secret than the group")
+	statusSays(t, ask[2], "the secret of db3, in its file, differs from that of db1, db2")
+	statusSays(t, ask[1], "db3 has a different secret")
 	eventually(t, func() error {
 		if key := nodes[1].lastKey(); key == before || key != nodes[0].lastKey() {
 			return errors.New("the gossip key is not changed")

@@ -60,10 +60,10 @@ func (s *Sidecar) buildSettings() error {
 	s.settings = &settings{group: s.leases.Settings, file: s.cfg, changed: func(now *config.Config, set map[string]string, refused config.Problems) {
 		s.sends.SetLimit(rateOf(now.Donor.MaxRate))
 		if len(set) > 0 {
-			s.o.Logger.Info("settings for all nodes", "set", set)
+			s.o.Logger.Info("loaded cluster-wide settings", "set", set)
 		}
 		for _, p := range refused {
-			s.o.Logger.Warn("a setting for all nodes cannot hold here", "path", p.Path, "message", p.Message, "cure", p.Cure)
+			s.o.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Cure)
 		}
 	}}
 	return nil

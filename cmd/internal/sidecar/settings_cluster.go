@@ -77,7 +77,7 @@ func (d *daemon) Config(ctx context.Context) (admin.Config, error) {
 	for _, m := range d.nodes() {
 		out.Nodes = append(out.Nodes, admin.NodeConfig{Name: m.Name})
 		if !m.Alive {
-			out.Nodes[len(out.Nodes)-1].Unknown = "it is away"
+			out.Nodes[len(out.Nodes)-1].Unknown = "it is unreachable"
 		}
 	}
 	slices.SortFunc(out.Nodes, func(a, b admin.NodeConfig) int { return strings.Compare(a.Name, b.Name) })
@@ -102,7 +102,7 @@ func (s *Sidecar) configOf(ctx context.Context, node string) (is watchdog.Settin
 	is, err := s.port.Client().Config(ctx, node)
 	switch {
 	case errors.Is(err, watchdog.ErrOlder):
-		return is, "its sidecar is of an earlier release, which has no settings for all nodes"
+		return is, "its sidecar runs an older release that does not support cluster-wide settings"
 	case err != nil:
 		return is, err.Error()
 	}
@@ -112,7 +112,7 @@ func (s *Sidecar) configOf(ctx context.Context, node string) (is watchdog.Settin
 // Configure sets keys for all nodes, and says what holds once those that are there have it.
 func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string) (admin.Config, error) {
 	if len(r.Set) == 0 {
-		return admin.Config{}, admin.Usage("name a key")
+		return admin.Config{}, admin.Usage("specify a key")
 	}
 	if err := d.checkSettings(r.Set); err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
@@ -121,7 +121,7 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 		if len(d.leases.State().Awaited) > 0 {
 			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 		} else if mode := r.Set["policy.mode"]; errors.Is(err, watchdog.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
-			err = fmt.Errorf("%w (this node alone observes by `resilver install --mode observe`)", err)
+			err = fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
 		}
 		return admin.Config{}, err
 	}
@@ -147,7 +147,7 @@ func (d *daemon) checkSettings(set map[string]*string) error {
 	_, before := d.settings.own().With(values)
 	for path, value := range set {
 		if _, is := group[path]; value == nil && !is {
-			return fmt.Errorf("%s is not set for all nodes; `resilver config` shows what is", path)
+			return fmt.Errorf("%s is not set cluster-wide; run `resilver config` to list the settings", path)
 		}
 		if value == nil {
 			delete(values, path)

@@ -144,8 +144,8 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 			t.Errorf("in force are %+v, %+v, %+v", now.Donor, now.MySQL.Service, now.Policy)
 		}
 	}
-	unset := []string{"`resilver config unset donor.os_user`", "`resilver config unset mysql.service.start`"}
-	if got := cures(); len(got) != 2 || !strings.Contains(got[0], "os_user: daemon below donor: into /etc/db1.yaml on db1 and /etc/db2.yaml on db2") || got[1] != unset[1] {
+	unset := []string{"run `resilver config unset donor.os_user`", "run `resilver config unset mysql.service.start`"}
+	if got := cures(); len(got) != 2 || !strings.Contains(got[0], "os_user: daemon under donor: in /etc/db1.yaml on db1 and /etc/db2.yaml on db2") || got[1] != unset[1] {
 		t.Errorf("the cures are %q", got)
 	}
 	for _, s := range both {

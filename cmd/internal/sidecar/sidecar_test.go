@@ -124,8 +124,8 @@ func TestWithoutMysqld(t *testing.T) {
 	}{
 		"an unknown guard overridden":   {admin.RebuildRequest{Override: []string{"no-such-guard"}}, `"no-such-guard"`},
 		"a firm guard overridden":       {admin.RebuildRequest{Override: []string{"cooldown", "not-primary"}}, "guard not-primary cannot be overridden"},
-		"from itself":                   {admin.RebuildRequest{From: "db1"}, "db1: a node is never its own donor"},
-		"from a node that nobody knows": {admin.RebuildRequest{From: "db9"}, "db9: no node of this cluster has that name"},
+		"from itself":                   {admin.RebuildRequest{From: "db1"}, "db1: a node cannot be its own donor"},
+		"from a node that nobody knows": {admin.RebuildRequest{From: "db9"}, "db9: no such node in the cluster"},
 	} {
 		_, err := client.Rebuild(t.Context(), c.req)
 		var no *admin.Error
@@ -135,7 +135,7 @@ func TestWithoutMysqld(t *testing.T) {
 	}
 	found, err := client.Doctor(t.Context())
 	if i := slices.IndexFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "server" }); err != nil || found.OK || i < 0 ||
-		!strings.Contains(found.Findings[i].Text, "mysqld does not answer at "+cfg.MySQL.Socket) {
+		!strings.Contains(found.Findings[i].Text, "mysqld is not responding at "+cfg.MySQL.Socket) {
 		t.Errorf("the doctor finds %+v, %v", found, err)
 	}
 	if !slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "state-dir" && f.Verdict == watchdog.Pass }) {

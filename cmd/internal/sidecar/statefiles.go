@@ -12,14 +12,14 @@ type kept struct{ name, lost string }
 
 var (
 	// cures needed no copy, and so no lease: raft knows nothing of them.
-	keptCures = kept{"cures.json", "cures are missing in the history"}
+	keptCures = kept{"cures.json", "cannot access a state file; recovery actions may be missing from the history"}
 	// keptConfirmed is the start of mysqld since which the group has said who the primary is:
 	// a sidecar that is started without a majority goes on by it.
-	keptConfirmed = kept{"confirmed.json", "after a start the group is asked anew who the primary is"}
-	keptRole      = kept{role.NoteFile, "a primary that somebody has closed may be opened after its next start"}
-	keptTold      = kept{"on-role.json", "the program of node.on_role may miss a change, or be told one twice"}
+	keptConfirmed = kept{"confirmed.json", "cannot access a state file; after a restart the sidecar needs quorum to identify the primary"}
+	keptRole      = kept{role.NoteFile, "cannot access a state file; a primary that was set read-only manually may become writable after its next restart"}
+	keptTold      = kept{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
 	// keptFitness says by which setting of the mode this node began to heal.
-	keptFitness = kept{"heals.json", "after a start this node is examined anew before it heals"}
+	keptFitness = kept{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
 )
 
 // recall reads what an earlier process has kept; what cannot be read is as good as nothing.
