@@ -19,7 +19,7 @@ const day = 24 * time.Hour
 func (a *app) certsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "certs", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "make and show the cluster's certificates and gossip key",
+		Short: "Create and inspect the cluster's certificates and gossip key",
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.certsInitCommand(), a.certsIssueCommand(), a.certsShowCommand())
@@ -30,7 +30,7 @@ func (a *app) certsInitCommand() *cobra.Command {
 	var dir, cluster string
 	c := &cobra.Command{
 		Use: "init --cluster NAME", Args: cobra.NoArgs,
-		Short: "make a new certificate authority and a gossip key, once for a cluster",
+		Short: "Create a CA and a gossip key (once per cluster)",
 		RunE: func(*cobra.Command, []string) error {
 			if err := peer.InitCA(dir, cluster); err != nil {
 				return err
@@ -43,13 +43,13 @@ func (a *app) certsInitCommand() *cobra.Command {
 			if a.json() {
 				return a.printJSON(files)
 			}
-			a.printf("made %s, %s and %s\nkeep %s away from the nodes: it makes certificates for any node; give the gossip key to all of them\n",
+			a.printf("created %s, %s and %s\nDo not store %s on the nodes: it can issue a certificate for any node. Copy the gossip key to every node.\n",
 				files["ca"], files["ca_key"], files["gossip_key"], files["ca_key"])
 			return nil
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", ".", "directory to make them in")
-	c.Flags().StringVar(&cluster, "cluster", "", "cluster.name of the configuration (required)")
+	c.Flags().StringVar(&dir, "dir", ".", "directory to create the files in")
+	c.Flags().StringVar(&cluster, "cluster", "", "cluster name, as in cluster.name (required)")
 	_ = c.MarkFlagRequired("cluster")
 	return c
 }
@@ -60,32 +60,32 @@ func (a *app) certsIssueCommand() *cobra.Command {
 	var days int
 	c := &cobra.Command{
 		Use: "issue --cluster NAME --node NAME", Args: cobra.NoArgs,
-		Short: "make the certificate of one node",
+		Short: "Issue a certificate for one node",
 		RunE: func(*cobra.Command, []string) error {
 			if days < 1 {
-				return &usageError{fmt.Errorf("--days %d: a certificate is valid for at least 1", days)}
+				return &usageError{fmt.Errorf("--days %d: must be at least 1", days)}
 			}
 			if out == "" {
 				out = filepath.Join(dir, node)
 			}
 			if err := peer.Issue(dir, out, cluster, node, hosts, time.Duration(days)*day); err != nil {
-				return absent(err, "`resilver certs init` makes the authority, in the directory that --dir names")
+				return absent(err, "create the CA with `resilver certs init`, or specify its directory with --dir")
 			}
 			files := map[string]string{"ca": filepath.Join(out, peer.CACertFile), "cert": filepath.Join(out, node+".crt"), "key": filepath.Join(out, node+".key")}
 			if a.json() {
 				return a.printJSON(files)
 			}
-			a.printf("made %s and %s\nname them in the configuration of %s:\n  tls: {ca: %s, cert: %s, key: %s}\n",
+			a.printf("created %s and %s\nAdd them to the configuration of %s:\n  tls: {ca: %s, cert: %s, key: %s}\n",
 				files["cert"], files["key"], node, files["ca"], files["cert"], files["key"])
 			return nil
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", ".", "directory of the certificate authority")
-	c.Flags().StringVar(&out, "out", "", "directory for the certificate; without it one of the node's name in --dir")
-	c.Flags().StringVar(&cluster, "cluster", "", "cluster.name of the configuration (required)")
-	c.Flags().StringVar(&node, "node", "", "node.name of the configuration (required)")
-	c.Flags().StringSliceVar(&hosts, "host", nil, "host name or address of the node; may be given several times")
-	c.Flags().IntVar(&days, "days", 365, "how long it is valid")
+	c.Flags().StringVar(&dir, "dir", ".", "CA directory")
+	c.Flags().StringVar(&out, "out", "", "output directory (default: a subdirectory of --dir named after the node)")
+	c.Flags().StringVar(&cluster, "cluster", "", "cluster name, as in cluster.name (required)")
+	c.Flags().StringVar(&node, "node", "", "node name, as in node.name (required)")
+	c.Flags().StringSliceVar(&hosts, "host", nil, "host name or address of the node (repeatable)")
+	c.Flags().IntVar(&days, "days", 365, "validity period in days")
 	_ = c.MarkFlagRequired("cluster")
 	_ = c.MarkFlagRequired("node")
 	return c
@@ -108,7 +108,7 @@ type certificate struct {
 func (a *app) certsShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show FILE...", Args: cobra.MinimumNArgs(1),
-		Short: "show certificates, and how long they are valid",
+		Short: "Show certificates and when they expire",
 		RunE: func(_ *cobra.Command, args []string) error {
 			all := []certificate{}
 			for _, file := range args {
@@ -126,7 +126,7 @@ func (a *app) certsShowCommand() *cobra.Command {
 			if a.json() {
 				return a.printJSON(all)
 			}
-			rows := [][]string{{"FILE", "CLUSTER", "NODE", "HOSTS", "NOT AFTER", "HOLDS", "ISSUER"}}
+			rows := [][]string{{"FILE", "CLUSTER", "NODE", "HOSTS", "NOT AFTER", "EXPIRES IN", "ISSUER"}}
 			for _, one := range all {
 				node := "(authority)"
 				if one.Node != nil {

@@ -12,7 +12,7 @@ import (
 func (a *app) checkConfigCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "check-config FILE", GroupID: "setup", Args: cobra.ExactArgs(1),
-		Short: "read a configuration and show all its problems at once",
+		Short: "Validate a configuration file and list all its problems",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return a.checkConfig(args[0])
 		},
@@ -47,7 +47,7 @@ func (a *app) checkConfig(file string) error {
 	_, warnings, err := examineFile(file)
 	problems, judged := errors.AsType[config.Problems](err)
 	if err != nil && !judged {
-		return &usageError{absent(err, "name the file to check, such as "+defaultConfig)}
+		return &usageError{absent(err, "specify the file to check, such as "+defaultConfig)}
 	}
 	out := checked{File: file, OK: err == nil, Problems: append(config.Problems{}, problems...), Warnings: append(config.Problems{}, warnings...)}
 	if a.json() {

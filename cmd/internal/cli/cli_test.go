@@ -64,7 +64,7 @@ func (d *daemon) Plan(_ context.Context, w admin.PlanWish) (admin.Plan, error) {
 	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
 		watchdog.Decision{Rung: state.RungRebuild, Method: "clone", Guards: []watchdog.Guard{
 			{ID: "mode", Verdict: watchdog.Pass, Value: "heal", Want: "heal", Reason: "policy"},
-			{ID: "lease", Verdict: watchdog.Fail, Value: "db3", Want: "free", Reason: "held by db3", Cure: "passes by itself when that ends"}},
+			{ID: "lease", Verdict: watchdog.Fail, Value: "db3", Want: "free", Reason: "held by db3", Cure: "wait for it to finish"}},
 			Donors: []watchdog.Candidate{{Name: "db3", Score: 1, Fit: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
 		admin.Estimate{Bytes: ptr(int64(3 << 29)), CopySeconds: ptr(75.0), OutageSeconds: ptr(1.1)}), nil
 }
@@ -241,55 +241,55 @@ func TestCommands(t *testing.T) {
 	}{
 		"version flag":        {args: "--version", stdout: "resilver 1.2.3 (go"},
 		"version":             {args: "version", stdout: "resilver 1.2.3 (go"},
-		"help":                {args: "--help", stdout: "Exit codes: 0 done"},
+		"help":                {args: "--help", stdout: "Exit codes: 0 success"},
 		"unknown command":     {args: "reboot", code: 2, stderr: "resilver: unknown command \"reboot\" for \"resilver\"; see `resilver --help`\n"},
 		"unknown flag":        {args: "status --loud", code: 2, stderr: "resilver: unknown flag: --loud; see `resilver --help`\n"},
-		"unknown output":      {args: "status -o yaml", code: 2, stderr: "resilver: unknown output \"yaml\": it is text or json; see `resilver --help`\n"},
+		"unknown output":      {args: "status -o yaml", code: 2, stderr: "resilver: unknown output format \"yaml\": use text or json; see `resilver --help`\n"},
 		"unexpected argument": {args: "ack now", code: 2, stderr: "resilver: unknown command \"now\" for \"resilver ack\"; see `resilver --help`\n"},
-		"cancel":              {args: "cancel", asked: "cancel", stdout: "the rebuild of this node is cancelled; `resilver history r1` has its end\n"},
+		"cancel":              {args: "cancel", asked: "cancel", stdout: "the rebuild of this node is cancelled; run `resilver history r1` for details\n"},
 		"cancel json":         {args: "cancel -o json", asked: "cancel", stdout: "{\n  \"under_way\": true,\n  \"id\": \"r1\"\n}\n"},
 		"ack":                 {args: "ack", asked: "ack", stdout: "the breaker is closed; it was open since 2026-01-02T03:04:02.000Z: rolled back\n"},
-		"accept":              {args: "accept db1", asked: "accept db1, role only false", stdout: "the data of db1 count: nodes that have others are rebuilt, one after the other, where policy.mode is heal\n"},
-		"switch":              {args: "switch", asked: `switch to "", plan false, override []`, stdout: "db2 is the primary now, in the place of db1; writes rested 0.04 s\ndb3 follows once it is back\n"},
-		"switch --plan":       {args: "switch db2 --plan --override series", asked: `switch to "db2", plan true, override [series]`, stdout: "db2 would become the primary, in the place of db1:\n  1. close db1\n"},
+		"accept":              {args: "accept db1", asked: "accept db1, role only false", stdout: "the data of db1 is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal\n"},
+		"switch":              {args: "switch", asked: `switch to "", plan false, override []`, stdout: "db2 is now the primary, replacing db1; write downtime 0.04 s\ndb3 follows once it is back\n"},
+		"switch --plan":       {args: "switch db2 --plan --override series", asked: `switch to "db2", plan true, override [series]`, stdout: "db2 would become the primary, replacing db1:\n  1. close db1\n"},
 		"switch json":         {args: "switch -o json", asked: `switch to "", plan false, override []`, stdout: `"rested_seconds": 0.04`},
-		"open":                {args: "open --no-majority", asked: "open, no majority true", stdout: "this node takes writes, as the primary\n"},
-		"accept --role-only":  {args: "accept --role-only db1", asked: "accept db1, role only true", stdout: "db1 is the primary, for the sidecars and for load balancers\n"},
-		"node list":           {args: "node list", stdout: "NODE  ADDRESS   SIDECAR        VOTE  RELEASE  CERTIFICATE ENDS\ndb1   db1:7374  alive          yes   v2       -\ndb3   -         not heard yet  no    -        -\ndb4 was removed at - by ann\n"},
-		"node remove":         {args: "node remove db4", asked: "remove db4, force false", stdout: "db4 is removed, and its certificate opens nothing any more; to make no more bundles for what was removed, run where the authority's directory is: `resilver setup --cluster orders --remove db4`\n"},
+		"open":                {args: "open --no-majority", asked: "open, no majority true", stdout: "this node is the primary and is writable\n"},
+		"accept --role-only":  {args: "accept --role-only db1", asked: "accept db1, role only true", stdout: "db1 is now recorded as the primary for the sidecars and load balancers\n"},
+		"node list":           {args: "node list", stdout: "NODE  ADDRESS   SIDECAR       VOTE  RELEASE  CERTIFICATE EXPIRES\ndb1   db1:7374  alive         yes   v2       -\ndb3   -         not seen yet  no    -        -\ndb4 was removed at - by ann\n"},
+		"node remove":         {args: "node remove db4", asked: "remove db4, force false", stdout: "db4 is removed, and its certificate is revoked; to omit removed nodes from future bundles, run on the host that has the CA directory: `resilver setup --cluster orders --remove db4`\n"},
 		"node key":            {args: "node key --new", asked: "key, new true", stdout: "/var/lib/resilver/gossip.key\n"},
-		"majority lost":       {args: "node remove db3 db4 --majority-lost", asked: "go on without db3 db4", stdout: "db3, db4 are removed, and their certificates open nothing any more; to make no more bundles for what was removed, run where the authority's directory is: `resilver setup --cluster orders --remove db3`, `resilver setup --cluster orders --remove db4`\n"},
+		"majority lost":       {args: "node remove db3 db4 --majority-lost", asked: "go on without db3 db4", stdout: "db3, db4 are removed, and their certificates are revoked; to omit removed nodes from future bundles, run on the host that has the CA directory: `resilver setup --cluster orders --remove db3`, `resilver setup --cluster orders --remove db4`\n"},
 		"accept nobody":       {args: "accept", code: 2, stderr: "resilver: accepts 1 arg(s), received 0; see `resilver --help`\n"},
 		"resume":              {args: "resume", asked: "resume node=", stdout: "the cluster is not paused\n"},
 		"resume node":         {args: "resume --node db3", asked: "resume node=db3", stdout: "db3 has no pause of its own\n"},
 		"pause":               {args: "pause --reason upgrade", asked: "pause node= reason=upgrade until=false", stdout: "every node is paused, until `resilver resume`\n"},
 		"pause node":          {args: "pause --reason upgrade --for 2h --node db3", asked: "pause node=db3 reason=upgrade until=true", stdout: "db3 is paused, until 20"},
-		"pause gives":         {args: "pause --reason disk --node db3", asked: "pause node=db3 reason=disk until=false", stdout: "does not keep db3 from giving copies to others: `node.donor: false`"},
+		"pause gives":         {args: "pause --reason disk --node db3", asked: "pause node=db3 reason=disk until=false", stdout: "db3 can still be a donor: set `node.donor: false`"},
 		"pause why":           {args: "pause", code: 2, stderr: "resilver: required flag(s) \"reason\" not set; see `resilver --help`\n"},
 		"pause backwards":     {args: "pause --reason x --for -1s", code: 2, stderr: "resilver: --for -1s is negative\n"},
 		"pause nobody":        {args: "pause --reason x --node db9", err: admin.Usage("no node is called db9"), code: 2, asked: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},
-		"no quorum":           {args: "ack", err: watchdog.ErrNoQuorum, code: 1, asked: "ack", stderr: "resilver: no quorum: no raft leader answered; start the sidecars that are silent (`resilver status`): a majority must answer\n"},
+		"no quorum":           {args: "ack", err: watchdog.ErrNoQuorum, code: 1, asked: "ack", stderr: "resilver: no quorum: no Raft leader responded; start the unreachable sidecars (`resilver status`): quorum needs a majority of them\n"},
 		"failed":              {args: "cancel", err: errors.New("disk on fire"), code: 1, asked: "cancel", stderr: "resilver: disk on fire\n"},
 		"rebuild": {args: "rebuild --from db3 --method clone --override budget-node --override cooldown",
-			asked: "rebuild from=db3 method=clone override=[budget-node cooldown]", stdout: "rebuild r1 has the lease, token 9: copying from db3 by clone\n"},
+			asked: "rebuild from=db3 method=clone override=[budget-node cooldown]", stdout: "rebuild r1 started (lease token 9): cloning from db3, method clone\n"},
 		"rebuild json": {args: "rebuild -o json", asked: "rebuild from= method= override=[]", stdout: "{\n  \"id\": \"r1\",\n  \"donor\": \"db3\",\n  \"method\": \"clone\",\n  \"token\": 9\n}\n"},
 		"rebuild refused": {args: "rebuild", err: refused, code: 3, asked: "rebuild from= method= override=[]",
-			stdout: "FAIL  not-primary: db2 accepts the writes\n      -> never for a primary; make another node the primary first\nFAIL  budget-node: two in a day\n      -> passes by itself",
+			stdout: "FAIL  not-primary: db2 accepts the writes\n      Fix: switch over to another node first; resilver never rebuilds the primary\nFAIL  budget-node: two in a day\n      Fix: wait",
 			stderr: "resilver: rebuild refused by not-primary, budget-node\n"},
 		"rebuild refused json": {args: "rebuild -o json", err: refused, code: 3, asked: "rebuild from= method= override=[]", stdout: `"code": "refused"`,
 			stderr: "resilver: rebuild refused by not-primary, budget-node\n"},
 		"rebuild lost the lease": {args: "rebuild", err: &watchdog.Refusal{Guard: "lease", Reason: "held by db3"}, code: 3, asked: "rebuild from= method= override=[]",
-			stdout: "FAIL  lease: held by db3\n      -> passes by itself", stderr: "resilver: rebuild refused by lease: held by db3\n"},
+			stdout: "FAIL  lease: held by db3\n      Fix: wait for the other rebuild", stderr: "resilver: rebuild refused by lease: held by db3\n"},
 		"rebuild without quorum": {args: "rebuild", err: watchdog.ErrNoQuorum, code: 3, asked: "rebuild from= method= override=[]",
-			stdout: "FAIL  lease: not known: no quorum", stderr: "resilver: rebuild refused by lease: no quorum: no raft leader answered\n"},
-		"drill":          {args: "drill --from db3", asked: "drill from=db3 method= override=[]", stdout: "drill r1 has the lease, token 9: copying from db3 by clone\n"},
+			stdout: "FAIL  lease: unknown: no quorum", stderr: "resilver: rebuild refused by lease: no quorum: no Raft leader responded\n"},
+		"drill":          {args: "drill --from db3", asked: "drill from=db3 method= override=[]", stdout: "drill r1 started (lease token 9): cloning from db3, method clone\n"},
 		"drill refused":  {args: "drill", err: refused, code: 3, asked: "drill from= method= override=[]", stdout: "budget-node", stderr: "resilver: drill refused by not-primary, budget-node\n"},
-		"rollback":       {args: "rollback --override local-objects", asked: "rollback from= method= override=[local-objects]", stdout: "rollback r1 has the lease, token 9: going back to the datadir that the last rebuild set aside\n"},
-		"rollback plan":  {args: "plan --rollback", stdout: "would go back\n\nGUARD        SEEN           WANTED  REMARK\nold-datadir  of rebuild r1  -\n"},
+		"rollback":       {args: "rollback --override local-objects", asked: "rollback from= method= override=[local-objects]", stdout: "rollback r1 started (lease token 9): restoring the datadir from before the last rebuild\n"},
+		"rollback plan":  {args: "plan --rollback", stdout: "would roll back to the old datadir\n\nCHECK        ACTUAL         REQUIRED  NOTE\nold-datadir  of rebuild r1  -\n"},
 		"rollback json":  {args: "rollback -o json", asked: "rollback from= method= override=[]", stdout: "{\n  \"id\": \"r1\",\n  \"donor\": null,\n  \"method\": null,\n  \"token\": 9\n}\n"},
 		"rollback from":  {args: "rollback --from db3", code: 2, stderr: "resilver: unknown flag: --from; see `resilver --help`\n"},
 		"drill anywhere": {args: "drill --to /srv", code: 2, stderr: "resilver: unknown flag: --to; see `resilver --help`\n"},
-		"backup":         {args: "backup --to /srv", asked: "backup/srv from= method= override=[]", stdout: "backup r1 has the lease, token 9: copying from db3 by clone\n"},
+		"backup":         {args: "backup --to /srv", asked: "backup/srv from= method= override=[]", stdout: "backup r1 started (lease token 9): cloning from db3, method clone\n"},
 		"backup nowhere": {args: "backup", code: 2, stderr: "resilver: required flag(s) \"to\" not set; see `resilver --help`\n"},
 		"lease":          {args: "lease", stdout: "leader      db1\n"},
 		"history":        {args: "history", stdout: "purged  db3    clone   5.0 MiB  12s    1.2s"},
@@ -298,11 +298,11 @@ func TestCommands(t *testing.T) {
 		"events of an older daemon": {args: "events", err: admin.Usage("there is no GET /v1/events here; is the client newer than the daemon?"), code: 2,
 			stderr: "resilver: there is no GET /v1/events here; is the client newer than the daemon?\n"},
 		"history one":     {args: "history r", stdout: "outcome  healed\n"},
-		"history nothing": {args: "history x", code: 2, stderr: "resilver: there is no rebuild x in the history: `resilver history` lists them\n"},
+		"history nothing": {args: "history x", code: 2, stderr: "resilver: the history has no entry x: `resilver history` lists them\n"},
 		"status json":     {args: "status -o json", stdout: `"donor_state": "BACKUPING"`},
 		"grants":          {args: "grants --os-user svc", stdout: "CREATE USER IF NOT EXISTS 'resilver'@'localhost' IDENTIFIED WITH auth_socket AS 'svc';\n"},
 		"grants donor":    {args: "grants --role donor", stdout: "GRANT BACKUP_ADMIN ON *.* TO 'resilver_clone'@'localhost';\n"},
-		"grants nobody":   {args: "grants --role king", code: 2, stderr: "resilver: there is no role \"king\": it is sidecar or donor\n"},
+		"grants nobody":   {args: "grants --role king", code: 2, stderr: "resilver: unknown role \"king\": use sidecar or donor\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &daemon{err: test.err, history: []watchdog.Record{healed()}, statuses: []admin.Status{status(state.StepStage, 1<<20)}}
@@ -323,7 +323,7 @@ func TestResumeNamesThePauses(t *testing.T) {
 	s := status("", 0)
 	s.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
 	stdout, _, code := run(t.Context(), "resume", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
-	if want := "the cluster is not paused; ended: the pause of ann (racks); ended: the pause of bob (backup); " +
+	if want := "the cluster is not paused; lifted the pause by ann (racks); lifted the pause by bob (backup); " +
 		"still paused: db3, by bob, until `resilver resume --node db3`: disk\n"; code != 0 || stdout != want {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
@@ -337,7 +337,7 @@ func TestDaemonAway(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack"} {
 		_, stderr, code := run(t.Context(), append(strings.Fields(args), "--socket", socket)...)
-		if code != 4 || !strings.HasPrefix(stderr, "resilver: the daemon cannot be reached: ") || strings.Count(stderr, "\n") != 1 {
+		if code != 4 || !strings.HasPrefix(stderr, "resilver: the sidecar cannot be reached: ") || strings.Count(stderr, "\n") != 1 {
 			t.Errorf("%s: exit %d, %s", args, code, stderr)
 		}
 	}
@@ -383,9 +383,9 @@ func TestAckAndCancelText(t *testing.T) {
 		}
 	}
 	for want, ended := range map[string]admin.CancelAnswer{
-		"the rebuild of this node is cancelled; `resilver history` has its end":    {}, // by an older daemon
-		"the rebuild of this node is cancelled; `resilver history r1` has its end": {UnderWay: ptr(true), ID: "r1"},
-		"there was nothing to cancel: no rebuild of this node is under way":        {UnderWay: ptr(false)},
+		"the rebuild of this node is cancelled; run `resilver history` for details":    {}, // by an older daemon
+		"the rebuild of this node is cancelled; run `resilver history r1` for details": {UnderWay: ptr(true), ID: "r1"},
+		"nothing to cancel: no rebuild of this node is in progress":                    {UnderWay: ptr(false)},
 	} {
 		if got := cancelText(ended); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -398,17 +398,17 @@ func TestPlanText(t *testing.T) {
 	var b strings.Builder
 	planText(&b, p, false)
 	want := `node db2 is divergent (row-missing) since 2026-01-02T03:04:01.000Z: Can't find record in 't'
-would rebuild by clone, about 1.5 GiB in 1m15s, outage 1.1s, but not now: guard lease refuses
+would rebuild using clone, about 1.5 GiB in 1m15s, downtime 1.1s, but not now: safety check lease failed
 
 FAIL  lease: held by db3
-      -> passes by itself when that ends
+      Fix: wait for it to finish
 
-GUARD  SEEN  WANTED  REMARK
-mode   heal  heal    policy
+CHECK  ACTUAL  REQUIRED  NOTE
+mode   heal    heal      policy
 
-DONOR  FIT  SCORE  WHY
-db3    yes  1.00
-db1    no   0.00   is the primary; lags
+DONOR  ELIGIBLE  SCORE  REASON
+db3    yes       1.00
+db1    no        0.00   is the primary; lags
 `
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", b.String(), want)
@@ -422,7 +422,7 @@ func TestPlanTextWhereNothingIsToDo(t *testing.T) {
 	for want, guards := range map[string][]watchdog.Guard{
 		"node db1 is healthy\nnothing to do\n": {guard("fixable-by-rebuild"), guard("broken-long-enough")},
 		"node db1 is healthy\nnothing to do\n" +
-			"if it broke, it would not be rebuilt: not-primary: because (--all shows every guard)\n": {guard("broken-long-enough"), guard("not-primary"), guard("donor")},
+			"if replication broke, a safety check would block the rebuild: not-primary: because (--all shows every check)\n": {guard("broken-long-enough"), guard("not-primary"), guard("donor")},
 	} {
 		p := admin.Plan{Node: "db1", Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Guards: guards}
 		var b strings.Builder

@@ -57,7 +57,7 @@ func show[T any](a *app, c *cobra.Command, route string, text func(T)) error {
 // read is the value of what the daemon has answered.
 func read[T any](raw json.RawMessage) (value T, err error) {
 	if err = json.Unmarshal(raw, &value); err != nil {
-		err = fmt.Errorf("read the daemon's answer: %w", err)
+		err = fmt.Errorf("read the sidecar's response: %w", err)
 	}
 	return value, err
 }

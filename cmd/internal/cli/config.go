@@ -20,10 +20,8 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "config [KEY]", GroupID: "setup", Args: cobra.MaximumNArgs(1),
-		Short: "show what policy, donor, verify, repair and scan are set to, and set it for all nodes",
-		Long: "Shows each of their keys: what it is here, where that comes from, and which nodes have it otherwise. All but\n" +
-			"donor.os_user can be set for all nodes. What a node's own file says counts before that, but for the lines that\n" +
-			"`resilver setup` wrote.",
+		Short:   "Show or change the cluster-wide settings",
+		Long:    configHelp,
 		Example: "  resilver config set policy.broken_for=2m policy.cooldown=30m\n  resilver config unset policy.cooldown",
 		RunE: func(c *cobra.Command, args []string) error {
 			return show(a, c, "config", func(is admin.Config) { a.configText(is, strings.Join(args, "")) })
@@ -31,13 +29,13 @@ func (a *app) configCommand() *cobra.Command {
 	}
 	set := &cobra.Command{
 		Use: "set KEY=VALUE...", Args: cobra.MinimumNArgs(1),
-		Short: "set keys for all nodes, at once; one that is away has them when it is back",
+		Short: "Change settings on all nodes; a node that is down gets them when it returns",
 		RunE: func(c *cobra.Command, args []string) error {
 			req := map[string]*string{}
 			for _, arg := range args {
 				key, value, given := strings.Cut(arg, "=")
 				if !given {
-					return &usageError{fmt.Errorf("%q: write KEY=VALUE, as policy.broken_for=2m", arg)}
+					return &usageError{fmt.Errorf("%q: expected KEY=VALUE, such as policy.broken_for=2m", arg)}
 				}
 				req[key] = &value
 			}
@@ -46,7 +44,7 @@ func (a *app) configCommand() *cobra.Command {
 	}
 	unset := &cobra.Command{
 		Use: "unset KEY...", Args: cobra.MinimumNArgs(1),
-		Short: "take back what was set for all nodes",
+		Short: "Remove cluster-wide settings",
 		RunE: func(c *cobra.Command, args []string) error {
 			req := map[string]*string{}
 			for _, key := range args {
@@ -74,7 +72,7 @@ func (a *app) configure(c *cobra.Command, set map[string]*string) error {
 // configText is a table of the keys, each with the nodes that have it otherwise.
 func (a *app) configText(is admin.Config, only string) {
 	own := nodeOf(is, is.Node)
-	rows := [][]string{{"KEY", "HERE", "FROM"}}
+	rows := [][]string{{"KEY", "VALUE", "SOURCE"}}
 	for _, k := range own.Keys {
 		if !strings.HasPrefix(k.Path, only) {
 			continue
@@ -89,7 +87,7 @@ func (a *app) configText(is admin.Config, only string) {
 	table(a.Stdout, rows)
 	for _, n := range is.Nodes {
 		if n.Unknown != "" {
-			a.printf("%s is not known: %s\n", n.Name, n.Unknown)
+			a.printf("the settings of %s are unknown: %s\n", n.Name, n.Unknown)
 		}
 		if n.Waits != "" {
 			a.printf("%s\n", waitsText(n))
@@ -107,10 +105,10 @@ func nodeOf(is admin.Config, name string) admin.NodeConfig {
 
 // fromText is where a value comes from.
 func fromText(file string, k watchdog.Setting) string {
-	from := map[string]string{watchdog.FromDefault: "default", watchdog.FromSetup: "setup", "": "its release does not know it",
-		watchdog.FromFile: fmt.Sprintf("its own file, %s:%d", file, k.Line), watchdog.FromCluster: "all nodes, by " + k.By + " at " + stampText(k.At)}[k.From]
+	from := map[string]string{watchdog.FromDefault: "default", watchdog.FromSetup: "setup", "": "not supported by the node's release",
+		watchdog.FromFile: fmt.Sprintf("local file %s:%d", file, k.Line), watchdog.FromCluster: "cluster-wide, set by " + k.By + " at " + stampText(k.At)}[k.From]
 	if k.Refused != "" {
-		from += "; what is set for all nodes cannot hold there: " + k.Refused
+		from += "; the node rejected the cluster-wide value: " + k.Refused
 	}
 	return from
 }
@@ -132,32 +130,31 @@ func settledText(is admin.Config, path string, wanted *string) string {
 		k := n.Key(path)
 		switch {
 		case n.Unknown != "":
-			others = append(others, fmt.Sprintf("%s does not have it yet: %s", n.Name, n.Unknown))
+			others = append(others, fmt.Sprintf("%s has not applied it yet: %s", n.Name, n.Unknown))
 		case k.Value != value || k.Refused != "":
 			others = append(others, fmt.Sprintf("%s keeps %s: %s", n.Name, cmp.Or(k.Value, `""`), fromText(n.File, k)))
 		}
 	}
 	said := fmt.Sprintf("%s is %s on every node", path, cmp.Or(value, `""`))
 	if len(others) > 0 {
-		said += ", but for these:\n  " + strings.Join(others, "\n  ")
+		said += ", except:\n  " + strings.Join(others, "\n  ")
 	}
 	return said
 }
 
 func waitsText(n admin.NodeConfig) string {
-	return fmt.Sprintf("%s was told to heal, and begins once `resilver doctor` there finds nothing that keeps it from that: %s", n.Name, n.Waits)
+	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s", n.Name, n.Waits)
 }
 
 func (a *app) modeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "mode heal|observe", GroupID: "brake", Args: cobra.ExactArgs(1), ValidArgs: []string{config.ModeHeal, config.ModeObserve},
-		Short: "have all nodes heal, or only say what they would do",
-		Long: "Sets policy.mode for all nodes. They observe at once. One that only observed heals as soon as its\n" +
-			"`resilver doctor` finds nothing that keeps it from that. policy.failover: auto holds only while they heal.",
+		Short: "Turn automatic healing on (heal) or off (observe) on all nodes",
+		Long:  modeHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			mode := args[0]
 			if mode != config.ModeHeal && mode != config.ModeObserve {
-				return &usageError{fmt.Errorf("%q is no mode: it is %s or %s", mode, config.ModeHeal, config.ModeObserve)}
+				return &usageError{fmt.Errorf("unknown mode %q: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
 			}
 			return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
 				is, err := daemon.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{"policy.mode": &mode}})

@@ -17,7 +17,7 @@ func fourNodes() admin.Config {
 	node := func(name string, keys ...watchdog.Setting) admin.NodeConfig {
 		return admin.NodeConfig{Name: name, Settings: watchdog.Settings{File: "/etc/resilver/resilver.yaml", Keys: keys}}
 	}
-	away := admin.NodeConfig{Name: "db3", Unknown: "it is away"}
+	away := admin.NodeConfig{Name: "db3", Unknown: "it is unreachable"}
 	return admin.Config{Node: "db1", Nodes: []admin.NodeConfig{node("db1", key, cooldown), node("db2", own, cooldown), away, node("db4", cannot, cooldown)}}
 }
 
@@ -26,12 +26,12 @@ func TestConfigText(t *testing.T) {
 	d := &daemon{config: fourNodes()}
 	socket := serve(t, d)
 	stdout, stderr, code := run(t.Context(), "config", "--socket", socket)
-	want := `KEY                HERE  FROM
-policy.broken_for  2m    all nodes, by ann at 2026-01-02T03:04:01.000Z
-  on db2           5m    its own file, /etc/resilver/resilver.yaml:12
-  on db4           1m    default; what is set for all nodes cannot hold there: 2m is not longer than probe.interval, 3m
-policy.cooldown    10m   default
-db3 is not known: it is away
+	want := `KEY                VALUE  SOURCE
+policy.broken_for  2m     cluster-wide, set by ann at 2026-01-02T03:04:01.000Z
+  on db2           5m     local file /etc/resilver/resilver.yaml:12
+  on db4           1m     default; the node rejected the cluster-wide value: 2m is not longer than probe.interval, 3m
+policy.cooldown    10m    default
+the settings of db3 are unknown: it is unreachable
 `
 	if code != 0 || stdout != want {
 		t.Errorf("exit %d %s\n%s", code, stderr, stdout)
@@ -46,16 +46,16 @@ func TestConfigSet(t *testing.T) {
 	d := &daemon{config: fourNodes()}
 	socket := serve(t, d)
 	for _, c := range []struct{ args, asked, stdout, stderr string }{
-		{"config set policy.broken_for=2m policy.drill=", "config policy.broken_for=2m policy.drill=", `policy.broken_for is 2m on every node, but for these:
-  db2 keeps 5m: its own file, /etc/resilver/resilver.yaml:12
-  db3 does not have it yet: it is away
-  db4 keeps 1m: default; what is set for all nodes cannot hold there: 2m is not longer than probe.interval, 3m
+		{"config set policy.broken_for=2m policy.drill=", "config policy.broken_for=2m policy.drill=", `policy.broken_for is 2m on every node, except:
+  db2 keeps 5m: local file /etc/resilver/resilver.yaml:12
+  db3 has not applied it yet: it is unreachable
+  db4 keeps 1m: default; the node rejected the cluster-wide value: 2m is not longer than probe.interval, 3m
 `, ""},
-		{"config unset policy.cooldown", "config policy.cooldown", "policy.cooldown is 10m on every node, but for these:\n  db3 does not have it yet", ""},
-		{"config set policy.mode", "", "", "write KEY=VALUE"},
+		{"config unset policy.cooldown", "config policy.cooldown", "policy.cooldown is 10m on every node, except:\n  db3 has not applied it yet", ""},
+		{"config set policy.mode", "", "", "expected KEY=VALUE"},
 		{"mode observe", "config policy.mode=observe", "policy.mode is", ""},
-		{"config set policy.cooldown=1h", "config policy.cooldown=1h", "policy.cooldown is 1h on every node, but for these:\n  db1 keeps 10m: default", ""},
-		{"mode sleep", "", "", `"sleep" is no mode`},
+		{"config set policy.cooldown=1h", "config policy.cooldown=1h", "policy.cooldown is 1h on every node, except:\n  db1 keeps 10m: default", ""},
+		{"mode sleep", "", "", `unknown mode "sleep"`},
 	} {
 		d.asked = nil
 		stdout, stderr, code := run(t.Context(), append(strings.Fields(c.args), "--socket", socket)...)
@@ -71,7 +71,7 @@ func TestModeTellsWhoWaits(t *testing.T) {
 	waits := admin.NodeConfig{Name: "db1", Settings: watchdog.Settings{Keys: []watchdog.Setting{mode}, Waits: "the donor is missing"}}
 	d := &daemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{waits}}}
 	stdout, _, code := run(t.Context(), "mode", "heal", "--socket", serve(t, d))
-	if code != 0 || stdout != "policy.mode is heal on every node\ndb1 was told to heal, and begins once `resilver doctor` there finds nothing that keeps it from that: the donor is missing\n" {
+	if code != 0 || stdout != "policy.mode is heal on every node\ndb1 starts healing once `resilver doctor` on db1 finds no blocking problem: the donor is missing\n" {
 		t.Errorf("exit %d\n%s", code, stdout)
 	}
 }

@@ -28,7 +28,7 @@ func (a *app) container(ctx context.Context, command []string, stop time.Duratio
 	}
 	program, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program's own file: %w", err)
+		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
 	quiet := *a // a refusal is logged once, and the sidecar logs the steps
 	quiet.output, quiet.Stderr = "json", io.Discard

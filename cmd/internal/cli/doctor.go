@@ -19,10 +19,8 @@ func (a *app) doctorCommand() *cobra.Command {
 	var all, report bool
 	c := &cobra.Command{
 		Use: "doctor", GroupID: "look", Args: cobra.NoArgs,
-		Short: "check this node and the way to the others, and say what ends each problem",
-		Long: "Checks configuration, certificates, daemon, state_dir, mysqld, its accounts and its unit, whether the guards\n" +
-			"would let this node be healed if it broke now, and ports, clocks and options of all nodes. It changes nothing.\n" +
-			"Exit code 0: nothing keeps this node from being healed but what passes by itself. 1: something does.",
+		Short: "Check this node and its connections to the others, and show how to fix each problem",
+		Long:  doctorHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if report {
 				return a.report(c.Context(), cmp.Or(file, defaultConfig))
@@ -30,9 +28,9 @@ func (a *app) doctorCommand() *cobra.Command {
 			return a.doctor(c.Context(), file, all)
 		},
 	}
-	c.Flags().StringVar(&file, "config", "", "configuration file to check; without it the one that the daemon was started with, or "+defaultConfig)
-	c.Flags().BoolVar(&all, "all", false, "show what is fine, too")
-	c.Flags().BoolVar(&report, "report", false, "print what others who run the same server would like to know, without names and data: versions, settings, how the last copy went")
+	c.Flags().StringVar(&file, "config", "", "configuration file to check; defaults to the running sidecar's, or "+defaultConfig)
+	c.Flags().BoolVar(&all, "all", false, "also show the checks that passed")
+	c.Flags().BoolVar(&report, "report", false, "print a compatibility report to share: versions, settings and the result of the last clone, without names or data")
 	return c
 }
 
@@ -66,7 +64,7 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 		doctorText(a.Stdout, out, all)
 	}
 	if !out.OK {
-		return reported{errors.New("something keeps this node from being healed")}
+		return reported{errors.New("a problem prevents resilver from healing this node")}
 	}
 	return nil
 }
@@ -95,11 +93,9 @@ func doctorText(w io.Writer, d doctored, all bool) {
 			continue
 		}
 		say(w, "%-4s  %s: %s\n", marks[f.Verdict], f.ID, f.Text)
-		if f.Cure != "" {
-			say(w, "      -> %s\n", f.Cure)
-		}
+		printFix(w, f.Cure)
 	}
-	fine := fmt.Sprintf("%d checks are fine", count[watchdog.Pass])
+	fine := fmt.Sprintf("%d checks passed", count[watchdog.Pass])
 	if !all {
 		fine += " (--all shows them)"
 	}
@@ -108,9 +104,9 @@ func doctorText(w io.Writer, d doctored, all bool) {
 
 // toMend sums up what was found.
 func toMend(fails, warnings int) string {
-	text := "nothing to mend"
+	text := "nothing to fix"
 	if fails > 0 {
-		text = fmt.Sprintf("%d to mend", fails)
+		text = fmt.Sprintf("%d to fix", fails)
 	}
 	switch warnings {
 	case 0:

@@ -25,21 +25,21 @@ func checkFile(file string) (f checkup.Findings, node string) {
 	switch problems, judged := errors.AsType[config.Problems](err); {
 	case judged:
 		for _, p := range problems {
-			f.Fail("config", problemText(p)+": the sidecar does not start with it", p.Cure)
+			f.Fail("config", problemText(p)+": the sidecar cannot start with this configuration", p.Cure)
 		}
 		return f, ""
 	case errors.Is(err, fs.ErrPermission):
 		f.Warn("config", "not checked: "+err.Error(), "run `resilver doctor` as root")
 		return f, ""
 	case err != nil:
-		f.Fail("config", err.Error(), "`resilver install` with this node's bundle makes it; or name another by --config FILE")
+		f.Fail("config", err.Error(), "run `resilver install` with this node's bundle to create it, or specify another file with --config FILE")
 		return f, ""
 	}
 	for _, w := range warnings {
 		f.Warn("config", problemText(w), w.Cure)
 	}
 	if len(f) == 0 {
-		f.Pass("config", "%s is right", file)
+		f.Pass("config", "%s is valid", file)
 	}
 	for _, path := range []string{cfg.Cluster.TLS.Cert, cfg.Cluster.TLS.CA} {
 		if info, err := peer.Show(path); err == nil { // else it has been said
@@ -69,14 +69,14 @@ func problemText(p config.Problem) string {
 }
 
 func certificateLeft(f *checkup.Findings, path string, left time.Duration) {
-	const cure = "where the cluster's .ca directory is, run `resilver setup --cluster NAME --renew`, then `resilver install` here with the new bundle"
+	const cure = "run `resilver setup --cluster NAME --renew` on the host that has the cluster's .ca directory, then `resilver install` with the new bundle on this node"
 	switch {
 	case left <= 0:
-		f.Fail("certificates", path+" has expired: the other sidecars refuse this one", cure)
+		f.Fail("certificates", path+" has expired: the other sidecars reject its connections", cure)
 	case left < peer.RenewBefore:
 		f.Warn("certificates", fmt.Sprintf("%s expires in %s", path, holdsText(left)), cure)
 	default:
-		f.Pass("certificates", "%s holds for %s", path, holdsText(left))
+		f.Pass("certificates", "%s is valid for %s", path, holdsText(left))
 	}
 }
 
@@ -92,9 +92,9 @@ func checkDaemon(ctx context.Context, silence error) (f checkup.Findings) {
 		f.Fail("daemon", text, cure)
 		return f
 	}
-	f.Pass("daemon", "the sidecar answers")
+	f.Pass("daemon", "the sidecar responds")
 	if unit.Active && !unit.Enabled {
-		f.Warn("daemon", install.SidecarUnit+" does not start with the machine", "run `systemctl enable "+install.SidecarUnit+"`")
+		f.Warn("daemon", install.SidecarUnit+" is not enabled to start at boot", "run `systemctl enable "+install.SidecarUnit+"`")
 	}
 	return f
 }
@@ -105,17 +105,17 @@ func silent(err error, unit service.UnitState) (text, cure string) {
 	var away *admin.Unreachable
 	switch {
 	case errors.As(err, &no) && no.Code == admin.CodeUsage:
-		return "the running sidecar is of an older release than this program", "run `systemctl restart resilver`; a rebuild under way is finished first, or goes on afterwards"
+		return "the running sidecar is an older release than this binary", "run `systemctl restart resilver`; a rebuild in progress finishes first or resumes afterwards"
 	case !errors.As(err, &away):
-		return "the sidecar gives no answer: " + err.Error(), "see `journalctl -u resilver`"
+		return "the sidecar does not respond: " + err.Error(), "see `journalctl -u resilver`"
 	case errors.Is(err, fs.ErrPermission):
-		return "the sidecar was not asked: " + away.Socket + " is closed to this user", "run `resilver doctor` as root"
+		return "cannot query the sidecar: " + away.Socket + " is not accessible to this user", "run `resilver doctor` as root"
 	case unit.Active:
-		return fmt.Sprintf("%s runs, but no sidecar answers at %s", install.SidecarUnit, away.Socket), "name the socket in admin.socket with --socket; the last lines of `journalctl -u resilver` say whether it still starts"
+		return fmt.Sprintf("%s is running, but no sidecar responds at %s", install.SidecarUnit, away.Socket), "pass the path of admin.socket with --socket, or check `journalctl -u resilver` to see whether the sidecar is still starting"
 	case unit.Known && !unit.Failed:
-		return fmt.Sprintf("the sidecar does not run: %s is %s", install.SidecarUnit, unit.Text), "run `systemctl enable --now resilver`"
+		return fmt.Sprintf("the sidecar is not running: %s is %s", install.SidecarUnit, unit.Text), "run `systemctl enable --now resilver`"
 	case unit.Known:
-		return fmt.Sprintf("the sidecar does not run: %s is %s", install.SidecarUnit, unit.Text), "the last lines of `journalctl -u resilver` say why; then `systemctl restart resilver`"
+		return fmt.Sprintf("the sidecar is not running: %s is %s", install.SidecarUnit, unit.Text), "find the cause with `journalctl -u resilver`, then run `systemctl restart resilver`"
 	}
-	return "the sidecar does not run: nobody answers at " + away.Socket, "start `resilver run`, or name its socket with --socket"
+	return "the sidecar is not running: no response at " + away.Socket, "start it with `resilver run`, or specify its socket with --socket"
 }

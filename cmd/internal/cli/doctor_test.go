@@ -44,17 +44,17 @@ func TestDoctor(t *testing.T) {
 		code  int
 		want  []string // lines, in this order
 	}{
-		"fine":              {args: "--config " + fine, found: []admin.Finding{server}, want: []string{"db2: nothing to mend; 5 checks are fine (--all shows them)\n"}},
-		"of the daemon":     {file: fine, found: []admin.Finding{server}, want: []string{"db2: nothing to mend; 5 checks are fine"}},
-		"all":               {args: "--all --config " + fine, found: []admin.Finding{server}, want: []string{"ok    config: " + fine + " is right\n", "ok    server: answers\n", "5 checks are fine\n"}},
-		"worst first":       {args: "--config " + fine, found: []admin.Finding{server, clock, right}, code: 1, want: []string{"FAIL  rights: lacks X\n      -> GRANT X\n", "WARN  clock: ahead\n", "db2: 1 to mend, 1 warning; 5 checks"}},
-		"a warning":         {args: "--config " + fine, found: []admin.Finding{clock, clock}, want: []string{"WARN  clock", "db2: nothing to mend, 2 warnings; 4"}},
-		"certificate":       {args: "--config " + short, want: []string{"WARN  certificates: ", "db2.crt expires in 5 days\n      -> ", "resilver setup --cluster NAME --renew"}},
-		"no configuration":  {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "-> `resilver install`"}},
-		"open":              {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar does not start with it\n", "-> make them with"}},
-		"an older daemon":   {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is of an older release", "systemctl restart resilver"}},
+		"fine":              {args: "--config " + fine, found: []admin.Finding{server}, want: []string{"db2: nothing to fix; 5 checks passed (--all shows them)\n"}},
+		"of the daemon":     {file: fine, found: []admin.Finding{server}, want: []string{"db2: nothing to fix; 5 checks passed"}},
+		"all":               {args: "--all --config " + fine, found: []admin.Finding{server}, want: []string{"ok    config: " + fine + " is valid\n", "ok    server: answers\n", "5 checks passed\n"}},
+		"worst first":       {args: "--config " + fine, found: []admin.Finding{server, clock, right}, code: 1, want: []string{"FAIL  rights: lacks X\n      Fix: GRANT X\n", "WARN  clock: ahead\n", "db2: 1 to fix, 1 warning; 5 checks"}},
+		"a warning":         {args: "--config " + fine, found: []admin.Finding{clock, clock}, want: []string{"WARN  clock", "db2: nothing to fix, 2 warnings; 4"}},
+		"certificate":       {args: "--config " + short, want: []string{"WARN  certificates: ", "db2.crt expires in 5 days\n      Fix: ", "resilver setup --cluster NAME --renew"}},
+		"no configuration":  {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "Fix: run `resilver install`"}},
+		"open":              {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar cannot start with this configuration\n", "Fix: make them with"}},
+		"an older daemon":   {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is an older release", "systemctl restart resilver"}},
 		"state_dir alone":   {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
-		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar gives no answer: on fire", "journalctl -u resilver"}},
+		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar does not respond: on fire", "journalctl -u resilver"}},
 	} {
 		d := &daemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: c.file, Findings: c.found}}
 		args := append(strings.Fields("doctor "+c.args), "--socket", serve(t, d))
@@ -84,15 +84,15 @@ func TestReport(t *testing.T) {
 	d := &daemon{doctor: admin.Doctor{Node: "db2", Report: r}}
 	args := []string{"doctor", "--report", "--socket", serve(t, d)}
 	stdout, _, code := run(t.Context(), args...)
-	if want := "server: 8.0.42 MySQL Community Server - GPL\nresilver: v1, by systemd\nsystem: Debian, Linux 6.1 x86_64\ngtid_mode = ON\nno copy yet: `resilver drill"; code != 0 || !strings.HasPrefix(stdout, want) {
+	if want := "server: 8.0.42 MySQL Community Server - GPL\nresilver: v1, service manager systemd\nsystem: Debian, Linux 6.1 x86_64\ngtid_mode = ON\nno clone yet: run `resilver drill"; code != 0 || !strings.HasPrefix(stdout, want) {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
 	r.Copy = &admin.ReportedCopy{Trigger: "drill", Method: "clone", Outcome: watchdog.Passed, Bytes: 2 << 20, Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 1.25}}}
-	if stdout, _, code = run(t.Context(), args...); code != 0 || !strings.HasSuffix(stdout, "drill by clone: passed, 2.0 MiB\n  stage: 1.2 s\n") {
+	if stdout, _, code = run(t.Context(), args...); code != 0 || !strings.HasSuffix(stdout, "drill using clone: passed, 2.0 MiB\n  stage: 1.2 s\n") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
 	d.doctor.Report = nil
-	if _, stderr, code := run(t.Context(), args...); code != 1 || !strings.Contains(stderr, "mysqld does not answer") {
+	if _, stderr, code := run(t.Context(), args...); code != 1 || !strings.Contains(stderr, "mysqld does not respond") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }
@@ -101,7 +101,7 @@ func TestReport(t *testing.T) {
 func TestDoctorWithoutDaemon(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	stdout, _, code := run(t.Context(), "doctor", "--config", certified(t, 90*day), "--socket", socket)
-	if code != 1 || !strings.Contains(stdout, "FAIL  daemon: the sidecar does not run: ") || !strings.Contains(stdout, "db2: 1 to mend; 4 checks") {
+	if code != 1 || !strings.Contains(stdout, "FAIL  daemon: the sidecar is not running: ") || !strings.Contains(stdout, "db2: 1 to fix; 4 checks") {
 		t.Errorf("exit %d\n%s", code, stdout)
 	}
 	away := &admin.Unreachable{Socket: "/s", Err: syscall.ECONNREFUSED}
@@ -112,9 +112,9 @@ func TestDoctorWithoutDaemon(t *testing.T) {
 	}{
 		"failed":    {away, service.UnitState{Known: true, Failed: true, Text: "failed/failed (exit-code)"}, "resilver.service is failed/failed (exit-code)", "journalctl -u resilver"},
 		"stopped":   {away, service.UnitState{Known: true, Text: "inactive/dead"}, "is inactive/dead", "systemctl enable --now resilver"},
-		"elsewhere": {away, service.UnitState{Known: true, Active: true}, "resilver.service runs, but no sidecar answers at /s", "admin.socket"},
-		"no unit":   {away, service.UnitState{}, "nobody answers at /s", "resilver run"},
-		"closed":    {&admin.Unreachable{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "closed to this user", "as root"},
+		"elsewhere": {away, service.UnitState{Known: true, Active: true}, "resilver.service is running, but no sidecar responds at /s", "admin.socket"},
+		"no unit":   {away, service.UnitState{}, "no response at /s", "resilver run"},
+		"closed":    {&admin.Unreachable{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "not accessible to this user", "as root"},
 	} {
 		if text, cure := silent(c.err, c.unit); !strings.Contains(text, c.text) || !strings.Contains(cure, c.cure) {
 			t.Errorf("%s: %s -> %s", name, text, cure)

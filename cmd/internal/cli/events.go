@@ -25,9 +25,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	var follow bool
 	c := &cobra.Command{
 		Use: "events", GroupID: "look", Args: cobra.NoArgs,
-		Short: "show what happened in the cluster, oldest first",
-		Long: "Shows what changed on any node, what was decided and what was done, oldest first, a line each.\n" +
-			"With -o json it prints one value a line.",
+		Short: "Show the cluster's event log, oldest first",
+		Long:  eventsHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			from, err := sinceWhen(since, time.Now())
 			if err != nil {
@@ -41,8 +40,8 @@ func (a *app) eventsCommand() *cobra.Command {
 			return s.tell(c.Context(), follow)
 		},
 	}
-	c.Flags().StringVar(&since, "since", "24h", "for how long back, such as 7d, or a time such as 2026-12-20T02:00:00Z, \"2026-12-20 02:00\" or 2026-12-20, in UTC")
-	c.Flags().BoolVarP(&follow, "follow", "f", false, "go on with what happens from now on, until Ctrl-C")
+	c.Flags().StringVar(&since, "since", "24h", "start of the period: a duration such as 7d, or a UTC time such as 2026-12-20T02:00:00Z, \"2026-12-20 02:00\" or 2026-12-20")
+	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events until Ctrl-C")
 	return c
 }
 
@@ -80,7 +79,7 @@ func (s *story) tell(ctx context.Context, follow bool) error {
 		return err
 	}
 	if len(s.told) == 0 && !s.json() {
-		s.printf("nothing happened since %s\n", s.from.UTC().Format(time.RFC3339))
+		s.printf("no events since %s\n", s.from.UTC().Format(time.RFC3339))
 	}
 	for waits := false; follow && retry.Wait(ctx, eventsPace) == nil && !unread(s.Stdout); {
 		err := s.more(ctx)
@@ -90,7 +89,7 @@ func (s *story) tell(ctx context.Context, follow bool) error {
 		case err != nil && failureOf(err).Code != codeUnreachable:
 			return err
 		case err != nil && !waits:
-			s.complain(fmt.Errorf("%w; waiting for it", err))
+			s.complain(fmt.Errorf("%w; retrying", err))
 		}
 		waits = err != nil
 	}

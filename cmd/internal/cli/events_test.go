@@ -28,7 +28,7 @@ func TestEventsText(t *testing.T) {
 		t.Errorf("asked since %s", asked)
 	}
 	happened = nil
-	if stdout, _, code := run(t.Context(), "events", "--since", "2026-01-02", "--socket", socket); code != 0 || stdout != "nothing happened since 2026-01-02T00:00:00Z\n" {
+	if stdout, _, code := run(t.Context(), "events", "--since", "2026-01-02", "--socket", socket); code != 0 || stdout != "no events since 2026-01-02T00:00:00Z\n" {
 		t.Errorf("exit %d, %s", code, stdout)
 	}
 	if stdout, _, code := run(t.Context(), "events", "-o", "json", "--socket", socket); code != 0 || stdout != "" {
@@ -67,7 +67,7 @@ func TestEventsFollow(t *testing.T) {
 					}
 					return json.RawMessage(answer), nil
 				}}
-			if err := s.tell(ctx, true); err != nil || out.String() != want || strings.Count(errs.String(), "; waiting for it\n") != 1 || strings.Count(errs.String(), "\n") != 1 {
+			if err := s.tell(ctx, true); err != nil || out.String() != want || strings.Count(errs.String(), "; retrying\n") != 1 || strings.Count(errs.String(), "\n") != 1 {
 				t.Errorf("%v\n%s%s", err, &out, &errs)
 			}
 		})

@@ -14,11 +14,8 @@ func (a *app) finishCommand() *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "finish", GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "complete a swap that a reboot has interrupted, before mysqld starts",
-		Long: "Run before mysqld starts, as resilver-finish.service does. Where a rebuild was interrupted between\n" +
-			"stop and start it completes the exchange of the datadirs, or undoes it.\n" +
-			"Exit code 0: nothing of that is left; `resilver start-guard` says whether mysqld may start.\n" +
-			"1: it cannot be done, or a running sidecar is about to do it.",
+		Short: "Complete an interrupted datadir swap before mysqld starts",
+		Long:  finishHelp,
 		RunE: func(*cobra.Command, []string) error {
 			stateDir, log, err := bootStateDir(file)
 			if err == nil {

@@ -32,25 +32,25 @@ func (a *app) grantsCommand() *cobra.Command {
 	var roles []string
 	c := &cobra.Command{
 		Use: "grants", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "print the statements that make resilver's accounts, with the fewest rights",
+		Short: "Print the SQL that creates resilver's accounts with minimal privileges",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg := config.Default()
 			if file != "" {
 				var err error
 				if cfg, err = config.LoadFile(file); err != nil {
-					return &usageError{absent(err, "name an existing one by --config FILE, or none for the defaults")}
+					return &usageError{absent(err, "specify an existing file with --config FILE, or omit the flag to use the defaults")}
 				}
 			}
 			if passwordFile != "" {
 				var err error
 				if who.Password, err = secret.FromFile(passwordFile); err != nil {
-					return &usageError{absent(err, "make it first, with mode 0600 and a password in it")}
+					return &usageError{absent(err, "create the file first, with mode 0600 and the password in it")}
 				}
 			}
 			if who.Sidecar == "" {
 				me, err := user.Current()
 				if err != nil {
-					return fmt.Errorf("find this process's user: %w; name the sidecar's with --os-user", err)
+					return fmt.Errorf("look up the current user: %w; specify the sidecar's user with --os-user", err)
 				}
 				who.Sidecar = me.Username
 			}
@@ -58,25 +58,25 @@ func (a *app) grantsCommand() *cobra.Command {
 				number, err := series.Parse(of)
 				who.Version = number*100 + 99 // its last release
 				if err != nil || !series.Supported(who.Flavor, who.Version) {
-					return &usageError{fmt.Errorf("--series %s is none of %s's that is supported; it is the first two numbers of the server's version, as 8.0", of, series.Engine(who.Flavor))}
+					return &usageError{fmt.Errorf("--series %s is not a supported %s release series; use the first two numbers of the server version, such as 8.0", of, series.Engine(who.Flavor))}
 				}
 			}
 			return a.grants(cfg, who, roles)
 		},
 	}
-	c.Flags().StringVar(&file, "config", "", "take the names of accounts and users from this configuration; without it the defaults")
-	c.Flags().StringVar(&passwordFile, "password-file", "", "give the sidecar's account the password in this file, which the statements then show")
-	c.Flags().StringVar(&who.Sidecar, "os-user", "", "system user that runs the sidecar; without it this one")
+	c.Flags().StringVar(&file, "config", "", "read account and user names from this configuration file instead of using the defaults")
+	c.Flags().StringVar(&passwordFile, "password-file", "", "file with the password for the sidecar's account; the password appears in the output")
+	c.Flags().StringVar(&who.Sidecar, "os-user", "", "system user that runs the sidecar (default: the current user)")
 	c.Flags().StringVar(&who.Flavor, "flavor", "mysql", "mysql | mariadb")
-	c.Flags().StringVar(&of, "series", "", "of the servers, as 8.0; without it the newest")
-	c.Flags().StringVar(&who.Mysqld, "mysqld-user", "mysql", "MariaDB: system user that mysqld runs as; the donor's account has its name")
-	c.Flags().StringSliceVar(&roles, "role", []string{"sidecar", "donor"}, "sidecar: what it needs itself | donor: what copying from this server needs")
+	c.Flags().StringVar(&of, "series", "", "release series of the servers, such as 8.0 (default: the newest)")
+	c.Flags().StringVar(&who.Mysqld, "mysqld-user", "mysql", "MariaDB: system user that mysqld runs as; the donor account is named after it")
+	c.Flags().StringSliceVar(&roles, "role", []string{"sidecar", "donor"}, "accounts to print: sidecar (for the sidecar itself) | donor (for cloning from this server)")
 	return c
 }
 
 func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) error {
 	if who.Flavor != "mysql" && who.Flavor != "mariadb" {
-		return &usageError{fmt.Errorf("there is no flavour %q: it is mysql or mariadb", who.Flavor)}
+		return &usageError{fmt.Errorf("unknown flavor %q: use mysql or mariadb", who.Flavor)}
 	}
 	out := []grantsOf{}
 	for _, role := range roles {
@@ -87,11 +87,11 @@ func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) e
 		case "donor":
 			o = who.OfDonor(cfg)
 		default:
-			return &usageError{fmt.Errorf("there is no role %q: it is sidecar or donor", role)}
+			return &usageError{fmt.Errorf("unknown role %q: use sidecar or donor", role)}
 		}
 		statements, err := replica.Grants(o)
 		if errors.Is(err, replica.ErrNoPassword) {
-			return &usageError{fmt.Errorf("%s@localhost needs a password: name its file by --password-file FILE, such as %s", o.Name, cmp.Or(cfg.MySQL.PasswordFile, bundle.Etc+bundle.PasswordFile))}
+			return &usageError{fmt.Errorf("%s@localhost needs a password: specify --password-file FILE, such as %s", o.Name, cmp.Or(cfg.MySQL.PasswordFile, bundle.Etc+bundle.PasswordFile))}
 		}
 		if err != nil {
 			return err
@@ -99,7 +99,7 @@ func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) e
 		out = append(out, grantsOf{Role: role, Account: o.Name + "@localhost", Statements: statements})
 	}
 	if len(out) == 0 {
-		return &usageError{errors.New("no role is named: it is sidecar or donor")}
+		return &usageError{errors.New("no role specified: use sidecar or donor")}
 	}
 	if a.json() {
 		return a.printJSON(out)

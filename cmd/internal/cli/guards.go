@@ -14,18 +14,18 @@ func refusalsText(w io.Writer, guards []watchdog.Guard) {
 	for _, g := range watchdog.Failing(guards) {
 		reason := g.Reason
 		if g.Verdict == watchdog.Unknown {
-			reason = "not known: " + reason
+			reason = "unknown: " + reason
 		}
 		say(w, "FAIL  %s: %s\n", g.ID, reason)
 		// A daemon of an earlier release sends no cure.
-		say(w, "      -> %s\n", cmp.Or(g.Cure, watchdog.CureOf(g.ID)))
+		printFix(w, cmp.Or(g.Cure, watchdog.CureOf(g.ID)))
 	}
 }
 
 // guardsText shows guards, those that do not pass first.
 func guardsText(w io.Writer, guards []watchdog.Guard) {
 	refusalsText(w, guards)
-	rows := [][]string{{"GUARD", "SEEN", "WANTED", "REMARK"}}
+	rows := [][]string{{"CHECK", "ACTUAL", "REQUIRED", "NOTE"}}
 	for _, g := range guards {
 		if g.Verdict == watchdog.Pass {
 			rows = append(rows, []string{g.ID, orDash(g.Value), orDash(g.Want), g.Reason})
@@ -43,9 +43,9 @@ func guardsText(w io.Writer, guards []watchdog.Guard) {
 // refusing counts the guards that do not pass, or names the only one.
 func refusing(guards []watchdog.Guard) string {
 	if f := watchdog.Failing(guards); len(f) == 1 {
-		return "guard " + f[0].ID + " refuses"
+		return "safety check " + f[0].ID + " failed"
 	} else {
-		return fmt.Sprintf("%d guards refuse", len(f))
+		return fmt.Sprintf("%d safety checks failed", len(f))
 	}
 }
 
@@ -54,5 +54,12 @@ func withCure(reason, cure string) string {
 	if cure == "" {
 		return reason
 	}
-	return reason + " -> " + cure
+	return reason + ". Fix: " + cure
+}
+
+// printFix prints advice, if there is any, below the problem that it belongs to.
+func printFix(w io.Writer, advice string) {
+	if advice != "" {
+		say(w, "      Fix: %s\n", advice)
+	}
 }

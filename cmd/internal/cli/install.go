@@ -31,11 +31,8 @@ func (a *app) installCommand() *cobra.Command {
 	var f installFlags
 	c := &cobra.Command{
 		Use: "install [NODE.bundle]", GroupID: "setup", Args: cobra.MaximumNArgs(1),
-		Short: "install the sidecar beside this machine's mysqld",
-		Long: "Install the sidecar beside this machine's mysqld, from the bundle that `resilver setup` made for this node.\n" +
-			"It reads the running server, says what it changes, and changes only what is not so already: never an\n" +
-			"option that somebody has set. It only says what it would heal until `resilver mode heal`, on any node, has all of them heal.\n" +
-			"Without a bundle it brings an installed sidecar up to date, with this program.",
+		Short: "Install or upgrade the sidecar on this host",
+		Long:  installHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := cmp.Or(checkMode(f.mode), checkFailover(f.failover)); err != nil {
 				return err
@@ -51,17 +48,17 @@ func (a *app) installCommand() *cobra.Command {
 			return a.install(c.Context(), from, f)
 		},
 	}
-	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "say what would be changed, and change nothing")
-	c.Flags().BoolVar(&f.restart, "restart", false, "restart mysqld where an option needs that")
-	c.Flags().StringVar(&f.mode, "mode", "", "heal | observe: what the sidecar does; without it as configured, at first observe")
-	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: whether a replica takes a dead primary's place; without it as configured, or you are asked where setup has not")
-	c.Flags().BoolVar(&f.bare, "no-systemd", false, "install all but the units, for machines without systemd")
-	c.Flags().StringVar(&f.socket, "mysql-socket", "", "unix socket of the server, where several run here")
-	c.Flags().StringVar(&f.passwordFile, "root-password-file", "", "file with the password of the server's root, where it has one; without it you are asked")
-	c.Flags().BoolVar(&f.provision, "provision", false, "make a replica of an empty server, by a copy of another node's data; without it you are asked")
-	c.Flags().StringVar(&f.replicationUser, "replication-user", "", "the account that this server is to replicate with, where the other replicas have none for it")
-	c.Flags().StringVar(&f.replicationFile, "replication-password-file", "", "file with the password of that account")
-	c.Flags().BoolVar(&f.noDoctor, "no-doctor", false, "do not check the node at the end")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
+	c.Flags().BoolVar(&f.restart, "restart", false, "restart mysqld if a changed option requires it")
+	c.Flags().StringVar(&f.mode, "mode", "", "heal | observe: this node's policy.mode (default: unchanged, or observe on a new installation)")
+	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover (default: as configured; prompts if setup did not set it)")
+	c.Flags().BoolVar(&f.bare, "no-systemd", false, "install everything except the systemd units, for hosts without systemd")
+	c.Flags().StringVar(&f.socket, "mysql-socket", "", "Unix socket of mysqld, if several instances run on this host")
+	c.Flags().StringVar(&f.passwordFile, "root-password-file", "", "file with the password of the MySQL root account (default: prompt if one is needed)")
+	c.Flags().BoolVar(&f.provision, "provision", false, "if the server is empty, make it a replica by cloning another node (default: prompt)")
+	c.Flags().StringVar(&f.replicationUser, "replication-user", "", "replication account for this server, if it cannot use that of another replica")
+	c.Flags().StringVar(&f.replicationFile, "replication-password-file", "", "file with the password of the replication account")
+	c.Flags().BoolVar(&f.noDoctor, "no-doctor", false, "skip the doctor checks after the installation")
 	return c
 }
 
@@ -69,10 +66,10 @@ func checkMode(mode string) error {
 	if mode == "" || mode == config.ModeHeal || mode == config.ModeObserve {
 		return nil
 	}
-	return &usageError{fmt.Errorf("--mode %s: it is %s or %s", mode, config.ModeHeal, config.ModeObserve)}
+	return &usageError{fmt.Errorf("--mode %s: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
 }
 
-var errOnlyRoot = errors.New("only root can do that: run it with sudo")
+var errOnlyRoot = errors.New("this command requires root: run it with sudo")
 
 // installed is the JSON of install and uninstall.
 type installed struct {
@@ -102,7 +99,7 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 	}
 	program, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program's own file: %w", err)
+		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
 	o := install.Options{Machine: install.Machine{Run: install.Run}, Bundle: from, Program: program, Mode: f.mode, Failover: f.failover, Restart: f.restart, Bare: f.bare, Server: server, Provision: f.provision, Join: a.join}
 	if o.ReplicateAs, err = replicateAs(f); err != nil {
@@ -120,7 +117,7 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 	if err != nil {
 		return err
 	}
-	is, leads := "mysqld does not run: its options, accounts and units stay as they are", 0
+	is, leads := "mysqld is not running: its options, accounts and units are left unchanged", 0
 	if server != nil {
 		is, leads = server.String(), server.Leads()
 	}
@@ -150,7 +147,7 @@ func (a *app) afterAll(ctx context.Context, socket string) error {
 	if err == nil {
 		status, err := daemon.Status(ctx)
 		if err == nil && len(status.Unheard) > 0 {
-			a.printf("\nno sidecar answers yet at %s: install there, too; nothing is healed before\n", strings.Join(status.Unheard, ", "))
+			a.printf("\nno sidecar responds yet at %s: healing cannot start until resilver is installed on every node\n", strings.Join(status.Unheard, ", "))
 			return nil
 		}
 	}
@@ -194,16 +191,16 @@ func (a *app) afterInstall(plan *install.Plan, f installFlags) {
 		a.printf("  nothing to change\n")
 	}
 	if len(plan.Waits) > 0 {
-		a.printf("\nmysqld must be restarted, replicas first, for:\n")
+		a.printf("\nmysqld must be restarted (replicas first) to apply:\n")
 		for _, why := range plan.Waits {
 			a.printf("  %s\n", why)
 		}
-		a.printf("`resilver install --restart` does it\n")
+		a.printf("run `resilver install --restart` to restart it\n")
 	}
 	if f.bundle != "" && !f.dryRun {
-		a.printf("\nthe bundle holds this node's keys and is not needed any more: rm %s\n", quote.Shell(f.bundle))
+		a.printf("\nthe bundle contains this node's keys and is no longer needed; delete it: rm %s\n", quote.Shell(f.bundle))
 	}
 	if f.bare {
-		a.printf("\nrun mysqld by `resilver supervise -- mysqld …`, and the sidecar by `resilver run`: see docs/service.md\n")
+		a.printf("\nstart mysqld with `resilver supervise -- mysqld …` and the sidecar with `resilver run`: see docs/service.md\n")
 	}
 }

@@ -54,7 +54,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		{args: "events", says: `{"time":"2026-01-02T03:04:01.000Z","node":"db2","kind":"health","text":"broken: purged","cure":null,"id":null}`},
 		{args: "events", err: errors.New("disk on fire"), code: 1, says: `{"code":"failed","error":"disk on fire","guards":[]}`},
 		{args: "events --since x", code: 2, says: `{"code":"usage"`},
-		{args: "history r9", code: 2, says: `{"code":"usage","error":"there is no rebuild r9`},
+		{args: "history r9", code: 2, says: `{"code":"usage","error":"the history has no entry r9`},
 		{args: "rebuild", says: `{"id":"r1"`},
 		{args: "rebuild --follow", says: `[{"id":"r1"`},
 		{args: "rebuild", err: refused, code: 3, says: `{"code":"refused"`},
@@ -80,10 +80,10 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		{args: "certs show " + certs + "/ca.crt", says: `[{"file":`},
 		{args: "certs show /none", code: 1, says: `{"code":"failed"`},
 		{args: "run --config " + wrong, code: 2, says: `{"code":"usage"`},
-		{args: "supervise --start --config " + fine, code: 4, says: `{"code":"unreachable","error":"start mysqld: the supervisor cannot be reached`},
+		{args: "supervise --start --config " + fine, code: 4, says: `{"code":"unreachable","error":"start mysqld: the supervisor is unreachable`},
 		{args: "start-guard --config " + fine, says: `{"may_start":true,"reason":null,"warning":null}`},
 		{args: "start-guard --config " + torn, code: 1, says: `{"may_start":false,"reason":"the journal`},
-		{args: "start-guard --config " + fine + " --datadir " + live, code: 1, says: `{"may_start":false,"reason":"` + live + ` is marked`},
+		{args: "start-guard --config " + fine + " --datadir " + live, code: 1, says: `{"may_start":false,"reason":"a marker file blocks mysqld from starting on ` + live + ` (`},
 		{args: "start-guard --config " + blind, says: `{"may_start":true,"reason":null,"warning":"` + blind},
 		{args: "start-guard --config " + blind + " --datadir " + live, code: 2, says: `{"may_start":false,"reason":"` + blind},
 		{args: "finish --config " + fine, says: `{"may_start":true,"reason":null,"warning":null}`},
@@ -104,7 +104,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 	}
 	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack"} {
 		stdout, _, code := run(t.Context(), append(strings.Fields(args), "--socket", dir+"/none", "-o", "json")...)
-		if got := onlyJSON(t, stdout); code != 4 || !strings.Contains(got, `{"code":"unreachable","error":"the daemon cannot be reached`) {
+		if got := onlyJSON(t, stdout); code != 4 || !strings.Contains(got, `{"code":"unreachable","error":"the sidecar cannot be reached`) {
 			t.Errorf("%s of nobody: exit %d\n%s", args, code, stdout)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 func (a *app) nodeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "node", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "list the sidecars of the cluster, and take out one that is gone",
+		Short: "List or remove cluster nodes, and rotate the gossip key",
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.nodeListCommand(), a.nodeRemoveCommand(), a.nodeKeyCommand())
@@ -27,7 +27,7 @@ func (a *app) nodeCommand() *cobra.Command {
 func (a *app) nodeListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Args: cobra.NoArgs,
-		Short: "show every sidecar, its release, and until when its certificate is good",
+		Short: "List every sidecar with its release and certificate expiry",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return told(a, c, (*admin.Client).Nodes, nodesText)
 		},
@@ -39,12 +39,8 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
 		Use: "remove NODE...", Args: cobra.MinimumNArgs(1),
-		Short: "take a node that is gone out of the cluster, and shut out its key",
-		Long: "Takes a node out of raft, gossip and status, on any other node of the cluster. What was certified for it\n" +
-			"before opens nothing any more, and the gossip key changes. Its data are not touched.\n" +
-			"In containers it is out only once the secret is changed, too: `resilver secret --help`.\n\n" +
-			"Without a majority of the sidecars nothing can be removed. Where it is lost for good, name all that are lost, on\n" +
-			"one node that is left, with --majority-lost: the others that are left follow it.",
+		Short: "Remove a node from the cluster and revoke its certificate",
+		Long:  nodeRemoveHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			req.Node, req.Others = args[0], args[1:]
 			done := ""
@@ -56,24 +52,24 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 				if err == nil {
 					done = removedText(dir, status.Cluster, args)
 					if _, no := daemon.Secrets(ctx); no == nil || failureOf(no).Code != admin.CodeUsage { // in containers
-						done = "removed: " + strings.Join(args, ", ") + ". NOT shut out yet: whoever has the cluster's secret makes new certificates, and joins again. To end that, " + clustersecret.Change
+						done = "removed: " + strings.Join(args, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.Change
 					}
 				}
 				return err
 			})
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "though it is alive, as where its key was stolen, or not known by name")
-	c.Flags().BoolVar(&req.MajorityLost, "majority-lost", false, "the named nodes are lost for good, and with them a majority: go on without them")
-	c.Flags().StringVar(&dir, "dir", "", "directory of the authority, whose later bundles leave the node out; without it CLUSTER.ca here")
+	c.Flags().BoolVar(&req.Force, "force", false, "remove the node even if it is alive (for example after its key was stolen) or its name is unknown")
+	c.Flags().BoolVar(&req.MajorityLost, "majority-lost", false, "re-form the cluster without the named nodes after a permanent loss of quorum")
+	c.Flags().StringVar(&dir, "dir", "", "CA directory to update, so that future bundles omit the node (default: ./CLUSTER.ca)")
 	return c
 }
 
 // removedText also takes the nodes off the authority's list, where that is at hand.
 func removedText(dir, cluster string, nodes []string) string {
-	text := nodes[0] + " is removed, and its certificate opens nothing any more; "
+	text := nodes[0] + " is removed, and its certificate is revoked; "
 	if len(nodes) > 1 {
-		text = strings.Join(nodes, ", ") + " are removed, and their certificates open nothing any more; "
+		text = strings.Join(nodes, ", ") + " are removed, and their certificates are revoked; "
 	}
 	said, cures := "", []string{}
 	for _, node := range nodes {
@@ -88,7 +84,7 @@ func removedText(dir, cluster string, nodes []string) string {
 		said = left
 	}
 	if len(cures) > 0 {
-		return text + said + "to make no more bundles for what was removed, run where the authority's directory is: " + strings.Join(cures, ", ")
+		return text + said + "to omit removed nodes from future bundles, run on the host that has the CA directory: " + strings.Join(cures, ", ")
 	}
 	return text + said
 }
@@ -97,9 +93,8 @@ func (a *app) nodeKeyCommand() *cobra.Command {
 	var req admin.KeyRequest
 	c := &cobra.Command{
 		Use: "key", Args: cobra.NoArgs,
-		Short: "say which file has the gossip key that is in force",
-		Long: "Sidecars learn of a new gossip key from each other. Only one of an earlier release that is started after a\n" +
-			"change needs this file as its cluster.gossip_key_file.",
+		Short: "Print the path of the current gossip key, or rotate the key",
+		Long:  nodeKeyHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.KeyAnswer, error) {
 				return daemon.GossipKey(ctx, req)
@@ -107,20 +102,20 @@ func (a *app) nodeKeyCommand() *cobra.Command {
 				func(k admin.KeyAnswer) string { return k.File })
 		},
 	}
-	c.Flags().BoolVar(&req.New, "new", false, "have the cluster change to another one first, without a pause")
+	c.Flags().BoolVar(&req.New, "new", false, "rotate the cluster's gossip key first, without downtime")
 	return c
 }
 
 // nodesText is a table of the sidecars, and a line for each that was removed.
 func nodesText(n admin.Nodes) string {
-	rows := [][]string{{"NODE", "ADDRESS", "SIDECAR", "VOTE", "RELEASE", "CERTIFICATE ENDS"}}
+	rows := [][]string{{"NODE", "ADDRESS", "SIDECAR", "VOTE", "RELEASE", "CERTIFICATE EXPIRES"}}
 	for _, m := range n.Nodes {
 		is, vote := "alive", "no"
 		switch {
 		case !m.Alive && m.Since.IsZero():
-			is = "not heard yet"
+			is = "not seen yet"
 		case !m.Alive:
-			is = "gone since " + stampText(m.Since)
+			is = "unreachable since " + stampText(m.Since)
 		case !m.Joined:
 			is = "joining"
 		}
@@ -134,7 +129,7 @@ func nodesText(n admin.Nodes) string {
 	for _, r := range n.Removed {
 		back := ""
 		if slices.ContainsFunc(n.Nodes, func(m admin.Member) bool { return m.Name == r.Node }) {
-			back = ", and is back"
+			back = ", and has joined again"
 		}
 		if r.Node != "" {
 			_, _ = fmt.Fprintf(&b, "%s was removed at %s by %s%s\n", r.Node, stampText(r.At), r.By, back)
@@ -146,11 +141,11 @@ func nodesText(n admin.Nodes) string {
 // setupWithout is setup --remove.
 func (a *app) setupWithout(f setupFlags, args []string) error {
 	if f.add || f.renew || f.ssh || len(args) > 0 {
-		return &usageError{errors.New("--remove takes one node, and nothing beside it")}
+		return &usageError{errors.New("--remove takes one node and cannot be combined with --add, --renew, --ssh or other nodes")}
 	}
 	said, err := bundlesWithout(f.dir, f.cluster, f.remove)
 	if err != nil {
-		return absent(err, "--dir names the directory of the authority")
+		return absent(err, "specify the CA directory with --dir")
 	}
 	if a.json() {
 		return a.printJSON(struct{}{})
@@ -169,7 +164,7 @@ func bundlesWithout(dir, cluster, node string) (string, error) {
 		return "", err
 	}
 	if made.Name != cluster {
-		return "", fmt.Errorf("%s is of cluster %s", dir, made.Name)
+		return "", fmt.Errorf("%s belongs to cluster %s", dir, made.Name)
 	}
 	if err := made.Remove(node); err != nil {
 		return "", err
@@ -178,5 +173,5 @@ func bundlesWithout(dir, cluster, node string) (string, error) {
 	for _, n := range made.Nodes {
 		left = append(left, n.Name)
 	}
-	return "later bundles have " + strings.Join(left, ", "), nil
+	return "future bundles include " + strings.Join(left, ", "), nil
 }

@@ -17,7 +17,8 @@ func (a *app) planCommand() *cobra.Command {
 	var all, rollback, wipe, provision, rejoin bool
 	c := &cobra.Command{
 		Use: "plan", GroupID: "look", Args: cobra.NoArgs,
-		Short: "show what this node would do now, and every guard's reason",
+		Short: "Show what resilver would do on this node now, with the safety checks",
+		Long:  planHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			route := "plan"
 			for asked, is := range map[string]bool{"rollback": rollback, "wipe_first": wipe, "provision": provision, "rejoin": rejoin} {
@@ -27,16 +28,16 @@ func (a *app) planCommand() *cobra.Command {
 			}
 			return show(a, c, route, func(p admin.Plan) {
 				if wipe {
-					p.Warnings = append(p.Warnings, "the old data are removed first: the replica is away for the whole copy, and there is nothing to go back to")
+					p.Warnings = append(p.Warnings, "the existing data is deleted first: the replica is down for the whole clone, and no rollback is possible")
 				}
 				planText(a.Stdout, p, all)
 			})
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "show guards and donors also where there is nothing to do")
-	c.Flags().BoolVar(&rollback, "rollback", false, "show whether a rollback would be let begin, and where it would go")
-	c.Flags().BoolVar(&wipe, "wipe-first", false, "show whether rebuild --wipe-first would be let begin")
-	c.Flags().BoolVar(&provision, "provision", false, "show whether rebuild --provision would be let begin")
+	c.Flags().BoolVar(&all, "all", false, "show safety checks and donors even if there is nothing to do")
+	c.Flags().BoolVar(&rollback, "rollback", false, "show whether a rollback is allowed, and which datadir it would restore")
+	c.Flags().BoolVar(&wipe, "wipe-first", false, "show whether rebuild --wipe-first is allowed")
+	c.Flags().BoolVar(&provision, "provision", false, "show whether rebuild --provision is allowed")
 	c.Flags().BoolVar(&rejoin, "rejoin", false, "show what rejoin would do")
 	c.MarkFlagsMutuallyExclusive("rollback", "wipe-first", "provision", "rejoin")
 	return c
@@ -55,14 +56,14 @@ func planText(w io.Writer, p admin.Plan, all bool) {
 	}
 	say(w, "\n%s\n", verdictText(p))
 	if d.Cure != "" {
-		say(w, "what ends it: %s\n", d.Cure)
+		say(w, "Fix: %s\n", d.Cure)
 	}
 	for _, warning := range p.Warnings {
 		say(w, "warning: %s\n", warning)
 	}
 	if p.Rung == "" && !all {
 		if g := obstacle(p.Guards); g != nil {
-			say(w, "if it broke, it would not be rebuilt: %s: %s (--all shows every guard)\n", g.ID, g.Reason)
+			say(w, "if replication broke, a safety check would block the rebuild: %s: %s (--all shows every check)\n", g.ID, g.Reason)
 		}
 		return
 	}
@@ -72,7 +73,7 @@ func planText(w io.Writer, p admin.Plan, all bool) {
 	}
 	if len(p.Donors) > 0 {
 		say(w, "\n")
-		rows := [][]string{{"DONOR", "FIT", "SCORE", "WHY"}}
+		rows := [][]string{{"DONOR", "ELIGIBLE", "SCORE", "REASON"}}
 		for _, d := range p.Donors {
 			fit := "no"
 			if d.Fit {
@@ -101,22 +102,22 @@ func verdictText(p admin.Plan) string {
 	}
 	text := "would " + string(p.Rung)
 	if p.Rung == state.RungRollback {
-		text = "would go back"
+		text = "would roll back to the old datadir"
 	}
 	if p.Rung.Mild() {
 		text = "would " + p.Diagnosis.Ladder
 	}
 	switch {
 	case p.Rung == state.RungFollow:
-		text = "would have this node follow the primary"
+		text = "would repoint " + p.Node + " to the primary"
 	case p.Rewinds:
-		text = "would archive what only this node has, undo it here, and follow the primary"
+		text = "would archive the errant transactions of " + p.Node + ", roll them back, and repoint it to the primary"
 	case p.Rung == state.RungRebuild:
 		if p.Repairs {
-			text = "would repair the rows that differ, and only if that fails rebuild"
+			text = "would repair the rows that differ and, only if that fails, rebuild"
 		}
 		if p.Method != "" {
-			text += " by " + p.Method
+			text += " using " + p.Method
 		}
 		if e := p.Estimate; e.Bytes != nil {
 			text += ", about " + size.Text(*e.Bytes)
@@ -124,7 +125,7 @@ func verdictText(p admin.Plan) string {
 				text += " in " + secondsText(*e.CopySeconds)
 			}
 			if e.OutageSeconds != nil {
-				text += ", outage " + secondsText(*e.OutageSeconds)
+				text += ", downtime " + secondsText(*e.OutageSeconds)
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func progressText(p state.Progress) string {
 		text += " " + copyText(p)
 	}
 	if p.Waits != "" {
-		text += " waits: " + withCure(p.Waits, p.Cure)
+		text += " waiting: " + withCure(p.Waits, p.Cure)
 	}
 	return strings.TrimRight(text, " ")
 }

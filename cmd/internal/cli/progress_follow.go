@@ -60,7 +60,7 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 		switch {
 		case ctx.Err() != nil:
 			f.endLine()
-			return record, fmt.Errorf("stopped following; rebuild %s goes on, see `resilver status --watch`", f.id)
+			return record, fmt.Errorf("stopped showing progress; rebuild %s continues, see `resilver status --watch`", f.id)
 		case goesOn(record):
 			if f.endStep(now); quote.News(&f.said, record.Error) {
 				say(f.out, "%s\n", record.Error)
@@ -74,7 +74,7 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 		case now.Sub(known) > followBears:
 			f.endLine()
 			if err == nil {
-				err = fmt.Errorf("rebuild %s is neither under way nor in the history; see `resilver history` on another node", f.id)
+				err = fmt.Errorf("rebuild %s is neither in progress nor in the history; run `resilver history` on another node", f.id)
 			}
 			return record, err
 		}
@@ -117,7 +117,7 @@ func (f *follower) look(ctx context.Context) (record watchdog.Record, seen bool,
 // explained is the error as it is reported in the end, with what still goes on.
 func explained(err error) error {
 	if failureOf(err).Code == codeUnreachable {
-		return fmt.Errorf("%w; the rebuild goes on when it is started again", err)
+		return fmt.Errorf("%w; the rebuild resumes when the sidecar is started again", err)
 	}
 	return err
 }
@@ -162,12 +162,12 @@ func (f *follower) endLine() {
 
 func (f *follower) finished(r watchdog.Record) {
 	f.endStep(time.Now())
-	end := "outage " + secondsOrDash(r.OutageSeconds)
+	end := "downtime " + secondsOrDash(r.OutageSeconds)
 	switch {
 	case r.Backup != "":
-		end = "kept in " + r.Backup
+		end = "saved in " + r.Backup
 	case r.Drill():
-		end = "the server was not touched"
+		end = "the live server was not changed"
 	}
 	if r.Rollback() {
 		say(f.out, "%s in %s, %s: %s\n", r.Outcome, totalText(r), end, r.Error)
@@ -175,7 +175,7 @@ func (f *follower) finished(r watchdog.Record) {
 	}
 	what := size.Text(r.Bytes) + " from " + orDash(r.Donor)
 	if r.CopiesNothing() {
-		what = "without a copy"
+		what = "without a clone"
 	}
 	say(f.out, "%s: %s in %s, %s\n", outcomeText(r), what, totalText(r), end)
 }

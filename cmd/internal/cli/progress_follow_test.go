@@ -63,7 +63,7 @@ func TestFollowPlain(t *testing.T) {
 		want := `preflight
 stage      [............................]   0%  0 B of 5.0 MiB  1.0 MiB/s  ETA 2.0s
 swap
-healed: 5.0 MiB from db3 in 12s, outage 1.2s
+healed: 5.0 MiB from db3 in 12s, downtime 1.2s
 `
 		if b.String() != want {
 			t.Errorf("got\n%s\nwant\n%s", b.String(), want)
@@ -104,7 +104,7 @@ func TestFollowOnATerminal(t *testing.T) {
 			"\r\x1b[Kstage      2.5s\n" +
 			"\r\x1b[Kswap" +
 			"\r\x1b[Kswap       1.0s\n" +
-			"healed: 5.0 MiB from db3 in 12s, outage 1.2s\n"
+			"healed: 5.0 MiB from db3 in 12s, downtime 1.2s\n"
 		if b.String() != want {
 			t.Errorf("got\n%q\nwant\n%q", b.String(), want)
 		}
@@ -117,8 +117,8 @@ func TestFollowGivesUp(t *testing.T) {
 		target error
 		want   string
 	}{
-		"daemon gone":  {look{err: away}, fs.ErrNotExist, "goes on when it is started again"},
-		"rebuild gone": {look{status: status("", 0)}, nil, "neither under way nor in the history"},
+		"daemon gone":  {look{err: away}, fs.ErrNotExist, "resumes when the sidecar is started again"},
+		"rebuild gone": {look{status: status("", 0)}, nil, "neither in progress nor in the history"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -141,7 +141,7 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		f := follower{ask: &script{looks: []look{{status: status(state.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
-		if _, err := f.run(ctx); err == nil || !strings.Contains(err.Error(), "rebuild r1 goes on") {
+		if _, err := f.run(ctx); err == nil || !strings.Contains(err.Error(), "rebuild r1 continues") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -160,7 +160,7 @@ func TestRebuildFollow(t *testing.T) {
 	}{
 		"healed":      {healed(), nil, 0, "stage      [#####", ""},
 		"healed json": {healed(), []string{"-o", "json"}, 0, "[\n  {\n    \"id\": \"r1\"", ""},
-		"rolled back": {rolledBack, nil, 1, "rolled-back: 5.0 MiB from db3", "resilver: rebuild r1 of db2 ended rolled-back: start: mysqld died three times; see `resilver history r1`\n"},
+		"rolled back": {rolledBack, nil, 1, "rolled-back: 5.0 MiB from db3", "resilver: rebuild r1 of db2 ended with outcome rolled-back: start: mysqld died three times; see `resilver history r1`\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}, history: []watchdog.Record{test.record}}
@@ -182,9 +182,9 @@ func TestProgressText(t *testing.T) {
 		{state.Progress{Step: state.StepStage, Bytes: 3 << 30}, "stage      3.0 GiB"},
 		{state.Progress{Step: state.StepStage, Bytes: 2 << 30, BytesTotal: 1 << 30, Rate: 2048}, "stage      [############################] 100%  2.0 GiB of 1.0 GiB  2.0 KiB/s"},
 		{state.Progress{Step: state.StepStage, Bytes: -1, BytesTotal: 100, ETASeconds: ptr(200.0)}, "stage      [............................]   0%  -1 B of 100 B  ETA 3m20s"},
-		{state.Progress{Step: state.StepStage, Bytes: 50, BytesTotal: 100, Rate: 9, ETASeconds: ptr(5.0), Waits: "no byte from db3 for 12s"}, "stage      [##############..............]  50% waits: no byte from db3 for 12s"},
-		{state.Progress{Step: state.StepStage, Bytes: 3 << 30, Rate: 9, Waits: "db3"}, "stage      3.0 GiB waits: db3"},
-		{state.Progress{Step: state.StepVerify, Waits: "the primary"}, "verify     waits: the primary"},
+		{state.Progress{Step: state.StepStage, Bytes: 50, BytesTotal: 100, Rate: 9, ETASeconds: ptr(5.0), Waits: "no byte from db3 for 12s"}, "stage      [##############..............]  50% waiting: no byte from db3 for 12s"},
+		{state.Progress{Step: state.StepStage, Bytes: 3 << 30, Rate: 9, Waits: "db3"}, "stage      3.0 GiB waiting: db3"},
+		{state.Progress{Step: state.StepVerify, Waits: "the primary"}, "verify     waiting: the primary"},
 	} {
 		if got := progressText(test.p); got != test.want {
 			t.Errorf("got  %q\nwant %q", got, test.want)

@@ -23,7 +23,7 @@ func rootPassword(file string) (given secret.Secret, ask func() (secret.Secret, 
 		return given, nil, err
 	}
 	if term.IsTerminal(int(os.Stdin.Fd())) {
-		ask = func() (secret.Secret, error) { return typed("password of the server's root: ") }
+		ask = func() (secret.Secret, error) { return typed("MySQL root password: ") }
 	}
 	return given, ask, nil
 }
@@ -31,7 +31,7 @@ func rootPassword(file string) (given secret.Secret, ask func() (secret.Secret, 
 // replicateAs is the account for replicating, where the operator names one.
 func replicateAs(f installFlags) (given install.Login, err error) {
 	if (f.replicationUser == "") != (f.replicationFile == "") {
-		return given, &usageError{errors.New("--replication-user and --replication-password-file belong together")}
+		return given, &usageError{errors.New("--replication-user and --replication-password-file must be used together")}
 	}
 	if f.replicationUser != "" {
 		given.User = f.replicationUser
@@ -51,9 +51,10 @@ func typed(prompt string) (secret.Secret, error) {
 	return secret.New(string(text)), err
 }
 
-const failoverQuestion = `When the primary dies, shall resilver make a replica the primary (policy.failover: auto)?
-  Then writes also stop where a majority of the nodes is lost: the primary is closed, or killed.
-  It holds from "resilver mode heal" on. Say no where another tool promotes. [y/N] `
+const failoverQuestion = `Automatic failover (policy.failover: auto) promotes a replica when the primary fails.
+It also stops writes if the primary loses quorum: resilver sets it read-only, or kills mysqld.
+It takes effect after "resilver mode heal". Answer no if another tool handles failover.
+Enable automatic failover? [y/N] `
 
 // askFailover asks for policy.failover; nil means that nobody is there to be asked.
 func askFailover() func() (string, error) {
@@ -77,5 +78,5 @@ func checkFailover(given string) error {
 	if given == "" || given == config.FailoverAuto || given == config.FailoverNever {
 		return nil
 	}
-	return &usageError{fmt.Errorf("--failover %s: it is %s or %s", given, config.FailoverAuto, config.FailoverNever)}
+	return &usageError{fmt.Errorf("--failover %s: use %s or %s", given, config.FailoverAuto, config.FailoverNever)}
 }

@@ -34,7 +34,7 @@ func (a *app) join(ctx context.Context, socket string) error {
 		return !passing(err), err
 	})
 	if err != nil && !a.json() {
-		return a.refused("the copy", err)
+		return a.refused("provisioning", err)
 	}
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (a *app) join(ctx context.Context, socket string) error {
 	if a.json() {
 		out = a.Stderr
 	}
-	say(out, "copying from %s by %s\n", answer.Donor, orDash(answer.Method))
+	say(out, "cloning from %s, method %s\n", answer.Donor, orDash(answer.Method))
 	record, err := followed(ctx, daemon, out, answer)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func agree() func(primary string) (bool, error) {
 		return nil
 	}
 	return func(primary string) (bool, error) {
-		say(onTerminal(os.Stderr), "this server is empty: make it a replica of %s, by a copy of another node's data? [Y/n] ", primary)
+		say(onTerminal(os.Stderr), "This server is empty. Clone another node's data and make it a replica of %s? [Y/n] ", primary)
 		line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 		if err != nil {
 			return false, fmt.Errorf("read the answer: %w", err)

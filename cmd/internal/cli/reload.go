@@ -57,11 +57,11 @@ func (r *reloading) await(ctx context.Context) bool {
 		if r.next != nil {
 			why := r.old.Retire()
 			if why == "" {
-				r.logger.Info("starting anew by the configuration that was read")
+				r.logger.Info("restarting the sidecar to apply the new configuration")
 				return true
 			}
 			if why != said {
-				r.logger.Info("the rest of the new configuration waits", "for", why)
+				r.logger.Info("postponing the configuration changes that need a sidecar restart", "for", why)
 				said = why
 			}
 			tick = time.After(programEvery)
@@ -80,12 +80,12 @@ func (r *reloading) await(ctx context.Context) bool {
 func (r *reloading) take() {
 	cfg, err := r.read()
 	if err != nil {
-		r.logger.Error("the configuration stays as it was: the file is not fit", "error", err)
+		r.logger.Error("invalid configuration file; keeping the current configuration", "error", err)
 		return
 	}
 	r.next = cfg
 	if r.old.Read(cfg) {
 		r.next = nil
-		r.logger.Info("the configuration was read anew")
+		r.logger.Info("configuration reloaded")
 	}
 }

@@ -33,8 +33,8 @@ func TestReload(t *testing.T) {
 		begins time.Duration // another sidecar; 0: none does
 		says   string
 	}{
-		"at once":           {old: readingSidecar{whole: true}, says: "read anew"},
-		"the rest":          {begins: time.Second, says: "starting anew"},
+		"at once":           {old: readingSidecar{whole: true}, says: "configuration reloaded"},
+		"the rest":          {begins: time.Second, says: "restarting the sidecar"},
 		"not in a copy":     {old: readingSidecar{oldSidecar: oldSidecar{busy: "rebuild r1", until: time.Date(2000, 1, 1, 2, 0, 0, 0, time.UTC)}}, begins: 2*time.Hour + time.Minute, says: "rebuild r1"},
 		"a file that is no": {err: errors.New("line 3 is wrong"), says: "line 3"},
 	} {

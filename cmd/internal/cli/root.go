@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -81,14 +82,12 @@ func asksJSON(args []string) bool {
 func (a *app) root() *cobra.Command {
 	var version bool // not cobra's own, which knows no JSON
 	root := &cobra.Command{
-		Use:   "resilver",
-		Short: "rebuild broken replicas from healthy peers, by themselves",
-		Long: "resilver runs beside every mysqld of a source/replica cluster. It notices when its own replica's\n" +
-			"replication is broken for good, and rebuilds that replica from a healthy peer: one node at a time,\n" +
-			"never the primary, and keeping the old data until the new copy replicates.\n\n" +
-			"Exit codes: 0 done, 1 failed, 2 usage or configuration, 3 refused by a guard, 4 the daemon cannot be reached.",
+		Use:           "resilver",
+		Short:         "Replica healing, switchover and automatic failover for MySQL and MariaDB",
+		Long:          rootHelp,
 		SilenceErrors: true, SilenceUsage: true,
-		Args: cobra.NoArgs,
+		Args:                       rejectUnknownCommand,
+		SuggestionsMinimumDistance: 2,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if version {
 				return a.version()
@@ -97,16 +96,18 @@ func (a *app) root() *cobra.Command {
 		},
 		PersistentPreRunE: func(*cobra.Command, []string) error {
 			if a.output != "text" && a.output != "json" {
-				return fmt.Errorf("unknown output %q: it is text or json", a.output)
+				return fmt.Errorf("unknown output format %q: use text or json", a.output)
 			}
 			return nil
 		},
 	}
+	// Stop at an unknown command, so that `failover --force` gets a suggestion too.
+	root.Flags().SetInterspersed(false)
 	root.Flags().BoolVar(&version, "version", false, "print the version")
-	root.PersistentFlags().StringVar(&a.socket, "socket", defaultSocket, "admin socket of the daemon to ask")
-	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "text | json")
-	root.AddGroup(&cobra.Group{ID: "daemon", Title: "Daemon:"}, &cobra.Group{ID: "look", Title: "Look:"},
-		&cobra.Group{ID: "act", Title: "Act:"}, &cobra.Group{ID: "brake", Title: "Brake:"}, &cobra.Group{ID: "setup", Title: "Set up:"})
+	root.PersistentFlags().StringVar(&a.socket, "socket", defaultSocket, "admin socket of the sidecar")
+	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output format: text | json")
+	root.AddGroup(&cobra.Group{ID: "daemon", Title: "Services:"}, &cobra.Group{ID: "look", Title: "Monitoring:"},
+		&cobra.Group{ID: "act", Title: "Operations:"}, &cobra.Group{ID: "brake", Title: "Automation control:"}, &cobra.Group{ID: "setup", Title: "Setup:"})
 	root.SetHelpCommandGroupID("setup")
 	root.SetCompletionCommandGroupID("setup")
 	root.AddCommand(
@@ -127,6 +128,21 @@ func (a *app) root() *cobra.Command {
 	}
 	a.noteBegin(root)
 	return root
+}
+
+// rejectUnknownCommand is cobra.NoArgs with suggestions. Cobra's own suggestions take
+// several lines, and errors are printed on one.
+func rejectUnknownCommand(c *cobra.Command, args []string) error {
+	err := cobra.NoArgs(c, args)
+	if err == nil {
+		return nil
+	}
+
+	names := c.SuggestionsFor(args[0])
+	if len(names) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w (did you mean `resilver %s`?)", err, strings.Join(names, "` or `resilver "))
 }
 
 // noteBegin lets every command say that it was understood: what goes wrong

@@ -24,7 +24,8 @@ func (a *app) runCommand() *cobra.Command {
 	var inside bool
 	c := &cobra.Command{
 		Use: runName, GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "run the sidecar, beside a mysqld",
+		Short: "Run the sidecar in the foreground",
+		Long:  runHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if inside {
 				var err error
@@ -36,7 +37,7 @@ func (a *app) runCommand() *cobra.Command {
 		},
 	}
 	configFlag(c, &file)
-	c.Flags().BoolVar(&inside, containerFlag, false, "as the first process of a container runs it")
+	c.Flags().BoolVar(&inside, containerFlag, false, "run as a child of the container's init process")
 	c.Flags().Lookup(containerFlag).Hidden = true
 	return c
 }
@@ -46,7 +47,7 @@ func configFlag(c *cobra.Command, file *string) {
 }
 
 // configCure is what to do where --config names nothing.
-const configCure = "name an existing one by --config FILE; without it that is " + defaultConfig
+const configCure = "specify an existing file with --config FILE; the default is " + defaultConfig
 
 // absent adds the cure where a file that was named does not exist.
 func absent(err error, cure string) error {
@@ -64,7 +65,7 @@ func (a *app) run(ctx context.Context, file string) error {
 		return err
 	}
 	if err := service.DieFirst(); err != nil {
-		a.logger(cfg.Log).Warn("where memory runs out the kernel may end mysqld before its sidecar", "error", err, "cure", "start the sidecar by `choom -n 1000 --`")
+		a.logger(cfg.Log).Warn("cannot adjust the OOM score; the OOM killer may kill mysqld before the sidecar", "error", err, "cure", "start the sidecar with `choom -n 1000 --`")
 	}
 	told, stop := hangups()
 	defer stop()

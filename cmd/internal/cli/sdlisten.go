@@ -52,7 +52,7 @@ func again(l net.Listener) (net.Listener, error) {
 	}
 	f, err := tcp.File()
 	if err != nil {
-		return nil, fmt.Errorf("go on at the port: %w", err)
+		return nil, fmt.Errorf("reuse the listening socket: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	return net.FileListener(f)
@@ -82,7 +82,7 @@ func (m *manager) listenBy(all map[string][]*os.File, address string) (net.Liste
 		return nil, err
 	}
 	if err := store(name, l); err != nil {
-		m.logger.Debug("the service manager does not keep the port", "error", err)
+		m.logger.Debug("cannot store the listening socket in the service manager", "error", err)
 	}
 	return l, nil
 }

@@ -23,10 +23,10 @@ func (m *manager) ready(pace time.Duration) {
 	state := sd.SdNotifyReady
 	given, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
-		m.logger.Warn("watchdog of the service manager not understood", "error", err)
+		m.logger.Warn("cannot parse the service manager's watchdog settings", "error", err)
 	}
 	if least := 5 * pace; given > 0 && given < least {
-		m.logger.Warn("WatchdogSec is short for probe.interval and is lengthened", "given", given, "now", least)
+		m.logger.Warn("WatchdogSec is too short for probe.interval; extending it", "given", given, "now", least)
 		state += fmt.Sprintf("\nWATCHDOG_USEC=%d", least.Microseconds())
 	}
 	m.tell(state)
@@ -39,6 +39,6 @@ func (m *manager) stopping() { m.tell(sd.SdNotifyStopping) }
 
 func (m *manager) tell(state string) {
 	if _, err := sd.SdNotify(false, state); err != nil {
-		m.logger.Debug("service manager not told", "state", state, "error", err)
+		m.logger.Debug("cannot notify the service manager", "state", state, "error", err)
 	}
 }

@@ -21,8 +21,8 @@ const secretEnds = 3 * time.Minute
 func (a *app) secretCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "secret", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "in containers: show which secrets each node accepts and uses, and end an old one",
-		Long:  "Secrets are shown by their fingerprints. To change one,\n" + clustersecret.Change + ".",
+		Short: "Show or rotate the cluster secret (containers only)",
+		Long:  "Show the fingerprints of the secrets that each node accepts and uses.\n\nTo rotate the secret, " + clustersecret.Change + ".",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return told(a, c, (*admin.Client).Secrets, secretsText)
 		},
@@ -35,14 +35,13 @@ func (a *app) secretEndCommand() *cobra.Command {
 	var req admin.EndSecretRequest
 	c := &cobra.Command{
 		Use: "end", Args: cobra.NoArgs,
-		Short: "end the old secret on all nodes, with the gossip key and the passwords that were made of it",
-		Long: "Run it on one node, once every node that runs has the new secret, too. It returns when the old one opens\n" +
-			"nothing any more, after about a minute. A node that is away needs the new one to come back.",
+		Short: "Revoke the old secret on all nodes, with the gossip key and passwords derived from it",
+		Long:  secretEndHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.ask(c, secretEnds+quickAnswer, func(daemon *admin.Client, ctx context.Context) error { return a.endSecret(ctx, daemon, req) })
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "though a node that runs lacks the new one, the primary or a majority is away, or a rebuild is under way")
+	c.Flags().BoolVar(&req.Force, "force", false, "proceed even if a running node lacks the new secret, the primary is unreachable, there is no quorum, or a rebuild is in progress")
 	return c
 }
 
@@ -52,7 +51,7 @@ func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.End
 		return err
 	}
 	if !a.json() {
-		a.printf("the old secret is ended; passwords and the gossip key follow, which takes about a minute\n")
+		a.printf("the old secret is revoked; rotating the passwords and the gossip key, which takes about a minute\n")
 	}
 	valid := now.Nodes[0].Valid[0]
 	err = retry.Until(ctx, secretEnds, time.Second, func() (done bool, err error) {
@@ -62,15 +61,15 @@ func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.End
 		return err == nil, err
 	})
 	if err != nil {
-		return fmt.Errorf("not all is changed yet; it goes on, and `resilver secret` shows it: %w", err)
+		return fmt.Errorf("the rotation is incomplete and continues in the background; check it with `resilver secret`: %w", err)
 	}
 	if a.json() {
 		return a.printJSON(now)
 	}
-	a.printf("done: keep only the new secret, from which `new:` may go\n")
+	a.printf("done: keep only the new secret; you can remove its `new:` prefix\n")
 	for _, n := range now.Nodes {
 		if n.Uses == "" {
-			a.printf("%s has had no part in it, and needs the new secret to come back\n", n.Name)
+			a.printf("%s missed the rotation and needs the new secret to join again\n", n.Name)
 		}
 	}
 	return nil
@@ -91,14 +90,14 @@ func leftOfSecret(now admin.Secrets, valid string) error {
 
 // secretsText is a table of the nodes, and a line for each finding.
 func secretsText(s admin.Secrets) string {
-	rows := [][]string{{"NODE", "USES", "ACCEPTS", "WHAT"}}
+	rows := [][]string{{"NODE", "USES", "ACCEPTS", "NOTE"}}
 	for _, n := range s.Nodes {
 		what := strings.Join(n.Pending, "; ")
 		switch {
 		case !n.There:
 			what = "away"
 		case n.Uses == "":
-			what = "has another secret"
+			what = "has a different secret"
 		}
 		rows = append(rows, []string{n.Name, orDash(n.Uses), orDash(strings.Join(n.Valid, " ")), what})
 	}
@@ -110,6 +109,7 @@ func secretsText(s admin.Secrets) string {
 
 func secretFindings(w io.Writer, found []admin.Finding) {
 	for _, f := range found {
-		say(w, "secret: %s\n", withCure(f.Text, f.Cure))
+		say(w, "secret: %s\n", f.Text)
+		printFix(w, f.Cure)
 	}
 }

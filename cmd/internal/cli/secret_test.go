@@ -16,9 +16,9 @@ func TestSecretCommands(t *testing.T) {
 	}
 	behind, busy, done := with(admin.NodeSecrets{Valid: []string{"old", "new"}}), with(admin.NodeSecrets{Valid: []string{"new"}, Pending: []string{"the gossip key changes"}}), with(admin.NodeSecrets{Valid: []string{"new"}})
 	for args, want := range map[string]string{
-		"node remove db4": "NOT shut out yet: whoever has the cluster's secret makes new certificates",
+		"node remove db4": "NOT revoked yet: anyone who has the cluster secret can issue new certificates",
 		"secret":          "db2   new   old new\ndb3   -     -        away",
-		"secret end":      "done: keep only the new secret, from which `new:` may go\ndb3 has had no part in it",
+		"secret end":      "done: keep only the new secret; you can remove its `new:` prefix\ndb3 missed the rotation",
 	} {
 		d := &daemon{statuses: []admin.Status{{}}, secrets: []admin.Secrets{behind, busy, done}}
 		out, errs, code := run(t.Context(), append(strings.Fields(args), "--socket", serve(t, d))...)

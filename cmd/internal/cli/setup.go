@@ -32,10 +32,8 @@ func (a *app) setupCommand() *cobra.Command {
 	var f setupFlags
 	c := &cobra.Command{
 		Use: "setup --cluster NAME NODE=ADDRESS...", GroupID: "setup",
-		Short: "make a new cluster: one finished bundle a node, for `resilver install`",
-		Long: "Make all that the sidecars of a cluster need: certificates, keys, passwords and a configuration for each\n" +
-			"node, in one file NODE.bundle of mode 0600. Run it anywhere, once. The authority's key stays in the\n" +
-			"directory CLUSTER.ca: keep it, for more nodes and for new certificates.",
+		Short: "Create a cluster's CA and one installation bundle per node",
+		Long:  setupHelp,
 		Example: "  resilver setup --cluster orders db1=10.0.0.11 db2=10.0.0.12 db3=10.0.0.13\n" +
 			"  resilver setup --cluster orders --add db4=10.0.0.14\n" +
 			"  resilver setup --cluster orders --renew",
@@ -47,15 +45,15 @@ func (a *app) setupCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&f.cluster, "cluster", "", "name of the cluster (required)")
-	c.Flags().StringVar(&f.dir, "dir", "", "directory of the authority; without it CLUSTER.ca here")
+	c.Flags().StringVar(&f.dir, "dir", "", "CA directory (default: ./CLUSTER.ca)")
 	c.Flags().BoolVar(&f.add, "add", false, "add nodes to the cluster")
-	c.Flags().BoolVar(&f.renew, "renew", false, "make bundles with new certificates, for the nodes named or for all")
-	c.Flags().StringVar(&f.remove, "remove", "", "leave `NODE` out of later bundles; resilver node remove takes it out of the cluster")
-	c.Flags().BoolVar(&f.ssh, "ssh", false, "install on each node, too, by your own ssh and scp; a node may be NODE=USER@ADDRESS")
-	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart mysqld where an option needs that")
-	c.Flags().BoolVar(&f.remote.provision, "provision", false, "with --ssh: make replicas of empty servers")
+	c.Flags().BoolVar(&f.renew, "renew", false, "create bundles with new certificates for the named nodes, or for all")
+	c.Flags().StringVar(&f.remove, "remove", "", "omit `NODE` from future bundles; use resilver node remove to remove it from the running cluster")
+	c.Flags().BoolVar(&f.ssh, "ssh", false, "also install on each node, using ssh and scp; a node may be given as NODE=USER@ADDRESS")
+	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart mysqld if a changed option requires it")
+	c.Flags().BoolVar(&f.remote.provision, "provision", false, "with --ssh: turn empty servers into replicas")
 	c.Flags().StringVar(&f.remote.mode, "mode", "", "with --ssh: heal | observe")
-	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: whether a replica takes a dead primary's place; without it you are asked")
+	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover (default: prompt)")
 	_ = c.MarkFlagRequired("cluster")
 	return c
 }
@@ -79,10 +77,10 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		f.dir = f.cluster + authoritySuffix
 	}
 	if f.add && f.renew {
-		return &usageError{errors.New("--add and --renew are two things: one after the other")}
+		return &usageError{errors.New("--add and --renew cannot be combined: run them separately")}
 	}
 	if !f.ssh && (f.remote.restart || f.remote.provision || f.remote.mode != "") {
-		return &usageError{errors.New("--restart, --provision and --mode are for --ssh; without it, they are flags of `resilver install`")}
+		return &usageError{errors.New("--restart, --provision and --mode require --ssh; without it, pass them to `resilver install`")}
 	}
 	if err := cmp.Or(checkMode(f.remote.mode), checkFailover(f.failover)); err != nil {
 		return err
@@ -127,8 +125,8 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		out.Bundles = append(out.Bundles, madeBundle{n.Name, n.Address, file, login})
 	}
 	if n := len(cluster.Nodes); n < 3 {
-		a.complain(fmt.Errorf("the cluster has %d of at least three nodes: nothing is healed while one of them is away, as that takes most of the sidecars; "+
-			"`resilver setup --cluster %s --add NODE=ADDRESS` adds one", n, quote.Shell(cluster.Name)))
+		a.complain(fmt.Errorf("the cluster has only %d of the three nodes needed to keep quorum when a node is down, and nothing is healed without quorum; "+
+			"run `resilver setup --cluster %s --add NODE=ADDRESS` to add a node", n, quote.Shell(cluster.Name)))
 	}
 	if f.ssh {
 		return a.installOver(ctx, out, f)
@@ -161,7 +159,7 @@ func nodesOf(args []string, known bool) (nodes []bundle.Node, logins map[string]
 			return nil, nil, fmt.Errorf("%q: write each node as NODE=ADDRESS, such as db1=10.0.0.11", arg)
 		}
 		if user, _, named := strings.Cut(login, "@"); strings.HasPrefix(login, "-") || named && strings.ContainsAny(user, ":/") {
-			return nil, nil, fmt.Errorf("%q: ssh and scp would not take %q for a user: name another, or set User in ~/.ssh/config", arg, user)
+			return nil, nil, fmt.Errorf("%q: ssh and scp do not accept %q as a user name: use another, or set User in ~/.ssh/config", arg, user)
 		}
 		logins[name] = login
 		nodes = append(nodes, bundle.Node{Name: name, Address: login[strings.LastIndex(login, "@")+1:]})
@@ -177,13 +175,13 @@ func openOrMake(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle
 	case err != nil && !missing:
 		return nil, err
 	case missing && (f.add || f.renew):
-		return nil, &usageError{fmt.Errorf("there is no cluster in %s: name its directory with --dir, or make it without --add and --renew", f.dir)}
+		return nil, &usageError{fmt.Errorf("there is no cluster in %s: specify its CA directory with --dir, or omit --add and --renew to create it", f.dir)}
 	case !missing && cluster.Name != f.cluster:
-		return nil, &usageError{fmt.Errorf("%s is of cluster %s", f.dir, cluster.Name)}
+		return nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, cluster.Name)}
 	case !missing && !f.add && !f.renew:
-		return nil, &usageError{fmt.Errorf("cluster %s was made already, in %s: --add NODE=ADDRESS adds a node, and --renew makes all bundles anew", f.cluster, f.dir)}
+		return nil, &usageError{fmt.Errorf("cluster %s already exists in %s: use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles", f.cluster, f.dir)}
 	case !f.renew && len(nodes) == 0:
-		return nil, &usageError{errors.New("name all nodes, the primary too, each as NODE=ADDRESS")}
+		return nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
 	case f.renew:
 		return cluster, nil
 	case missing:
@@ -208,18 +206,18 @@ func (a *app) saySetup(f setupFlags, out made) {
 	}
 	switch which := strings.Join(names, ", "); {
 	case f.add:
-		a.printf("added %s to cluster %s\n\ninstall there:\n", which, out.Cluster)
+		a.printf("added %s to cluster %s\n\ninstall on each new node:\n", which, out.Cluster)
 	case f.renew:
-		a.printf("made new certificates for %s\n\ninstall them:\n", which)
+		a.printf("issued new certificates for %s\n\ninstall them:\n", which)
 	default:
-		a.printf("made cluster %s; its keys are in %s: keep that directory, and away from the nodes\n\ninstall on every node, in any order:\n", out.Cluster, dir)
+		a.printf("created cluster %s; its keys are in %s: keep that directory, but not on the nodes\n\ninstall on every node, in any order:\n", out.Cluster, dir)
 	}
 	program := programFile()
 	there := quote.Shell(quote.Shell("./" + filepath.Base(program))) // a shell here reads it, and one there
 	for _, b := range out.Bundles {
 		a.printf("  scp %s %s %s && ssh -t %s sudo %s install %s\n", quote.Shell(program), b.File, quote.Shell(scpHost(b.login)+":"), quote.Shell(b.login), there, b.File)
 	}
-	a.printf("\n`%s` does it for you. A bundle holds its node's keys: remove it afterwards.\n", f.again(again))
+	a.printf("\nOr run `%s` to install over SSH. Each bundle contains its node's keys: delete it afterwards.\n", f.again(again))
 }
 
 // again is the command that makes bundles of these nodes anew, and installs them.

@@ -60,7 +60,7 @@ func TestCheckConfig(t *testing.T) {
 // TestCheckConfigRefusesWhatRunRefuses: all of it at once, each in its place.
 func TestCheckConfigRefusesWhatRunRefuses(t *testing.T) {
 	bad := write(t, loopback+"lease: {ttl: 2s}\nrebuild:\n  xtrabackup: {args: [--throttle=5, --compress]}\n  mariabackup: {args: [--stream=foo, --pass=hidden]}\n  preserve: ['*']\n")
-	want := []string{":3:14: lease.ttl: 2s is too short; at least 4s\n", ":5:37: rebuild.xtrabackup.args[1]: --compress ",
+	want := []string{":3:14: lease.ttl: 2s is too short; use at least 4s\n", ":5:37: rebuild.xtrabackup.args[1]: --compress ",
 		":6:24: rebuild.mariabackup.args[0]: --stream ", ":6:38: rebuild.mariabackup.args[1]: --pass ", ":7:14: rebuild.preserve[0]: "}
 	for _, args := range [][]string{{"check-config", bad}, {"run", "--config", bad}} {
 		_, stderr, code := run(t.Context(), args...)
@@ -96,8 +96,8 @@ func TestCheckConfigHoldsCertificates(t *testing.T) {
 	issue("b", "orders", "db1")
 	for name, c := range map[string]struct{ cluster, node, ca, cert, key, says string }{
 		"all fits":         {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", ""},
-		"another cluster":  {"order", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", `certificate of cluster "orders", want "order"`},
-		"another node's":   {"orders", "db1", "a/ca.crt", "a/db2/db2.crt", "a/db2/db2.key", `certificate of node "db2", want "db1"`},
+		"another cluster":  {"order", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", `certificate is for cluster "orders", expected "order"`},
+		"another node's":   {"orders", "db1", "a/ca.crt", "a/db2/db2.crt", "a/db2/db2.key", `certificate is for node "db2", expected "db1"`},
 		"another key":      {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db2/db2.key", "private key does not match"},
 		"another CA":       {"orders", "db1", "b/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "not signed by"},
 		"not there yet":    {"orders", "db1", "a/ca.crt", "a/db3/db3.crt", "a/db1/db1.key", "a/db3/db3.crt cannot be seen: no such file"},
@@ -175,7 +175,7 @@ func TestStartGuardWithABrokenConfiguration(t *testing.T) {
 	} {
 		conf := write(t, strings.NewReplacer("STATE", state, "KNOWS", knows, "LOST", lost, "FILE", file).Replace(c.text))
 		_, stderr, code := run(t.Context(), "start-guard", "--config", conf, "--datadir", c.datadir)
-		if code != c.code || !strings.Contains(stderr, conf+":") || strings.Contains(stderr, "may start, because") != (code == 0) {
+		if code != c.code || !strings.Contains(stderr, conf+":") || strings.Contains(stderr, "may start because") != (code == 0) {
 			t.Errorf("%s: exit %d, want %d\n%s", c.name, code, c.code, stderr)
 		}
 	}
@@ -188,15 +188,15 @@ func TestNoSuchFileSaysWhatToDo(t *testing.T) {
 		code int
 		cure string
 	}{
-		"check-config " + none:                             {2, "; name the file to check, such as /etc/resilver/resilver.yaml\n"},
-		"run --config " + none:                             {2, "; name an existing one by --config FILE; without it that is /etc/resilver/resilver.yaml\n"},
-		"start-guard --config " + none:                     {2, "; name an existing one by --config FILE; without it that is /etc/resilver/resilver.yaml\n"},
-		"finish --config " + none:                          {2, "; name an existing one by --config FILE; without it that is /etc/resilver/resilver.yaml\n"},
-		"supervise --start --config " + none:               {2, "; name an existing one by --config FILE; without it that is /etc/resilver/resilver.yaml\n"},
-		"supervise --config " + none + " -- /bin/sh":       {2, "; name an existing one by --config FILE; without it that is /etc/resilver/resilver.yaml\n"},
-		"grants --config " + none:                          {2, "; name an existing one by --config FILE, or none for the defaults\n"},
-		"grants --password-file " + none:                   {2, "; make it first, with mode 0600 and a password in it\n"},
-		"certs issue --cluster a --node db1 --dir " + none: {1, "; `resilver certs init` makes the authority, in the directory that --dir names\n"},
+		"check-config " + none:                             {2, "; specify the file to check, such as /etc/resilver/resilver.yaml\n"},
+		"run --config " + none:                             {2, "; specify an existing file with --config FILE; the default is /etc/resilver/resilver.yaml\n"},
+		"start-guard --config " + none:                     {2, "; specify an existing file with --config FILE; the default is /etc/resilver/resilver.yaml\n"},
+		"finish --config " + none:                          {2, "; specify an existing file with --config FILE; the default is /etc/resilver/resilver.yaml\n"},
+		"supervise --start --config " + none:               {2, "; specify an existing file with --config FILE; the default is /etc/resilver/resilver.yaml\n"},
+		"supervise --config " + none + " -- /bin/sh":       {2, "; specify an existing file with --config FILE; the default is /etc/resilver/resilver.yaml\n"},
+		"grants --config " + none:                          {2, "; specify an existing file with --config FILE, or omit the flag to use the defaults\n"},
+		"grants --password-file " + none:                   {2, "; create the file first, with mode 0600 and the password in it\n"},
+		"certs issue --cluster a --node db1 --dir " + none: {1, "; create the CA with `resilver certs init`, or specify its directory with --dir\n"},
 	} {
 		_, stderr, code := run(t.Context(), strings.Fields(args)...)
 		if code != c.code || !strings.Contains(stderr, none) || !strings.HasSuffix(stderr, "no such file or directory"+c.cure) || strings.Count(stderr, "\n") != 1 {
@@ -339,7 +339,7 @@ func TestSupervise(t *testing.T) {
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d\n%s", code, errs.String())
 	}
-	if _, stderr, code := run(t.Context(), "supervise", "--config", conf, "--start"); code != 4 || !strings.Contains(stderr, "supervise.sock: connect: no such file or directory; is `resilver supervise` running") {
+	if _, stderr, code := run(t.Context(), "supervise", "--config", conf, "--start"); code != 4 || !strings.Contains(stderr, "supervise.sock: connect: no such file or directory; check that `resilver supervise` is running") {
 		t.Errorf("nobody to start it: exit %d\n%s", code, stderr)
 	}
 	if _, stderr, code := run(t.Context(), "supervise", "--config", conf, "--start", "--", "mysqld"); code != 2 {

@@ -60,11 +60,11 @@ func (a *app) installOver(ctx context.Context, out made, f setupFlags) error {
 		}
 		done = append(done, r)
 		if err := os.Remove(b.File); err != nil {
-			a.complain(fmt.Errorf("the bundle holds keys, and stays: %w", err))
+			a.complain(fmt.Errorf("cannot delete the bundle, which contains keys: %w", err))
 		}
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("not everywhere; this goes on there, and removes what stays here with their keys (%s): %s", strings.Join(kept, ", "), f.again(failed))
+		return fmt.Errorf("the installation failed on some nodes; to retry and delete their local bundles (%s), which contain keys, run: %s", strings.Join(kept, ", "), f.again(failed))
 	}
 	if err := a.restartOver(ctx, done, f.remote.restart); err != nil {
 		return err
@@ -86,13 +86,13 @@ func (a *app) restartOver(ctx context.Context, all []remote, may bool) error {
 	slices.SortStableFunc(all, func(x, y remote) int { return x.leads - y.leads })
 	for _, r := range all {
 		if !may {
-			a.printf("%s: its mysqld must be restarted for %s; --restart does it\n", r.Node, r.waits)
+			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n", r.Node, r.waits)
 			continue
 		}
 		if _, err := runAt(ctx, "ssh", r.login, asRoot("resilver install --restart --no-doctor")); err != nil {
-			return fmt.Errorf("restart mysqld of %s: %w; those after it were left alone", r.Node, err)
+			return fmt.Errorf("restart mysqld on %s: %w; the remaining nodes were not restarted", r.Node, err)
 		}
-		a.printf("%s: its mysqld was restarted\n", r.Node)
+		a.printf("%s: mysqld was restarted\n", r.Node)
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func (a *app) installAt(ctx context.Context, b madeBundle, f installFlags) (remo
 	}
 	var answer installed
 	if err := json.Unmarshal([]byte(said), &answer); err != nil {
-		return remote{}, fmt.Errorf("its answer is not understood: %w", err)
+		return remote{}, fmt.Errorf("parse the output of the remote installation: %w", err)
 	}
 	return remote{b, answer.Server, strings.Join(answer.Waits, ", "), answer.Notes, answer.Leads}, nil
 }
@@ -168,7 +168,7 @@ func showAt(ctx context.Context, limit time.Duration, show io.Writer, argv ...st
 		text = text[strings.LastIndex(text, "\n")+1:]
 	}
 	if strings.Contains(text, "a password is required") {
-		return out.String(), errors.New("sudo wants a password there: log in and run the command yourself, or let sudo do without")
+		return out.String(), errors.New("sudo on the remote host requires a password: log in and run the command manually, or allow passwordless sudo")
 	}
 	if text == "" {
 		text = err.Error()

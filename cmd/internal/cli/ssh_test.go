@@ -17,7 +17,7 @@ case "$*" in
 *10.0.0.13*" install db"*) echo "sudo: a password is required" >&2; exit 1 ;;
 *10.0.0.11*" install db"*) echo '{"server": "MySQL, primary of 2 replicas", "primary_of": 2, "restart_for": ["log_bin=binlog: why"]}' ;;
 *" install db"*) echo '{"server": "MySQL, replica of 10.0.0.11", "restart_for": ["log_bin=binlog: why"], "notes": ["it was empty"]}' ;;
-*"resilver doctor"*) echo "nothing to mend" ;;
+*"resilver doctor"*) echo "nothing to fix" ;;
 esac
 case "$*" in *--provision*) echo "stage 50%" >&2 ;; esac
 `
@@ -36,14 +36,14 @@ func TestSetupOverSSH(t *testing.T) {
 	t.Setenv("LOG", log)
 	t.Chdir(t.TempDir())
 	out, stderr, code := run(t.Context(), "setup", "--cluster", "orders", "--ssh", "--mode", "heal", "db1=admin@10.0.0.11", "db3=10.0.0.13", "db2=10.0.0.12")
-	if code != 1 || !strings.Contains(out, "db1 installed: MySQL, primary of 2 replicas\ndb2 installed: ") || !strings.Contains(stderr, "db3: sudo wants a password there") || !strings.Contains(stderr, "(db3.bundle): resilver setup --cluster orders --renew --ssh --mode heal db3=10.0.0.13\n") {
+	if code != 1 || !strings.Contains(out, "db1 installed: MySQL, primary of 2 replicas\ndb2 installed: ") || !strings.Contains(stderr, "db3: sudo on the remote host requires a password") || !strings.Contains(stderr, "(db3.bundle), which contain keys, run: resilver setup --cluster orders --renew --ssh --mode heal db3=10.0.0.13\n") {
 		t.Errorf("exit %d\n%s%s", code, out, stderr)
 	}
 	if left, err := filepath.Glob("*.bundle"); err != nil || !slices.Equal(left, []string{"db3.bundle"}) {
 		t.Errorf("with keys lie here %v, %v", left, err)
 	}
 	out, stderr, code = run(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "--restart", "db1=admin@10.0.0.11", "db2")
-	if code != 0 || !strings.Contains(out, "db2: its mysqld was restarted\ndb1: its mysqld was restarted\n") || strings.Count(out, "nothing to mend") != 2 {
+	if code != 0 || !strings.Contains(out, "db2: mysqld was restarted\ndb1: mysqld was restarted\n") || strings.Count(out, "nothing to fix") != 2 {
 		t.Errorf("again: exit %d\n%s%s", code, out, stderr)
 	}
 	out, stderr, code = run(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "--provision", "db2", "db3")
@@ -114,7 +114,7 @@ func TestSetupOfFewNodes(t *testing.T) {
 		warns bool
 	}{{"db1=10.0.0.11 db2=10.0.0.12", true}, {"--add db3=10.0.0.13", false}} {
 		_, stderr, code := run(t.Context(), append([]string{"setup", "--cluster", "orders"}, strings.Fields(c.args)...)...)
-		if warned := strings.Contains(stderr, "nothing is healed while one of them is away"); code != 0 || warned != c.warns {
+		if warned := strings.Contains(stderr, "three nodes needed to keep quorum"); code != 0 || warned != c.warns {
 			t.Errorf("%s: exit %d, %q", c.args, code, stderr)
 		}
 	}
@@ -124,18 +124,18 @@ func TestSetupOfFewNodes(t *testing.T) {
 func TestSetupMistakes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
-		"":                             "name all nodes",
+		"":                             "list all nodes",
 		"db1":                          "write each node as NODE=ADDRESS",
 		"db1=":                         "write each node as NODE=ADDRESS",
 		"--add db4=10.0.0.14":          "there is no cluster in orders.ca",
-		"--add --renew db4=10.0.0.14":  "one after the other",
-		"db1=10.0.0.11 db1=10.0.0.12":  "there is already",
-		"--mode heal db1=10.0.0.11":    "are for --ssh",
-		"db1=localhost":                "no address is found for localhost",
+		"--add --renew db4=10.0.0.14":  "cannot be combined",
+		"db1=10.0.0.11 db1=10.0.0.12":  "conflicts with the existing node",
+		"--mode heal db1=10.0.0.11":    "require --ssh",
+		"db1=localhost":                "cannot resolve localhost",
 		"db1=10.0.0.11:3307":           "write 10.0.0.11, without the port 3307",
 		"db1=[fd00::11]:3307":          "write fd00::11, without the port 3307",
-		"db1=-oProxyCommand=x":         "would not take",
-		"db1=a:b@10.0.0.11":            "would not take",
+		"db1=-oProxyCommand=x":         "do not accept",
+		"db1=a:b@10.0.0.11":            "do not accept",
 		"db/1=10.0.0.11 db2=10.0.0.12": "db/1",
 	} {
 		if _, stderr, code := run(t.Context(), append([]string{"setup", "--cluster", "orders"}, strings.Fields(args)...)...); code == 0 || !strings.Contains(stderr, want) {

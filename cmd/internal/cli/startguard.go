@@ -44,7 +44,7 @@ func (a *app) startGuardCommand() *cobra.Command {
 	var file, datadir string
 	c := &cobra.Command{
 		Use: guardCommand, GroupID: "daemon", Args: cobra.ArbitraryArgs,
-		Short: "say whether mysqld may be started now: exit code 0 or 1",
+		Short: "Check whether mysqld may start now (exit code 0 or 1)",
 		// Another release may have written the unit that asks.
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
 		RunE: func(_ *cobra.Command, more []string) error {
@@ -59,7 +59,7 @@ func (a *app) startGuardCommand() *cobra.Command {
 			return a.answerStart(prepareStart(stateDir, datadir, a.guardLogger()), doubt)
 		},
 	}
-	c.Flags().StringVar(&datadir, "datadir", "", "the datadir to look for a marker in, where the state directory does not know it")
+	c.Flags().StringVar(&datadir, "datadir", "", "datadir to check for a rebuild marker, if the state directory does not record one")
 	configFlag(c, &file)
 	return c
 }
@@ -82,7 +82,7 @@ const guardCommand = "start-guard"
 // of that name the state directory answers alone: such a line must not keep a healthy
 // server down, as systemd takes a refusal for a start that was skipped.
 func (a *app) joined(datadir string, more []string) (string, error) {
-	doubt := fmt.Errorf("the start guard's command line has more words than it understands, %q: run `resilver install`, or quote the datadir in the unit's drop-in", more)
+	doubt := fmt.Errorf("start-guard got unexpected arguments %q: run `resilver install`, or quote the datadir in the unit's drop-in", more)
 	a.complain(doubt)
 	datadir = strings.Join(append([]string{datadir}, more...), " ")
 	if _, err := os.Stat(datadir); errors.Is(err, fs.ErrNotExist) {
@@ -108,6 +108,6 @@ func (a *app) guardBlind(file, datadir string, broken error) error {
 		}
 	}
 	a.complain(broken)
-	say(a.Stderr, "resilver: WARNING: mysqld may start, because nothing says that a rebuild is under way; but the sidecar does not run until this configuration is corrected\n")
+	say(a.Stderr, "resilver: WARNING: mysqld may start because there is no sign of a rebuild in progress, but the sidecar cannot run until the configuration is fixed\n")
 	return a.answerStart(nil, broken)
 }

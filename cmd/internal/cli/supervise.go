@@ -26,7 +26,7 @@ func (a *app) superviseCommand() *cobra.Command {
 	var start, inside bool
 	c := &cobra.Command{
 		Use: "supervise -- mysqld [ARG]...", GroupID: "daemon",
-		Short: "run a mysqld: restart it after a crash, keep it down during a swap",
+		Short: "Run mysqld without systemd: restart it after a crash, keep it stopped during a swap",
 		Args: func(c *cobra.Command, args []string) error {
 			switch {
 			case start:
@@ -51,9 +51,9 @@ func (a *app) superviseCommand() *cobra.Command {
 	}
 	configFlag(c, &file)
 	c.Flags().DurationVar(&stop, "stop-timeout", 10*time.Minute, "how long mysqld may take to shut down before it is killed")
-	c.Flags().StringVar(&user, "user", "", "system user to run mysqld as, where only its option file names one")
-	c.Flags().BoolVar(&start, "start", false, "tell the running supervisor to start its mysqld, which was shut down")
-	c.Flags().BoolVar(&inside, containerFlag, false, "be the first process of a container: run the sidecar, too, and take the configuration from the environment")
+	c.Flags().StringVar(&user, "user", "", "system user to run mysqld as, if it is only set in an option file")
+	c.Flags().BoolVar(&start, "start", false, "tell the running supervisor to start mysqld again after a shutdown")
+	c.Flags().BoolVar(&inside, containerFlag, false, "act as a container's init process: also run the sidecar, and read the configuration from the environment")
 	c.Flags().SetInterspersed(false) // what follows mysqld is its own
 	return c
 }
@@ -68,10 +68,10 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		program, err = filepath.Abs(program)
 	}
 	if err != nil {
-		return &usageError{fmt.Errorf("find %s: %w; name it by its whole path", command[0], err)}
+		return &usageError{fmt.Errorf("find %s: %w; specify its full path", command[0], err)}
 	}
 	if err := os.MkdirAll(stateDir, 0o700); err != nil {
-		return fmt.Errorf("make state_dir: %w", err)
+		return fmt.Errorf("create state_dir: %w", err)
 	}
 	command = append([]string{program}, command[1:]...)
 	if user != "" {
@@ -83,7 +83,7 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		return &usageError{err}
 	}
 	if as == nil && os.Geteuid() == 0 {
-		a.logger(log).Warn("no --user for mysqld: a killed supervisor would leave it running")
+		a.logger(log).Warn("no --user for mysqld: it will keep running if the supervisor is killed")
 	}
 	s, err := service.NewSupervisor(service.SupervisorOptions{
 		Command:    command,
@@ -115,10 +115,8 @@ func (a *app) fenceCommand() *cobra.Command {
 	var beforeStop bool
 	c := &cobra.Command{
 		Use: "fence", GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "stand by for the sidecar: keep the primary's lease, or close the primary, where that is dead or frozen",
-		Long: `With policy.failover: auto a primary is failed over only where this runs beside its
-sidecar. resilver-fence.service runs it, and resilver supervise has it built in.
-It does nothing until the sidecar has taken the lease.`,
+		Short: "Renew the primary lease or fence the primary if the sidecar crashes or hangs",
+		Long:  fenceHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			stateDir, log, err := bootStateDir(file)
 			if err != nil {
@@ -163,7 +161,7 @@ func (a *app) startServer(ctx context.Context, file string) error {
 	if a.json() {
 		return a.printJSON(started{st.Running, st.PID})
 	}
-	a.printf("mysqld runs, process %d\n", st.PID)
+	a.printf("mysqld is running, pid %d\n", st.PID)
 	return nil
 }
 

@@ -16,16 +16,11 @@ func (a *app) switchCommand() *cobra.Command {
 	var order watchdog.SwitchOrder
 	c := &cobra.Command{
 		Use: "switch [NODE]", GroupID: "act", Args: cobra.MaximumNArgs(1),
-		Short: "make NODE the primary, or the replica that fits best",
-		Long: `The primary is closed, NODE catches up and is opened, and the others follow it.
-Semi-sync and events move with the role. Clients lose their connections once,
-and no acknowledged write.
-
-It can be run on any node. Whatever fails before the sidecars have recorded NODE
-opens the old primary again; after that the switch goes on by itself.
-
-With policy.failover: auto it also replaces a dead primary whose failover waits;
-without semi-sync what that had not sent is missing then.`,
+		Aliases:    []string{"switchover"},
+		SuggestFor: []string{"failover", "promote"},
+		Short:      "Switchover: promote NODE, or the best replica, to primary",
+		Long:       switchHelp,
+		Example:    "  resilver switch --plan\n  resilver switch db2",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				order.To = args[0]
@@ -46,32 +41,32 @@ without semi-sync what that had not sent is missing then.`,
 			})
 		},
 	}
-	c.Flags().BoolVar(&order.Plan, "plan", false, "say what would be done, and what refuses it; change nothing")
-	c.Flags().BoolVar(&order.Lose, "lose", false, "replace a dead primary though writes that it has acknowledged may be lost")
-	c.Flags().StringSliceVar(&order.Override, "override", nil, "let guards fail: "+strings.Join(role.Overridable(), ", "))
+	c.Flags().BoolVar(&order.Plan, "plan", false, "show the steps and safety checks without changing anything")
+	c.Flags().BoolVar(&order.Lose, "lose", false, "fail over from a dead primary even if acknowledged writes may be lost")
+	c.Flags().StringSliceVar(&order.Override, "override", nil, "safety checks to ignore if they fail: "+strings.Join(role.Overridable(), ", "))
 	return c
 }
 
 func (a *app) switchText(s watchdog.Switched, plan bool) {
 	switch {
 	case s.From != "" && s.From == s.To:
-		a.printf("%s is the primary already\n", s.To)
+		a.printf("%s is already the primary\n", s.To)
 		return
 	case !plan && s.RestedSeconds != nil:
-		a.printf("%s is the primary now, in the place of %s; writes rested %.2f s\n", s.To, s.From, *s.RestedSeconds)
+		a.printf("%s is now the primary, replacing %s; write downtime %.2f s\n", s.To, s.From, *s.RestedSeconds)
 		if f := s.Failover; f != nil {
 			a.printf("%s; %s\n", f.Death(s.From), f.Kept(s.From))
 		}
 	case len(watchdog.Failing(s.Guards)) > 0:
-		a.printf("no switch would be made: %s\n", refusing(s.Guards))
+		a.printf("the switchover would be refused: %s\n", refusing(s.Guards))
 	default:
-		a.printf("%s would become the primary, in the place of %s:\n", s.To, s.From)
+		a.printf("%s would become the primary, replacing %s:\n", s.To, s.From)
 		for i, step := range s.Steps {
 			a.printf("  %d. %s\n", i+1, step)
 		}
 	}
 	for _, c := range s.PassedOver {
-		a.printf("not %s: %s\n", c.Name, strings.Join(c.Reasons, "; "))
+		a.printf("%s was not chosen: %s\n", c.Name, strings.Join(c.Reasons, "; "))
 	}
 	for _, left := range s.Left {
 		a.printf("%s\n", left)
@@ -89,16 +84,13 @@ func (a *app) openCommand() *cobra.Command {
 	var req admin.OpenRequest
 	c := &cobra.Command{
 		Use: "open", GroupID: "act", Args: cobra.NoArgs,
-		Short: "open this node's server to writers, if it is the primary",
-		Long: `A primary that was started closed is opened by its sidecar, once a majority of the
-sidecars has confirmed that it still is the primary. This is for one that somebody
-has closed, and with --no-majority for where none will come. Make sure then that
-no other node was promoted: both would take writes.`,
+		Short: "Make this node writable, if it is the primary",
+		Long:  openHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			done := "this node takes writes, as the primary"
+			done := "this node is the primary and is writable"
 			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.Open(ctx, req) })
 		},
 	}
-	c.Flags().BoolVar(&req.NoMajority, "no-majority", false, "also where no majority of the sidecars answers")
+	c.Flags().BoolVar(&req.NoMajority, "no-majority", false, "proceed without quorum (risks split brain)")
 	return c
 }

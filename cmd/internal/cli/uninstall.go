@@ -26,14 +26,13 @@ func (a *app) uninstallCommand() *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use: "uninstall", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "take the sidecar off this node; its mysqld goes on",
-		Long: "Take the sidecar off this node, in the order in which mysqld can always start; it runs on meanwhile.\n" +
-			"It refuses while a rebuild is not finished. Old data, configuration and state stay, and are named.",
-		RunE: func(c *cobra.Command, _ []string) error { return a.uninstall(c.Context(), o, dryRun) },
+		Short: "Remove the sidecar from this node; mysqld keeps running",
+		Long:  uninstallHelp,
+		RunE:  func(c *cobra.Command, _ []string) error { return a.uninstall(c.Context(), o, dryRun) },
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "say what would be removed, and remove nothing")
-	c.Flags().BoolVar(&o.Purge, "purge", false, "remove configuration, state and the old data of rebuilds, too")
-	c.Flags().BoolVar(&o.Package, "package", false, "leave program and units to the package manager, which calls this")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be removed without removing it")
+	c.Flags().BoolVar(&o.Purge, "purge", false, "also remove the configuration, the state and the old datadirs kept by rebuilds")
+	c.Flags().BoolVar(&o.Package, "package", false, "for package scripts: leave the binary and units to the package manager")
 	return c
 }
 
@@ -61,32 +60,32 @@ func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun boo
 // afterUninstall says what stays, and what is left to do.
 func (a *app) afterUninstall(r *install.Removal) {
 	if len(r.Kept) > 0 {
-		a.printf("\nthese stay, until you do not need them:\n")
+		a.printf("\nthese were kept; delete them when you no longer need them:\n")
 		for _, k := range r.Kept {
 			what := size.Text(k.Bytes)
 			if k.Keys {
-				what += ", with keys of the cluster"
+				what += ", contains cluster keys"
 			}
 			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), what)
 		}
 	}
 	for _, note := range r.Notes {
-		a.printf("\nleft alone: %s\n", note)
+		a.printf("\nnot removed: %s\n", note)
 	}
 	if r.Options != "" {
-		a.printf("\nthe server keeps its options in %s; a log_bin there has to stay\n", r.Options)
+		a.printf("\nthe mysqld options in %s were kept; if they include log_bin, do not remove it\n", r.Options)
 	}
 	if r.DropAccounts != "" {
-		a.printf("\nresilver's accounts stay in the server. To remove them, run this as root on this node, any time after\n"+
-			"the uninstall (with -p where the server's root has a password). It is not replicated: each node needs its own.\n  %s\n", r.DropAccounts)
+		a.printf("\nresilver's MySQL accounts were kept. To drop them, run this as root on this node at any time after the\n"+
+			"uninstall (add -p if the MySQL root account has a password). It is not replicated, so run it on each node.\n  %s\n", r.DropAccounts)
 	}
 	others := strings.Join(r.Others, ", ")
 	switch {
 	case others == "":
 	case r.Primary:
-		a.printf("\nresilver still runs on %s, but heals nothing without a sidecar on this node, the primary.\n"+
-			"A load balancer that asks the sidecars finds no primary. Uninstall it there, too, or install it here again.\n", others)
+		a.printf("\nresilver still runs on %s, but cannot heal anything without a sidecar on this node, the primary.\n"+
+			"Load balancers that check the sidecars will find no primary. Uninstall resilver on the other nodes too, or reinstall it on this one.\n", others)
 	default:
-		a.printf("\nresilver still runs on %s. If it is to stay, run this there: `resilver node remove %s`\n", others, quote.Shell(r.Node))
+		a.printf("\nresilver still runs on %s. To keep using it, run on a remaining node: `resilver node remove %s`\n", others, quote.Shell(r.Node))
 	}
 }

@@ -31,8 +31,8 @@ func (h hearing) Status(context.Context) (admin.Status, error) {
 // TestUninstallSpeaksOfSidecarsThatAreLeft: and on the last node of none.
 func TestUninstallSpeaksOfSidecarsThatAreLeft(t *testing.T) {
 	for _, c := range []struct{ role, heard, want string }{
-		{"replica", "db1 db3", "on db1, db3. If it is to stay, run this there: `resilver node remove db2`"},
-		{"primary", "db3", "on db3, but heals nothing"},
+		{"replica", "db1 db3", "on db1, db3. To keep using it, run on a remaining node: `resilver node remove db2`"},
+		{"primary", "db3", "on db3, but cannot heal anything"},
 		{"replica", "", ""},
 		{"primary", "", ""},
 	} {

@@ -81,11 +81,11 @@ func (s *newProgram) await(ctx context.Context) bool {
 		}
 		version, why := s.take(ctx)
 		if why == "" {
-			s.logger.Info("ending for the new program, which systemd starts", "path", s.path, "new", version)
+			s.logger.Info("exiting so that systemd starts the new binary", "path", s.path, "new", version)
 			return true
 		}
 		if ctx.Err() == nil && quote.News(&said, why) {
-			s.logger.Info("a new program waits", "path", s.path, "for", why)
+			s.logger.Info("postponing the restart into the new binary", "path", s.path, "for", why)
 		}
 	}
 	return false
@@ -98,7 +98,7 @@ func (s *newProgram) take(ctx context.Context) (version, why string) {
 	}
 	version, err := s.ask(ctx, "version")
 	if err == nil && !strings.HasPrefix(version, "resilver ") {
-		err = errors.New("it is not resilver")
+		err = errors.New("the new binary is not resilver")
 	}
 	if err == nil {
 		_, err = s.ask(ctx, "check-config", s.config)
@@ -135,7 +135,7 @@ func startedAgain(ctx context.Context) error {
 		return fmt.Errorf("ask systemd for Restart= of %s: %w", unit, err)
 	}
 	if p.Value.Value() != "always" {
-		return fmt.Errorf("a restart of %s by hand: its Restart= is not always", unit)
+		return fmt.Errorf("%s must be restarted manually because it does not have Restart=always", unit)
 	}
 	return nil
 }

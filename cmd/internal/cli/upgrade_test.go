@@ -40,7 +40,7 @@ func TestNewProgram(t *testing.T) {
 		"a new program":        {program: good},
 		"none":                 {waits: "-"},
 		"half a program":       {program: "#!/nowhere\n", waits: "no such file"},
-		"another program":      {program: "#!/bin/sh\necho hello\n", waits: "it is not resilver"},
+		"another program":      {program: "#!/bin/sh\necho hello\n", waits: "binary is not resilver"},
 		"another's file":       {program: good, change: func(s *newProgram, _ *oldSidecar) { s.config = "old.yaml" }, waits: "exit status 1"},
 		"a rebuild":            {program: good, change: func(_ *newProgram, o *oldSidecar) { o.busy = "rebuild r1" }, waits: "rebuild r1"},
 		"a rebuild that began": {program: good, change: func(_ *newProgram, o *oldSidecar) { o.begins = "it begins" }, waits: "it begins"},

@@ -9,7 +9,7 @@ import (
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "print the version",
+		Short: "Print the version",
 		RunE:  func(*cobra.Command, []string) error { return a.version() },
 	}
 }

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"io"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+)
+
+// printArchiveHint tells an operator who does not wait for a rejoin how to find its
+// archive. The path is not known until the archive is written.
+func printArchiveHint(w io.Writer, id string) {
+	say(w, "Any errant transactions are archived, but not applied to the primary.\n")
+	say(w, "When the rejoin has finished, run `resilver history %s` to find the archive, then review it and replay it on the primary.\n", quote.Shell(id))
+}
+
+// printArchive shows where a rejoin or rebuild saved errant transactions.
+func printArchive(w io.Writer, r watchdog.Record) {
+	archive := r.Archive
+	if archive == nil || archive.Transactions == 0 {
+		return
+	}
+
+	// After a failure the node may still have the transactions, and the next attempt
+	// archives them again. A reminder now could get them replayed twice.
+	if r.Outcome != watchdog.Healed {
+		return
+	}
+
+	say(w, "Errant transactions (%d) are archived on %s in %s\n", archive.Transactions, r.Node, archive.Path)
+	say(w, "The primary does not have these transactions, and resilver does not replay them.\n")
+	say(w, "Fix: copy the archive to the primary, review it, and replay it with the commands in its manifest.json (see docs/errant.md)\n")
+}
