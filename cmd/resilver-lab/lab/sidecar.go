@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -187,23 +186,15 @@ func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
 
 // WaitRecorded waits until the sidecars' group holds a node for the primary.
 func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to be the primary on record", func(context.Context) (bool, string) {
-		var said []string // each line begins with its time
-		for _, leader := range c.Nodes {
-			text, err := os.ReadFile(leader.SidecarLog())
-			if err != nil {
-				return false, err.Error()
+	return WaitFor(ctx, within, n.Name+" to be the primary on record", func(ctx context.Context) (bool, string) {
+		for _, node := range c.Nodes {
+			status, err := node.Status(ctx)
+			if err != nil || status.Leader != node.Name {
+				continue
 			}
-			for line := range strings.Lines(string(text)) {
-				if strings.Contains(line, `msg="the group has a new primary"`) {
-					said = append(said, line)
-				}
-			}
+			primary, err := askAdmin(ctx, node, (*admin.Client).Primary)
+			return err == nil && primary.Node == n.Name, fmt.Sprintf("%q, %v", primary.Node, err)
 		}
-		if len(said) == 0 {
-			return false, "none is"
-		}
-		last := slices.Max(said)
-		return strings.Contains(last, " primary="+n.Name+" "), last
+		return false, "no Raft leader"
 	})
 }
