@@ -132,8 +132,8 @@ func TestFailoverWaits(t *testing.T) {
 		order  *watchdog.SwitchOrder
 	}{
 		"a pause":           {func(w *world) { w.pauses = []watchdog.Pause{{By: "ann"}} }, "resilver resume", &watchdog.SwitchOrder{}},
-		"no candidate":      {is(state.NoCandidate, 1, 2), "by hand", nil},
-		"rows that differ":  {is(state.RowsDiffer, 1, 2), "by hand", nil},
+		"no candidate":      {is(state.NoCandidate, 1, 2), "promote a replica manually", nil},
+		"rows that differ":  {is(state.RowsDiffer, 1, 2), "promote a replica manually", nil},
 		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &watchdog.SwitchOrder{Lose: true}},
 		"only filters have it": {func(w *world) {
 			w.nodes[2].filters, w.nodes[1].stalled = "Replicate_Do_DB=shop", time.Now().Add(20*time.Second)

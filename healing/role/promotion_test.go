@@ -243,7 +243,7 @@ func TestReadinessForetellsTheFailover(t *testing.T) {
 	}{
 		"healthy":           {func(*world, *node, *node) {}, []string{"db2", "db3"}, ""},
 		"a priority":        {func(_ *world, _, db3 *node) { db3.priority = 1; db3.killSidecar(time.Second) }, []string{"db3"}, ""},
-		"a stopped applier": {func(_ *world, db2, _ *node) { db2.idle = true }, []string{"db3"}, "applier of db2"},
+		"a stopped applier": {func(_ *world, db2, _ *node) { db2.idle = true }, []string{"db3"}, "SQL thread on db2"},
 		"a lock":            {func(_ *world, db2, _ *node) { db2.lock = watchdog.BackupLock }, []string{"db3"}, ""},
 		"two locks":         {func(_ *world, db2, db3 *node) { db2.lock, db3.lock = watchdog.BackupLock, watchdog.BackupLock }, nil, "holds a lock"},
 		"errant data on both": {func(_ *world, db2, db3 *node) {

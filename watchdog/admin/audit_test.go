@@ -39,7 +39,7 @@ func TestChangesAreAudited(t *testing.T) {
 	stop()
 	for _, want := range []string{
 		fmt.Sprintf(`msg="admin change" route=/v1/cancel uid=%d`, os.Geteuid()),
-		fmt.Sprintf(`msg="admin change not done" route=/v1/ack uid=%d`, os.Geteuid()), "error=no",
+		fmt.Sprintf(`msg="admin change failed" route=/v1/ack uid=%d`, os.Geteuid()), "error=no",
 		`code=refused guards=mode,lease`, `\"from\":\"db2\"`,
 	} {
 		if !strings.Contains(log.String(), want) {

@@ -34,7 +34,7 @@ func TestSocketRightsAndEnd(t *testing.T) {
 	}
 	_, err := Dial(socket)
 	var u *Unreachable
-	if !errors.As(err, &u) || !strings.Contains(err.Error(), "start `resilver run`") {
+	if !errors.As(err, &u) || !strings.Contains(err.Error(), "start the resilver service (`resilver run`)") {
 		t.Errorf("dial: %v", err)
 	}
 }

@@ -68,14 +68,17 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 		Nodes.GTIDExecuted Nodes.Health Nodes.Name Nodes.Plain Nodes.Reason
 		Nodes.Rebuild.Cure Nodes.Rebuild.Donor Nodes.Rebuild.ID Nodes.Rebuild.Method Nodes.Rebuild.Step Nodes.Rebuild.Trigger
 		Nodes.Role Nodes.Source Nodes.Version
-		Paused.By Paused.Node Paused.Reason Pauses.By Pauses.Node Pauses.Reason Reached Unheard Unreached Writes.Cure Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
+		Paused.By Paused.Node Paused.Reason Pauses.By Pauses.Node Pauses.Reason Reached
+		RecentFailovers.AckedBy RecentFailovers.DataLoss RecentFailovers.Death RecentFailovers.Fix RecentFailovers.From
+		RecentFailovers.ID RecentFailovers.Kept RecentFailovers.Lacks RecentFailovers.To
+		Unheard Unreached Verdict.Failover Verdict.State Verdict.Summary Writes.Cure Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)
 	}
 	var r watchdog.Record
 	name(reflect.ValueOf(&r).Elem(), "")
 	if got, want := shown(t, Open([]watchdog.Record{r})), strings.Fields(`
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Compared.Mode Compared.Position Compared.With Donor
-		Failover.Death Failover.From Failover.Kept Failover.Lacks
+		Failover.AckedBy Failover.DataLoss Failover.Death Failover.From Failover.Kept Failover.Lacks
 		Guards.Cure Guards.ID Guards.Verdict Guards.Want Held.With ID Method Node OnlyHere.File Outcome Repaired.File Repaired.Followers Repaired.From Repaired.Unlogged
 		Steps.Name Trigger`); !slices.Equal(got, want) {
 		t.Errorf("the open history has\n%s\nwant\n%s", got, want)
@@ -116,7 +119,7 @@ func opened[T any](t *testing.T, value T) (read T) {
 // TestConditionsComeWithTheirWords: a program that has no table can print them, and everybody may.
 func TestConditionsComeWithTheirWords(t *testing.T) {
 	c := state.Condition{ID: state.DuplicateKey, Thread: "applier", Errno: 1062, Quoted: "Duplicate entry 'bob'"}
-	const words = `"words":"a row that its source has added is there already: applier error 1062","cure":"` + "`resilver rebuild`"
+	const words = `"words":"replication stopped at a duplicate key: SQL thread error 1062","cure":"` + "run `resilver rebuild`"
 	for want, told := range map[string]json.Marshaler{
 		`{"id":"duplicate-key","thread":"applier","errno":1062,"quoted":"Duplicate entry 'bob'",` + words: Wire(c),
 		`{"id":"duplicate-key","thread":"applier","errno":1062,` + words:                                  Open(c),

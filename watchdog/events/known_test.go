@@ -106,7 +106,7 @@ func TestCompare(t *testing.T) {
 			[]string{"1m0s db2 broken: row-missing: not rebuilt: paused: by ann", "2m0s db2 healthy again, after 1m"}},
 		"what went wrong, and what becomes of it": {[]func(*night){db2(ailing(state.Condition{ID: state.RowMissing, Thread: "applier", Errno: 1032,
 			Quoted: "Worker 1 failed executing transaction 'a:1' at source log b.1, end_log_pos 2; Can't find record, Error_code: 1032; handler error HA_ERR"}, state.Condition{ID: state.RebuiltSoon}))},
-			[]string{"1m0s db2 broken: row-missing: a row of its source is missing: applier error 1032: Can't find record; it is rebuilt in a moment"}},
+			[]string{"1m0s db2 broken: row-missing: replication stopped at a missing row: SQL thread error 1032: Can't find record; resilver is about to repair or rebuild it"}},
 		"over at once": {[]func(*night){func(n *night) {
 			n.change("db2", health(broken, "connecting", ""))
 			n.pass(2 * time.Second)
@@ -117,47 +117,47 @@ func TestCompare(t *testing.T) {
 			[]string{"1m0s db2 broken: purged: waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z"}},
 		"an earlier release is refused": {[]func(*night){db2(health(broken, "purged", "it is rebuilt")), db2(func(n *state.NodeView) { n.Detail, n.Cure = "not rebuilt: paused", "resume" })},
 			[]string{"1m0s db2 broken: purged: it is rebuilt", "2m0s db2 still broken: purged: not rebuilt: paused -> resume"}},
-		"arguments that tick": {[]func(*night){db2(ailing(state.Condition{ID: state.Behind, Lag: 75})), db2(ailing(state.Condition{ID: state.Behind, Lag: 95}))}, []string{"1m0s db2 lagging, 1m15s behind"}},
+		"arguments that tick": {[]func(*night){db2(ailing(state.Condition{ID: state.Behind, Lag: 75})), db2(ailing(state.Condition{ID: state.Behind, Lag: 95}))}, []string{"1m0s db2 lagging: replication is 1m15s behind"}},
 		"another guard": {[]func(*night){db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "donor", Way: "this"})), db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "paused", Way: "that"}))},
-			[]string{"1m0s db2 broken: purged: its source has purged what it needs; not rebuilt: donor -> this", "2m0s db2 still broken: purged: its source has purged what it needs; not rebuilt: paused -> that"}},
+			[]string{"1m0s db2 broken: purged: its source has purged binary logs that it needs; the rebuild is blocked by safety check donor -> this", "2m0s db2 still broken: purged: its source has purged binary logs that it needs; the rebuild is blocked by safety check paused -> that"}},
 		"a rebuild is told by the history": {[]func(*night){db2(health(state.HealthRebuilding, "row-missing", "")), db2(health(state.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
 		"behind": {[]func(*night){db2(func(n *state.NodeView) {
 			n.Health, n.Reason, n.LagSeconds = state.HealthLagging, state.Behind, new(75.0)
 		}),
-			db2(func(n *state.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging, 1m15s behind"}},
+			db2(func(n *state.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging: replication is 1m15s behind"}},
 		"a late report": {[]func(*night){func(n *night) {
 			n.change("db2", func(n *state.NodeView) { n.Age = 12 * time.Second })
 			n.pass(10 * time.Second)
 			n.change("db2", func(n *state.NodeView) { n.Age = 0 })
 		}}, nil},
 		"a dead sidecar": {[]func(*night){db2(func(n *state.NodeView) { n.Alive = false }), db2(func(n *state.NodeView) { n.Alive = true })},
-			[]string{"1m0s db2 its sidecar is not heard: it was stopped, or the node is down or cut off", "2m0s db2 heard again after 1m: healthy"}},
+			[]string{"1m0s db2 sidecar unreachable (service stopped, host down or network partition)", "2m0s db2 reachable again after 1m: healthy"}},
 		"a failover": {[]func(*night){func(n *night) {
 			n.change("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db2" })
 			n.change("db2", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = true, 0, "" })
 			n.change("db3", func(n *state.NodeView) { n.SourceUUID = "db2" })
-		}}, []string{"1m0s db2 is the primary now, in the place of db1"}},
+		}}, []string{"1m0s db2 is the primary now, replacing db1"}},
 		"two are writable": {[]func(*night){db2(func(n *state.NodeView) { n.Writable = true })},
-			[]string{"1m0s  no primary is known, so nothing is rebuilt: several nodes are writable: db1, db2"}},
+			[]string{"1m0s  the primary is unknown, so rebuilds are suspended: several nodes are writable: db1, db2"}},
 		"breaker": {[]func(*night){lease(func(l *watchdog.LeaseState) {
 			l.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0.Add(55 * time.Second))}
 		}),
 			lease(func(l *watchdog.LeaseState) { l.Breaker = watchdog.Breaker{} })},
-			[]string{"55s  breaker opened, and no node is rebuilt: db2 failed -> " + watchdog.CureOf("breaker"), "2m0s  breaker closed by `resilver ack`, after 1m05s"}},
+			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + watchdog.CureOf("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
 		"paused for a while": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{pause} }), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
-			[]string{"1m0s db3 paused by ann: racks -> `resilver resume --node db3`; passes by itself at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause of ann is over"}},
+			[]string{"1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node; wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
 		"the shorter of two pauses": {[]func(*night){lease(func(l *watchdog.LeaseState) {
 			l.Pauses = []watchdog.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause}
 		}), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = l.Pauses[:1] })},
-			[]string{"1m0s db3 paused by bob: disk -> `resilver resume --node db3`", "1m0s db3 paused by ann: racks -> `resilver resume --node db3`; passes by itself at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause of ann is over"}},
+			[]string{"1m0s db3 paused by bob: disk -> run `resilver resume --node db3` on any node", "1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node; wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
 		"resumed": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
-			[]string{"1m0s  paused by ann: racks -> `resilver resume`", "2m0s  resumed: the pause of ann is ended"}},
+			[]string{"1m0s  paused by ann: racks -> run `resilver resume` on any node", "2m0s  resumed: the pause by ann was lifted"}},
 		"accepted": {[]func(*night){lease(func(l *watchdog.LeaseState) {
 			l.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
-		})}, []string{"1m0s db1 its data count, says ann: nodes that have others are rebuilt"}},
+		})}, []string{"1m0s db1 declared the source of truth by ann: diverged nodes will be rebuilt"}},
 		"no quorum": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Quorum, l.Pauses = false, []watchdog.Pause{pause} }), lease(func(l *watchdog.LeaseState) { l.Quorum, l.Pauses = true, nil })},
-			[]string{"1m0s db1 cut off since 2026-12-20T02:00:00.000Z: no leader of the group answers; nothing can be rebuilt; reached: db2, db3",
-				"2m0s db1 in touch with its group again, after 1m"}},
+			[]string{"1m0s db1 isolated since 2026-12-20T02:00:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db2, db3",
+				"2m0s db1 reconnected to the cluster after 1m"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := settled()
@@ -219,7 +219,7 @@ func TestRowsThatDiffer(t *testing.T) {
 	n.Lease.History = nil
 	n.change("db2", health(state.HealthHealthy, "", ""))
 	n.pass(time.Minute)
-	want := []string{"1m0s db2 healthy, but rows are not the primary's, in shop.items: 1 only here", "2m0s db2 its rows are the primary's again, after 1m"}
+	want := []string{"1m0s db2 healthy, but rows are not the primary's, in shop.items: 1 only here", "2m0s db2 its rows match the primary's again, after 1m"}
 	if got := n.lines(); !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
@@ -237,13 +237,44 @@ func TestFlapping(t *testing.T) {
 			n.pass(every)
 		}
 		got := n.lines()
-		if len(got) > tooMany+3 || !strings.Contains(got[min(len(got)-1, tooMany)], "db2 keeps changing: ") {
+		if len(got) > tooMany+3 || !strings.Contains(got[min(len(got)-1, tooMany)], "db2 is flapping: ") {
 			t.Errorf("every %s: %d lines\n%s", every, len(got), strings.Join(got, "\n"))
 		}
 		n.pass(time.Hour)
-		if got := n.lines(); len(got) > 2 || !strings.HasSuffix(got[len(got)-1], "db2 healthy, and steady for 10m") {
+		if got := n.lines(); len(got) > 2 || !strings.HasSuffix(got[len(got)-1], "db2 healthy, and stable for 10m") {
 			t.Errorf("every %s, in the end: %q", every, got)
 		}
+	}
+}
+
+// TestFailoverIsOneChange: the time without a primary must not count separately towards flapping.
+func TestFailoverIsOneChange(t *testing.T) {
+	n := settled()
+	n.lines()
+
+	primary := "db1"
+	for _, next := range []string{"db2", "db3", "db1", "db2", "db3"} {
+		n.change(primary, func(v *state.NodeView) { v.Age = 12 * time.Second })
+		if who, _ := primaryOf(n.Seen); who != nobody {
+			t.Fatalf("%s is the primary during the failover", who)
+		}
+		n.pass(10 * time.Second)
+
+		for name := range n.View.Nodes {
+			n.change(name, func(v *state.NodeView) { v.Age, v.Writable, v.Channels, v.SourceUUID = 0, false, 1, next })
+		}
+		n.change(next, func(v *state.NodeView) { v.Writable, v.Channels, v.SourceUUID = true, 0, "" })
+		n.pass(time.Minute)
+
+		want := next + " is the primary now, replacing " + primary
+		if got := n.lines(); len(got) != 1 || !strings.HasSuffix(got[0], want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+		primary = next
+	}
+
+	if n.Primary.changes != 5 {
+		t.Errorf("five failovers count as %d changes", n.Primary.changes)
 	}
 }
 
@@ -261,7 +292,7 @@ func TestSeveralFaults(t *testing.T) {
 		n.change("db2", health("healthy", "", ""))
 		n.pass(time.Minute)
 	}
-	if got := n.lines(); len(got) != 1 || !strings.Contains(got[0], "db2 keeps changing: 8 times in 7m, now healthy;") {
+	if got := n.lines(); len(got) != 1 || !strings.Contains(got[0], "db2 is flapping: 8 state changes in 7m, now healthy;") {
 		t.Errorf("%q", got)
 	}
 	n.change("db2", health(state.HealthBroken, "purged", ""))
@@ -270,7 +301,7 @@ func TestSeveralFaults(t *testing.T) {
 	n.pass(time.Minute)
 	n.change("db2", func(n *state.NodeView) { n.Alive = false })
 	n.pass(time.Minute)
-	if got, want := n.lines(), []string{"10m0s db2 broken: row-missing: not rebuilt: paused", "11m0s db2 its sidecar is not heard: it was stopped, or the node is down or cut off"}; !slices.Equal(got, want) {
+	if got, want := n.lines(), []string{"10m0s db2 broken: row-missing: not rebuilt: paused", "11m0s db2 sidecar unreachable (service stopped, host down or network partition)"}; !slices.Equal(got, want) {
 		t.Errorf("of one that keeps changing: %q, want %q", got, want)
 	}
 	n = settled()
@@ -329,7 +360,7 @@ func TestRestarts(t *testing.T) {
 			got = append(got, e.Text)
 		}
 	}
-	if len(got) != tooMany || got[0] != "its sidecar runs again, and saw nothing for up to 5s" || !strings.HasPrefix(got[tooMany-1], "its sidecar keeps") {
+	if len(got) != tooMany || got[0] != "sidecar restarted; events may be missing for up to 5s" || !strings.HasPrefix(got[tooMany-1], "sidecar keeps restarting") {
 		t.Errorf("%q", got)
 	}
 }

@@ -55,7 +55,7 @@ func TestLogGoesOnAfterARestart(t *testing.T) {
 			t.Errorf("at first:\n%s", first)
 		}
 		time.Sleep(time.Hour)
-		if got, want := live(), first+"\ndb1 its sidecar runs again, and saw nothing for up to 1h"; got != want {
+		if got, want := live(), first+"\ndb1 sidecar restarted; events may be missing for up to 1h"; got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	})
@@ -139,7 +139,7 @@ func TestDamagedKnown(t *testing.T) {
 			t.Fatal(err)
 		}
 		l, _ := newLog(t, dir, cluster)
-		if got := texts(l.resume(time.Now())); !strings.HasPrefix(got, "db1 its sidecar runs again") {
+		if got := texts(l.resume(time.Now())); !strings.HasPrefix(got, "db1 sidecar restarted") {
 			t.Errorf("%q: %q", text, got)
 		}
 		l.note(l.known.Compare(cluster(), begin0), begin0)

@@ -56,22 +56,22 @@ func TestMerge(t *testing.T) {
 	}
 	want := []string{
 		"2 db2 broken: row-missing",
-		"62 db2 rebuild begins for row-missing: from db3 by clone, token 52 (auto)",
-		"86 db2 healed in 24s, away for 1.8s",
+		"62 db2 rebuild started for row-missing: from db3 by clone, token 52 (auto)",
+		"86 db2 healed in 24s, downtime 1.8s",
 		"95 db3 healthy again, after 2s",
-		"200 db2 rollback begins (by ann)",
-		"207 db2 went back to its old data in 7s, away for 1.8s",
-		"300 db2 drill begins: from db3 by clone, token 52 (by policy.drill)",
+		"200 db2 rollback started (by ann)",
+		"207 db2 restored its old datadir in 7s, downtime 1.8s",
+		"300 db2 drill started: from db3 by clone, token 52 (by policy.drill)",
 		"314 db2 drill passed in 14s",
-		"600 db2 rebuild begins for row-missing: from db3 by clone, token 52 (by ann)",
-		"700 db2 rebuild failed after 1m40s: the disk is full -> `resilver history r1` has its steps",
+		"600 db2 rebuild started for row-missing: from db3 by clone, token 52 (by ann)",
+		"700 db2 rebuild failed after 1m40s: the disk is full -> run `resilver history r1` for details",
 		"700  breaker opened: db3 failed",
-		"800 db3 replication is started again, for row-missing",
-		"850 db3 the relay logs are fetched anew, for row-missing",
-		"853 db3 not healed by this: the relay logs are fetched anew: no room",
-		"870 db2 rows are not the primary's: they are repaired, as they are at db1 (token 52)",
-		"871 db2 rows repaired in 1s: 1 row removed and 2 written as at db1, in shop.orders",
-		"900 db2 rebuild begins for row-missing: from db3 by clone, token 52 (auto)",
+		"800 db3 resilver restarts replication because of row-missing",
+		"850 db3 resilver refetches the relay logs because of row-missing",
+		"853 db3 recovery action did not help: resilver refetches the relay logs: no room",
+		"870 db2 rows differ from the primary's: row repair from db1 started (token 52)",
+		"871 db2 rows repaired in 1s: 1 row removed and 2 written to match db1, in shop.orders",
+		"900 db2 rebuild started for row-missing: from db3 by clone, token 52 (auto)",
 	}
 	for from, want := range map[int][]string{0: want, 88: want[3:], 901: nil} {
 		var got []string
@@ -88,11 +88,11 @@ func TestMerge(t *testing.T) {
 func TestOtherThanCopiesThatHeal(t *testing.T) {
 	r := watchdog.Record{Node: "db2", Trigger: state.TriggerManual, By: "ann", Cause: state.Cause{Reason: "errant"}, Donor: "db3",
 		Method: watchdog.MethodRewind, Token: 52, Started: at(1), Ended: at(9), Outcome: watchdog.Healed}
-	if got := begin(r).Text; got != "rebuild begins for errant: by rewind, without a copy, token 52 (by ann)" {
+	if got := begin(r).Text; got != "rebuild started for errant: by rewind, without a clone, token 52 (by ann)" {
 		t.Error(got)
 	}
 	r.Method, r.Joins = "clone", true
-	if got := begin(r).Text + "; " + end(r).Text; got != "is made a replica: from db3 by clone, token 52 (by ann); is a replica now, after 8s" {
+	if got := begin(r).Text + "; " + end(r).Text; got != "provisioning started: from db3 by clone, token 52 (by ann); is a replica now, after 8s" {
 		t.Error(got)
 	}
 }

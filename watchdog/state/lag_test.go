@@ -97,10 +97,10 @@ func TestBehindThroughAReplica(t *testing.T) {
 		lag    time.Duration
 		words  string
 	}{
-		"its source has it":                   {known(0), Stalled, 40 * time.Second, "nothing has come for 40s"},
-		"its source lacks it, too":            {known(40 * time.Second), Behind, 40 * time.Second, "its source db2 is 40s behind itself"},
-		"its source is further back by far":   {known(time.Hour), Behind, time.Hour, "db2 is 1h behind itself"},
-		"what its source has is not known":    {Lag{}, Behind, 40 * time.Second, "db2 does not replicate"},
+		"its source has it":                   {known(0), Stalled, 40 * time.Second, "received nothing for 40s"},
+		"its source lacks it, too":            {known(40 * time.Second), Behind, 40 * time.Second, "its source db2 is itself 40s behind"},
+		"its source is further back by far":   {known(time.Hour), Behind, time.Hour, "db2 is itself 1h behind"},
+		"what its source has is not known":    {Lag{}, Behind, 40 * time.Second, "db2 is unreachable or not replicating"},
 		"its source had it a few seconds ago": {known(20 * time.Second), Behind, 40 * time.Second, "its source db2"},
 	} {
 		var d assessed

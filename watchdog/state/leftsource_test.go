@@ -20,15 +20,15 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 		{"its threads run", func(v View) {
 			left(v)
 			change(v, "db1", func(n *NodeView) { n.Halted = false })
-		}, "its source chain is a circle; if db1 is the primary, run there: STOP REPLICA; RESET REPLICA ALL"},
+		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 		{"it is read-only", func(v View) {
 			left(v)
 			change(v, "db1", func(n *NodeView) { n.Writable = false })
-		}, "its source chain is a circle"},
+		}, "its replication chain is circular"},
 		{"that server's are stopped too", func(v View) {
 			left(v)
 			change(v, "db2", func(n *NodeView) { n.Halted = true })
-		}, "its source chain is a circle; if db1 is the primary, run there: STOP REPLICA; RESET REPLICA ALL"},
+		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 		{"they are stopped by a rebuild", func(v View) {
 			left(v)
 			change(v, "db2", func(n *NodeView) { n.Halted, n.Progress = true, &Progress{Trigger: TriggerAuto, Step: StepStop} })
@@ -40,15 +40,15 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 		{"that server does not answer", func(v View) {
 			left(v)
 			change(v, "db2", func(n *NodeView) { n.Reachable = false })
-		}, "its source chain is a circle; if db1 is the primary, run there: STOP REPLICA; RESET REPLICA ALL"},
+		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 		{"a named connection of MariaDB", func(v View) {
 			left(v)
 			change(v, "db1", func(n *NodeView) { n.Halted, n.Flavor, n.Channel = false, "mariadb", "old" })
-		}, "its source chain is a circle; if db1 is the primary, run there: STOP REPLICA 'old'; RESET REPLICA 'old' ALL"},
+		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA 'old'; RESET REPLICA 'old' ALL"},
 		{"that server is of no cluster", func(v View) {
 			left(v)
 			change(v, "db1", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "gone", "10.9.9.9:3306" })
-		}, "db1's source 10.9.9.9:3306 is no node of this cluster; if db1 is the primary, run there: STOP REPLICA; RESET REPLICA ALL"},
+		}, "db1's source 10.9.9.9:3306 is not a node of this cluster; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 	} {
 		v := cluster()
 		c.spoil(v)
@@ -85,7 +85,7 @@ func TestForgettingNamesTheConnection(t *testing.T) {
 		{"mysql", "", "RESET REPLICA ALL"}, {"mysql", "x", "RESET REPLICA ALL"},
 		{"mariadb", "", "RESET REPLICA ALL"}, {"mariadb", "it's", "RESET REPLICA 'it''s' ALL"}, {"mariadb", "a`b", "RESET REPLICA 'NAME' ALL"},
 	} {
-		if got := (Condition{ID: SourceLeft}).at(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Cure(); got != "`"+c.want+"` removes it" {
+		if got := (Condition{ID: SourceLeft}).at(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Cure(); got != "run `"+c.want+"` on the affected node" {
 			t.Errorf("%s, %q: %s", c.flavor, c.channel, got)
 		}
 	}

@@ -8,11 +8,11 @@ import (
 
 func TestAppointable(t *testing.T) {
 	for want, change := range map[string]func(n *NodeView){
-		"":                  func(*NodeView) {},
-		"start its sidecar": func(n *NodeView) { n.Age = time.Hour },
-		"start it first":    func(n *NodeView) { n.Reachable = false },
+		"":                                  func(*NodeView) {},
+		"`systemctl start resilver` on db2": func(n *NodeView) { n.Age = time.Hour },
+		"start it first":                    func(n *NodeView) { n.Reachable = false },
 		"STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only=OFF": func(n *NodeView) { n.Channels, n.Writable, n.SourceAddress = 1, false, "db1:3306" },
-		"run there first: SET GLOBAL read_only=OFF":                 func(n *NodeView) { n.Writable = false },
+		"first run on db2: SET GLOBAL read_only=OFF":                func(n *NodeView) { n.Writable = false },
 	} {
 		n := NodeView{Alive: true, Heard: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true}}
 		change(&n)

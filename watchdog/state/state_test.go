@@ -195,7 +195,7 @@ func TestEachConditionHasItsOwnBeginning(t *testing.T) {
 	lose(in.View, "db3")
 	s, _ := Assess(m, in, now)
 	serving := Serving{Now: now, Fresh: time.Minute, Observation: in.Own, State: s}
-	if no := serving.NotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "1m behind") {
+	if no := serving.NotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "replication is 1m behind") {
 		t.Errorf("left behind since %s: %q: %+v", s.Since, no, s.Conditions)
 	}
 

@@ -40,14 +40,14 @@ func TestEveryRowHasWords(t *testing.T) {
 // TestArgumentsInTheirPlaces: a command can be run as it stands, whatever is in them.
 func TestArgumentsInTheirPlaces(t *testing.T) {
 	for want, c := range map[string]Condition{
-		"1m30s behind, allowed are 30s; its source db3 is 45s behind itself -> ": full(Behind),
-		"1m30s behind -> ": {ID: Behind, Lag: 90},
-		"both threads are stopped without an error -> `START REPLICA` lets":                                                             {ID: ThreadsStopped},
-		"both threads are stopped without an error -> `START REPLICA 'c'` lets":                                                         full(ThreadsStopped),
-		"mysqld may not use its own files: applier error 13 -> give the files back to mysqld's user: `chown -R mysql: '/a {node} [b]'`": {ID: Ownership, Thread: applier, Errno: 13, Path: "/a {node} [b]"},
-		"it accepts writes beside the primary, db1 -> `SET GLOBAL super_read_only=ON`":                                                  {ID: Overtaken, Node: "db1"},
-		"it accepts writes beside the primary, another node -> `SET GLOBAL read_only=ON`":                                               {ID: Overtaken, MariaDB: true},
-		"it is in a state that this release does not know -> ":                                                                          {ID: "of a later release"},
+		"replication is 1m30s behind (limit 30s); its source db3 is itself 45s behind -> ":                                             full(Behind),
+		"replication is 1m30s behind -> ":                                                                                              {ID: Behind, Lag: 90},
+		"both replication threads are stopped without an error -> run `START REPLICA` on":                                              {ID: ThreadsStopped},
+		"both replication threads are stopped without an error -> run `START REPLICA 'c'` on":                                          full(ThreadsStopped),
+		"mysqld lacks permission to use its files: SQL thread error 13 -> on the affected node, run `chown -R mysql: '/a {node} [b]'`": {ID: Ownership, Thread: applier, Errno: 13, Path: "/a {node} [b]"},
+		"it is writable although the primary is db1: risk of split brain -> run `SET GLOBAL super_read_only=ON`":                       {ID: Overtaken, Node: "db1"},
+		"it is writable although the primary is another node: risk of split brain -> run `SET GLOBAL read_only=ON`":                    {ID: Overtaken, MariaDB: true},
+		"it is in a state that this release does not know -> ":                                                                         {ID: "of a later release"},
 	} {
 		if got := c.Words() + " -> " + c.Cure(); !strings.HasPrefix(got, want) {
 			t.Errorf("%q, want %q", got, want)

@@ -15,33 +15,33 @@ func TestWritesOf(t *testing.T) {
 		reason, cure string
 	}{
 		"all is well":               {func(View) {}, false, "db1", "", ""},
-		"a majority is lost":        {func(v View) { lose(v, "db2"); lose(v, "db3") }, true, "db1", "there are two", "start the sidecars"},
+		"a majority is lost":        {func(v View) { lose(v, "db2"); lose(v, "db3") }, true, "db1", "split brain", "start the unreachable sidecars"},
 		"its watchdog is refused":   {func(v View) { silence(v, "db1", OwnAccount, time.Hour) }, false, "db1", "", ""},
-		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 accepts writes, too, and db3 follows it", "resilver accept --role-only db2"},
-		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is not heard", "promote a replica"},
+		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 is also writable (risk of split brain) and is the source of db3", "resilver accept --role-only db2"},
+		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is unreachable", "promote a replica"},
 		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "`resilver open` on db1"},
 		"an old one boots first": {func(v View) { lose(v, "db1"); comesBack(v, "db2") }, false, "",
-			"db1 is not heard; db2 accepts writes, but has done so since its start", "resilver accept --role-only db2"},
-		"promoted, and nobody follows":   {func(v View) { lose(v, "db1"); promote(v, "db2") }, false, "", "no replica follows it", "resilver accept --role-only db2"},
-		"two are promoted":               {func(v View) { lose(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 accept writes", "resilver accept --role-only db2"},
+			"db1 is unreachable; db2 is writable, but it started that way", "resilver accept --role-only db2"},
+		"promoted, and nobody follows":   {func(v View) { lose(v, "db1"); promote(v, "db2") }, false, "", "it has no replicas", "resilver accept --role-only db2"},
+		"two are promoted":               {func(v View) { lose(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 are writable", "resilver accept --role-only db2"},
 		"a switch that stopped half-way": {func(v View) { attachTo(v, "db1", "db2") }, false, "", "db1 was made a replica of db2", "promote a replica"},
 		"promoted, but left closed": {func(v View) {
 			attachTo(v, "db1", "db2")
 			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
-		}, false, "", "db1 was made a replica of db2; db2 is followed, but read-only", "`SET GLOBAL read_only=OFF` on db2"},
+		}, false, "", "db1 was made a replica of db2; db2 has replicas, but is read-only", "`SET GLOBAL read_only=OFF` on db2"},
 		"and an older primary comes back": {func(v View) {
 			attachTo(v, "db1", "db2")
 			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			comesBack(v, "db3")
-		}, false, "", "db2 is followed, but read-only", "`SET GLOBAL read_only=OFF` on db2"},
+		}, false, "", "db2 has replicas, but is read-only", "`SET GLOBAL read_only=OFF` on db2"},
 		"promoted beside a closed primary, and nobody follows": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Writable = false })
 			promote(v, "db2")
-		}, false, "", "no replica follows it", "`resilver open` on db1, or `resilver accept --role-only db2`"},
-		"promoted beside the primary":                {func(v View) { promote(v, "db2") }, false, "db1", "db2 accepts writes, too, and no replica follows it", "read_only=ON` there, or `resilver accept --role-only db2`"},
-		"an old one comes back":                      {func(v View) { comesBack(v, "db2") }, false, "db1", "db2 accepts writes, too", "SET GLOBAL read_only=ON"},
+		}, false, "", "it has no replicas", "`resilver open` on db1, or run `resilver accept --role-only db2`"},
+		"promoted beside the primary":                {func(v View) { promote(v, "db2") }, false, "db1", "db2 is also writable (risk of split brain) and has no replicas", "read_only=ON` on db2, or `resilver accept --role-only db2`"},
+		"an old one comes back":                      {func(v View) { comesBack(v, "db2") }, false, "db1", "db2 is also writable", "SET GLOBAL read_only=ON"},
 		"the primary was removed":                    {func(v View) { delete(v.Nodes, "db1") }, false, "", "db1 was removed", "promote a replica"},
-		"nothing is recorded, and two accept writes": {func(v View) { v.Nodes["none"] = NodeView{}; comesBack(v, "db2") }, false, "", "db1 and db2 accept writes", "read_only=ON"},
+		"nothing is recorded, and two accept writes": {func(v View) { v.Nodes["none"] = NodeView{}; comesBack(v, "db2") }, false, "", "db1 and db2 are writable", "read_only=ON"},
 	} {
 		v := agreed()
 		c.happens(v)

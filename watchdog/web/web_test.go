@@ -113,7 +113,7 @@ func TestRoutes(t *testing.T) {
 		{"GET", "/replica", `200 {"ok":true,"node":"db2","role":"replica","lag_seconds":4,"reason":null}`},
 		{"OPTIONS", "/replica", "200 "},
 		{"HEAD", "/replica", "200 "},
-		{"GET", "/replica?lag=3s", `503 {"ok":false,"node":"db2","role":"replica","lag_seconds":4,"reason":"4s behind, allowed are 3s"}`},
+		{"GET", "/replica?lag=3s", `503 {"ok":false,"node":"db2","role":"replica","lag_seconds":4,"reason":"replication is 4s behind (limit 3s)"}`},
 		{"GET", "/replica?lag=3", "503 "},
 		{"GET", "/replica?lag=1m", "200 "},
 		{"GET", "/replica?lag=soon", `400 "reason":"lag: `},
@@ -133,7 +133,7 @@ func TestRoutes(t *testing.T) {
 		}
 	}
 	n.notCandidate = ""
-	for reason, flaw := range map[state.ID]string{"": "", "filtered": `,"flaw":"it has replication filters, so its data are not whole (filtered)"`} {
+	for reason, flaw := range map[state.ID]string{"": "", "filtered": `,"flaw":"it has replication filters, so its data is incomplete (filtered)"`} {
 		if n.is = nil; reason != "" {
 			n.is = []state.Condition{{ID: reason}}
 		}

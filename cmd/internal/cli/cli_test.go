@@ -32,6 +32,7 @@ type daemon struct {
 	asked    []string
 	statuses []admin.Status // one after the other; the last one stays
 	history  []watchdog.Record
+	losses   []watchdog.Record // the failovers that AckDataLoss acknowledges
 	doctor   admin.Doctor
 	config   admin.Config
 	scan     watchdog.Scan
@@ -99,6 +100,9 @@ func (d *daemon) Resume(_ context.Context, node, _ string) error {
 }
 func (d *daemon) Ack(context.Context, string) (admin.AckAnswer, error) {
 	return admin.AckAnswer{Breaker: &watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
+}
+func (d *daemon) AckDataLoss(context.Context, string) (admin.AckDataLossAnswer, error) {
+	return admin.AckDataLossAnswer{Failovers: d.losses}, d.note("ack of data loss")
 }
 func (d *daemon) Nodes(context.Context) (admin.Nodes, error) {
 	return admin.Nodes{Nodes: []admin.Member{{Name: "db1", Address: "db1:7374", Alive: true, Joined: true, Votes: true, Release: "v2"}, {Name: "db3"}},
@@ -248,7 +252,7 @@ func TestCommands(t *testing.T) {
 		"unexpected argument": {args: "ack now", code: 2, stderr: "resilver: unknown command \"now\" for \"resilver ack\"; see `resilver --help`\n"},
 		"cancel":              {args: "cancel", asked: "cancel", stdout: "the rebuild of this node is cancelled; run `resilver history r1` for details\n"},
 		"cancel json":         {args: "cancel -o json", asked: "cancel", stdout: "{\n  \"under_way\": true,\n  \"id\": \"r1\"\n}\n"},
-		"ack":                 {args: "ack", asked: "ack", stdout: "the breaker is closed; it was open since 2026-01-02T03:04:02.000Z: rolled back\n"},
+		"ack":                 {args: "ack", asked: "ack", stdout: "the circuit breaker is closed; it was open since 2026-01-02T03:04:02.000Z: rolled back\n"},
 		"accept":              {args: "accept db1", asked: "accept db1, role only false", stdout: "the data of db1 is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal\n"},
 		"switch":              {args: "switch", asked: `switch to "", plan false, override []`, stdout: "db2 is now the primary, replacing db1; write downtime 0.04 s\ndb3 follows once it is back\n"},
 		"switch --plan":       {args: "switch db2 --plan --override series", asked: `switch to "db2", plan true, override [series]`, stdout: "db2 would become the primary, replacing db1:\n  1. close db1\n"},
@@ -297,7 +301,7 @@ func TestCommands(t *testing.T) {
 		"events when":    {args: "events --since yesterday", code: 2, stderr: "resilver: --since \"yesterday\" is neither a duration such as 24h or 7d nor a time such as 2026-12-20T02:00:00Z, '2026-12-20 02:00' or 2026-12-20\n"},
 		"events of an older daemon": {args: "events", err: admin.Usage("there is no GET /v1/events here; is the client newer than the daemon?"), code: 2,
 			stderr: "resilver: there is no GET /v1/events here; is the client newer than the daemon?\n"},
-		"history one":     {args: "history r", stdout: "outcome  healed\n"},
+		"history one":     {args: "history r", stdout: "outcome   healed\n"},
 		"history nothing": {args: "history x", code: 2, stderr: "resilver: the history has no entry x: `resilver history` lists them\n"},
 		"status json":     {args: "status -o json", stdout: `"donor_state": "BACKUPING"`},
 		"grants":          {args: "grants --os-user svc", stdout: "CREATE USER IF NOT EXISTS 'resilver'@'localhost' IDENTIFIED WITH auth_socket AS 'svc';\n"},
@@ -335,7 +339,7 @@ func TestResumeNamesThePauses(t *testing.T) {
 
 func TestDaemonAway(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
-	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack"} {
+	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack", "ack --data-loss"} {
 		_, stderr, code := run(t.Context(), append(strings.Fields(args), "--socket", socket)...)
 		if code != 4 || !strings.HasPrefix(stderr, "resilver: the sidecar cannot be reached: ") || strings.Count(stderr, "\n") != 1 {
 			t.Errorf("%s: exit %d, %s", args, code, stderr)
@@ -373,10 +377,10 @@ func TestAckAndCancelText(t *testing.T) {
 	open := &watchdog.Breaker{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
 	overdue := &watchdog.Holding{Holder: "db2", ID: "r1", Since: at(1)}
 	for want, ended := range map[string]admin.AckAnswer{
-		"the breaker is closed": {}, // by an older daemon
-		"there was nothing to end: the breaker was not open, and no lease was critical for too long": {Breaker: &watchdog.Breaker{}},
-		"the breaker is closed; it was open since 2026-01-02T03:04:05.000Z: db2 has not left its critical phase: rebuild r1\n" +
-			"the lease of db2 is ended, which it held since 2026-01-02T03:04:01.000Z and was critical for too long: rebuild r1": {Breaker: open, Lease: overdue},
+		"the circuit breaker is closed": {}, // by an older daemon
+		"nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)": {Breaker: &watchdog.Breaker{}},
+		"the circuit breaker is closed; it was open since 2026-01-02T03:04:05.000Z: db2 has not left its critical phase: rebuild r1\n" +
+			"revoked the rebuild lease of db2, held since 2026-01-02T03:04:01.000Z and stuck in its critical phase: rebuild r1": {Breaker: open, Lease: overdue},
 	} {
 		if got := ackText(ended); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)

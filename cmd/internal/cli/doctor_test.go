@@ -51,7 +51,7 @@ func TestDoctor(t *testing.T) {
 		"a warning":         {args: "--config " + fine, found: []admin.Finding{clock, clock}, want: []string{"WARN  clock", "db2: nothing to fix, 2 warnings; 4"}},
 		"certificate":       {args: "--config " + short, want: []string{"WARN  certificates: ", "db2.crt expires in 5 days\n      Fix: ", "resilver setup --cluster NAME --renew"}},
 		"no configuration":  {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "Fix: run `resilver install`"}},
-		"open":              {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar cannot start with this configuration\n", "Fix: make them with"}},
+		"open":              {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar cannot start with this configuration\n", "Fix: create them with"}},
 		"an older daemon":   {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is an older release", "systemctl restart resilver"}},
 		"state_dir alone":   {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
 		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar does not respond: on fire", "journalctl -u resilver"}},

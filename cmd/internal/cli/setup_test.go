@@ -100,8 +100,8 @@ func TestCheckConfigHoldsCertificates(t *testing.T) {
 		"another node's":   {"orders", "db1", "a/ca.crt", "a/db2/db2.crt", "a/db2/db2.key", `certificate is for node "db2", expected "db1"`},
 		"another key":      {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db2/db2.key", "private key does not match"},
 		"another CA":       {"orders", "db1", "b/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "not signed by"},
-		"not there yet":    {"orders", "db1", "a/ca.crt", "a/db3/db3.crt", "a/db1/db1.key", "a/db3/db3.crt cannot be seen: no such file"},
-		"nothing there":    {"orders", "db1", "c/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "c/ca.crt cannot be seen: no such file"},
+		"not there yet":    {"orders", "db1", "a/ca.crt", "a/db3/db3.crt", "a/db1/db1.key", "a/db3/db3.crt is not accessible: no such file"},
+		"nothing there":    {"orders", "db1", "c/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "c/ca.crt is not accessible: no such file"},
 		"no PEM, but text": {"orders", "db1", "a/db1/db1.key", "a/db1/db1.crt", "a/db1/db1.key", "no PEM certificate in it"},
 	} {
 		conf := write(t, fmt.Sprintf("node: {name: %s}\ncluster:\n  name: %s\n  join: ['127.0.0.1:7373']\n  bind: 127.0.0.1\n  tls:\n    ca: %s\n    cert: %s\n    key: %s\npolicy: {keep_serving: 1}\n",

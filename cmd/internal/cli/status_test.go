@@ -16,17 +16,23 @@ func TestStatusText(t *testing.T) {
 	s.Breaker = watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}
 	var b strings.Builder
 	statusText(&b, s)
-	want := `cluster orders, seen by db2 at 2026-01-02T03:04:05.000Z, leader db1
+	want := `DEGRADED: the primary db1 is writable; db2 is being rebuilt; the circuit breaker is open; automatic recovery is paused
+automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)
 
-NODE  ROLE     HEALTH      LAG   DONOR      VERSION  ADDRESS   WHAT
+NODE  ROLE     HEALTH      LAG   DONOR      VERSION  ADDRESS   NOTE
 db1   primary  healthy     -     -          9.7.4    db1:3306
 db2   replica  rebuilding  -     -          -        -         from db3: stage      [#####.......................]  20%  1.0 MiB of 5.0 MiB  1.0 MiB/s  ETA 2.0s
 db3   replica  healthy     0.2s  BACKUPING  -        -
 
-lease: db2 rebuilds from db3, copying, token 9
 paused: db3, by ann, until ` + "`resilver resume --node db3`" + `: backup
+  Fix: run ` + "`resilver resume --node db3`" + ` on any node
 paused: the cluster, by bob, until 2026-01-02T03:04:09.000Z: upgrade [2J
-breaker: OPEN since 2026-01-02T03:04:02.000Z: rolled back; look at it, then ` + "`resilver ack`" + `
+  Fix: run ` + "`resilver resume`" + ` on any node; wait: this clears automatically at 2026-01-02T03:04:09.000Z
+breaker: OPEN since 2026-01-02T03:04:02.000Z: rolled back; rebuilds are suspended
+  Fix: find the cause in ` + "`resilver history`, then run `resilver ack`" + ` on any node
+
+cluster orders, seen by db2 at 2026-01-02T03:04:05.000Z; Raft leader (unrelated to the primary): db1
+rebuild lease: db2 rebuilds from db3, copying, token 9
 `
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", b.String(), want)
@@ -41,14 +47,19 @@ func TestStatusOfANewCluster(t *testing.T) {
 	s.Unheard, s.Awaited = append(s.Unheard, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
 	statusText(&b, s)
-	want := `cluster orders, seen by db1 at 2026-01-02T03:04:05.000Z, leader -
+	want := `DEGRADED: the primary db1 is writable; there is no quorum; no contact with 10.0.0.3:7373
+automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)
 
-NODE  ROLE     HEALTH   LAG  DONOR  VERSION  ADDRESS  WHAT
+NODE  ROLE     HEALTH   LAG  DONOR  VERSION  ADDRESS  NOTE
 db1   primary  healthy  -    -      -        -
-?     unknown  unknown  -    -      -        -        no sidecar was ever heard at 10.0.0.3:7373 (cluster.join)
 
-no quorum: nothing can be rebuilt; a new cluster waits for every node of cluster.join
-the sidecars go by older rules, and wait for db3: start or update the sidecar there, or run ` + "`resilver node remove db3`" + ` where a node is gone for good
+10.0.0.3:7373: no sidecar has responded at this address (cluster.join)
+  Fix: start resilver on that host; if the host is gone for good, run ` + "`resilver node remove NODE`" + ` on any node
+no quorum: rebuilds and failovers are blocked
+  Fix: start a majority of the sidecars; a new cluster needs every node of cluster.join
+the cluster upgrade is waiting for db3: start or upgrade those sidecars, or run ` + "`resilver node remove db3`" + ` if a node is gone for good
+
+cluster orders, seen by db1 at 2026-01-02T03:04:05.000Z; Raft leader (unrelated to the primary): none
 `
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", b.String(), want)
@@ -58,18 +69,20 @@ the sidecars go by older rules, and wait for db3: start or update the sidecar th
 // TestStatusOfANodeCutOff: it says since when, and whom it reaches; no lease is shown
 // that must have expired.
 func TestStatusOfANodeCutOff(t *testing.T) {
-	const cut = "cut off since 2026-01-02T03:04:01.000Z: no leader of the group answers; nothing can be rebuilt; reached: db3, not reached: db1\n"
+	const cut = "db2: isolated since 2026-01-02T03:04:01.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1\n" +
+		"  Fix: start the unreachable sidecars, or restore the network\n\n" +
+		"cluster orders, seen by db2 at 2026-01-02T03:04:59.000Z; Raft leader (unrelated to the primary): none\n"
 	held := &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", Phase: watchdog.PhaseCritical}
 	for want, state := range map[string]watchdog.LeaseState{
 		cut: {},
-		"lease: not known since 2026-01-02T03:04:03.000Z, when the last that was heard of had expired\n" + cut: {Lease: held, Lapsed: at(3)},
-		"lease: db2 rebuilds from db3, critical, token 9, as last heard\n" + cut:                               {Lease: held},
+		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, Lapsed: at(3)},
+		cut + "rebuild lease: db2 rebuilds from db3, critical, token 9 (last known state)\n":               {Lease: held},
 	} {
 		s := admin.StatusOf("orders", "db2", at(59), state)
 		s.CutOffSince, s.Reached, s.Unreached = at(1), []string{"db3"}, []string{"db1"}
 		var b strings.Builder
 		statusText(&b, s)
-		if _, got, _ := strings.Cut(b.String(), "WHAT\n\n"); got != want {
+		if _, got, _ := strings.Cut(b.String(), "NOTE\n\n"); got != want {
 			t.Errorf("got\n%s\nwant\n%s", b.String(), want)
 		}
 	}
@@ -114,7 +127,7 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 
 // TestStatusOfRows: it ends with what is known of the replicas' rows, where anything is.
 func TestStatusOfRows(t *testing.T) {
-	const first = "rows last proven equal to the primary's: "
+	const first = "rows last verified by checksum: "
 	compared := watchdog.Scan{Oldest: "shop.orders"}
 	log := watchdog.LeftOut{Table: "shop.log"}
 	for name, c := range map[string]struct {
@@ -123,14 +136,14 @@ func TestStatusOfRows(t *testing.T) {
 		want     string
 	}{
 		"nobody compares": {here: watchdog.Scan{Off: "it is delayed"}},
-		"not yet":         {here: compared, want: first + "not db2, db3\n"},
-		"of the others":   {db3: at(2), here: watchdog.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, not db2\n"},
+		"not yet":         {here: compared, want: first + "db2, db3 not yet\n"},
+		"of the others":   {db3: at(2), here: watchdog.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 not yet\n"},
 		"all": {db2: at(1), db3: at(2), here: compared,
-			want: first + "db2 at 2026-01-02T03:04:01.000Z (the oldest: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
+			want: first + "db2 at 2026-01-02T03:04:01.000Z (oldest table: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
 		"overdue, and tables left out": {db3: at(2), here: watchdog.Scan{Oldest: "shop.orders", Overdue: true, LeftOut: []watchdog.LeftOut{log, log, log, log}},
-			want: first + "db3 at 2026-01-02T03:04:02.000Z, not db2\n" +
-				"db2: shop.orders was not compared for longer than scan.every; `resilver scan --status` says what it waits for\n" +
-				"db2: tables that are not compared: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` says why\n"},
+			want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 not yet\n" +
+				"db2: the scan of shop.orders is overdue (scan.every)\n  Fix: run `resilver scan --status` on db2 to see why\n" +
+				"db2: tables excluded from scans: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` on db2 says why\n"},
 	} {
 		s := status("", 0)
 		s.Nodes[1].RowsProven, s.Nodes[1].Rows, s.Nodes[2].RowsProven = c.db2, admin.RowsOf(c.here), c.db3
@@ -145,10 +158,10 @@ func TestStatusOfRows(t *testing.T) {
 // TestLeaseLine says what its holder does.
 func TestLeaseLine(t *testing.T) {
 	for want, held := range map[string]watchdog.Holding{
-		"db2 rebuilds from db3, copying, token 9":            {Donor: "db3", Trigger: state.TriggerAuto},
-		"db2 makes a backup from db3, copying, token 9":      {Donor: "db3", Trigger: state.TriggerBackup},
-		"db2 goes back to its old datadir, copying, token 9": {Trigger: state.TriggerRollback},
-		"db2 repairs rows, as they are at db1, token 9":      {Donor: "db1", Trigger: state.TriggerScan},
+		"db2 rebuilds from db3, copying, token 9":        {Donor: "db3", Trigger: state.TriggerAuto},
+		"db2 runs a backup from db3, copying, token 9":   {Donor: "db3", Trigger: state.TriggerBackup},
+		"db2 restores its old datadir, copying, token 9": {Trigger: state.TriggerRollback},
+		"db2 repairs rows from db1, token 9":             {Donor: "db1", Trigger: state.TriggerScan},
 	} {
 		held.Holder, held.Token, held.Phase = "db2", 9, watchdog.PhaseCopying
 		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), watchdog.LeaseState{Leader: "db1", Lease: &held})); got != want {

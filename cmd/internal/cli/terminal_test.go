@@ -54,6 +54,9 @@ func (f full) Cancel(context.Context, string) (admin.CancelAnswer, error) {
 func (f full) Ack(context.Context, string) (admin.AckAnswer, error) {
 	return filled(admin.AckAnswer{Breaker: &watchdog.Breaker{Open: true}, Lease: &watchdog.Holding{}}, f.text), f.no
 }
+func (f full) AckDataLoss(context.Context, string) (admin.AckDataLossAnswer, error) {
+	return filled(admin.AckDataLossAnswer{}, f.text), f.no
+}
 func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildAnswer, error) {
 	return filled(admin.RebuildAnswer{}, f.text), f.no
 }
@@ -115,7 +118,7 @@ func TestTextOfOthersStaysText(t *testing.T) {
 		out := map[string]string{}
 		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]watchdog.Guard{{ID: "lease" + text, Verdict: watchdog.Fail, Reason: text, Cure: text}})} {
 			socket := serve(t, full{&daemon{}, text, no})
-			for _, args := range []string{"status", "plan", "plan --all", "history", "history r", "events", "lease", "doctor --all --config " + file, "rebuild", "cancel", "ack", "resume --node"} {
+			for _, args := range []string{"status", "plan", "plan --all", "history", "history r", "events", "lease", "doctor --all --config " + file, "rebuild", "cancel", "ack", "ack --data-loss", "resume --node"} {
 				words := append(strings.Fields(args), "--socket", socket)
 				if args == "resume --node" {
 					words = []string{"resume", "--node", text + ".", "--socket", socket}
