@@ -29,6 +29,7 @@ type incident struct {
 	mysqld   []string          // further lines of every option file, which override those
 	policy   map[string]string // further keys of the sidecars' configuration
 	ownDisks bool              // the power of each node can be cut
+	loopback bool              // no network namespaces: a browser reaches the page, but nothing can be partitioned
 	binary   string            // the resilver that all nodes start with; empty: the one under test
 	clients  int               // 0: defaultClients
 
@@ -131,7 +132,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	maps.Copy(policy, c.policy)
 
 	r := &incidentRun{failing: newFailing(t, c.semiSync), ctx: t.Context()}
-	r.Cluster = upWith(t, lab.Options{Engine: engine, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: true, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
+	r.Cluster = upWith(t, lab.Options{Engine: engine, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
 	r.db1, r.db2, r.db3 = r.Node(1), r.Node(2), r.Node(3)
 	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
 

@@ -120,7 +120,7 @@ func replicasStopAcknowledging(r *incidentRun) {
 		if (state.State{Conditions: self.Conditions}).Has(state.OwnTransactions) {
 			r.t.Errorf("%s is called errant: %s", n.Name, self.Detail)
 		}
-		if _, plan := resilver(r.t, n, "plan"); strings.Contains(plan, "only this node has") || strings.Contains(plan, "to be archived") {
+		if _, plan := resilver(r.t, n, "plan"); strings.Contains(plan, n.Name+" has errant transactions: ") || strings.Contains(plan, "to be archived") {
 			r.t.Errorf("the plan of %s finds errant transactions:\n%s", n.Name, plan)
 		}
 	}

@@ -121,7 +121,7 @@ func isolateAndWatchStatus(r *incidentRun) {
 				r.t.Fatalf("the isolated primary says:\n%s", said)
 			}
 		}
-		if !strings.Contains(status, "db1 is fenced and cut off") || !strings.Contains(status, "another node may be the primary") {
+		if !strings.Contains(status, "db1 is fenced (read-only) because it cannot reach a quorum") || !strings.Contains(status, "another node may be the primary") {
 			r.t.Fatalf("the isolated primary says:\n%s", status)
 		}
 		return status

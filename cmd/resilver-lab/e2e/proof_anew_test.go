@@ -28,7 +28,7 @@ func TestConfiguredAnewInStage(t *testing.T) {
 	gate := gated(t, c, n)
 	must(t, n.SQL(t.Context(), "STOP REPLICA", "CHANGE REPLICATION SOURCE TO SOURCE_USER='repl2', SOURCE_PASSWORD='in-no-error'", "START REPLICA"))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	left.asItWas(t, ended(t, n, 1, 3*time.Minute), `its replication was configured anew: user was "repl", is "repl2", password is another`)
+	left.asItWas(t, ended(t, n, 1, 3*time.Minute), `replication was reconfigured: user changed from "repl" to "repl2", password changed`)
 	cli(t, n, 0, "resume")
 	healed(t, n, 2)
 	if status, err := n.Replica(t.Context()); err != nil || status["Source_User"] != "repl2" {
@@ -39,7 +39,7 @@ func TestConfiguredAnewInStage(t *testing.T) {
 	gate = gated(t, c, n)
 	must(t, primary.SQL(t.Context(), "ALTER USER repl2@'%' ACCOUNT LOCK"))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	left.asItWas(t, waits(t, n, ""), "guard source-account: ")
+	left.asItWas(t, waits(t, n, ""), "safety check source-account: ")
 }
 
 // gated breaks a replica and returns when its copy is there; the file that is

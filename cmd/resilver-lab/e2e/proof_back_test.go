@@ -40,7 +40,7 @@ func rolledBack(t *testing.T, engine string) {
 		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)
-	if !strings.Contains(r.Error, "; it logged: ") {
+	if !strings.Contains(r.Error, "; mysqld logged: ") {
 		t.Error("history has none of the new server's own words")
 	}
 	before.untouched(t, n)

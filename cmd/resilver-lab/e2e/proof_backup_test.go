@@ -33,7 +33,7 @@ func backsUp(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, n.Set(map[string]string{"rebuild.deadlines": "{}", "backup.dirs": "[" + dir + "]"}))
 	restartWith(t, n, "keep.written=kill")
 	together(t, c)
-	if code, said := resilver(t, n, "backup", "--to", c.Dir); code != 2 || !strings.Contains(said, "is in none of") {
+	if code, said := resilver(t, n, "backup", "--to", c.Dir); code != 2 || !strings.Contains(said, "is outside the allowed directories") {
 		t.Errorf("backup to elsewhere: exit code %d: %s", code, said)
 	}
 	cli(t, n, 0, "backup", "--to", dir)

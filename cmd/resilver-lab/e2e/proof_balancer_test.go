@@ -72,7 +72,7 @@ func candidates(t *testing.T, c *lab.Cluster) {
 	}))
 	checked(t, db2, "/candidate", 503, "db2 has purged binary logs that db3 needs")
 	checked(t, db2, "/replica", 200, `"reason":null`)
-	checked(t, db3, "/replica", 503, "replication does not run: stopped")
+	checked(t, db3, "/replica", 503, "replication is not running: stopped")
 }
 
 // checked waits until a health check of a node says that.

@@ -32,7 +32,7 @@ func schemaChanges(t *testing.T, engine string) {
 		r := ended(t, n, drills, time.Minute)
 		// MariaDB's tool itself cannot stand all of it; what is held against the
 		// primary must.
-		torn := strings.Contains(r.Error, "by mariabackup")
+		torn := strings.Contains(r.Error, "method mariabackup")
 		if r.DonorFault != "" || code != 0 && r.Outcome != watchdog.Cancelled && !torn {
 			t.Errorf("drill %d: %s: %s; donor fault %q: %s", drills, r.Outcome, r.Error, r.DonorFault, said)
 		}

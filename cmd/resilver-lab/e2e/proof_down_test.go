@@ -205,7 +205,7 @@ func diesInStop(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	cli(t, n, 0, "pause", "--reason", "so that its copy waits")
 	ruin(t, n)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	waitsInVain(t, n, 1, "does not answer")
+	waitsInVain(t, n, 1, "mysqld on "+n.Name+" is unreachable")
 	cli(t, n, 0, "resume")
 	letBe(t, n)
 	if now := statOf(t, n); now != dir {
@@ -238,7 +238,7 @@ func TestDeadServerComesBack(t *testing.T) {
 	cli(t, c.Node(1), 0, "pause", "--reason", "so that its copy waits")
 	n.Env()
 	must(t, n.StartSidecar())
-	waitsInVain(t, n, 1, "the sidecar ended")
+	waitsInVain(t, n, 1, "the sidecar exited")
 	cli(t, n, 0, "resume")
 	letBe(t, n)
 

@@ -124,7 +124,7 @@ func givesWay(t *testing.T, c *lab.Cluster, n, broken *lab.Node, gate string) {
 	breakIt(t, c, broken, "row-missing")
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the drill to give way", func(context.Context) (bool, string) {
 		b, err := os.ReadFile(n.SidecarLog())
-		return err == nil && strings.Contains(string(b), "drill gives way"), fmt.Sprint(err)
+		return err == nil && strings.Contains(string(b), "cancelling the drill for higher-priority work"), fmt.Sprint(err)
 	}))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	if r := ended(t, n, 3, time.Minute); r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, broken.Name+" is divergent") {
@@ -138,7 +138,7 @@ func fails(t *testing.T, n *lab.Node) {
 	t.Helper()
 	code, said := resilver(t, n, "drill", "--follow")
 	r := ended(t, n, 4, time.Minute)
-	if code != 1 || r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "not done within 1ms") {
+	if code != 1 || r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "timed out after 1ms") {
 		t.Errorf("exit code %d, %s: %s: %s", code, r.Outcome, r.Error, said)
 	}
 	s, err := n.Status(t.Context())

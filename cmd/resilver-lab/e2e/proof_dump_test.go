@@ -28,7 +28,7 @@ func TestDumpAtThePrimary(t *testing.T) {
 		if err != nil {
 			return false, err.Error()
 		}
-		return strings.Contains(strings.Join(plan.Warnings, " "), "as after a dump"), fmt.Sprint(plan.Warnings)
+		return strings.Contains(strings.Join(plan.Warnings, " "), "from a dump restored with SET GTID_PURGED"), fmt.Sprint(plan.Warnings)
 	}))
 	for _, n := range []*lab.Node{c.Node(2), c.Node(3)} {
 		if ended := rebuilds(t, n); ended > 0 {

@@ -184,7 +184,7 @@ func (cu cure) take(t *testing.T, c *lab.Cluster) {
 }
 
 // numbersLacking is MariaDB's refusal until the primary has numbered as far as this node, with its cure.
-var numbersLacking = regexp.MustCompile("once the primary has written (\\d+) more .* each `FLUSH QUERY CACHE`")
+var numbersLacking = regexp.MustCompile("once the primary has written (\\d+) more .* run `FLUSH QUERY CACHE`")
 
 // endLoadSession has the load look for the primary anew. It is root, whom MariaDB's read_only does
 // not refuse as it does an application.

@@ -34,7 +34,7 @@ func frozenInStop(t *testing.T, engine string) {
 	must(t, n.Signal(lab.Mysqld, syscall.SIGSTOP))
 	t.Cleanup(func() { _ = n.Signal(lab.Mysqld, syscall.SIGCONT) })
 	must(t, os.WriteFile(gate, nil, 0o644))
-	waitsInVain(t, n, 1, "does not answer")
+	waitsInVain(t, n, 1, "mysqld is not responding")
 	breakIt(t, c, other, "row-missing")
 	r := healed(t, other, 1)
 	must(t, lab.WaitFor(t.Context(), 10*time.Second, "policy.systemic_window to be over", func(context.Context) (bool, string) {
@@ -53,7 +53,7 @@ func frozenInStop(t *testing.T, engine string) {
 	sneakSQL(t, n, "ALTER USER resilver@localhost ACCOUNT LOCK")
 	hangUp(t, n)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	waits(t, n, "guard server")
+	waits(t, n, "safety check server")
 	cli(t, n, 0, "pause", "--reason", "to be looked at")
 	sneakSQL(t, n, "ALTER USER resilver@localhost ACCOUNT UNLOCK")
 	if now := n.PID(lab.Mysqld); now != pid {

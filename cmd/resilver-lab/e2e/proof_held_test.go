@@ -106,10 +106,10 @@ func errantIsRefused(t *testing.T, engine string) {
 		why string
 	}{
 		{donor, map[string]string{
-			lab.MySQL:   "the copy has transactions that the primary does not have: ",
-			lab.MariaDB: "the copy may have transactions of the donor that the primary does not have: ",
+			lab.MySQL:   "the clone has transactions that the primary lacks: ",
+			lab.MariaDB: "the clone may contain errant transactions from the donor: ",
 		}[engine]},
-		{n, "guard errant: "},
+		{n, "safety check errant: "},
 	} {
 		gate := filepath.Join(t.TempDir(), "go-on")
 		restartWith(t, n, "stage.begin=wait:"+gate)
@@ -149,7 +149,7 @@ func errantIsRefused(t *testing.T, engine string) {
 		}
 	}
 	for _, d := range plan.Donors {
-		if why := strings.Join(d.Reasons, "; "); d.Name == donor.Name && !strings.Contains(why, "has transactions that the primary does not have") {
+		if why := strings.Join(d.Reasons, "; "); d.Name == donor.Name && !strings.Contains(why, "has errant transactions") {
 			t.Errorf("donor %s: %s", d.Name, why)
 		}
 	}

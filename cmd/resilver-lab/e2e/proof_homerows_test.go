@@ -81,7 +81,7 @@ func withRowsOfItsOwn(t *testing.T, c *lab.Cluster, old, next, other *lab.Node) 
 	ended := rebuilds(t, next)
 	comesBack(t, old)
 
-	says(t, next, old, state.FormerPrimary, "rows of lab.parents")
+	says(t, next, old, state.FormerPrimary, "rows in lab.parents")
 	says(t, next, old, state.FormerPrimary, "`resilver rejoin`")
 	if now := rebuilds(t, next); now != ended {
 		t.Errorf("%d rebuilds were begun before anybody has asked", now-ended)

@@ -91,7 +91,7 @@ func theirsInTheWay(t *testing.T, n, donor *lab.Node) (drop func()) {
 func refusesTheirs(t *testing.T, n, donor *lab.Node) {
 	t.Helper()
 	before := entriesElsewhere(t, n)
-	refusesFor(t, n, "staging-place", donor.Name+"'s tablespaces")
+	refusesFor(t, n, "staging-place", "external tablespaces of "+donor.Name)
 	for name, ino := range before {
 		if strings.HasPrefix(name, "ib/") && entriesElsewhere(t, n)[name] != ino {
 			t.Errorf("%s: a refusal has touched %s", n.Name, name)

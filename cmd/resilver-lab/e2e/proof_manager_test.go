@@ -63,7 +63,7 @@ func TestForeignManager(t *testing.T) {
 	reached(t, gate)
 	command(t, stop)
 	must(t, os.WriteFile(gate, nil, 0o644))
-	waits(t, n, "guard serv")
+	waits(t, n, "safety check serv")
 	quiet(t, c, 1, 3*brokenFor)
 	if err := exec.Command(status[0], status[1:]...).Run(); err == nil {
 		t.Error("mysqld was started, and a person had stopped it")

@@ -38,7 +38,7 @@ func mistakesAreNamed(t *testing.T, engine string) {
 	if engine == lab.MySQL { // auth_socket asks for no password
 		user, wrongLogin = "stranger", map[string]string{"mysql.user": "stranger"}
 	}
-	denied := `node db2 is unknown \(own-account\) since \S+: .*: Access denied for user '` + user + `'@'localhost'.*\nwould wait\nwhat ends it: .resilver install. makes the account; .*`
+	denied := `node db2 is unknown \(own-account\) since \S+: .*: Access denied for user '` + user + `'@'localhost'.*\nwould wait\nFix: run .resilver install. on db2 to create the account, .*`
 	for _, m := range []struct {
 		name string
 		set  map[string]string
@@ -46,11 +46,11 @@ func mistakesAreNamed(t *testing.T, engine string) {
 		why  string // a rebuild is refused
 	}{
 		{"no socket there", map[string]string{"mysql.socket": absent},
-			`node db2 is unreachable \(server-down\) since \S+: mysqld runs as process \d+ and does not answer: connect to ` + absent + `: server is down: dial unix ` + absent + `: connect: no such file or directory\nwould wait\nwhat ends it: wait where it is still starting, else correct mysql.socket`,
-			"its manager runs it"},
+			`node db2 is unreachable \(server-down\) since \S+: mysqld is running as process \d+ but not responding: connect to ` + absent + `: server is down: dial unix ` + absent + `: connect: no such file or directory\nwould wait\nFix: wait if it is still starting; otherwise correct mysql.socket on db2`,
+			"the service manager is running mysqld"},
 		{"the login", wrongLogin, denied, "Access denied"},
 		{"another node's server", map[string]string{"mysql.socket": c.Node(3).Socket}, `node db2 is healthy.*`,
-			"does not run the server on " + c.Node(3).Datadir + "/, which is process "},
+			"does not manage the mysqld on " + c.Node(3).Datadir + "/ (process "},
 	} {
 		must(t, n.Set(m.set))
 		sidecarAnew(t, n)
@@ -70,7 +70,7 @@ func mistakesAreNamed(t *testing.T, engine string) {
 
 	// What cannot be read at all is refused at once.
 	for path, says := range map[string]string{
-		absent:              `mysql.password_file: ` + absent + ` does not exist; make it, with mode 0600`,
+		absent:              `mysql.password_file: ` + absent + ` does not exist; create it with mode 0600`,
 		file("open", 0o644): `mysql.password_file: .*/open .*; chmod 600 .*/open`,
 	} {
 		must(t, n.Set(map[string]string{"mysql.password_file": path}))
@@ -89,13 +89,13 @@ func mistakesAreNamed(t *testing.T, engine string) {
 		args []string
 		says string
 	}{
-		{[]string{"rebuild", "--from", "db9"}, "resilver: --from db9: no node of this cluster has that name; `resilver status` lists them\n"},
-		{[]string{"rebuild", "--from", "db2"}, "resilver: --from db2: a node is never its own donor\n"},
-		{[]string{"rebuild", "--method", "tar"}, "resilver: method \"tar\" is not known; there are clone, mariabackup and xtrabackup\n"},
-		{[]string{"rebuild", "--override", "luck"}, "resilver: no guard is called \"luck\"; `resilver plan` lists them\n"},
-		{[]string{"pause", "--reason", "x", "--node", "db9"}, "resilver: no node is called \"db9\"; `resilver status` lists them\n"},
-		{[]string{"resume", "--node", "db9"}, "resilver: no node is called \"db9\"; `resilver status` lists them\n"},
-		{[]string{"history", "r9"}, "resilver: there is no rebuild r9 in the history: `resilver history` lists them\n"},
+		{[]string{"rebuild", "--from", "db9"}, "resilver: --from db9: no such node in the cluster; `resilver status` lists the nodes\n"},
+		{[]string{"rebuild", "--from", "db2"}, "resilver: --from db2: a node cannot be its own donor\n"},
+		{[]string{"rebuild", "--method", "tar"}, "resilver: unknown method \"tar\"; use clone, mariabackup or xtrabackup\n"},
+		{[]string{"rebuild", "--override", "luck"}, "resilver: unknown safety check \"luck\"; `resilver plan` lists them\n"},
+		{[]string{"pause", "--reason", "x", "--node", "db9"}, "resilver: unknown node \"db9\"; `resilver status` lists the nodes\n"},
+		{[]string{"resume", "--node", "db9"}, "resilver: unknown node \"db9\"; `resilver status` lists the nodes\n"},
+		{[]string{"history", "r9"}, "resilver: the history has no entry r9: `resilver history` lists them\n"},
 	} {
 		_, stderr, code, err := n.Resilver(t.Context(), m.args...)
 		must(t, err)
@@ -122,7 +122,7 @@ func missing(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	if n.Engine() == lab.MySQL {
 		must(t, donor.SQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", "UNINSTALL PLUGIN clone", "SET GLOBAL super_read_only=1"))
 	} else {
-		says = "db3: mariadb-backup is in none of [/nowhere]: install it, or put its directory on the sidecar's PATH"
+		says = "db3: mariadb-backup not found in [/nowhere]: install it, or add its directory to the sidecar's PATH"
 		must(t, donor.StopSidecar(t.Context()))
 		donor.Env("PATH=/nowhere")
 		must(t, donor.StartSidecar())
@@ -149,10 +149,10 @@ func missing(t *testing.T, c *lab.Cluster, n *lab.Node) {
 func down(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, n.StopServer(t.Context()))
-	saysPlan(t, n, `node db2 is unreachable \(server-down\) since \S+: mysqld does not answer: connect to `+n.Socket+`: server is down: .*\n.*\n.*where it runs, correct mysql.socket`)
+	saysPlan(t, n, `node db2 is unreachable \(server-down\) since \S+: mysqld is not responding: connect to `+n.Socket+`: server is down: .*\n.*\n.*if it is running, correct mysql.socket`)
 	_, stderr, code, err := n.Resilver(t.Context(), "supervise", "--start", "--config", n.Config)
 	must(t, err)
-	if want := "resilver: start mysqld: the supervisor cannot be reached: dial unix " + n.SuperviseSocket() + ": connect: no such file or directory; is `resilver supervise` running, with this state_dir?\n"; code != 4 || stderr != want {
+	if want := "resilver: start mysqld: the supervisor is unreachable: dial unix " + n.SuperviseSocket() + ": connect: no such file or directory; check that `resilver supervise` is running with the same state_dir\n"; code != 4 || stderr != want {
 		t.Errorf("nobody to start it: exit code %d: %s", code, stderr)
 	}
 	must(t, n.StartServer(t.Context()))

@@ -46,7 +46,7 @@ func noCopyForNothing(t *testing.T, engine string) {
 	free := fill(t, disk, int64(wanted-40)<<20)
 	defer free()
 	breakIt(t, c, n, "row-missing")
-	refusesSaying(t, n, "disk-space", "old data kept for", time.Minute)
+	refusesSaying(t, n, "disk-space", ", kept for ", time.Minute)
 	cure := guardOf(t, n, "disk-space").Cure
 	dir := regexp.MustCompile("`rm -rf (" + regexp.QuoteMeta(disk) + "/[^ `]+/old/[^ `]+)`").FindStringSubmatch(cure)
 	if dir == nil {

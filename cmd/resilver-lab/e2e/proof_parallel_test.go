@@ -18,7 +18,7 @@ import (
 
 // preparedSaid is what the sidecar logs before it starts a copy once more to
 // roll transactions back that it carries.
-const preparedSaid = "the copy has prepared transactions"
+const preparedSaid = "rolling back prepared transactions in the clone"
 
 // TestTrapR21PreparedTransactions: MariaDB's replicas apply in parallel while
 // many clients write. One transaction waits for a lock at the donor, those

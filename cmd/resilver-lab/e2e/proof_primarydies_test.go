@@ -54,7 +54,7 @@ func failoverNight(t *testing.T, engine string) {
 		}
 	}
 	certify(10 * time.Minute)
-	statusSays(t, db2, "it would not be failed over, though policy.failover is auto: the certificates of db1")
+	statusSays(t, db2, "automatic failover is inactive although policy.failover is auto: the certificates of db1")
 	must(t, lab.WaitFor(ctx, time.Minute, "the end of the lease", func(ctx context.Context) (bool, string) {
 		status, err := db2.Status(ctx)
 		return err == nil && status.FailoverSeconds == nil && isOpen(ctx, db1), fmt.Sprint(err)
@@ -65,8 +65,8 @@ func failoverNight(t *testing.T, engine string) {
 	// A pause holds it, and an operator goes on.
 	says(db2, 0, "", "pause", "--reason", "a move")
 	must(t, db1.StopServer(ctx))
-	statusSays(t, db3, "NO NODE TAKES WRITES: the primary db1 is dead, and is not failed over: resilver is paused")
-	says(db3, 0, "db2 is the primary now, in the place of db1", "switch", "db2")
+	statusSays(t, db3, "NO NODE TAKES WRITES: the primary db1 has failed, and automatic failover is blocked: resilver is paused")
+	says(db3, 0, "db2 is now the primary, replacing db1", "switch", "db2")
 	says(db2, 0, "", "resume")
 	f.restart()
 	f.leased()
@@ -90,9 +90,9 @@ func failoverNight(t *testing.T, engine string) {
 	if err := <-large; err == nil {
 		t.Error("a commit was acknowledged that no replica has")
 	}
-	says(db3, 0, "in the place of db2: failed over; writes rested", "events")
-	says(db3, 0, "nothing that was acknowledged is lost", "events")
-	if _, said := resilver(t, db3, "events"); strings.Contains(said, "failed over; writes rested 1m") {
+	says(db3, 0, "is the primary now: failover from db2; write downtime", "events")
+	says(db3, 0, "no acknowledged write was lost", "events")
+	if _, said := resilver(t, db3, "events"); strings.Contains(said, "failover from db2; write downtime 1m") {
 		t.Error(said)
 	}
 	says(db3, 0, "failover", "history")
@@ -101,7 +101,7 @@ func failoverNight(t *testing.T, engine string) {
 
 	// A switch hands the lease on.
 	f.leased()
-	says(db1, 0, "is the primary now", "switch")
+	says(db1, 0, "is now the primary", "switch")
 
 	f.lostNothing()
 }

@@ -113,7 +113,7 @@ func (p promoted) leftAlone(t *testing.T, rebuilds int) {
 	n := p.node
 	r := ended(t, n, rebuilds, 3*time.Minute)
 	// By what the other nodes say, or by a look at the server itself.
-	why := regexp.MustCompile(`accepts writes and (follows nobody|does not replicate), but the primary is db1|was it promoted\?`)
+	why := regexp.MustCompile(`is writable and (has no source|not replicating), but the primary is db1|may have been promoted`)
 	if r.Outcome != watchdog.Cancelled || !why.MatchString(r.Error) {
 		t.Errorf("outcome %s, want cancelled and why: %s", r.Outcome, r.Error)
 	}

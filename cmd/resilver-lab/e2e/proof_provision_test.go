@@ -30,7 +30,7 @@ func provision(t *testing.T, engine string) {
 	provisionMistakes(t, c)
 	stopLoad := underLoad(t, c)
 	refusesProvision(t, c.Node(1), "replicate from")
-	refusesProvision(t, n, "a replica is rebuilt without --provision")
+	refusesProvision(t, n, "rebuild a replica without --provision")
 
 	must(t, n.Empty(t.Context()))
 	open := opened(t, n)
@@ -59,7 +59,7 @@ func provision(t *testing.T, engine string) {
 	provisionedAtOnce(t, c, n)
 	stopLoad()
 	equal(t, c)
-	if code, said := resilver(t, n, "plan", "--rollback"); code != 0 || !strings.Contains(said, "had no source") {
+	if code, said := resilver(t, n, "plan", "--rollback"); code != 0 || !strings.Contains(said, "is from an empty server with no replication source") {
 		t.Errorf("plan --rollback: exit code %d: %s", code, said)
 	}
 }
@@ -143,7 +143,7 @@ func refusesWhatItHolds(t *testing.T, n *lab.Node) {
 		dirty(t, n, made.drop)
 	}
 	must(t, n.SQL(t.Context(), "CREATE DATABASE shop", "DROP DATABASE shop"))
-	refusesProvision(t, n, "transactions that the primary lacks")
+	refusesProvision(t, n, "errant transactions (if they are not needed")
 	forget(t, n)
 	provisionable(t, n)
 }
@@ -212,7 +212,7 @@ func provisionKilled(t *testing.T, c *lab.Cluster, n *lab.Node, point string, re
 	cli(t, c.Node(1), 0, "pause", "--reason", "so that its copy waits")
 	n.Env()
 	must(t, n.StartSidecar())
-	waitsInVain(t, n, rebuilds, "the sidecar ended")
+	waitsInVain(t, n, rebuilds, "the sidecar exited")
 	cli(t, n, 0, "resume")
 	asItWas(t, n, before, pid, open)
 }
@@ -291,5 +291,5 @@ func provisionedAtOnce(t *testing.T, c *lab.Cluster, n *lab.Node) {
 		t.Errorf("by %q, trigger %s", r.By, r.Trigger)
 	}
 	together(t, c)
-	refusesProvision(t, n, "a replica is rebuilt without --provision")
+	refusesProvision(t, n, "rebuild a replica without --provision")
 }

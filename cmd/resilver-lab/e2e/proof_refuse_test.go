@@ -105,7 +105,7 @@ func refusedAndDivergent(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, n.SQL(ctx, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"))
 	cli(t, n, 0, "resume", "--node", n.Name)
 	diagnosed(t, n, state.ClassDivergent)
-	refusesSaying(t, n, "source-account", "receiver error 1045", time.Minute)
+	refusesSaying(t, n, "source-account", "I/O thread error 1045", time.Minute)
 	refusesRebuild(t, n, "source-account")
 }
 
@@ -178,7 +178,7 @@ func TestRefusals(t *testing.T) {
 	refuses(t, db2, "disk-space", time.Minute)
 	_, stderr, code, err := db2.Resilver(ctx, "rebuild", "--override", "disk-space")
 	must(t, err)
-	if code != 2 || !strings.Contains(stderr, "guard disk-space cannot be overridden") {
+	if code != 2 || !strings.Contains(stderr, "safety check disk-space cannot be overridden") {
 		t.Errorf("disk-space overridden: exit code %d: %s", code, stderr)
 	}
 	// Observe: it says what it would do.

@@ -25,7 +25,7 @@ func personRollsBack(t *testing.T, c *lab.Cluster, n *lab.Node, old identity, fi
 	t.Helper()
 	settled(t, n)
 	fresh := identityOf(t, n)
-	if code, said := resilver(t, n, "plan", "--rollback"); code != 0 || !strings.Contains(said, "would go back\n") || !strings.Contains(said, first.ID) {
+	if code, said := resilver(t, n, "plan", "--rollback"); code != 0 || !strings.Contains(said, "would roll back to the old datadir\n") || !strings.Contains(said, first.ID) {
 		t.Errorf("plan --rollback: exit code %d: %s", code, said)
 	}
 	closed := neverWritable(t, n)

@@ -54,7 +54,7 @@ func (s *scanned) leavesSeveral(t *testing.T) {
 	}
 	for i, n := range replicas {
 		code, said := resilver(t, n, "scan", "still.rows")
-		if v, err := n.Value(t.Context(), "SELECT v FROM still.rows WHERE id = 2"); code != 1 || !strings.Contains(said, "on "+replicas[1-i].Name+" too") || v != "theirs" || err != nil {
+		if v, err := n.Value(t.Context(), "SELECT v FROM still.rows WHERE id = 2"); code != 1 || !strings.Contains(said, "also differ from the primary on "+replicas[1-i].Name) || v != "theirs" || err != nil {
 			t.Errorf("%s: %d, %s; the row has %q, %v", n.Name, code, said, v, err)
 		}
 		is, err := n.Scan(t.Context())
@@ -83,7 +83,7 @@ func (s *scanned) leavesExcluded(t *testing.T) {
 		"SET SESSION binlog_format = STATEMENT", "REPLACE INTO percona.checksums SELECT 1, CRC32(@@datadir)"))
 	for _, n := range replicas {
 		follows(t, n, primary)
-		if code, said := resilver(t, n, "scan"); code != 0 || !strings.Contains(said, "left out: percona.checksums: verify.exclude has percona\n") {
+		if code, said := resilver(t, n, "scan"); code != 0 || !strings.Contains(said, "skipped: percona.checksums: matches the verify.exclude pattern percona\n") {
 			t.Errorf("%s: %d, %s", n.Name, code, said)
 		}
 		if code, said := resilver(t, n, "scan", "percona.checksums"); code != 3 || !strings.Contains(said, "resilver config verify.exclude") {
@@ -188,7 +188,7 @@ func (s *scanned) repaired(t *testing.T, n *lab.Node, w *writer) {
 		}
 		held = nil
 		for _, d := range is.Differ {
-			if d.Why == "" || d.Missing+d.Other > 0 && !strings.Contains(d.Why, "in the way") {
+			if d.Why == "" || d.Missing+d.Other > 0 && !strings.Contains(d.Why, "conflicts on a unique key") {
 				return false, fmt.Sprintf("%s: %s", &d, d.Why)
 			}
 			held = append(held, d.TableName.String())

@@ -29,7 +29,7 @@ func TestMySQL80(t *testing.T) {
 	db2, db3 := c.Node(2), c.Node(3)
 	stopLoad := underLoad(t, c)
 	for _, n := range []*lab.Node{db2, db3} {
-		if code, said := resilver(t, n, "doctor"); code != 0 || !strings.Contains(said, "not proven yet on MySQL 8.0") {
+		if code, said := resilver(t, n, "doctor"); code != 0 || !strings.Contains(said, "rebuilds are untested on MySQL 8.0") {
 			t.Errorf("doctor of %s: exit code %d: %s", n.Name, code, said)
 		}
 	}
@@ -42,7 +42,7 @@ func TestMySQL80(t *testing.T) {
 		}
 		for _, n := range s.Nodes {
 			if n.Name == db2.Name {
-				return strings.Contains(n.Detail, "not proven yet on MySQL 8.0") && strings.Contains(n.Cure, "resilver rebuild"), n.Detail
+				return strings.Contains(n.Detail, "rebuilds are untested on MySQL 8.0") && strings.Contains(n.Cure, "resilver rebuild"), n.Detail
 			}
 		}
 		return false, "no such node"

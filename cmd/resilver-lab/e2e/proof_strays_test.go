@@ -44,7 +44,7 @@ func withoutDataIsSpared(t *testing.T, engine string) {
 	r := healed(t, n, 1)
 	stopLoad()
 	i := slices.IndexFunc(r.Guards, func(g watchdog.Guard) bool { return g.ID == "errant" })
-	if g := r.Guards[i]; g.Verdict != watchdog.Pass || !strings.Contains(g.Value, "without data (ANALYZE TABLE lab.faults, FLUSH") {
+	if g := r.Guards[i]; g.Verdict != watchdog.Pass || !strings.Contains(g.Value, "no data changes (ANALYZE TABLE lab.faults, FLUSH") {
 		t.Errorf("the guard does not say what was left behind: %+v", g)
 	}
 	if r.Archive != nil {
@@ -59,5 +59,5 @@ func withoutDataIsSpared(t *testing.T, engine string) {
 	} else {
 		must(t, c.Node(1).SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('behind it')"))
 	}
-	refusesSaying(t, n, "errant", "rows of lab.mine", time.Minute)
+	refusesSaying(t, n, "errant", "rows in lab.mine", time.Minute)
 }

@@ -32,7 +32,7 @@ func switchDay(t *testing.T, engine string) {
 	}
 	s.whole()
 	must(t, db2.SQL(ctx, "STOP REPLICA SQL_THREAD"))
-	says(db3, 3, "FAIL  candidate: the applier of db2 is stopped", "switch", "db2")
+	says(db3, 3, "FAIL  candidate: the SQL thread on db2 is stopped", "switch", "db2")
 	says(db3, 0, "db3 would become the primary", "switch", "--plan")
 	must(t, db2.SQL(ctx, "START REPLICA"))
 	s.whole()
@@ -40,7 +40,7 @@ func switchDay(t *testing.T, engine string) {
 
 	must(t, db1.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		_, err := conn.ExecContext(ctx, "LOCK TABLES lab.faults WRITE")
-		says(db3, 1, "the switch was given up, and db1 is open again: close db1", "switch", "db2")
+		says(db3, 1, "the switchover was aborted, and db1 is writable again: set db1 read-only", "switch", "db2")
 		if _, still := conn.ExecContext(ctx, "UNLOCK TABLES"); still != nil {
 			t.Errorf("the session that was in the way: %v", still)
 		}
@@ -51,19 +51,19 @@ func switchDay(t *testing.T, engine string) {
 	}
 	must(t, lab.WaitFor(ctx, time.Minute, "its event", func(ctx context.Context) (bool, string) {
 		events, _, _, _ := db3.Resilver(ctx, "events")
-		return strings.Contains(events, "was given up"), events
+		return strings.Contains(events, "was aborted"), events
 	}))
 
-	says(db3, 0, "db2 is the primary now, in the place of db1", "switch", "db2")
+	says(db3, 0, "db2 is now the primary, replacing db1", "switch", "db2")
 	takesWrites(t, db2)
-	says(db1, 0, "db2 is the primary already", "switch", "db2")
+	says(db1, 0, "db2 is already the primary", "switch", "db2")
 	says(db1, 3, "the primary is db2", "open")
 	s.whole()
 	must(t, lab.WaitFor(ctx, time.Minute, "the programs and the events", func(ctx context.Context) (bool, string) {
 		lines, _ := os.ReadFile(told)
 		events, _, _, _ := db3.Resilver(ctx, "events")
 		said, all := string(lines)+events, true
-		for _, words := range []string{"db1 primary db1", "db1 replica db2", "db2 primary db2", "in the place of db1: switched by", "has run for the role replica"} {
+		for _, words := range []string{"db1 primary db1", "db1 replica db2", "db2 primary db2", "switchover from db1, requested by", "hook ran for role replica"} {
 			all = all && strings.Contains(said, words)
 		}
 		return all && strings.Count(string(lines), "\n") == 3, said
@@ -76,10 +76,10 @@ func switchDay(t *testing.T, engine string) {
 	must(t, db3.StopSidecar(ctx))
 	must(t, db2.Kill(ctx, lab.Mysqld))
 	statusSays(t, db2, "resilver open --no-majority")
-	if says(db2, 3, "no majority", "open"); isOpen(ctx, db2) {
+	if says(db2, 3, "no quorum to confirm the primary", "open"); isOpen(ctx, db2) {
 		t.Fatal("db2 is open without a majority")
 	}
-	says(db2, 0, "takes writes", "open", "--no-majority")
+	says(db2, 0, "is the primary and is writable", "open", "--no-majority")
 	_, err := s.client.Rested(ctx, time.Minute)
 	must(t, err)
 	takesWrites(t, db2)

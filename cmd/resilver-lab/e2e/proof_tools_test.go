@@ -38,11 +38,11 @@ func TestBadToolsAreRefused(t *testing.T) {
 	const ok = "echo '[00] 2026-11-23 09:15:46 completed OK!' >&2"
 	versionIs := `[ "$1" = --version ] && exec REAL "$@"; `
 	for _, bad := range []struct{ name, script, says string }{
-		{"of another version", "echo 'mariadb-backup based on MariaDB server 11.4.2-MariaDB' >&2", "of version 11.4"},
-		{"says nothing of its version", "echo hello", "not understood"},
+		{"of another version", "echo 'mariadb-backup based on MariaDB server 11.4.2-MariaDB' >&2", "is version 11.4"},
+		{"says nothing of its version", "echo hello", "unexpected output"},
 		{"prints success and fails", versionIs + `REAL "$@"; exit 1`, "exit status 1"},
 		{"fails after its last byte", versionIs + `REAL "$@"; echo 'Error: cannot release the lock' >&2; exit 3`, "cannot release the lock"},
-		{"ends without its word", versionIs + `REAL "$@" 2>/dev/null`, "without"},
+		{"ends without its word", versionIs + `REAL "$@" 2>/dev/null`, "but did not print"},
 		{"a stream cut off", versionIs + `REAL "$@" | head -c 1000000; ` + ok, "exit status 1"},
 		{"a garbled stream", versionIs + "head -c 1000000 /dev/urandom; " + ok, "exit status 1"},
 		{"an empty stream", versionIs + ok, "empty"},

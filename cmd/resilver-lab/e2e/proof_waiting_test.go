@@ -35,11 +35,11 @@ func finishedCopyGoesOn(t *testing.T, engine string) {
 	must(t, n.Kill(t.Context(), lab.Sidecar))
 	n.Env()
 	must(t, n.StartSidecar())
-	waited := waits(t, n, "the sidecar ended")
+	waited := waits(t, n, "the sidecar exited")
 	refuses(t, n, "paused", time.Minute)
 	must(t, lab.WaitFor(t.Context(), time.Minute, "another node to tell of it", func(context.Context) (bool, string) {
 		_, said := resilver(t, c.Node(1), "status")
-		return strings.Contains(said, "its finished copy waits: paused") && strings.Contains(said, "resilver cancel"), said
+		return strings.Contains(said, "its clone is ready, but the swap is blocked by safety check paused") && strings.Contains(said, "resilver cancel"), said
 	}))
 	if code, said := resilver(t, n, "rebuild", "--wipe-first"); code != 3 || !strings.Contains(said, "resilver cancel") {
 		t.Errorf("another rebuild beside it: exit code %d: %s", code, said)

@@ -41,7 +41,7 @@ func wipeFirst(t *testing.T, engine string) {
 	closed := neverWritable(t, n)
 	breakIt(t, c, n, "row-missing")
 	diagnosed(t, n, state.ClassDivergent)
-	if code, said := resilver(t, n, "plan", "--wipe-first"); code != 0 || !strings.Contains(said, "wipe-first") || !strings.Contains(said, "once the old data are gone") {
+	if code, said := resilver(t, n, "plan", "--wipe-first"); code != 0 || !strings.Contains(said, "wipe-first") || !strings.Contains(said, "after wiping the datadir") {
 		t.Errorf("plan --wipe-first: exit code %d: %s", code, said)
 	}
 
@@ -97,7 +97,7 @@ func wipeFirst(t *testing.T, engine string) {
 	copySpoilt(t, c, n)
 
 	must(t, n.SQL(t.Context(), onReplica(n, "INSERT INTO lab.faults (note) VALUES ('nobody else has this')")...))
-	refusesWipe(t, n, "transactions that the primary lacks")
+	refusesWipe(t, n, "errant transactions that would be lost")
 }
 
 // wipedAtOnce: nobody is killed, and one rebuild does it all.
@@ -201,7 +201,7 @@ func copySpoilt(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, os.Truncate(filepath.Join(n.Datadir, vital[n.Engine()]), 0))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 9, 3*time.Minute)
-	if r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "no data here since") {
+	if r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "has no data since") {
 		t.Fatalf("spoilt copy: outcome %s: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)
@@ -289,7 +289,7 @@ func isWiped(t *testing.T, n *lab.Node) {
 func saysWiped(t *testing.T, n *lab.Node) {
 	t.Helper()
 	for _, args := range [][]string{{"status"}, {"plan"}} {
-		want := map[string]string{"status": string(state.WipedFirst), "plan": "no data here since"}[args[0]]
+		want := map[string]string{"status": string(state.WipedFirst), "plan": "has no data since"}[args[0]]
 		must(t, lab.WaitFor(t.Context(), time.Minute, args[0]+" to say that there are no data", func(context.Context) (bool, string) {
 			code, said := resilver(t, n, args...)
 			return code == 0 && strings.Contains(said, want), said
@@ -359,7 +359,7 @@ func refusesToWipe(t *testing.T, c *lab.Cluster, n, other *lab.Node) {
 	t.Helper()
 	cli(t, n, 2, "rebuild", "--wipe-first", "--override", "wipe-first")
 	sneakSQL(t, n, "CREATE TABLE lab.mine (id INT PRIMARY KEY)")
-	refusesWipe(t, n, "objects made by SQL here alone", "--override", "local-objects")
+	refusesWipe(t, n, "objects that exist only on "+n.Name+" and would be lost", "--override", "local-objects")
 	sneakSQL(t, n, "DROP TABLE lab.mine")
 	must(t, other.Kill(t.Context(), sidecarProgram))
 	refusesWipe(t, n, "fewer than two other nodes", "--override", "keep-serving")

@@ -183,7 +183,7 @@ func killedInSwap(t *testing.T, c *lab.Cluster) {
 	// Nor does a person start it, by the way that is there for one.
 	stdout, stderr, code, err := n.Resilver(t.Context(), "supervise", "--start", "--config", n.Config, "-o", "json")
 	must(t, err)
-	if code != 3 || !strings.Contains(stderr, "holds mysqld") || !strings.Contains(stdout, `"code": "refused"`) {
+	if code != 3 || !strings.Contains(stderr, "is keeping mysqld stopped") || !strings.Contains(stdout, `"code": "refused"`) {
 		t.Errorf("supervise --start in mid-swap: exit code %d: %s%s", code, stderr, stdout)
 	}
 	notRunning(t, n)

@@ -33,7 +33,7 @@ func TestStraysAreToldByWhatTheyDo(t *testing.T) {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
 		must(t, e.db2.SQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY)", "INSERT INTO lab.mine VALUES (1)", "FLUSH TABLES"))
-		if what, harmless := e.effects(); harmless || what != "CREATE TABLE lab.mine, rows of lab.mine" {
+		if what, harmless := e.effects(); harmless || what != "CREATE TABLE lab.mine, rows in lab.mine" {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
 		if engine == lab.MariaDB { // which does what it analyses

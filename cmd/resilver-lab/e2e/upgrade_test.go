@@ -51,7 +51,7 @@ func renewSupervisor(t *testing.T, n *lab.Node) {
 		if err == nil && code == 0 {
 			t.Fatal("a rebuild has begun under the earlier supervisor")
 		}
-		return strings.Contains(said, "`resilver supervise` is of an earlier release"), out + said
+		return strings.Contains(said, "`resilver supervise` runs an older release"), out + said
 	}))
 	must(t, n.StopServer(t.Context()))
 	must(t, n.StartServer(t.Context()))
@@ -126,7 +126,7 @@ func hasChangedOver(t *testing.T, c *lab.Cluster) bool {
 	return slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
 		log, err := os.ReadFile(n.SidecarLog())
 		must(t, err)
-		return strings.Contains(string(log), "the group has changed over")
+		return strings.Contains(string(log), "upgraded the Raft log format")
 	})
 }
 
@@ -165,10 +165,10 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 		}
 		rebuild(db2, db3, func() { update(t, db1, binary) })
 		rebuild(db3, db1, func() { update(t, db2, binary) })
-		statusSays(t, db2, "wait for db3: start or update")
+		statusSays(t, db2, "waiting for db3: start or upgrade")
 		renewSupervisor(t, db2)
 		rebuild(db2, db3, func() { update(t, db1, before) })
-		statusSays(t, db2, "wait for db1, db3")
+		statusSays(t, db2, "waiting for db1, db3")
 		rebuild(db3, db2, func() { update(t, db1, binary) })
 		if hasChangedOver(t, c) {
 			t.Fatal("changed over without db3")
@@ -178,9 +178,9 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 			awaitChangeOver(t, c)
 		})
 
-		const says = "the sidecar of db3 is of an earlier release, and the others have changed to a log that it cannot read: update it"
+		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
 		update(t, db1, before)
-		statusSays(t, db1, "no leader of the group answers; nothing can be rebuilt; reached: db2, db3")
+		statusSays(t, db1, "no leader of the group answers; nothing can be rebuilt; reached: db2, db3") // the older release's wording
 		statusSays(t, db2, strings.Replace(says, "db3", "db1", 1))
 		takesWrites(t, db1)
 		update(t, db1, binary)

@@ -69,7 +69,7 @@ func live(t *testing.T, engine string) {
 	c.says("db2", "status", "failover: after 10 s")
 	c.docker("exec", c.container("db2"), "resilver", "pause", "--node", "db3", "--reason", "so that it is db2")
 	c.stops("db1")
-	c.says("db3", "events", "db2  is the primary now, in the place of db1: failed over")
+	c.says("db3", "events", "db2  is the primary now: failover from db1")
 	c.says("db3", "events", "db1 was shut down")
 	c.docker("exec", c.container("db2"), "resilver", "resume", "--node", "db3")
 	c.docker("exec", c.container("db2"), "resilver", "config", "set", "policy.failover_after=5m") // restarts are to come
@@ -103,7 +103,7 @@ func live(t *testing.T, engine string) {
 	c.sql("db3", "INSERT INTO "+table+" (n) VALUES (9)")
 	c.equal("db3")
 	c.healthy("db3")
-	if log := c.docker("logs", c.container("db2")); strings.Contains(log[before:], "opened the primary") || strings.Contains(log[before:], "closed a former primary") {
+	if log := c.docker("logs", c.container("db2")); strings.Contains(log[before:], "made the primary writable") || strings.Contains(log[before:], "set the former primary read-only") {
 		t.Error("the old primary came back open to writers")
 	}
 

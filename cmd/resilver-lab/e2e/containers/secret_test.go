@@ -40,11 +40,11 @@ func secrets(t *testing.T, engine string) {
 
 func simpleIsRefused(c *cluster) {
 	c.t.Log("no cluster is begun with a simple secret")
-	c.says("db1", "status", "leader db")
+	c.says("db1", "status", "Raft leader (unrelated to the primary): db")
 	for _, node := range []string{"db1", "db2", "db3"} {
-		c.logged(c.container(node), "no new cluster is begun with the secret in /run/secrets/cluster")
+		c.logged(c.container(node), "cannot create a new cluster with the secret in /run/secrets/cluster")
 	}
-	c.says("db1", "status", "put one in its place that `openssl rand -hex 32` makes, and restart all nodes")
+	c.says("db1", "status", "replace it with the output of `openssl rand -hex 32`, and restart all nodes")
 	if made := c.docker("exec", c.container("db1"), "ls", "/var/lib/mysql"); made != "" {
 		c.t.Errorf("data were made: %s", made)
 	}
@@ -65,18 +65,18 @@ func simpleGoesOn(c *cluster) {
 	})
 	c.writes("db1")
 	for _, command := range []string{"status", "doctor"} {
-		c.says("db2", command, "a stranger who reaches a node can guess it")
+		c.says("db2", command, "anyone who can connect to a node could guess it")
 	}
 }
 
 func changedWhileItRuns(c *cluster) {
 	c.t.Log("the secret is changed under writes, while db3 is off")
-	if said, _ := c.resilver("db1", "node", "remove", "--force", "db4"); !strings.Contains(said, "NOT shut out yet") {
+	if said, _ := c.resilver("db1", "node", "remove", "--force", "db4"); !strings.Contains(said, "NOT revoked yet") {
 		c.t.Errorf("node remove says %s", said)
 	}
 	c.stops("db3")
 	for _, node := range []string{"db1", "db2"} { // db3 may have led, and a primary with a lease does not
-		c.says(node, "status", "leader db2")
+		c.says(node, "status", "Raft leader (unrelated to the primary): db2")
 	}
 	gossipKey := ""
 	c.eventually("the removal has changed the gossip key, to one that the removed node could fetch", func() (err error) {
@@ -93,11 +93,11 @@ func changedWhileItRuns(c *cluster) {
 	started := c.docker("inspect", "--format", "{{.State.StartedAt}}", c.container("db1"), c.container("db2"))
 	served := c.serves("db1", "db2")
 	c.write("secrets/cluster", simpleSecret+"\nnew: "+nextSecret+"\n")
-	c.says("db2", "status", "a new secret is valid, and the old one still is")
+	c.says("db2", "status", "a new secret is valid, and the old one is not revoked yet")
 	began := time.Now()
 	said, err := c.resilver("db2", "secret", "end")
 	c.t.Logf("after %s: %s", time.Since(began).Round(time.Second), said)
-	if served(); err != nil || !strings.Contains(said, "db3 has had no part in it") {
+	if served(); err != nil || !strings.Contains(said, "db3 missed the rotation") {
 		c.t.Fatal(err)
 	}
 	if now := c.docker("inspect", "--format", "{{.State.StartedAt}}", c.container("db1"), c.container("db2")); now != started || c.gossipKey("db1") == gossipKey {
@@ -117,11 +117,11 @@ func changedWhileItRuns(c *cluster) {
 	removed := c.docker("run", "--detach", "--network", c.project+"_default", "--hostname", "db4", "--env", "RESILVER_SECRET="+simpleSecret,
 		"--env", "RESILVER_CLUSTER_NAME=orders", "--env", "RESILVER_CLUSTER_JOIN=db1:7373,db2:7373,db3:7373", c.image)
 	defer c.docker("rm", "--force", "--volumes", removed)
-	c.logged(removed, "the secret of db4, in RESILVER_SECRET, is not that of db1, db2")
+	c.logged(removed, "the secret of db4, in RESILVER_SECRET, differs from that of db1, db2")
 	c.write("secrets/cluster", nextSecret+"\n")
 	c.compose("start", "db3")
 	c.writes("db1")
-	if said, _ := c.resilver("db1", "node", "list"); strings.Contains(said, "is back") {
+	if said, _ := c.resilver("db1", "node", "list"); strings.Contains(said, "has joined again") {
 		c.t.Errorf("the removed node has joined:\n%s", said)
 	}
 	c.eventually("a copy of another's accounts is rehearsed", func() error {
@@ -143,9 +143,9 @@ func primaryWithAnother(c *cluster) {
 	}
 	c.write("secrets/cluster", madeSecret)
 	c.compose("restart", "db1")
-	c.logged(c.container("db1"), "the secret of db1, in /run/secrets/cluster, is not that of db2, db3")
-	c.says("db1", "status", "is not that of db2, db3")
-	c.says("db3", "status", "db1 has another secret than the group")
+	c.logged(c.container("db1"), "the secret of db1, in /run/secrets/cluster, differs from that of db2, db3")
+	c.says("db1", "status", "differs from that of db2, db3")
+	c.says("db3", "status", "db1 has a different secret and is excluded from the cluster")
 	c.says("db1", "status", "resilver open --no-majority")
 	c.docker("exec", c.container("db1"), "resilver", "open", "--no-majority")
 	c.eventually("db1 takes writes", func() error {
@@ -176,7 +176,7 @@ func accountIsAltered(c *cluster) {
 		return nil
 	})
 	c.says("db3", "doctor --all", "replication-account")
-	c.says("db3", "doctor", "nothing to mend")
+	c.says("db3", "doctor", "nothing to fix")
 	c.stops("db1")
 	c.sql("db2", c.engine.promote...)
 	c.docker("exec", c.container("db2"), "resilver", "accept", "--role-only", "db2")

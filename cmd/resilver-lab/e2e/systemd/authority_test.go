@@ -14,7 +14,7 @@ import (
 func newAuthority(f *fleet, l *load) {
 	page, err := os.ReadFile("../../../../docs/install.md")
 	f.must(err)
-	_, steps, _ := strings.Cut(string(page), "\n### A new authority\n")
+	_, steps, _ := strings.Cut(string(page), "\n### Rotate the CA\n")
 	_, steps, _ = strings.Cut(steps, "```\n")
 	steps, _, _ = strings.Cut(steps, "```\n")
 	path := "PATH=" + programs(f.t) + string(os.PathListSeparator) + os.Getenv("PATH")

@@ -142,7 +142,7 @@ func (f *fleet) settings() {
 	away := f.nodes[2]
 	away.sh("systemctl stop resilver")
 	for _, command := range []string{"resilver config set policy.broken_for=2m", "resilver mode heal"} {
-		if out := f.nodes[1].sh(command); !strings.Contains(out, "db3 does not have it yet") {
+		if out := f.nodes[1].sh(command); !strings.Contains(out, "db3 has not applied it yet") {
 			f.t.Errorf("%s: %s", command, out)
 		}
 	}
@@ -150,7 +150,7 @@ func (f *fleet) settings() {
 	for _, m := range f.nodes {
 		m.wait("it has what was set for all", func() bool {
 			out, _ := m.try("resilver config policy")
-			return strings.Count(out, "all nodes, by root") == 2 && !strings.Contains(out, "begins once") && !strings.Contains(out, "on db") && !strings.Contains(out, "not known")
+			return strings.Count(out, "cluster-wide, set by root") == 2 && !strings.Contains(out, "starts healing once") && !strings.Contains(out, "on db") && !strings.Contains(out, "are unknown")
 		})
 	}
 	f.nodes[0].sh("resilver config unset policy.broken_for")

@@ -156,7 +156,7 @@ func healsAsShipped(f *fleet, l *load) {
 	if r.Trigger != "auto" || r.Method != "mariabackup" || r.Cause.Reason != "row-missing" {
 		m.t.Errorf("healed by %s, %s, for %+v", r.Trigger, r.Method, r.Cause)
 	}
-	if out := m.sh("journalctl --no-pager --unit=resilver.service | grep 'private server started'"); strings.Contains(out, "confined=false") {
+	if out := m.sh("journalctl --no-pager --unit=resilver.service | grep 'temporary mysqld started'"); strings.Contains(out, "confined=false") {
 		m.t.Errorf("the kernel did not seal the private servers:\n%s", out)
 	}
 	m.sh("ls " + m.live + "/debian-*.flag")

@@ -16,7 +16,7 @@ func personThenSocket(f *fleet, l *load) {
 	began := len(records(m))
 	done := m.installs()
 	f.breaks(1)
-	refused(m, "service", "packages are being changed")
+	refused(m, "service", "a package manager is running")
 	m.sh("systemctl mask " + unit)
 	refused(m, "service", "is masked")
 	done()

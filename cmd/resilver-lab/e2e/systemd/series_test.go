@@ -30,7 +30,7 @@ func mysql80(f *fleet, l *load) {
 		}
 	}
 	out := m.sh("cd /root && /usr/local/bin/resilver install db2.bundle --mode heal --restart")
-	if !strings.Contains(out, "not proven yet on MySQL 8.0") {
+	if !strings.Contains(out, "rebuilds are untested on MySQL 8.0") {
 		f.t.Errorf("install says nothing of a drill: %s", out)
 	}
 	f.quicken(m)

@@ -274,7 +274,7 @@ func person(m *machine) {
 	m.answers()
 	says("")
 	done := m.installs()
-	says("packages are being changed")
+	says("a package manager is running")
 	done()
 	says("")
 }

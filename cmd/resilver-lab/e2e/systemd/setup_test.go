@@ -168,8 +168,8 @@ func (f *fleet) refuses(program, dir string) {
 	m.must(m.Copy(f.t.Context(), filepath.Join(dir, "db3.bundle"), "/root/"))
 	m.sh("head -c 900 /root/db2.bundle > /root/cut.bundle")
 	for args, want := range map[string]string{
-		"db3.bundle":                         "install db2.bundle here",
-		"cut.bundle":                         "copy it once more",
+		"db3.bundle":                         "install db2.bundle instead",
+		"cut.bundle":                         "copy it again",
 		"no.bundle":                          "resilver setup",
 		"":                                   "resilver setup",
 		"db2.bundle --mysql-socket /nowhere": "no mysqld listens on /nowhere",
@@ -192,10 +192,10 @@ func (f *fleet) refusesPositions(m *machine, program string) {
 	f.t.Helper()
 	m.sql(f.engine.byPosition)
 	out, code := m.try("cd /root && " + program + " install db2.bundle")
-	if code == 0 || !strings.Contains(out, "does not follow") {
+	if code == 0 || !strings.Contains(out, "does not use GTIDs to replicate") {
 		f.t.Errorf("a replica without GTIDs: %d %s", code, out)
 	}
-	_, cure, _ := strings.Cut(out, "run there first: ")
+	_, cure, _ := strings.Cut(out, "first run on this replica: ")
 	m.sql(cure)
 }
 
