@@ -24,24 +24,24 @@ func (k *checker) address(path, address string, emptyHost bool) {
 	host, port, err := net.SplitHostPort(address)
 	n, numErr := strconv.Atoi(port)
 	if err != nil || numErr != nil || n < 1 || n > 65535 || host == "" && !emptyHost || strings.ContainsAny(host, " /%@") {
-		k.bad(path, fmt.Sprintf("%q is not an address", address), "write host:port")
+		k.bad(path, fmt.Sprintf("%q is not a valid address", address), "use host:port")
 	}
 }
 
 func (k *checker) port(path string, n int) {
 	if n < 1 || n > 65535 {
-		k.bad(path, fmt.Sprintf("%d is not a port", n), "1 to 65535")
+		k.bad(path, fmt.Sprintf("%d is not a valid port", n), "use 1 to 65535")
 	}
 }
 
 func (k *checker) path(path, value string, required bool) {
 	switch {
 	case value == "" && required:
-		k.bad(path, "no path is given", "write an absolute one")
+		k.bad(path, "a path is required", "use an absolute path")
 	case value == "/":
-		k.bad(path, "the root directory is not a place for this", "write another path")
+		k.bad(path, "the root directory is not allowed", "use another path")
 	case value != "" && (!filepath.IsAbs(value) || filepath.Clean(value) != strings.TrimSuffix(value, "/")):
-		k.bad(path, fmt.Sprintf("%q is not a plain absolute path", value), "begin it with / and leave out . and ..")
+		k.bad(path, fmt.Sprintf("%q is not a normalized absolute path", value), "start it with / and remove any . or .. components")
 	}
 }
 
@@ -49,35 +49,35 @@ func (k *checker) oneOf(path, value string, allowed ...string) {
 	if slices.Contains(allowed, value) {
 		return
 	}
-	cure := "it can only be " + allowed[0]
+	cure := "the only valid value is " + allowed[0]
 	if len(allowed) > 1 {
-		cure = "it is one of " + strings.Join(allowed, ", ")
+		cure = "use one of " + strings.Join(allowed, ", ")
 	}
-	k.bad(path, fmt.Sprintf("%q is not known", value), cure)
+	k.bad(path, fmt.Sprintf("%q is not a valid value", value), cure)
 }
 
 func (k *checker) positive(path string, d time.Duration) {
 	if d <= 0 {
-		k.bad(path, d.String()+" is not a positive duration", "write one such as 90s")
+		k.bad(path, d.String()+" is not a positive duration", "use a value such as 90s")
 	}
 }
 
 func (k *checker) atLeast(path string, d, least time.Duration) {
 	k.positive(path, d)
 	if d > 0 && d < least {
-		k.bad(path, fmt.Sprintf("%v is too short", d), fmt.Sprintf("at least %v", least))
+		k.bad(path, fmt.Sprintf("%v is too short", d), fmt.Sprintf("use at least %v", least))
 	}
 }
 
 func (k *checker) notNegative(path string, d time.Duration) {
 	if d < 0 {
-		k.bad(path, d.String()+" is a negative duration", "write 0s or more")
+		k.bad(path, d.String()+" is a negative duration", "use 0s or more")
 	}
 }
 
 func (k *checker) atMost(path string, d, most time.Duration) {
 	if d > most {
-		k.bad(path, fmt.Sprintf("%v is too long", d), fmt.Sprintf("at most %v", most))
+		k.bad(path, fmt.Sprintf("%v is too long", d), fmt.Sprintf("use at most %v", most))
 	}
 }
 
@@ -85,7 +85,7 @@ func (k *checker) atMost(path string, d, most time.Duration) {
 // already a problem of its own.
 func (k *checker) longer(path string, d time.Duration, than string, other time.Duration) {
 	if d > 0 && other > 0 && d <= other {
-		k.bad(path, fmt.Sprintf("%v is not longer than %s, %v", d, than, other), "make it longer, or the other shorter")
+		k.bad(path, fmt.Sprintf("%v must be longer than %s (%v)", d, than, other), "increase the first or decrease the second")
 	}
 }
 

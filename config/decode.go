@@ -30,36 +30,32 @@ func (d *decoder) bad(n *yaml.Node, path, message, cure string) {
 }
 
 func (d *decoder) wrong(n *yaml.Node, path, want string) {
-	d.bad(n, path, fmt.Sprintf("%s is wanted, here is %s", want, kindOf(n)), "")
+	d.bad(n, path, fmt.Sprintf("expected %s, found %s", want, kindOf(n)), "")
 }
 
 // value reads n into v. An empty node keeps what v holds: its default.
 func (d *decoder) value(n *yaml.Node, path string, v reflect.Value) {
 	switch {
 	case n.Kind == yaml.AliasNode || n.Anchor != "":
-		d.bad(n, path, "anchors and aliases are not supported", "write the value itself")
+		d.bad(n, path, "anchors and aliases are not supported", "use a literal value")
 		return
 	case n.Style&yaml.TaggedStyle != 0:
-		d.bad(n, path, "tags are not supported", "write the value itself")
+		d.bad(n, path, "tags are not supported", "use a literal value")
 		return
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!null":
 		return
 	}
 	switch p := v.Addr().Interface().(type) {
 	case *time.Duration:
-		scalar(d, n, path, p, "a duration such as 90s", parseDuration)
+		scalar(d, n, path, p, "a duration such as 90s or 7d", ParseDuration)
 	case *Size:
-		scalar(d, n, path, p, "a size such as 10GiB", ParseSize)
+		scalar(d, n, path, p, "a size such as 100M or 10GiB", ParseSize)
 	case *Space:
-		scalar(d, n, path, p, "a share such as 5% or a size such as 10GiB", ParseSpace)
+		scalar(d, n, path, p, "a percentage such as 5% or a size such as 10GiB", ParseSpace)
 	case *string:
 		d.text(n, path, p)
 	case *bool:
-		if n.Tag == "!!bool" && n.Kind == yaml.ScalarNode {
-			*p = strings.EqualFold(n.Value, "true")
-		} else {
-			d.wrong(n, path, "true or false")
-		}
+		d.boolean(n, path, p)
 	case *int:
 		d.integer(n, path, p)
 	case *[]string:
@@ -86,11 +82,11 @@ func (d *decoder) entries(n *yaml.Node, path string, each func(path string, key,
 		key, value := n.Content[i], n.Content[i+1]
 		switch line, seen := d.lines[join(path, key.Value)]; {
 		case key.Kind != yaml.ScalarNode || key.Style&yaml.TaggedStyle != 0 || key.Anchor != "":
-			d.bad(key, path, "a key is wanted, here is "+kindOf(key), "")
+			d.bad(key, path, "expected a key, found "+kindOf(key), "")
 		case key.Tag == "!!merge":
-			d.bad(key, path, "merge keys are not supported", "write the keys themselves")
+			d.bad(key, path, "merge keys are not supported", "list each key explicitly")
 		case seen:
-			d.bad(key, join(path, key.Value), fmt.Sprintf("the key is here a second time, it was on line %d", line), "keep one")
+			d.bad(key, join(path, key.Value), fmt.Sprintf("duplicate key, first set on line %d", line), "keep one")
 		default:
 			d.lines[join(path, key.Value)] = key.Line
 			each(join(path, key.Value), key, value)
@@ -168,16 +164,28 @@ func (d *decoder) text(n *yaml.Node, path string, into *string) {
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!str" && n.Anchor == "":
 		*into = n.Value
 	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
-		d.bad(n, path, "text is wanted, here is "+kindOf(n), "put it in quotes")
+		d.bad(n, path, "expected a string, found "+kindOf(n), "put it in quotes")
 	default:
-		d.wrong(n, path, "text")
+		d.wrong(n, path, "a string")
+	}
+}
+
+// boolean also accepts the words of my.cnf and YAML 1.1.
+func (d *decoder) boolean(n *yaml.Node, path string, into *bool) {
+	switch strings.ToLower(n.Value) {
+	case "true", "yes", "on":
+		*into = true
+	case "false", "no", "off":
+		*into = false
+	default:
+		d.wrong(n, path, "true/false, yes/no or on/off")
 	}
 }
 
 func (d *decoder) integer(n *yaml.Node, path string, into *int) {
 	v, err := strconv.ParseInt(n.Value, 10, 32)
 	if n.Kind != yaml.ScalarNode || n.Tag != "!!int" || err != nil {
-		d.wrong(n, path, "a whole number")
+		d.wrong(n, path, "an integer")
 		return
 	}
 	*into = int(v)
@@ -191,21 +199,10 @@ func scalar[T any](d *decoder, n *yaml.Node, path string, into *T, want string, 
 	}
 	v, err := parse(n.Value)
 	if err != nil {
-		d.bad(n, path, fmt.Sprintf("%q: %v", n.Value, err), "write "+want)
+		d.bad(n, path, fmt.Sprintf("%q: %v", n.Value, err), "use "+want)
 		return
 	}
 	*into = v
-}
-
-func parseDuration(text string) (time.Duration, error) {
-	v, err := time.ParseDuration(text)
-	if err != nil {
-		if _, number := strconv.ParseFloat(text, 64); number == nil {
-			return 0, fmt.Errorf("a unit is missing")
-		}
-		return 0, fmt.Errorf("not a duration")
-	}
-	return v, nil
 }
 
 func join(path, key string) string {
@@ -229,7 +226,7 @@ func kindOf(n *yaml.Node) string {
 	case n.Tag == "!!int" || n.Tag == "!!float":
 		return "the number " + n.Value
 	case n.Tag == "!!str":
-		return fmt.Sprintf("the text %q", n.Value)
+		return fmt.Sprintf("the string %q", n.Value)
 	default:
 		return n.Value
 	}

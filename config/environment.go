@@ -64,9 +64,9 @@ func misspelt(name string, known map[string]string) error {
 	names := slices.Sorted(maps.Keys(known))
 	near := slices.MinFunc(names, func(a, b string) int { return distance(a, name) - distance(b, name) })
 	if distance(near, name) > 3 {
-		return fmt.Errorf("%s is set, and there is no such key; docs/configuration.md lists all", name)
+		return fmt.Errorf("environment variable %s matches no configuration key; see docs/configuration.md", name)
 	}
-	return fmt.Errorf("%s is set, and there is no such key; did you mean %s?", name, near)
+	return fmt.Errorf("environment variable %s matches no configuration key; did you mean %s?", name, near)
 }
 
 // writeSection writes what of a section is set, and nothing where that is nothing.

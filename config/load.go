@@ -8,6 +8,7 @@ import (
 	"os"
 	"reflect"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -57,6 +58,9 @@ func Load(r io.Reader, name string, also ...Check) (*Config, error) {
 		for _, check := range also {
 			problems = append(problems, without(check(cfg), problems)...)
 		}
+		problems = cfg.origin.blameInvisible(problems)
+	} else {
+		problems = append(cfg.origin.invisibleInText(), problems...)
 	}
 	problems.sort()
 	if err := problems.err(); err != nil {
@@ -80,22 +84,28 @@ func (c *Config) parse(data []byte) (problems Problems, readable bool) {
 			d.wrong(doc.Content[0], "", "a file of sections and keys")
 			return d.problems, false
 		case i == 0:
+			c.origin.invisible = c.origin.invisibleInTree(doc.Content[0], "", c.origin.lines())
 			d.value(doc.Content[0], "", reflect.ValueOf(c).Elem())
 		case i == 1:
-			d.bad(&doc, "", "a second document begins here, and would be ignored", "keep one document")
+			d.bad(&doc, "", "a second YAML document starts on this line", "keep one document")
 		}
 	}
 }
 
 func (c *Config) syntaxProblem(err error) Problem {
-	p := Problem{File: c.origin.file, Line: 1, Column: 1, Message: "not YAML: " + err.Error(),
-		Cure: "check indentation, quotes and brackets from here upwards"}
+	p := Problem{File: c.origin.file, Line: 1, Column: 1, Message: "invalid YAML: " + err.Error(),
+		Cure: "check indentation, quotes and brackets on this line and above"}
 	if e, is := errors.AsType[*yaml.LoadError](err); is {
-		p.Message = "not YAML: " + e.Message
+		p.Message = "invalid YAML: " + e.Message
 		if e.ContextMark.Line > 0 && e.ContextMark.Line < e.Mark.Line {
 			p.Message += fmt.Sprintf(", %s that began on line %d", e.ContextMsg, e.ContextMark.Line)
 		}
 		p.Line, p.Column = max(1, e.Mark.Line), max(1, e.Mark.Column)
+	}
+
+	lines := c.origin.lines()
+	if p.Line <= len(lines) && strings.HasPrefix(strings.TrimLeft(lines[p.Line-1], " "), "\t") {
+		p.Cure = "indent with spaces instead of tabs (U+0009)"
 	}
 	return p
 }

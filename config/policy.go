@@ -106,9 +106,9 @@ func (c *Config) checkPolicy(k *checker) {
 	k.positive("policy.broken_for", p.BrokenFor)
 	k.longer("policy.broken_for", p.BrokenFor, "probe.interval", c.Probe.Interval)
 	k.notNegative("policy.cooldown", p.Cooldown)
-	k.atLeastOne("policy.budget.node_per_day", p.Budget.NodePerDay, "1 or more; policy.mode: observe rebuilds nothing")
-	k.atLeastOne("policy.budget.cluster_per_hour", p.Budget.ClusterPerHour, "1 or more; policy.mode: observe rebuilds nothing")
-	k.atLeastOne("policy.keep_serving", p.KeepServing, "the primary counts: 1 or more")
+	k.atLeastOne("policy.budget.node_per_day", p.Budget.NodePerDay, "use 1 or more; to turn off automatic rebuilds, set policy.mode: observe")
+	k.atLeastOne("policy.budget.cluster_per_hour", p.Budget.ClusterPerHour, "use 1 or more; to turn off automatic rebuilds, set policy.mode: observe")
+	k.atLeastOne("policy.keep_serving", p.KeepServing, "use 1 or more (the count includes the primary)")
 	k.positive("policy.systemic_window", p.SystemicWindow)
 	k.longer("policy.systemic_window", p.SystemicWindow, "policy.broken_for", p.BrokenFor)
 	k.oneOf("policy.errant", p.Errant, ErrantRefuse, ErrantArchive)
@@ -119,16 +119,16 @@ func (c *Config) checkPolicy(k *checker) {
 	k.oneOf("policy.open_primary", p.OpenPrimary, OpenAuto, OpenNever)
 	k.oneOf("policy.failover", p.Failover, FailoverAuto, FailoverNever)
 	if p.FailoverAfter < leastFailoverAfter {
-		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "write "+leastFailoverAfter.String()+" or more")
+		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
 	}
 	for errno, cure := range p.Errors {
 		path := "policy.errors." + errno
 		if n, err := strconv.Atoi(errno); err != nil || n < 1 {
-			k.bad(path, fmt.Sprintf("%q is not an error number", errno), "write it as `resilver plan` shows it, as 1032")
+			k.bad(path, fmt.Sprintf("%q is not an error number", errno), "use the number that `resilver plan` shows, such as 1032")
 		}
 		k.oneOf(path, cure, Cures...)
 	}
 	if _, err := p.DrillSchedule(); err != nil {
-		k.bad("policy.drill", err.Error(), "write minute, hour, day, month and weekday, as CRON_TZ=Europe/Berlin 30 3 * * 0; without a zone it is UTC")
+		k.bad("policy.drill", err.Error(), "use a five-field cron expression, such as CRON_TZ=Europe/Berlin 30 3 * * 0; the default time zone is UTC")
 	}
 }

@@ -72,6 +72,8 @@ type origin struct {
 	// bySetup are the lines that `resilver setup` wrote, shared the settings for all nodes.
 	bySetup map[string]bool
 	shared  map[string]string
+	// invisible lists the invisible characters in the file's keys and values.
+	invisible Problems
 }
 
 // find returns the position of path, or of the nearest part of it that the

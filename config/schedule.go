@@ -24,7 +24,7 @@ func (p *Policy) DrillSchedule() (cron.Schedule, error) {
 		return nil, nil
 	}
 	if strings.HasPrefix(text, "@every") {
-		return nil, fmt.Errorf("%q counts from the start of the sidecar", text)
+		return nil, fmt.Errorf("%q is not supported, because the interval would reset whenever the sidecar restarts", text)
 	}
 	if !strings.HasPrefix(text, "CRON_TZ=") && !strings.HasPrefix(text, "TZ=") {
 		text = "CRON_TZ=UTC " + text
@@ -38,7 +38,7 @@ func (p *Policy) DrillSchedule() (cron.Schedule, error) {
 	}
 	last := s.Next(time.Now())
 	if last.IsZero() {
-		return nil, fmt.Errorf("%q never comes", p.Drill)
+		return nil, fmt.Errorf("%q never matches a date", p.Drill)
 	}
 	for range manyTimes {
 		next := s.Next(last)
@@ -46,7 +46,7 @@ func (p *Policy) DrillSchedule() (cron.Schedule, error) {
 			break
 		}
 		if next.Sub(last) < drillsApart {
-			return nil, fmt.Errorf("%q comes again after %s; each drill is a whole copy, and they must be an hour apart", p.Drill, next.Sub(last))
+			return nil, fmt.Errorf("%q repeats after %s; drills must be at least an hour apart, because each makes a full clone", p.Drill, next.Sub(last))
 		}
 		last = next
 	}

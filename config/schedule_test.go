@@ -39,10 +39,10 @@ func TestDrillSchedule(t *testing.T) {
 		"CRON_TZ=Mars/Base 1 * * *": "is not a schedule",
 		"CRON_TZ=UTC":               "no fields",
 		"TZ=":                       "no fields",
-		"@every 2h":                 "start of the sidecar",
+		"@every 2h":                 "sidecar restarts",
 		"* * * * *":                 "an hour apart",
 		"0,30 3 * * 0":              "an hour apart",
-		"0 0 30 2 *":                "never comes",
+		"0 0 30 2 *":                "never matches",
 	} {
 		p := Policy{Drill: text}
 		if _, err := p.DrillSchedule(); err == nil || !strings.Contains(err.Error(), want) {

@@ -114,6 +114,27 @@ func CheckShared(settings map[string]string) error {
 	return append(found, without(without(c.judge(), known), found)...).err()
 }
 
+// NormalizeShared returns a value as it must be stored cluster-wide. Nodes on an older
+// release read it too, and cannot parse 7d, 100M or yes.
+func NormalizeShared(path, value string) (string, error) {
+	if r, found := firstInvisible(path + value); found {
+		return "", Problems{origin{}.invisibleProblem(path, r, position{})}
+	}
+
+	c := Default()
+	c.origin = origin{at: map[string]position{}}
+	if err := c.set(path, value).err(); err != nil {
+		return "", err
+	}
+
+	parsed, _, _ := c.find(path)
+	switch parsed.Interface().(type) {
+	case time.Duration, Size, Space, bool:
+		return textOf(parsed), nil
+	}
+	return value, nil
+}
+
 // With returns the configuration with settings for all nodes, by their paths. What the
 // node's own file says counts before them. Those that it cannot have, or that are each node's
 // own, are left out, and named: who wrote them into the group's record may have
@@ -161,16 +182,16 @@ func (c *Config) set(path, value string) Problems {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
 	into, _, ok := c.find(path)
 	if !ok {
-		return Problems{{Path: path, Message: "unknown key", Cure: "`resilver config` lists them"}}
+		return Problems{{Path: path, Message: "unknown key", Cure: "run `resilver config` to list the keys"}}
 	}
 	if !Shared(path) {
-		return Problems{{Path: path, Message: "it is each node's own, and cannot be set for all nodes", Cure: "write it into each node's file"}}
+		return Problems{{Path: path, Message: "this is a per-node setting and cannot be set cluster-wide", Cure: "set it in each node's configuration file"}}
 	}
 	switch into.Interface().(type) {
 	case bool, int, []string, map[string]string:
 		var doc yaml.Node
 		if err := yaml.Unmarshal([]byte(value), &doc); err != nil || len(doc.Content) != 1 {
-			return Problems{{Path: path, Message: fmt.Sprintf("%q is not YAML", value)}}
+			return Problems{{Path: path, Message: fmt.Sprintf("%q is not valid YAML", value)}}
 		}
 		n = doc.Content[0]
 	}

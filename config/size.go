@@ -18,11 +18,14 @@ var units = []struct {
 }{
 	{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
 	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"B", 1},
+	// As in my.cnf, a single letter in either case is a power of 1024.
+	{"T", 1 << 40}, {"G", 1 << 30}, {"M", 1 << 20}, {"K", 1 << 10},
+	{"t", 1 << 40}, {"g", 1 << 30}, {"m", 1 << 20}, {"k", 1 << 10},
 }
 
-var errSize = errors.New("not a size such as 10GiB, 500MB or 4096")
+var errSize = errors.New("not a valid size")
 
-// ParseSize reads a size such as 10GiB, 1.5GB or 4096. Empty is 0.
+// ParseSize reads a size such as 100M, 10GiB, 1.5GB or 4096. Empty is 0.
 func ParseSize(text string) (Size, error) {
 	text = strings.TrimSpace(text)
 	if text == "" {
@@ -40,10 +43,10 @@ func ParseSize(text string) (Size, error) {
 		return 0, errSize
 	}
 	if f < 0 {
-		return 0, errors.New("a size is not negative")
+		return 0, errors.New("a size cannot be negative")
 	}
 	if f*factor >= math.MaxInt64 {
-		return 0, errors.New("a size of that many bytes does not exist")
+		return 0, errors.New("the size is too large")
 	}
 	return Size(f * factor), nil
 }
@@ -69,13 +72,13 @@ func ParseSpace(text string) (Space, error) {
 	if n, ok := strings.CutSuffix(strings.TrimSpace(text), "%"); ok {
 		f, err := strconv.ParseFloat(strings.TrimSpace(n), 64)
 		if err != nil || !(f >= 0 && f < 100) {
-			return Space{}, errors.New("not a share from 0% to below 100%")
+			return Space{}, errors.New("the percentage must be at least 0% and below 100%")
 		}
 		return Space{Percent: f}, nil
 	}
 	s, err := ParseSize(text)
 	if err != nil {
-		return Space{}, errors.New("neither a share such as 5% nor a size such as 10GiB")
+		return Space{}, errors.New("not a valid percentage or size")
 	}
 	return Space{Bytes: s}, nil
 }

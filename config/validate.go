@@ -60,10 +60,10 @@ func (c *Config) judge() Problems {
 
 func (c *Config) checkCluster(k *checker) {
 	if c.Cluster.Name == "" {
-		k.bad("cluster.name", "the cluster has no name", "give all its nodes the same")
+		k.bad("cluster.name", "a cluster name is required", "set the same name on every node")
 	}
 	if len(c.Cluster.Join) == 0 {
-		k.bad("cluster.join", "the list is empty", "list the gossip address, host:port, of every node")
+		k.bad("cluster.join", "the list is empty", "list the gossip address (host:port) of every node")
 	}
 	for i, a := range c.Cluster.Join {
 		path := fmt.Sprintf("cluster.join[%d]", i)
@@ -73,20 +73,20 @@ func (c *Config) checkCluster(k *checker) {
 		}
 	}
 	if _, err := netip.ParseAddr(c.Cluster.Bind); err != nil {
-		k.bad("cluster.bind", fmt.Sprintf("%q is not an IP address", c.Cluster.Bind), "write one without a port, 0.0.0.0 for all")
+		k.bad("cluster.bind", fmt.Sprintf("%q is not an IP address", c.Cluster.Bind), "use an IP address without a port, or 0.0.0.0 for all interfaces")
 	}
 	if a := c.Cluster.Advertise; a != "" {
 		if ip, err := netip.ParseAddr(a); err != nil || ip.IsUnspecified() {
-			k.bad("cluster.advertise", fmt.Sprintf("%q is not an IP address that others can dial", a), "write one without a port, or leave it empty")
+			k.bad("cluster.advertise", fmt.Sprintf("%q is not an IP address that other nodes can connect to", a), "use an IP address without a port, or leave it empty")
 		}
 	}
 	k.port("cluster.gossip_port", c.Cluster.GossipPort)
 	k.port("cluster.peer_port", c.Cluster.PeerPort)
 	if c.Cluster.GossipPort == c.Cluster.PeerPort {
-		k.bad("cluster.peer_port", "the same port as cluster.gossip_port", "both use tcp: choose another")
+		k.bad("cluster.peer_port", "conflicts with cluster.gossip_port", "choose a different TCP port")
 	}
 	if t := c.Cluster.TLS; !t.Configured() && t != (TLS{}) {
-		k.bad("cluster.tls", "only some of ca, cert and key are named", "name all three, or none")
+		k.bad("cluster.tls", "only some of ca, cert and key are set", "set all three")
 	}
 	k.positive("lease.ttl", c.Lease.TTL)
 	k.positive("lease.critical_max", c.Lease.CriticalMax)
@@ -97,11 +97,11 @@ func (c *Config) checkMySQL(k *checker) {
 	m := c.MySQL
 	k.path("mysql.socket", m.Socket, true)
 	if m.User == "" {
-		k.bad("mysql.user", "no account is named", "name the one that `resilver grants` makes")
+		k.bad("mysql.user", "a MySQL account is required", "use the account from `resilver grants`")
 	}
 	k.oneOf("mysql.service.kind", m.Service.Kind, ServiceSystemd, ServiceSupervise, ServiceCommand)
 	if !unitRule.MatchString(m.Service.Unit) {
-		k.bad("mysql.service.unit", fmt.Sprintf("%q is not the name of a service", m.Service.Unit), "write it as `systemctl status` shows it, as mysql.service")
+		k.bad("mysql.service.unit", fmt.Sprintf("%q is not a systemd service name", m.Service.Unit), "use the full name that `systemctl status` shows, such as mysql.service")
 	}
 	for _, cmd := range []struct {
 		key  string
@@ -110,18 +110,18 @@ func (c *Config) checkMySQL(k *checker) {
 		path := "mysql.service." + cmd.key
 		switch {
 		case m.Service.Kind == ServiceCommand && len(cmd.argv) == 0:
-			k.bad(path, "kind command needs this command", "write it as a list, program first: no shell reads it")
+			k.bad(path, "required if mysql.service.kind is command", "use a list of the executable and its arguments (no shell is used)")
 		case m.Service.Kind == ServiceCommand && !filepath.IsAbs(cmd.argv[0]):
-			k.bad(path+"[0]", fmt.Sprintf("%q is not an absolute path", cmd.argv[0]), "name the program by its whole path")
+			k.bad(path+"[0]", fmt.Sprintf("%q is not an absolute path", cmd.argv[0]), "use the full path of the executable")
 		case m.Service.Kind != ServiceCommand && len(cmd.argv) > 0:
-			k.bad(path, "only kind command has commands", "remove it, or set mysql.service.kind: command")
+			k.bad(path, "allowed only if mysql.service.kind is command", "remove it, or set mysql.service.kind: command")
 		}
 	}
 	if (m.Replication.User == "") != (m.Replication.PasswordFile == "") {
-		k.bad("mysql.replication", "user and password_file belong together", "name both, or none")
+		k.bad("mysql.replication", "only one of user and password_file is set", "set both or neither")
 	}
 	if argv := c.Node.OnRole; len(argv) > 0 && !filepath.IsAbs(argv[0]) {
-		k.bad("node.on_role[0]", fmt.Sprintf("%q is not an absolute path", argv[0]), "name the program by its whole path")
+		k.bad("node.on_role[0]", fmt.Sprintf("%q is not an absolute path", argv[0]), "use the full path of the executable")
 	}
 	k.oneOf("node.candidate", c.Node.Candidate, CandidateAuto, CandidateNever)
 	k.positive("node.on_role_timeout", c.Node.OnRoleTimeout)
@@ -133,7 +133,7 @@ func (c *Config) checkMySQL(k *checker) {
 func (c *Config) checkRebuild(k *checker) {
 	r := c.Rebuild
 	if len(r.Methods) == 0 {
-		k.bad("rebuild.methods", "the list is empty", "write [auto]")
+		k.bad("rebuild.methods", "the list is empty", "use [auto]")
 	}
 	for i, m := range r.Methods {
 		k.oneOf(fmt.Sprintf("rebuild.methods[%d]", i), m, MethodAuto, MethodClone, MethodMariabackup, MethodXtrabackup)
@@ -147,18 +147,18 @@ func (c *Config) checkRebuild(k *checker) {
 	for i, name := range r.Preserve {
 		path := fmt.Sprintf("rebuild.preserve[%d]", i)
 		if _, err := filepath.Match(name, "x"); err != nil || name == "" || name == "." || name == ".." || strings.Contains(name, "/") {
-			k.bad(path, fmt.Sprintf("%q is not the name of a file in the datadir", name), "no directories; * and ? may stand for letters")
+			k.bad(path, fmt.Sprintf("%q is not the name of a file in the datadir", name), "use a file name without a directory; the wildcards * and ? are allowed")
 		} else if file := dataFile(name); file != "" {
-			k.bad(path, fmt.Sprintf("%q takes old data, such as %s, into the new copy", name, file), "name files that hold settings or keys")
+			k.bad(path, fmt.Sprintf("%q would copy old data files, such as %s, into the clone", name, file), "list only files that contain settings or keys")
 		}
 	}
 	for step, d := range r.Deadlines {
 		path := "rebuild.deadlines." + step
 		switch known := "the steps are " + strings.Join(steps, ", "); {
 		case step == "swap" || step == "settle":
-			k.bad(path, "this step is finished once it has begun, and has no deadline", "remove it; "+known)
+			k.bad(path, "this step always runs to completion and cannot have a deadline", "remove it; "+known)
 		case !slices.Contains(steps, step):
-			k.bad(path, "no step has this name", known)
+			k.bad(path, "unknown rebuild step", known)
 		}
 		k.atLeast(path, d, max(leastDeadline[step], 1))
 	}
@@ -166,7 +166,7 @@ func (c *Config) checkRebuild(k *checker) {
 	r.Mariabackup.check(k, "rebuild.mariabackup")
 	r.Xtrabackup.check(k, "rebuild.xtrabackup")
 	if c.Repair.MaxRows < 0 {
-		k.bad("repair.max_rows", fmt.Sprintf("%d is too small", c.Repair.MaxRows), "0 repairs nothing")
+		k.bad("repair.max_rows", fmt.Sprintf("%d is too small", c.Repair.MaxRows), "use a positive number, or 0 to turn off row repair")
 	}
 	if c.Scan.Every != 0 {
 		k.atLeast("scan.every", c.Scan.Every, leastScan)
@@ -179,13 +179,13 @@ func (c *Config) checkRebuild(k *checker) {
 	k.longer("lease.critical_max", c.Lease.CriticalMax, "verify.stall", c.Verify.Stall)
 	for i, pattern := range c.Verify.Exclude {
 		if !namesTables(pattern) {
-			k.bad(fmt.Sprintf("verify.exclude[%d]", i), fmt.Sprintf("%q names no schema, and no table", pattern), "write SCHEMA or SCHEMA.TABLE, without quotes; * stands for any text, ? for any one character")
+			k.bad(fmt.Sprintf("verify.exclude[%d]", i), fmt.Sprintf("%q is not a valid schema or table pattern", pattern), "use SCHEMA or SCHEMA.TABLE, without quotes; * matches any text and ? matches one character")
 		}
 	}
 	k.oneOf("donor.primary", c.Donor.Primary, PrimaryNever, PrimaryLastResort, PrimaryAllowed)
 	k.positive("donor.max_lag", c.Donor.MaxLag)
 	if c.Donor.OSUser == "" {
-		k.bad("donor.os_user", "no user is named", "name the system user that only dials mysqld's socket for a copy")
+		k.bad("donor.os_user", "a system user is required", "set the dedicated user that connects to mysqld's socket for cloning")
 	}
 	k.positive("quarantine.keep", c.Quarantine.Keep)
 	for i, dir := range c.Backup.Dirs {
@@ -209,22 +209,22 @@ const leastMemory = 16 << 20
 // check leaves the arguments to those who know the tools.
 func (t Tool) check(k *checker, path string) {
 	if t.Parallel < 1 || t.Parallel > maxParallel {
-		k.bad(path+".parallel", fmt.Sprintf("%d is not a number of threads", t.Parallel), fmt.Sprintf("1 to %d", maxParallel))
+		k.bad(path+".parallel", fmt.Sprintf("%d is not a valid thread count", t.Parallel), fmt.Sprintf("use 1 to %d", maxParallel))
 	}
 	if t.UseMemory < leastMemory {
-		k.bad(path+".use_memory", fmt.Sprintf("%v is too little", t.UseMemory), "16MiB or more")
+		k.bad(path+".use_memory", fmt.Sprintf("%v is too small", t.UseMemory), "use 16MiB or more")
 	}
 }
 
 func (c *Config) checkService(k *checker) {
 	k.path("admin.socket", c.Admin.Socket, true)
 	if len(c.Admin.Socket) > maxSocket {
-		k.bad("admin.socket", fmt.Sprintf("the path has %d bytes, a socket's may have %d", len(c.Admin.Socket), maxSocket), "choose a shorter one")
+		k.bad("admin.socket", fmt.Sprintf("the socket path is %d bytes long, over the limit of %d", len(c.Admin.Socket), maxSocket), "choose a shorter one")
 	}
 	for path, names := range map[string][]string{"admin.readers": c.Admin.Readers, "admin.writers": c.Admin.Writers} {
 		for i, name := range names {
 			if strings.TrimPrefix(name, "%") == "" {
-				k.bad(fmt.Sprintf("%s[%d]", path, i), "the name is empty", "write a user, or a group as %group")
+				k.bad(fmt.Sprintf("%s[%d]", path, i), "the name is empty", "use a user name, or %group for a group")
 			}
 		}
 	}
@@ -251,13 +251,13 @@ func (c *Config) checkFiles(k *checker) {
 		k.path(path, file, false)
 		switch err := secret.CheckFile(file); {
 		case errors.Is(err, fs.ErrNotExist):
-			k.bad(path, file+" does not exist", "make it, with mode 0600")
+			k.bad(path, file+" does not exist", "create it with mode 0600")
 		case errors.Is(err, fs.ErrPermission):
-			k.bad(path, file+" cannot be seen by this user", "check as the user that runs the sidecar")
+			k.bad(path, file+" is not accessible to the current user", "run the check as the user that runs the sidecar")
 		case errors.Is(err, secret.ErrExposed):
 			k.bad(path, err.Error(), "chmod 600 "+quote.Shell(file))
 		case err != nil:
-			k.bad(path, err.Error(), "write the secret into it")
+			k.bad(path, err.Error(), "store the secret in that file")
 		}
 	}
 	for path, file := range map[string]string{"cluster.tls.ca": c.Cluster.TLS.CA, "cluster.tls.cert": c.Cluster.TLS.Cert} {
@@ -266,9 +266,9 @@ func (c *Config) checkFiles(k *checker) {
 		}
 		k.path(path, file, false)
 		if info, err := os.Stat(file); err != nil {
-			k.bad(path, fmt.Sprintf("%s cannot be seen: %v", file, errors.Unwrap(err)), "make it with `resilver certs`")
+			k.bad(path, fmt.Sprintf("%s is not accessible: %v", file, errors.Unwrap(err)), "create it with `resilver certs`")
 		} else if !info.Mode().IsRegular() {
-			k.bad(path, file+" is not a regular file", "name the PEM file itself")
+			k.bad(path, file+" is not a regular file", "use the path of the PEM file")
 		}
 	}
 }

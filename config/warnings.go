@@ -1,12 +1,16 @@
 package config
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"os"
 	"os/user"
 	"strconv"
 	"strings"
+
+	"resilver/config/quote"
 )
 
 // Unprotected returns what a daemon refuses to run with, and check-config only
@@ -14,12 +18,12 @@ import (
 func (c *Config) Unprotected() Problems {
 	k := &checker{origin: c.origin}
 	if c.Cluster.GossipKeyFile == "" && !c.loopback() {
-		k.bad("cluster.gossip_key_file", "gossip off loopback has no key, so any machine could join",
-			"make one with `resilver certs init`, and name it here")
+		k.bad("cluster.gossip_key_file", "no gossip key is set and cluster.bind is not a loopback address, so any host could join",
+			"create a key with `resilver certs init`, and set cluster.gossip_key_file to its path")
 	}
 	if !c.Cluster.TLS.Configured() {
 		k.bad("cluster.tls", "the peer port has no certificates",
-			"make them with `resilver certs init` and `resilver certs issue`, and name ca, cert and key here")
+			"create them with `resilver certs init` and `resilver certs issue`, and set ca, cert and key in cluster.tls")
 	}
 	return k.found
 }
@@ -28,21 +32,51 @@ func (c *Config) Unprotected() Problems {
 func (c *Config) Warnings() Problems {
 	k := &checker{origin: c.origin, found: c.Unprotected()}
 	if d, limit := c.Rebuild.Deadlines["stop"], c.Lease.CriticalMax; d > limit {
-		k.bad("rebuild.deadlines.stop", fmt.Sprintf("%s is more than lease.critical_max, %s: a stop that hangs opens the breaker first", d, limit), "lower it, or raise lease.critical_max")
+		k.bad("rebuild.deadlines.stop", fmt.Sprintf("%s exceeds lease.critical_max (%s), so a hung shutdown opens the circuit breaker before this deadline expires", d, limit), "lower it, or raise lease.critical_max")
 	}
 	if _, err := user.Lookup(c.Donor.OSUser); err != nil && os.Geteuid() == 0 {
-		k.bad("donor.os_user", fmt.Sprintf("there is no system user %s on this machine, so no node can copy from it", c.Donor.OSUser),
-			"make one without a shell or a home, or name another")
+		k.bad("donor.os_user", fmt.Sprintf("system user %s does not exist, so %s cannot be a donor", c.Donor.OSUser, c.Node.Name),
+			"create the user without a login shell or home directory, or set another user")
 	}
 	for path, names := range map[string][]string{"admin.readers": c.Admin.Readers, "admin.writers": c.Admin.Writers} {
 		for i, name := range names {
 			if !known(name) {
-				k.bad(fmt.Sprintf("%s[%d]", path, i), name+" is no user or group of this machine", "correct the name; a group begins with %")
+				k.bad(fmt.Sprintf("%s[%d]", path, i), name+" is not a user or group on "+c.Node.Name, "correct the name; a group begins with %")
 			}
 		}
 	}
+
+	k.executable("node.on_role", c.Node.OnRole)
+	k.executable("mysql.service.start", c.MySQL.Service.Start)
+	k.executable("mysql.service.stop", c.MySQL.Service.Stop)
+	k.executable("mysql.service.status", c.MySQL.Service.Status)
+
+	k.found = append(k.found, c.origin.invisible...)
 	k.found.sort()
 	return k.found
+}
+
+// executable reports a command that cannot run. This is only a warning: the file may be
+// deployed later, and a missing hook must not keep the sidecar down.
+func (k *checker) executable(path string, argv []string) {
+	if len(argv) == 0 {
+		return
+	}
+
+	file := argv[0]
+	info, err := os.Stat(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && strings.Contains(file, " "):
+		k.bad(path, fmt.Sprintf("executable %q does not exist", file), "correct the path, and separate arguments with commas: [/path/to/script, argument]")
+	case errors.Is(err, fs.ErrNotExist):
+		k.bad(path, fmt.Sprintf("executable %q does not exist", file), "install it, or correct the path")
+	case err != nil:
+		k.bad(path, fmt.Sprintf("cannot check executable %q: %v", file, errors.Unwrap(err)), "make sure that the sidecar's user can access it")
+	case !info.Mode().IsRegular():
+		k.bad(path, fmt.Sprintf("%q is not a regular file", file), "use the path of an executable")
+	case info.Mode().Perm()&0o111 == 0: // any bit, since the sidecar may run as another user
+		k.bad(path, fmt.Sprintf("%q is not executable", file), "run `chmod +x "+quote.Shell(file)+"`")
+	}
 }
 
 // known says that this machine has a user of that name, or a group behind a

@@ -1,134 +1,137 @@
-# resilver: every key with its default. Only cluster.name and cluster.join have
-# none and must be given. Whatever is left out keeps its default; an unknown
-# key is an error. Check a file with: resilver check-config FILE
+# resilver configuration: every key with its default. Keys marked "required" have no
+# default; the values shown for them are placeholders. An unknown key is an error.
+# To validate a file, run: resilver check-config FILE
 #
-# Durations are written as 90s, 2m or 168h; sizes as 10GiB, 500MB or 4096 (bytes).
-# Passwords and keys stand in files of mode 0600, never in here.
+# Durations: 90s, 2m, 7d or 1d12h.
+# Sizes: 4096 (bytes); 512k, 100M, 2G or 10GiB (powers of 1024, as in my.cnf);
+#   500MB or 2GB (powers of 1000).
+# Booleans: true/false, yes/no or on/off.
+# Passwords and keys belong in separate secret files with mode 0600.
 
 node:
-  name: ""                      # this node's name in the cluster and in its certificate; empty: the host's name
-  zone: ""                      # where it stands; donors of the same zone are preferred
-  donor: true                   # others may copy from this node
-  rebuild: true                 # this node may be rebuilt at all
-  candidate: auto               # a switch or a failover may make this node the primary | never
-  priority: 0                   # among equally safe replicas, the highest is promoted
-  on_role: []                   # a program and its arguments, run when this node becomes the primary or ceases to be, with primary or replica as its last one: docs/failover.md
-  on_role_timeout: 30s          # after which it is killed, and run again later
+  name: ""                      # node name, which must match the certificate; empty: the hostname
+  zone: ""                      # availability zone or rack; donors in the same zone are preferred
+  donor: true                   # allow other nodes to clone this node
+  rebuild: true                 # allow resilver to rebuild this node
+  candidate: auto               # auto: a switchover or failover may promote this node | never: do not promote it
+  priority: 0                   # among equally safe replicas, the one with the highest priority is promoted
+  on_role: []                   # hook (executable and arguments) to run when this node becomes or stops being the primary; resilver appends `primary` or `replica`; see docs/failover.md
+  on_role_timeout: 30s          # a hook that runs longer is killed and retried later
 
 cluster:
-  name: orders                  # required; the same on every node
-  join: [db1:7373, db2:7373, db3:7373]  # required; gossip addresses, host:port, at which this sidecar looks for the others when it starts; a new cluster waits for all that are named
-  bind: 0.0.0.0                 # IP address to listen on for gossip and peers
-  advertise: ""                 # IP address that the others dial; empty: bind, or node.name where bind is 0.0.0.0
-  gossip_port: 7373             # tcp and udp port: who is there, and how every node is
-  peer_port: 7374               # tcp port, TLS 1.3: raft, and copying from a donor
-  gossip_key_file: ""           # secret keyring of the gossip, from `resilver certs init`; needed off loopback
-  tls:                          # all three from `resilver certs init` and `certs issue`; always needed
-    ca: ""                      # PEM file of the cluster's certificate authority
-    cert: ""                    # PEM file of this node's certificate; it names node.name
-    key: ""                     # PEM file of its private key; secret
+  name: orders                  # required; must be the same on every node
+  join: [db1:7373, db2:7373, db3:7373]  # required; gossip addresses (host:port) that the sidecar contacts at startup; a new cluster waits for all of them
+  bind: 0.0.0.0                 # IP address on which the gossip and peer ports listen
+  advertise: ""                 # IP address that other nodes connect to; empty: cluster.bind, or node.name if cluster.bind is 0.0.0.0
+  gossip_port: 7373             # TCP and UDP port for membership and node status
+  peer_port: 7374               # TCP port (TLS 1.3) for Raft and cloning
+  gossip_key_file: ""           # secret file with the gossip keyring, from `resilver certs init`; must be set unless cluster.bind is a loopback address
+  tls:                          # create these files with `resilver certs init` and `resilver certs issue`
+    ca: ""                      # required; the cluster's CA certificate (PEM file)
+    cert: ""                    # required; this node's certificate (PEM file), issued for node.name
+    key: ""                     # required; secret file with this node's private key (PEM)
 
 lease:
-  ttl: 2m                       # how long the right to rebuild outlives its holder while it copies; at least 4s
-  critical_max: 15m             # how long a rebuild may be between stopping the old server and a working new one, until an operator is called
+  ttl: 2m                       # time until the rebuild lease expires if its holder stops renewing it while cloning; at least 4s
+  critical_max: 15m             # maximum time from stopping the old mysqld to a working new one; after that, the circuit breaker opens
 
 mysql:
-  socket: /run/mysqld/mysqld.sock  # unix socket of the server that this sidecar cares for
-  user: resilver                # its account there, as `resilver grants` makes it
-  password_file: ""             # secret; empty: auth_socket lets the sidecar's system user in without a password
+  socket: /run/mysqld/mysqld.sock  # Unix socket of the local mysqld
+  user: resilver                # the sidecar's MySQL account; see `resilver grants`
+  password_file: ""             # secret file with that account's password; empty: use socket authentication (auth_socket)
   service:                      # how mysqld is stopped and started
-    kind: systemd               # systemd: the unit below | supervise: `resilver supervise -- mysqld ...` runs it | command: the three below
-    unit: mysql.service         # systemd: the server's unit, by its name or an alias; mariadb.service and mysqld.service are usual, too
-    start: []                   # command: program and arguments, no shell; returns when mysqld was started; not called while status says that it runs
-    stop: []                    # command: returns when mysqld has ended
-    status: []                  # command: exit code 0 where mysqld runs, 3 where it does not
-  replication:                  # the account for replicating, where the server has none stored, is a dead MySQL, or is empty (`rebuild --provision`)
-    user: ""                    # empty: the one that is stored
-    password_file: ""           # secret
+    kind: systemd               # how resilver stops and starts mysqld. systemd: through its unit | supervise: `resilver supervise -- mysqld ...` runs it | command: with the start, stop and status commands
+    unit: mysql.service         # for kind systemd: name or alias of mysqld's unit, such as mariadb.service or mysqld.service
+    start: []                   # for kind command: executable and arguments (no shell) that start mysqld and return; skipped if mysqld is already running
+    stop: []                    # for kind command: stops mysqld, and returns once it has exited
+    status: []                  # for kind command: exits with 0 if mysqld is running, and 3 if not
+  replication:                  # fallback replication account
+    user: ""                    # replication account to use if the server has none stored, is a MySQL server that is down, or is empty (`rebuild --provision`); empty: the stored account
+    password_file: ""           # secret file with that account's password
 
 probe:
-  interval: 1s                  # how often the server is looked at
-  timeout: 900ms                # after which one look counts as unanswered; shorter than interval
+  interval: 1s                  # time between health checks of mysqld
+  timeout: 900ms                # timeout of one health check; must be shorter than probe.interval
 
 policy:
-  mode: heal                    # heal | observe: say what would be done, and do nothing
-  broken_for: 60s               # how long a fault that only a rebuild cures must last
-  cooldown: 10m                 # after a rebuild of this node; doubles with each failure
+  mode: heal                    # heal: fix faults automatically | observe: only report what resilver would do
+  broken_for: 60s               # how long a fault must last before resilver rebuilds the replica
+  cooldown: 10m                 # minimum time between rebuilds of a node; doubles after each failure
   budget:
-    node_per_day: 2             # attempts to heal one node in 24 hours; what the system has ended is none
-    cluster_per_hour: 3         # the same for all nodes, in one hour
-  keep_serving: 1               # healthy nodes, the primary included, that must remain
-  max_bytes: ""                 # size of data above which an operator has to ask; empty: no limit
-  systemic_window: 10m          # the same kind of fault on several nodes within this time is a cause upstream: nothing is rebuilt
-  errant: refuse                # refuse: transactions that only the broken node has are left to an operator | archive: they are kept beside the old datadir, ready to be replayed
-  errant_confirm: 10s           # how long a difference in GTIDs must last until it counts; at most 1m
-  former_primary: leave         # leave: one that comes back and accepts writes beside the present primary is only named | close: it is closed to writers, unless it is being promoted again; `resilver setup` writes close
-  follow: auto                  # a former primary that is closed, or a replica whose source is gone, follows the present primary after broken_for | never: `status` names the command
-  open_primary: never           # auto: a primary that was started read-only is opened once a majority has confirmed it | never: only one that `resilver switch` has made; `resilver setup` writes auto
-  failover: never               # auto: a replica takes a dead primary's place, and a primary without a majority of the sidecars is closed: docs/failover.md | never: that is yours, or another tool's
-  failover_after: 10s           # from the primary's last sign of life to the opening of the next; at least 5s
-  drill: ""                     # when a rebuild is rehearsed without touching the replica, as CRON_TZ=Europe/Berlin 30 3 * * 0 (cron; UTC without a zone); empty: never
-  errors: {}                    # other cures for replication errors by number, as {3100: wait, 1950: rebuild}: wait | restart-threads | refetch | rebuild; docs/errors.md lists all
+    node_per_day: 2             # maximum healing attempts per node in 24 hours; attempts that the system interrupted do not count
+    cluster_per_hour: 3         # maximum healing attempts in the whole cluster in one hour
+  keep_serving: 1               # minimum number of healthy nodes, including the primary, that must remain during a rebuild
+  max_bytes: ""                 # a node with more data than this is only rebuilt manually; empty: no limit
+  systemic_window: 10m          # if several nodes have the same kind of fault within this time, resilver assumes an upstream cause and does not rebuild them
+  errant: refuse                # how to handle errant transactions. refuse: wait for an operator | archive: save them for replay next to the old datadir, and heal the node
+  errant_confirm: 10s           # how long a GTID difference must last to count as errant; at most 1m
+  former_primary: leave         # how to handle a former primary that returns writable (split brain). leave: only report it | close: set it read-only, unless it is being promoted again; `resilver setup` writes close
+  follow: auto                  # auto: after policy.broken_for, repoint a read-only former primary, or a replica whose source is gone, to the current primary | never: `resilver status` shows the command to run
+  open_primary: never           # how to handle a primary that starts read-only. auto: make it writable once a quorum confirms its role | never: do so only if resilver promoted it; `resilver setup` writes auto
+  failover: never               # auto: promote a replica if the primary fails, and fence a primary that loses quorum | never: leave failover to you or another tool; see docs/failover.md
+  failover_after: 10s           # time from the last contact with the primary until a new primary may become writable; at least 5s
+  drill: ""                     # cron schedule for drills (test rebuilds), such as `CRON_TZ=Europe/Berlin 30 3 * * 0`; the default time zone is UTC; empty: never
+  errors: {}                    # overrides the recovery action by replication error number, such as {3100: wait, 1950: rebuild}. Actions: wait | restart-threads | refetch | rebuild; see docs/errors.md
 
 rebuild:
-  methods: [auto]               # auto | clone | mariabackup | xtrabackup, in order of preference; auto: whichever fits
-  staging_dir: ""               # where the copy is made, on the datadir's file system; empty: beside it, DATADIR.resilver, or DATADIR/.resilver where it is a mount point, which has no other place
-  min_free: 5%                  # share or size of the file system that stays free while copying
-  old_server: kill              # kill | shutdown: how the old server ends, once the copy is rehearsed; kill is shorter and its datadir is kept
-  server_uuid: keep             # keep: the rebuilt server has the one that this node had, unless transactions under it were archived | new: always another; MariaDB has none
-  preserve: [mysqld-auto.cnf, mysql_upgrade_info, mariadb_upgrade_info, "debian-*.flag", "*.pem"]  # files in the old datadir that the new one gets: plain ones of at most 1 MiB; none that hold data or logs
-  deadlines: {}                 # longest time of a step by its name, as {rehearse: 5m}; a step that is not named keeps its own; swap and settle have none; start at least 30s, stop, attach and verify 10s
-  stall_timeout: 2m             # how long a copy may make no progress; at least 10s
-  mariabackup:                  # MariaDB: how mariadb-backup is run here, as the donor and to prepare a copy
-    parallel: 2                 # threads; a recipient may ask for fewer
-    use_memory: 1GiB            # size that a preparation may use
-    args: []                    # long options added last, as --throttle=100; none that change what the backup is
-  xtrabackup:                   # MySQL and Percona Server: the same for Percona XtraBackup
-    parallel: 2                 # threads; a recipient may ask for fewer
-    use_memory: 1GiB            # size that a preparation may use
-    args: []                    # long options added last, as --throttle=100; none that change what the backup is
+  methods: [auto]               # clone methods in order of preference: auto | clone | mariabackup | xtrabackup; auto picks one that the server supports
+  staging_dir: ""               # directory for the clone, on the datadir's file system; empty: DATADIR.resilver; a datadir that is a mount point must use DATADIR/.resilver, which is then the default
+  min_free: 5%                  # disk space to keep free while cloning, as a percentage or a size
+  old_server: kill              # how to stop the old mysqld after the clone passes its test-start: kill (faster) | shutdown; the old datadir is kept either way
+  server_uuid: keep             # MySQL only. keep: reuse the node's server_uuid, unless transactions with that UUID were archived | new: always generate a new one
+  preserve: [mysqld-auto.cnf, mysql_upgrade_info, mariadb_upgrade_info, "debian-*.flag", "*.pem"]  # files to copy from the old datadir to the new one; only regular files up to 1 MiB, and no data or log files
+  deadlines: {}                 # overrides the time limit of rebuild steps, such as {rehearse: 5m}; swap and settle have no limit; at least 30s for start, and 10s for stop, attach and verify
+  stall_timeout: 2m             # abort a clone that makes no progress for this long; at least 10s
+  mariabackup:                  # MariaDB: options for mariadb-backup, as a donor and when preparing a clone
+    parallel: 2                 # number of threads; the receiving node may request fewer
+    use_memory: 1GiB            # memory for the prepare phase
+    args: []                    # extra long options, such as --throttle=100; they must not change the backup's content or format
+  xtrabackup:                   # MySQL and Percona Server: options for Percona XtraBackup
+    parallel: 2                 # number of threads; the receiving node may request fewer
+    use_memory: 1GiB            # memory for the prepare phase
+    args: []                    # extra long options, such as --throttle=100; they must not change the backup's content or format
 
-repair:                         # where a replica has stopped at a row that is missing, or there already, an automatic rebuild by `methods: [auto]` first replaces the rows that differ, and copies nothing if that is enough
-  max_rows: 100000              # how many rows may be removed, or written, before all is copied; 0: always copy
+repair:                         # with `methods: [auto]`, resilver tries row repair before cloning if replication stopped on a missing or duplicate row
+  max_rows: 100000              # maximum rows that a row repair may delete or write; above that, resilver clones instead; 0: always clone
 
-scan:                           # running replicas are compared with the primary, row by row, and rows that one of them alone has otherwise are repaired
-  every: 168h                   # in which each table is compared once; 0s: only by `resilver scan`
-  max_rate: ""                  # size per second, as 100MiB, of the tables that the primary reads for it; empty: no limit
+scan:                           # compares running replicas with the primary by checksum, and repairs rows that differ on only one replica
+  every: 7d                     # compare each table with the primary once in this period; 0s: only when you run `resilver scan`
+  max_rate: ""                  # maximum bytes per second that a scan reads on the primary, such as 100M; empty: no limit
 
 verify:
-  checksum: "off"               # off | sample | full: how much of a copy is compared with the primary before it goes live; it needs SELECT on all tables (resilver grants)
-  sample: 1m                    # how long sample looks into other tables than that of the fault
-  max_lag: 10s                  # a replica further behind is lagging, not healthy; a rebuilt one has caught up below it; a comparison waits for others
-  stall: 5m                     # how long a rebuilt replica may make no progress; at least 10s, shorter than lease.critical_max
-  census: 15m                   # how often a running replica is asked whether it has all tables, indexes and routines of the primary; 0s: never
-  primary_only: []              # schemas and tables (shop.scratch) that the primary has for itself alone, on purpose: no replica need have them
-  exclude: [percona]            # schemas and tables whose rows differ on purpose, as those of pt-table-checksum: they are not compared, nor repaired for it; with * and ?, as reports.tmp_*
+  checksum: "off"               # how much of a clone to compare with the primary before the swap: off | sample | full; needs SELECT on all tables (see `resilver grants`)
+  sample: 1m                    # time that sample mode spends on tables other than the one that caused the fault
+  max_lag: 10s                  # a replica with more lag counts as lagging, and scans wait for it; a rebuilt replica has caught up once it is below this
+  stall: 5m                     # how long a rebuilt replica may make no progress; at least 10s, and shorter than lease.critical_max
+  census: 15m                   # how often to check that a replica has all of the primary's tables, indexes and routines; 0s: never
+  primary_only: []              # schemas and tables (such as shop.scratch) that intentionally exist only on the primary
+  exclude: [percona]            # schemas and tables to skip in checksum comparisons because their rows differ intentionally, such as those of pt-table-checksum; accepts `*` and `?`, as in `reports.tmp_*`
 
 donor:
-  primary: last-resort          # never | last-resort | allowed: whether to copy from the primary; last-resort: only where no replica is fit
-  max_lag: 30s                  # a replica further behind is no donor
-  max_rate: ""                  # size per second, as 100MiB, that this node sends as a donor; empty: no limit
-  os_user: resilver-donor       # system user that dials mysqld's socket for a copy; it has one account with BACKUP_ADMIN only
+  primary: last-resort          # whether to clone from the primary: never | last-resort (only if no replica is eligible) | allowed
+  max_lag: 30s                  # a replica with more lag is not used as a donor
+  max_rate: ""                  # maximum bytes per second that this node sends as a donor, such as 100M; empty: no limit
+  os_user: resilver-donor       # system user that connects to mysqld's socket for cloning; its MySQL account has only BACKUP_ADMIN
 
 quarantine:
-  keep: 168h                    # how long an old datadir is kept after a rebuild; the newest, to which `resilver rollback` goes back, stays, however old
-  keep_last: true               # false: the newest goes, too, once the node has been healthy for a whole day, unless it may be the only place of some data
-  min_free: 10%                 # share or size of the file system below which the oldest go earlier; the newest stays
+  keep: 7d                      # how long to keep old datadirs; the newest is kept regardless of age, for `resilver rollback`
+  keep_last: true               # false: also delete the newest old datadir once the node has been healthy for a day, unless it may hold the only copy of some data
+  min_free: 10%                 # if free disk space falls below this percentage or size, delete old datadirs early, oldest first; the newest is kept
 
 backup:
-  dirs: []                      # directories that `resilver backup --to` may leave copies in, and below; empty: nowhere
+  dirs: []                      # directories, including subdirectories, that `resilver backup --to` may write to; empty: backups are disabled
 
 admin:
-  socket: /run/resilver/resilver.sock  # unix socket of the command line
-  readers: []                   # users, and groups as %group, that may look; writers and the sidecar's own user may anyway
-  writers: [root]               # users, and groups as %group, that may act; root and the sidecar's own user may anyway
+  socket: /run/resilver/resilver.sock  # Unix socket through which commands reach the sidecar
+  readers: []                   # users and groups (%group) that may run read-only commands, in addition to writers and the sidecar's user
+  writers: [root]               # users and groups (%group) that may run all commands, in addition to root and the sidecar's user
 
 http:
-  listen: 127.0.0.1:7375        # host:port of metrics, health checks and the status page; empty: none
-  web_config: ""                # TLS and passwords for it, a web configuration of the Prometheus exporter toolkit; the page needs one off loopback
+  listen: 127.0.0.1:7375        # host:port for metrics, health checks and the status page; empty: disabled
+  web_config: ""                # Prometheus exporter toolkit file that configures TLS and passwords; the status page needs it on a non-loopback address
 
 log:
   level: info                   # debug | info | warn | error
-  format: text                  # text | json, to stderr
+  format: text                  # text | json; logs go to stderr
 
-state_dir: /var/lib/resilver    # raft's log, the journal of a rebuild, the last known role
+state_dir: /var/lib/resilver    # directory for the Raft log, the rebuild journal and the last known role

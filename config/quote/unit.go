@@ -40,7 +40,7 @@ func UnitProgram(path string) (string, error) {
 		return "", err
 	}
 	if strings.ContainsFunc(path, unicode.IsControl) || strings.ContainsAny(path, `"'\`) {
-		return "", fmt.Errorf("systemd starts no program with a quote, a backslash or a control character in its path: %q", path)
+		return "", fmt.Errorf("systemd cannot run a binary whose path contains a quote, backslash or control character: %q", path)
 	}
 	return strings.NewReplacer("%", "%%", " ", `\x20`).Replace(path), nil
 }
@@ -61,7 +61,7 @@ func UnitLine(path string) (string, error) {
 		return "", err
 	}
 	if strings.TrimSpace(path) != path || strings.HasSuffix(path, `\`) {
-		return "", fmt.Errorf("systemd reads no path that ends with a blank or a backslash: %q", path)
+		return "", fmt.Errorf("systemd does not support a path with surrounding spaces or a trailing backslash: %q", path)
 	}
 	return strings.ReplaceAll(path, "%", "%%"), nil
 }
@@ -70,11 +70,11 @@ func UnitLine(path string) (string, error) {
 func sayable(path string) error {
 	switch {
 	case strings.ContainsAny(path, "\n\r\x00"):
-		return fmt.Errorf("systemd can name no path with a line break in it: %q", path)
+		return fmt.Errorf("systemd does not support a path that contains a line break: %q", path)
 	case !utf8.ValidString(path) || strings.ContainsFunc(path, func(r rune) bool { return unicode.Is(unicode.Noncharacter_Code_Point, r) }):
-		return fmt.Errorf("systemd can name no path that is not UTF-8: %q", path)
+		return fmt.Errorf("systemd does not support a path that is not UTF-8: %q", path)
 	case path == "":
-		return errors.New("systemd can name no path that is empty")
+		return errors.New("systemd does not support an empty path")
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ const maxFile = 64 << 10
 
 // ErrExposed means that a secret file can be read or changed by others than
 // its owner.
-var ErrExposed = errors.New("secret file is open to others")
+var ErrExposed = errors.New("secret file is accessible to other users")
 
 // Secret is text that never prints itself. The zero Secret is empty.
 type Secret struct{ text string }
@@ -98,11 +98,11 @@ func check(path string, info fs.FileInfo) error {
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("secret file %s is not a regular file", path)
 	case perm&0o077 != 0:
-		return fmt.Errorf("%w: %s has mode %04o, 0600 is wanted", ErrExposed, path, perm)
+		return fmt.Errorf("%w: %s has mode %04o, expected 0600", ErrExposed, path, perm)
 	case info.Size() == 0:
 		return fmt.Errorf("secret file %s is empty", path)
 	case info.Size() > maxFile:
-		return fmt.Errorf("secret file %s has %d bytes, at most %d are read", path, info.Size(), maxFile)
+		return fmt.Errorf("secret file %s has %d bytes; the limit is %d", path, info.Size(), maxFile)
 	}
 	return nil
 }

@@ -65,12 +65,12 @@ func TestFromFile(t *testing.T) {
 		"two newlines": {"pw\n\n", 0o600, "pw\n", ""},
 		"crlf":         {"pw\r\n", 0o600, "pw", ""},
 		"spaces kept":  {" p w ", 0o600, " p w ", ""},
-		"group":        {"pw\n", 0o640, "", "open to others"},
-		"others":       {"pw\n", 0o604, "", "mode 0604, 0600 is wanted"},
-		"writable":     {"pw\n", 0o620, "", "open to others"},
+		"group":        {"pw\n", 0o640, "", "accessible to other users"},
+		"others":       {"pw\n", 0o604, "", "mode 0604, expected 0600"},
+		"writable":     {"pw\n", 0o620, "", "accessible to other users"},
 		"empty":        {"", 0o600, "", "is empty"},
 		"only newline": {"\n", 0o600, "", "is empty"},
-		"huge":         {strings.Repeat("x", 65<<10), 0o600, "", "at most"},
+		"huge":         {strings.Repeat("x", 65<<10), 0o600, "", "the limit is"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(dir, strings.ReplaceAll(name, " ", "-"))

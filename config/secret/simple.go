@@ -42,7 +42,7 @@ func (s Secret) Simple() string {
 		least int // that must be left after this pattern and those before it
 	}{
 		{"repeats itself", repeated, len(text)/2 + 1},
-		{"is mostly runs of the alphabet, of digits or of keys", inRow, len(text) * 2 / 5},
+		{"is mostly alphabet, digit or keyboard sequences", inRow, len(text) * 2 / 5},
 		{"is mostly words", spoken, len(text) * 2 / 5},
 	} {
 		for i := range len(text) - stretch + 1 {

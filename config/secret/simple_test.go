@@ -24,7 +24,7 @@ func TestWhatIsThoughtUpIsSimple(t *testing.T) {
 			"deadbeefdeadbeefdeadbeefdeadbeef", "00000000-0000-0000-0000-000000000000", "Xk9#mQ2$vL7!Xk9#mQ2$vL7!",
 			"0123456789abcdef0123456789abcdef",
 		},
-		"is mostly runs of the alphabet, of digits or of keys": {
+		"is mostly alphabet, digit or keyboard sequences": {
 			"qwertyuiopasdfghjklzxcvbnm123456", "ZYXWVUTSRQPONMLKJIHGFEDCBA987654",
 			"1qaz2wsx3edc4rfv5tgb6yhn", "abcd1234efgh5678ijkl9012",
 		},

@@ -49,7 +49,7 @@ func (a *app) pauseCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to show to other operators (required)")
-	c.Flags().DurationVar(&length, "for", 0, "duration, such as 2h or 7d (default: until resume)")
+	durationFlag(c, &length, "for", 0, "duration, such as 2h or 7d (default: until resume)")
 	c.Flags().StringVar(&req.Node, "node", "", "pause only this node; it can still be a donor unless it has node.donor: false")
 	_ = c.MarkFlagRequired("reason")
 	return c

@@ -12,6 +12,7 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/clustersecret"
+	"resilver/config/quote"
 )
 
 // Places where things are unless a flag says otherwise.
@@ -142,7 +143,11 @@ func rejectUnknownCommand(c *cobra.Command, args []string) error {
 	if len(names) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w (did you mean `resilver %s`?)", err, strings.Join(names, "` or `resilver "))
+
+	for i, name := range names {
+		names[i] = "`resilver " + quote.Shell(name) + "`"
+	}
+	return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(names, " or "))
 }
 
 // noteBegin lets every command say that it was understood: what goes wrong

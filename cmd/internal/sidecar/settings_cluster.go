@@ -114,10 +114,14 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 	if len(r.Set) == 0 {
 		return admin.Config{}, admin.Usage("specify a key")
 	}
-	if err := d.checkSettings(r.Set); err != nil {
+	set, err := normalizeSettings(r.Set)
+	if err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
 	}
-	if err := d.leases.Configure(ctx, r.Set, by); err != nil {
+	if err := d.checkSettings(set); err != nil {
+		return admin.Config{}, admin.Usage("%v", err)
+	}
+	if err := d.leases.Configure(ctx, set, by); err != nil {
 		if len(d.leases.State().Awaited) > 0 {
 			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 		} else if mode := r.Set["policy.mode"]; errors.Is(err, watchdog.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
@@ -127,7 +131,7 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 	}
 	_, version := d.leases.Settings()
 	var out admin.Config
-	err := retry.Until(ctx, configWithin, configWithin/30, func() (bool, error) {
+	err = retry.Until(ctx, configWithin, configWithin/30, func() (bool, error) {
 		out, _ = d.Config(ctx)
 		return !slices.ContainsFunc(out.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" && n.Version < version }), nil
 	})
@@ -135,6 +139,23 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 		return out, err
 	}
 	return out, nil // who has not got it yet is in there
+}
+
+// normalizeSettings respells the values so that nodes on an older release can parse them.
+func normalizeSettings(set map[string]*string) (map[string]*string, error) {
+	out := maps.Clone(set)
+	for _, path := range slices.Sorted(maps.Keys(set)) {
+		if set[path] == nil {
+			continue
+		}
+
+		value, err := config.NormalizeShared(path, *set[path])
+		if err != nil {
+			return nil, err
+		}
+		out[path] = &value
+	}
+	return out, nil
 }
 
 // checkSettings refuses what no node could have, or this one, beside what was set before.

@@ -104,6 +104,25 @@ func pair(t *testing.T) (both []*Sidecar) {
 	return both
 }
 
+func TestSettingsAreStoredForOlderReleases(t *testing.T) {
+	t.Parallel()
+	s := pair(t)[0]
+	client := await(t, s.cfg.Admin.Socket)
+
+	request := admin.ConfigRequest{Set: map[string]*string{"scan.every": new("2d"), "donor.max_rate": new("100M")}}
+	if err := retry.Until(t.Context(), time.Minute, 100*time.Millisecond, func() (bool, error) {
+		_, err := client.Configure(t.Context(), request)
+		return err == nil, nil // it fails until a leader is elected
+	}); err != nil {
+		t.Fatal(err)
+	}
+
+	stored, _ := s.leases.Settings()
+	if stored["scan.every"].Value != "48h" || stored["donor.max_rate"].Value != "100MiB" {
+		t.Errorf("stored %+v", stored)
+	}
+}
+
 // TestOneVoiceNamesNoUser: neither by the command, nor by writing to the group's record, as
 // any node's key can and earlier releases did. Doctor has the line for each file then, other
 // settings can still be made, and what it says ends the finding.
@@ -128,7 +147,7 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		}
 		return out
 	}
-	if err := configure("donor.os_user", new("mysql")); err == nil || !strings.Contains(err.Error(), "each node's file") {
+	if err := configure("donor.os_user", new("mysql")); err == nil || !strings.Contains(err.Error(), "each node's configuration file") {
 		t.Errorf("by the command: %v", err)
 	}
 	if err := retry.Until(ctx, time.Minute, 100*time.Millisecond, func() (bool, error) {

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"resilver/config"
+)
+
+// durationFlag defines a flag that accepts the same durations as the configuration file.
+func durationFlag(c *cobra.Command, into *time.Duration, name string, value time.Duration, usage string) {
+	*into = value
+	c.Flags().Var((*durationValue)(into), name, usage)
+}
+
+type durationValue time.Duration
+
+func (d *durationValue) Type() string { return "duration" }
+
+func (d *durationValue) Set(text string) error {
+	parsed, err := config.ParseDuration(text)
+	if err != nil {
+		return err
+	}
+
+	*d = durationValue(parsed)
+	return nil
+}
+
+func (d *durationValue) String() string {
+	if *d == 0 {
+		return "0" // --help omits this default, but would print "0s"
+	}
+	return time.Duration(*d).String()
+}
