@@ -1,30 +1,30 @@
-# Three databases that replicate, each with its sidecar: see docs/containers.md.
-#   make image BASE=mariadb:11.8       # the image; the first time also .env, and the two secrets below
+# A primary and two replicas, each with a sidecar. See docs/containers.md.
+#   make image BASE=mariadb:11.8       # builds the image; the first run also creates .env and the secrets
 #   docker compose --file deploy/compose.yaml up --detach
 x-node: &node
   image: ${RESILVER_IMAGE:-resilver-database}
   restart: unless-stopped
-  stop_grace_period: 1m          # a server with much to write down needs more than 10 s
+  stop_grace_period: 1m          # flushing dirty pages can take longer than the default 10 s
   read_only: true
   tmpfs: [/run]
   secrets: [cluster, root]
-  ports: ["127.0.0.1::7376"]     # the status page, for this machine alone, at a free port: `port db1 7376` says which
+  ports: ["127.0.0.1::7376"]     # status page on a free localhost port; `docker compose port db1 7376` shows it
   environment:
     RESILVER_CLUSTER_NAME: orders
     RESILVER_CLUSTER_JOIN: db1:7373,db2:7373,db3:7373
-    RESILVER_POLICY_FAILOVER:                     # as .env has it: an image from before there was this key ends on it
+    RESILVER_POLICY_FAILOVER:                     # taken from .env; leave it unset for images that predate this key
     RESILVER_PAGE_PORT: 7376
     RESILVER_SECRET_FILE: /run/secrets/cluster
-    MYSQL_ROOT_PASSWORD_FILE: /run/secrets/root   # of the first start, as all that the image knows
+    MYSQL_ROOT_PASSWORD_FILE: /run/secrets/root   # used only at the first start, like the base image's other variables
 
-# What the image itself has in the datadir is left there: each node would have it for its own.
+# nocopy: do not seed the volumes with any datadir that the image contains.
 x-data: &data {type: volume, target: /var/lib/mysql, volume: {nocopy: true}}
 
-# /tmp is on disk, as large sorts go there.
+# /tmp is a disk volume because mysqld uses it for large sorts.
 services:
   db1:
     <<: *node
-    hostname: db1                # the node's name, and where the others reach it
+    hostname: db1                # the node name, and the address that other nodes connect to
     volumes: [{<<: *data, source: db1}, db1-state:/var/lib/resilver, /tmp]
   db2:
     <<: *node
@@ -34,7 +34,8 @@ services:
     <<: *node
     hostname: db3
     volumes: [{<<: *data, source: db3}, db3-state:/var/lib/resilver, /tmp]
-  # primary:3306 is whichever node takes writes. It runs where it is named: `up --detach primary`.
+  # Optional proxy: primary:3306 routes to the current primary. Start it with `up --detach
+  # primary`.
   primary:
     profiles: [primary]
     image: ${HAPROXY_IMAGE:-haproxy:lts}
@@ -44,7 +45,8 @@ services:
 
 volumes: {db1: , db1-state: , db2: , db2-state: , db3: , db3-state: }
 
-# Of mode 400: what mysqld can read, accounts with the right FILE can.
+# Keep these files at mode 400: accounts with the FILE privilege can read any file that
+# mysqld can.
 secrets:
   cluster: {file: secrets/cluster}
   root: {file: secrets/root}

@@ -1,5 +1,5 @@
-# Three databases that replicate, each with its sidecar: docs/containers.md#kubernetes.
-# NOT RUN: these files were only held against the types of Kubernetes 1.34.
+# A primary and two replicas, each with a sidecar. See docs/containers.md#kubernetes.
+# UNTESTED: these manifests were only validated against the Kubernetes 1.34 API types.
 #
 #   kubectl create secret generic databases --from-literal=cluster=$(openssl rand -hex 32) --from-literal=root=$(openssl rand -hex 16)
 #   kubectl apply --filename databases.yaml
@@ -8,13 +8,13 @@ kind: Service
 metadata:
   name: db
 spec:
-  clusterIP: None                  # each pod has a name of its own: db-0.db
-  publishNotReadyAddresses: true   # the nodes find each other before they are ready
+  clusterIP: None                  # gives each pod a DNS name, such as db-0.db
+  publishNotReadyAddresses: true   # nodes must resolve each other before they are ready
   selector: {app: db}
   ports:
     - {name: mysql, port: 3306}
 ---
-# For reads; writes go by what each node says at /primary, as through deploy/haproxy.
+# For reads only. Route writes by each node's /primary health check, as deploy/haproxy does.
 apiVersion: v1
 kind: Service
 metadata:
@@ -40,7 +40,7 @@ metadata:
 spec:
   serviceName: db
   replicas: 3
-  podManagementPolicy: Parallel    # a new cluster begins once all its nodes are there
+  podManagementPolicy: Parallel    # a new cluster forms only when all its nodes are running
   selector:
     matchLabels: {app: db}
   template:
@@ -51,7 +51,7 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       dnsConfig:
-        searches: [db.default.svc.cluster.local]   # db-0 is found by that name; "default" is the namespace
+        searches: [db.default.svc.cluster.local]   # resolves short names such as db-0; replace "default" with your namespace
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -60,7 +60,7 @@ spec:
                 matchLabels: {app: db}
       containers:
         - name: mysqld
-          image: resilver-database   # made by `make image IMAGE=...`, and pushed to your registry
+          image: resilver-database   # build it with `make image IMAGE=...` and push it to your registry
           env:
             - {name: RESILVER_CLUSTER_NAME, value: orders}
             - {name: RESILVER_CLUSTER_JOIN, value: "db-0:7373,db-1:7373,db-2:7373"}
@@ -74,7 +74,7 @@ spec:
             periodSeconds: 5
           resources:
             requests: {cpu: "1", memory: 2Gi}
-            limits: {memory: 2Gi}    # a second, private mysqld must fit in
+            limits: {memory: 2Gi}    # leave room for a temporary mysqld during rebuilds
           securityContext:
             readOnlyRootFilesystem: true
           volumeMounts:
@@ -90,7 +90,7 @@ spec:
           secret:
             secretName: databases
             items:
-              - {key: cluster, path: cluster, mode: 0400}   # not for mysqld, which accounts may have read files
+              - {key: cluster, path: cluster, mode: 0400}   # unreadable for mysqld, and so for accounts with the FILE privilege
               - {key: root, path: root, mode: 0400}
   volumeClaimTemplates:
     - metadata:
@@ -98,4 +98,4 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 100Gi}   # the data three times: live, a copy, and the old ones
+          requests: {storage: 100Gi}   # three times the data size: datadir, clone and old datadir

@@ -1,7 +1,7 @@
 # promtool test rules resilver.rules.test.yml
 # There is a sample each minute: 0x9 1x20 is 0 from minute 0 to 9, then 1 to minute 30;
 # _x10 is none for ten minutes.
-# No exp_alerts is none.
+# A test without exp_alerts expects no alert.
 rule_files: [resilver.rules.yml]
 evaluation_interval: 1m
 
@@ -39,7 +39,7 @@ tests:
       - {alertname: ResilverLogsPurgedSoon, eval_time: 30m}
       - {alertname: ResilverLogsPurgedSoon, eval_time: 300m}
 
-  - name: guards refuse to have db2 rebuilt
+  - name: safety checks block the rebuild of db2
     interval: 1m
     input_series:
       - {series: 'resilver_guard_failing{job="resilver",instance="db2:7375",cluster="orders",guard="broken-long-enough"}', values: '0x9 1x9 0x60'}
@@ -54,8 +54,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: broken, and not being healed"
-              description: "Refused by guard errant, mode. On db2: resilver plan"
+              summary: "db2: replica is broken and is not being healed"
+              description: "Blocked by safety checks: errant, mode. Run on db2: resilver plan"
       - {alertname: ResilverReplicaNotHealed, eval_time: 61m}
 
   - name: db3 waits for more than six hours while db2 is rebuilt
@@ -73,8 +73,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db3:7375", cluster: orders}
             exp_annotations:
-              summary: "db3: broken, and not being healed"
-              description: "Refused by guard lease. On db3: resilver plan"
+              summary: "db3: replica is broken and is not being healed"
+              description: "Blocked by safety checks: lease. Run on db3: resilver plan"
       - {alertname: ResilverReplicaNotHealed, eval_time: 403m}
 
   - name: replication of db3 is stopped, then its server
@@ -90,8 +90,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db3:7375", cluster: orders}
             exp_annotations:
-              summary: "db3: a fault that no rebuild cures"
-              description: "The fault is unreachable. On db3: resilver plan"
+              summary: "db3: manual action needed; a rebuild cannot fix this fault"
+              description: "Diagnosis: unreachable. Run on db3: resilver plan"
       - {alertname: ResilverNeedsOperator, eval_time: 41m}
 
   - name: db3 cannot reach its source, for 20 minutes and then for hours
@@ -108,8 +108,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db3:7375", cluster: orders}
             exp_annotations:
-              summary: "db3: a fault that no rebuild cures"
-              description: "The fault is transient. On db3: resilver plan"
+              summary: "db3: manual action needed; a rebuild cannot fix this fault"
+              description: "Diagnosis: transient. Run on db3: resilver plan"
       - {alertname: ResilverNeedsOperator, eval_time: 170m}
 
   - name: only the primary is left, then nobody, then a rebuild begins
@@ -128,17 +128,17 @@ tests:
           - exp_labels: {severity: page, job: resilver, cluster: orders}
             exp_annotations:
               summary: "orders: only one server is known to be healthy"
-              description: "The others of cluster orders are down, broken or silent, and none is being rebuilt. On any node: resilver status"
+              description: "The remaining nodes of cluster orders are down, broken or unreachable, and no rebuild is running. Run on any node: resilver status"
       - alertname: ResilverLastHealthyNode
         eval_time: 21m
         exp_alerts:
           - exp_labels: {severity: page, job: resilver, cluster: orders}
             exp_annotations:
               summary: "orders: no server is known to be healthy"
-              description: "The others of cluster orders are down, broken or silent, and none is being rebuilt. On any node: resilver status"
+              description: "The remaining nodes of cluster orders are down, broken or unreachable, and no rebuild is running. Run on any node: resilver status"
       - {alertname: ResilverLastHealthyNode, eval_time: 31m}
 
-  - name: the whole cluster loses its power; another one has been given up, its targets too
+  - name: the whole cluster loses its power; another one was decommissioned with its targets
     interval: 1m
     input_series:
       - {series: 'up{job="resilver",instance="db1:7375"}', values: '1x9 0x50'}
@@ -159,9 +159,9 @@ tests:
           - exp_labels: {severity: page, job: resilver, cluster: orders}
             exp_annotations:
               summary: "orders: no server is known to be healthy"
-              description: "The others of cluster orders are down, broken or silent, and none is being rebuilt. On any node: resilver status"
+              description: "The remaining nodes of cluster orders are down, broken or unreachable, and no rebuild is running. Run on any node: resilver status"
 
-  - name: the breaker opens, and is closed while db3 is cut off
+  - name: the breaker opens, and is closed while db3 is partitioned
     interval: 1m
     input_series:
       - {series: 'resilver_breaker_open{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x20 0x20'}
@@ -175,11 +175,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, cluster: orders}
             exp_annotations:
-              summary: "orders: the breaker is open, nothing is rebuilt"
-              description: "A rebuild went wrong or was rolled back, and cluster orders heals nothing until resilver ack. On any node: resilver history"
+              summary: "orders: circuit breaker is open, rebuilds are blocked"
+              description: "A rebuild failed or was rolled back. Healing in cluster orders is suspended until you run `resilver ack`. First run on any node: resilver history"
       - {alertname: ResilverBreakerOpen, eval_time: 32m}
 
-  - name: db3 is cut off; later no node has a leader
+  - name: db3 is partitioned; later no node has a leader
     interval: 1m
     input_series:
       - {series: 'resilver_raft_quorum{job="resilver",instance="db1:7375",cluster="orders"}', values: '1x39 0x19 1x20'}
@@ -193,8 +193,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db3:7375", cluster: orders}
             exp_annotations:
-              summary: "db3: cut off from the other sidecars"
-              description: "It has reached no leader since 1970-01-01 00:10:00 +0000 UTC, and cannot be rebuilt. On db3: resilver status"
+              summary: "db3: sidecar is partitioned from the cluster"
+              description: "The node has not reached the Raft leader since 1970-01-01 00:10:00 +0000 UTC and cannot be rebuilt. Run on db3: resilver status"
       - {alertname: ResilverCutOff, eval_time: 31m}
       - {alertname: ResilverCutOff, eval_time: 50m}
       - {alertname: ResilverNoQuorum, eval_time: 16m}
@@ -204,8 +204,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, cluster: orders}
             exp_annotations:
-              summary: "orders: no majority of the sidecars, nothing can be rebuilt"
-              description: "The sidecars of cluster orders have no leader: too few of them run or reach each other. On any node: resilver status"
+              summary: "orders: no quorum, so rebuilds and failover are impossible"
+              description: "The sidecars of cluster orders have no Raft leader, because too many are down or partitioned. Run on any node: resilver status"
       - {alertname: ResilverNoQuorum, eval_time: 61m}
 
   - name: a drill of db2 fails, and the next one passes
@@ -222,11 +222,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: the last drill or backup failed"
-              description: "A rebuild of this replica would probably fail, too. On db2: resilver history"
+              summary: "db2: the last drill (test rebuild) or backup failed"
+              description: "A rebuild of this replica would probably fail, too. Run on db2: resilver history"
       - {alertname: ResilverDrillFailed, eval_time: 52m}
 
-  - name: db2 has rows of its own, and db3 lacks some for a moment
+  - name: db2 has extra rows, and db3 lacks some for a moment
     interval: 1m
     input_series:
       - {series: 'resilver_scan_tables_unrepaired{job="resilver",instance="db2:7375",cluster="orders"}', values: '0x9 2x30 0x20'}
@@ -238,11 +238,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: rows are not the primary's, and are not repaired"
-              description: "Tables with such rows: 2. Why, and what ends that, on db2: resilver scan --status"
+              summary: "db2: rows differ from the primary and have not been repaired"
+              description: "Affected tables: 2. For the cause and the fix, run on db2: resilver scan --status"
       - {alertname: ResilverRowsDiffer, eval_time: 42m}
 
-  - name: the comparison of db2 is late for a day, that of db3 for an hour
+  - name: the scan of db2 is late for a day, that of db3 for an hour
     interval: 1m
     input_series:
       - {series: 'resilver_scan_overdue{job="resilver",instance="db2:7375",cluster="orders"}', values: '0x9 1x1440 0x20'}
@@ -254,11 +254,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: tables were not compared with the primary's for longer than scan.every"
-              description: "Whether its rows are right is not known. What the comparison waits for, on db2: resilver scan --status"
+              summary: "db2: checksum scan is overdue"
+              description: "Some tables were not compared with the primary within scan.every. For the cause, run on db2: resilver scan --status"
       - {alertname: ResilverScanOverdue, eval_time: 25h}
 
-  - name: db2 is stopped for so long that the logs run out; a copy of db3 is due anyway
+  - name: db2 is stopped for so long that the logs run out; a rebuild of db3 is due anyway
     interval: 1m
     input_series:
       - {series: 'resilver_logs_purged_seconds{job="resilver",instance="db2:7375",cluster="orders"}', values: '_x10 7200-60x20 stale'}
@@ -271,8 +271,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: the primary soon purges binary logs that it needs"
-              description: "In 1h 50m 0s this replica can no longer catch up, and needs a whole copy. On db2: resilver plan"
+              summary: "db2: the primary will soon purge binary logs that this replica needs"
+              description: "In 1h 50m 0s this replica will be unable to catch up and will need a rebuild. Run on db2: resilver plan"
       - {alertname: ResilverLogsPurgedSoon, eval_time: 32m}
 
   - name: db2 falls behind for an hour, and db3 for some minutes at a time
@@ -288,11 +288,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: behind the primary for half an hour"
-              description: "Its data are 41m 0s old. Why, on db2: resilver status"
+              summary: "db2: replica has been lagging for over 30 minutes"
+              description: "Replication lag is 41m 0s. For the cause, run on db2: resilver status"
       - {alertname: ResilverReplicaLags, eval_time: 75m}
 
-  - name: the sidecar of db3 ends, comes back, and then its target is gone
+  - name: the sidecar of db3 stops, comes back, and then its target is gone
     interval: 1m
     input_series:
       - {series: 'up{job="resilver",instance="db1:7375"}', values: '1x100'}
@@ -308,8 +308,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db3:7375"}
             exp_annotations:
-              summary: "db3: the sidecar does not answer"
-              description: "Nobody watches or heals this server. On db3: systemctl status resilver, then resilver doctor"
+              summary: "db3: sidecar is unreachable"
+              description: "resilver cannot monitor or heal a node while its sidecar is down. Run on db3: systemctl status resilver, then resilver doctor"
       - {alertname: ResilverSidecarDown, eval_time: 42m}
       - {alertname: ResilverSidecarDown, eval_time: 90m}
       - {alertname: ResilverSidecarMissing, eval_time: 35m}
@@ -320,9 +320,9 @@ tests:
           - exp_labels: {severity: ticket, job: resilver, cluster: orders}
             exp_annotations:
               summary: "orders: Prometheus has no target for 1 of the sidecars"
-              description: "Job resilver lacks them, in prometheus.yml or in its service discovery. Which nodes there are, on any of them: resilver status"
+              description: "Add the missing targets to the resilver job in prometheus.yml or to its service discovery. To list the nodes, run on any node: resilver status"
 
-  - name: db3 has a sidecar that does not tell yet how many nodes there are
+  - name: db3 has a sidecar that is too old to report the node count
     interval: 1m
     input_series:
       - {series: 'up{job="resilver",instance="db1:7375"}', values: '1x60'}
@@ -345,7 +345,7 @@ tests:
           - exp_labels: {severity: ticket, job: resilver}
             exp_annotations:
               summary: "Prometheus has no target for any sidecar"
-              description: "Job resilver lacks them, in prometheus.yml or in its service discovery. Which nodes there are, on any of them: resilver status"
+              description: "Add the missing targets to the resilver job in prometheus.yml or to its service discovery. To list the nodes, run on any node: resilver status"
       - {alertname: ResilverSidecarMissing, eval_time: 31m}
 
   - name: the primary dies, and a replica is promoted minutes later
@@ -362,8 +362,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: resilver, cluster: orders}
             exp_annotations:
-              summary: "orders: no node takes writes"
-              description: "No server of cluster orders is its primary and accepts writes. Why, and what ends that, on any node: resilver status"
+              summary: "orders: no writable primary"
+              description: "Cluster orders cannot accept writes. For the cause and the fix, run on any node: resilver status"
       - {alertname: ResilverNoPrimary, eval_time: 25m}
 
   - name: no replica acknowledges the primary's commits for ten minutes
@@ -394,8 +394,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, cluster: orders}
             exp_annotations:
-              summary: "orders: the primary has died, and was failed over, perhaps without its last writes"
-              description: "What died, who took over, how long writes rested and what was kept, on any node: resilver events"
+              summary: "orders: a failover replaced the primary, with possible data loss"
+              description: "Run `resilver status` on any node to see the new primary, the write downtime and any lost transactions. Then follow docs/after-failover.md (packaged in /usr/share/doc/resilver)."
       - {alertname: ResilverFailedOver, eval_time: 75m}
       - {alertname: ResilverNoFailover, eval_time: 20m}
       - alertname: ResilverNoFailover
@@ -403,8 +403,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db2:7375", cluster: orders}
             exp_annotations:
-              summary: "db2: a failover of this primary would not succeed, though policy.failover is auto"
-              description: "Why, and what ends that, on any node: resilver status"
+              summary: "db2: this primary cannot fail over automatically, although policy.failover is auto"
+              description: "For the cause and the fix, run on any node: resilver status"
 
   - name: no replica could take over for twenty minutes
     interval: 1m
@@ -417,11 +417,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: resilver, instance: "db1:7375", cluster: orders}
             exp_annotations:
-              summary: "db1: a failover of this primary would not succeed, though policy.failover is auto"
-              description: "Why, and what ends that, on any node: resilver status"
+              summary: "db1: this primary cannot fail over automatically, although policy.failover is auto"
+              description: "For the cause and the fix, run on any node: resilver status"
       - {alertname: ResilverNoFailover, eval_time: 35m}
 
-  - name: the primary has a sidecar that does not tell yet where writes go
+  - name: the primary has a sidecar that is too old to report that it is writable
     interval: 1m
     input_series:
       - {series: 'resilver_build_info{job="resilver",instance="db1:7375",cluster="orders"}', values: '1x60'}

@@ -1,13 +1,13 @@
 # Alerts for resilver's metrics; docs/operate.md#alerts says what to do about each.
 # The sidecars must be scraped by a job named resilver (scrape.example.yml).
 #
-# severity is page for what must wake somebody, and ticket for what can wait until
-# the morning. While a node is being healed there is no alert about it.
+# severity is "page" for urgent alerts and "ticket" for those that can wait until morning. A
+# node raises no alert while resilver is healing it.
 groups:
   - name: resilver
     rules:
-      # All but one server of a cluster are down, broken or unheard of, and none is being
-      # healed. Where all are silent, the cluster is known by what it told within a day.
+      # At most one node is healthy, and no rebuild is running. If all sidecars are
+      # unreachable, the last day's metrics identify the cluster.
       - alert: ResilverLastHealthyNode
         expr: |
           (
@@ -24,10 +24,10 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.cluster }}: {{ if eq $value 0.0 }}no server is{{ else }}only one server is{{ end }} known to be healthy"
-          description: "The others of cluster {{ $labels.cluster }} are down, broken or silent, and none is being rebuilt. On any node: resilver status"
+          description: "The remaining nodes of cluster {{ $labels.cluster }} are down, broken or unreachable, and no rebuild is running. Run on any node: resilver status"
 
-      # Every sidecar says that writes do not belong to its node. One of an older release
-      # says nothing of that, and may be the primary's.
+      # No sidecar reports a writable primary. Suppressed if a sidecar of an older release
+      # lacks this metric, because its node may be the primary.
       - alert: ResilverNoPrimary
         expr: |
           max by (job, cluster) (resilver_takes_writes) == 0
@@ -36,10 +36,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.cluster }}: no node takes writes"
-          description: "No server of cluster {{ $labels.cluster }} is its primary and accepts writes. Why, and what ends that, on any node: resilver status"
+          summary: "{{ $labels.cluster }}: no writable primary"
+          description: "Cluster {{ $labels.cluster }} cannot accept writes. For the cause and the fix, run on any node: resilver status"
 
-      # The primary is writable, so ResilverNoPrimary stays silent, but no commit ends.
+      # Commits hang, but the primary is writable, so ResilverNoPrimary does not fire.
       - alert: ResilverCommitsBlocked
         expr: max without (condition) (resilver_condition{condition="semi-sync-wait"}) == 1
         for: 1m
@@ -49,7 +49,7 @@ groups:
           summary: "{{ $labels.instance | stripPort }}: commits are waiting for a semi-sync acknowledgement"
           description: "Too few replicas acknowledge, so writes hang. For the cause and the fix, run on any node: resilver status"
 
-      # Writes go on, so nobody is woken.
+      # Only a ticket, because writes have resumed.
       - alert: ResilverFailedOver
         expr: |
           min by (job, cluster) (resilver_failover_lossless)
@@ -57,8 +57,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cluster }}: the primary has died, and was failed over{{ if eq $value 0.0 }}, perhaps without its last writes{{ end }}"
-          description: "What died, who took over, how long writes rested and what was kept, on any node: resilver events"
+          summary: "{{ $labels.cluster }}: a failover replaced the primary{{ if eq $value 0.0 }}, with possible data loss{{ end }}"
+          description: "Run `resilver status` on any node to see the new primary, the write downtime and any lost transactions. Then follow docs/after-failover.md (packaged in /usr/share/doc/resilver)."
 
       - alert: ResilverNoFailover
         expr: |
@@ -68,13 +68,12 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: a failover of this primary would not succeed, though policy.failover is auto"
-          description: "Why, and what ends that, on any node: resilver status"
+          summary: "{{ $labels.instance | stripPort }}: this primary cannot fail over automatically, although policy.failover is auto"
+          description: "For the cause and the fix, run on any node: resilver status"
 
-      # A rebuild is due, and a guard refuses. Not while the fault is younger than
-      # policy.broken_for, nor while this node or another one has the lease; guard
-      # lease fails then. Or it has been broken for six hours, whatever is in the way:
-      # the rebuilds of others, or its own that come to nothing.
+      # A safety check blocks a rebuild. Suppressed until policy.broken_for has passed, and
+      # while any node holds the rebuild lease. Also fires if a replica has been broken for
+      # six hours for any reason, such as waiting for other rebuilds or failing its own.
       - alert: ResilverReplicaNotHealed
         expr: |
           (
@@ -89,12 +88,12 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: broken, and not being healed"
-          description: "{{ with query (printf `resilver_guard_failing{job=%q,instance=%q} == 1` $labels.job $labels.instance) }}Refused by guard{{ range $i, $g := . | sortByLabel `guard` }}{{ if $i }},{{ end }} {{ $g.Labels.guard }}{{ end }}{{ else }}It has not been healthy for hours{{ end }}. On {{ $labels.instance | stripPort }}: resilver plan"
+          summary: "{{ $labels.instance | stripPort }}: replica is broken and is not being healed"
+          description: "{{ with query (printf `resilver_guard_failing{job=%q,instance=%q} == 1` $labels.job $labels.instance) }}Blocked by safety checks:{{ range $i, $g := . | sortByLabel `guard` }}{{ if $i }},{{ end }} {{ $g.Labels.guard }}{{ end }}{{ else }}It has not been healthy for hours{{ end }}. Run on {{ $labels.instance | stripPort }}: resilver plan"
 
-      # A fault that no copy cures. During a rebuild mysqld is down for a moment. Or one
-      # that should have passed by itself, as a source that cannot be reached, and has not
-      # for half an hour; it may look like another one in between.
+      # A fault that a rebuild cannot fix, or a transient fault (such as an unreachable
+      # source) that has lasted half an hour. Suppressed during a rebuild, which stops
+      # mysqld briefly.
       - alert: ResilverNeedsOperator
         expr: |
           (
@@ -106,18 +105,18 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: a fault that no rebuild cures"
-          description: "The fault is{{ range query (printf `resilver_diagnosis{job=%q,instance=%q} == 1` $labels.job $labels.instance) }} {{ .Labels.class }}{{ end }}. On {{ $labels.instance | stripPort }}: resilver plan"
+          summary: "{{ $labels.instance | stripPort }}: manual action needed; a rebuild cannot fix this fault"
+          description: "Diagnosis:{{ range query (printf `resilver_diagnosis{job=%q,instance=%q} == 1` $labels.job $labels.instance) }} {{ .Labels.class }}{{ end }}. Run on {{ $labels.instance | stripPort }}: resilver plan"
 
-      # A node without a leader only has what it last heard of the breaker.
+      # Ignores nodes without quorum, whose view of the circuit breaker may be stale.
       - alert: ResilverBreakerOpen
         expr: max by (job, cluster) (resilver_breaker_open == 1 and resilver_raft_quorum == 1)
         for: 5m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cluster }}: the breaker is open, nothing is rebuilt"
-          description: "A rebuild went wrong or was rolled back, and cluster {{ $labels.cluster }} heals nothing until resilver ack. On any node: resilver history"
+          summary: "{{ $labels.cluster }}: circuit breaker is open, rebuilds are blocked"
+          description: "A rebuild failed or was rolled back. Healing in cluster {{ $labels.cluster }} is suspended until you run `resilver ack`. First run on any node: resilver history"
 
       - alert: ResilverNoQuorum
         expr: max by (job, cluster) (resilver_raft_quorum) == 0
@@ -125,8 +124,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cluster }}: no majority of the sidecars, nothing can be rebuilt"
-          description: "The sidecars of cluster {{ $labels.cluster }} have no leader: too few of them run or reach each other. On any node: resilver status"
+          summary: "{{ $labels.cluster }}: no quorum, so rebuilds and failover are impossible"
+          description: "The sidecars of cluster {{ $labels.cluster }} have no Raft leader, because too many are down or partitioned. Run on any node: resilver status"
 
       - alert: ResilverCutOff
         expr: |
@@ -136,52 +135,53 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: cut off from the other sidecars"
-          description: "It has reached no leader since {{ $value | humanizeTimestamp }}, and cannot be rebuilt. On {{ $labels.instance | stripPort }}: resilver status"
+          summary: "{{ $labels.instance | stripPort }}: sidecar is partitioned from the cluster"
+          description: "The node has not reached the Raft leader since {{ $value | humanizeTimestamp }} and cannot be rebuilt. Run on {{ $labels.instance | stripPort }}: resilver status"
 
-      # Whoever tries a drill by hand has the time to mend what it found. A node that has
-      # become the primary since then can have no other drill.
+      # The delay leaves time to fix what a manual drill found. A node that has since become
+      # the primary is excluded, because it cannot repeat the drill.
       - alert: ResilverDrillFailed
         expr: resilver_drill_failing == 1 unless on (job, instance) resilver_role{role="primary"} == 1
         for: 15m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: the last drill or backup failed"
-          description: "A rebuild of this replica would probably fail, too. On {{ $labels.instance | stripPort }}: resilver history"
+          summary: "{{ $labels.instance | stripPort }}: the last drill (test rebuild) or backup failed"
+          description: "A rebuild of this replica would probably fail, too. Run on {{ $labels.instance | stripPort }}: resilver history"
 
-      # What this replica alone lacks, or has otherwise, is repaired within minutes.
+      # Rows that are missing or different on only one replica are normally repaired within
+      # minutes.
       - alert: ResilverRowsDiffer
         expr: resilver_scan_tables_unrepaired > 0
         for: 15m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: rows are not the primary's, and are not repaired"
-          description: "Tables with such rows: {{ $value }}. Why, and what ends that, on {{ $labels.instance | stripPort }}: resilver scan --status"
+          summary: "{{ $labels.instance | stripPort }}: rows differ from the primary and have not been repaired"
+          description: "Affected tables: {{ $value }}. For the cause and the fix, run on {{ $labels.instance | stripPort }}: resilver scan --status"
 
-      # From then on the comparison hurries.
+      # An overdue scan speeds up, so give it time to finish.
       - alert: ResilverScanOverdue
         expr: resilver_scan_overdue == 1
         for: 6h
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: tables were not compared with the primary's for longer than scan.every"
-          description: "Whether its rows are right is not known. What the comparison waits for, on {{ $labels.instance | stripPort }}: resilver scan --status"
+          summary: "{{ $labels.instance | stripPort }}: checksum scan is overdue"
+          description: "Some tables were not compared with the primary within scan.every. For the cause, run on {{ $labels.instance | stripPort }}: resilver scan --status"
 
-      # The class allows for a configured delay. One that a rebuild has just brought back
-      # has the time to catch up.
+      # A configured replication delay does not count as lag. The window gives a rebuilt
+      # replica time to catch up.
       - alert: ResilverReplicaLags
         expr: max without (class) (min_over_time(resilver_diagnosis{class="lagging"}[30m])) == 1
         for: 5m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: behind the primary for half an hour"
-          description: "{{ with query (printf `resilver_replica_lag_seconds{job=%q,instance=%q}` $labels.job $labels.instance) }}Its data are {{ . | first | value | humanizeDuration }} old. {{ end }}Why, on {{ $labels.instance | stripPort }}: resilver status"
+          summary: "{{ $labels.instance | stripPort }}: replica has been lagging for over 30 minutes"
+          description: "{{ with query (printf `resilver_replica_lag_seconds{job=%q,instance=%q}` $labels.job $labels.instance) }}Replication lag is {{ . | first | value | humanizeDuration }}. {{ end }}For the cause, run on {{ $labels.instance | stripPort }}: resilver status"
 
-      # A replica that is to be copied anyway needs no logs.
+      # A replica that needs a rebuild anyway does not need the binary logs.
       - alert: ResilverLogsPurgedSoon
         expr: |
           resilver_logs_purged_seconds
@@ -191,8 +191,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: the primary soon purges binary logs that it needs"
-          description: "In {{ $value | humanizeDuration }} this replica can no longer catch up, and needs a whole copy. On {{ $labels.instance | stripPort }}: resilver plan"
+          summary: "{{ $labels.instance | stripPort }}: the primary will soon purge binary logs that this replica needs"
+          description: "In {{ $value | humanizeDuration }} this replica will be unable to catch up and will need a rebuild. Run on {{ $labels.instance | stripPort }}: resilver plan"
 
       - alert: ResilverSidecarDown
         expr: up{job="resilver"} == 0
@@ -200,12 +200,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance | stripPort }}: the sidecar does not answer"
-          description: "Nobody watches or heals this server. On {{ $labels.instance | stripPort }}: systemctl status resilver, then resilver doctor"
+          summary: "{{ $labels.instance | stripPort }}: sidecar is unreachable"
+          description: "resilver cannot monitor or heal a node while its sidecar is down. Run on {{ $labels.instance | stripPort }}: systemctl status resilver, then resilver doctor"
 
-      # Fewer are scraped than the others' configuration names, and none is merely down:
-      # its target is gone. Or there is no target at all. Releases that do not tell how many
-      # nodes there are have resilver_build_info.
+      # Prometheus has fewer targets than the cluster has nodes, or none at all. Counts
+      # resilver_build_info because older releases lack resilver_configured_nodes.
       - alert: ResilverSidecarMissing
         expr: |
           (
@@ -217,4 +216,4 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: Prometheus has no target for {{ $value }} of the sidecars{{ else }}Prometheus has no target for any sidecar{{ end }}"
-          description: "Job resilver lacks them, in prometheus.yml or in its service discovery. Which nodes there are, on any of them: resilver status"
+          description: "Add the missing targets to the resilver job in prometheus.yml or to its service discovery. To list the nodes, run on any node: resilver status"

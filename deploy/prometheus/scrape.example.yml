@@ -1,7 +1,7 @@
-# For prometheus.yml: where the sidecars are, and the alerts for them. A sidecar
-# listens on 127.0.0.1; let Prometheus reach it by `http.listen: 0.0.0.0:7375`.
+# Add this to prometheus.yml. Sidecars listen on 127.0.0.1 by default, so set `http.listen:
+# 0.0.0.0:7375` on each node.
 scrape_configs:
-  - job_name: resilver # by which the alerts know them
+  - job_name: resilver # the alert rules require this job name
     static_configs:
       - targets: [db1:7375, db2:7375, db3:7375]
 
