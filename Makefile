@@ -29,35 +29,44 @@ endef
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+# The generator runs on the build host, even when cross-compiling. Man pages carry the
+# date of the commit, so that builds are reproducible.
+commit_time = $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
+mangen = SOURCE_DATE_EPOCH=$(or $(SOURCE_DATE_EPOCH),$(commit_time)) CGO_ENABLED=0 GOOS= GOARCH= go run -trimpath ./cmd/internal/mangen
+
 # Without cgo: static programs, and 1.7 MB less of resident memory. Users and
 # groups are then those of /etc/passwd and /etc/group.
 .PHONY: build
-build: ## put resilver and resilver-lab into bin/
+build: ## build resilver, resilver-lab, man pages and shell completions into bin/
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/resilver ./cmd/resilver-lab
+	@rm -f bin/generated/*.1 && $(mangen) bin/generated
 
 # Root may not ask git and Go about a clone of somebody else's: then what its owner
 # has built is installed. The program is exchanged in one step, as mysqld's start
 # guard runs it; one that runs changes to it by itself.
 bindir  = $(DESTDIR)$(PREFIX)/bin
 unitdir = $(DESTDIR)$(PREFIX)/lib/systemd/system
+share   = $(DESTDIR)$(PREFIX)/share
 units   = resilver.service resilver-finish.service resilver-fence.service
 here    = [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]
 
 .PHONY: install
-install: ## put program and units below PREFIX=/usr/local, DESTDIR= before it
+install: ## install the binary, units, manual, man pages and completions; accepts PREFIX=/usr/local and DESTDIR=
 	@if [ -O Makefile ]; then $(MAKE) --no-print-directory build; \
-		elif [ ! -x bin/resilver ]; then echo "build it first, as the owner of this clone: make build" >&2; exit 1; fi
+		elif [ ! -x bin/resilver ] || [ ! -f bin/generated/resilver.1 ]; then echo "run make build first, as the owner of this checkout" >&2; exit 1; fi
 	install -Dm755 bin/resilver $(bindir)/.resilver.new
 	mv -f $(bindir)/.resilver.new $(bindir)/resilver
 	install -d $(unitdir)
 	@for unit in $(units); do sed 's|/usr/bin/resilver|$(PREFIX)/bin/resilver|' deploy/systemd/$$unit | install -m644 /dev/stdin $(unitdir)/$$unit; done
+	sh deploy/packages/share.sh install "$(share)" bin/generated
 	@if $(here); then sh deploy/packages/installed.sh; fi
 	@echo "next, on each node: $(PREFIX)/bin/resilver install NODE.bundle"
 
 .PHONY: uninstall
-uninstall: ## take away what make install has put there, and what resilver install has made
+uninstall: ## undo make install and resilver install
 	@if $(here); then PATH="$(PREFIX)/bin:$$PATH" sh deploy/packages/remove.sh remove; fi
 	rm -f $(bindir)/resilver $(addprefix $(unitdir)/,$(units))
+	sh deploy/packages/share.sh remove "$(share)"
 	@if $(here); then sh deploy/packages/removed.sh; fi
 
 # What `git describe` says, as dpkg and rpm both order it: 1.0.0~rc1 < 1.0.0 <
@@ -68,13 +77,16 @@ ordered = sed -E 's/^([0-9a-f]{7,40})(-dirty)?$$/0.0.0-$(commits)-g&/; s/^v//; s
 
 .PHONY: packages
 packages: export PACKAGE_VERSION = $(shell $(ordered))
-packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
-packages: ## make deb and rpm for amd64 and arm64, in dist/; ARCHS=amd64 for that alone
+packages: export SOURCE_DATE_EPOCH ?= $(commit_time)
+packages: ## build deb and rpm packages for amd64 and arm64 into dist/; ARCHS=amd64 selects one
 	@mkdir -p $(DIST) && rm -f $(DIST)/resilver[-_]*.{deb,rpm}
 	@for arch in $(ARCHS); do \
 		export ARCH=$$arch BUILD=$(DIST)/$$arch; \
 		CGO_ENABLED=0 GOOS=linux GOARCH=$$arch go build -trimpath -ldflags '-s -w $(LDFLAGS)' -o $$BUILD/ ./cmd/resilver; \
 		sh deploy/packages/notices.sh > $$BUILD/NOTICES; \
+		$(mangen) $$BUILD/generated; \
+		sh deploy/packages/share.sh install $$BUILD/share $$BUILD/generated; \
+		find $$BUILD/share -exec touch -d @$$SOURCE_DATE_EPOCH {} +; \
 		for format in deb rpm; do GOFLAGS= $(NFPM) package --config deploy/packages/nfpm.yaml --packager $$format --target $(DIST)/ >/dev/null; done; \
 		rm -r $$BUILD; \
 	done
@@ -83,12 +95,12 @@ packages: ## make deb and rpm for amd64 and arm64, in dist/; ARCHS=amd64 for tha
 BASE  ?=
 IMAGE ?=
 .PHONY: image
-image: docker build ## make the image of deploy/compose.yaml from a database's: BASE=mariadb:11.8
-	@[ -n '$(BASE)' ] || { echo "which database? make image BASE=mariadb:11.8, or another image that has a server" >&2; exit 2; }
+image: docker build ## build the image for deploy/compose.yaml from a database image, such as BASE=mariadb:11.8
+	@[ -n '$(BASE)' ] || { echo "set BASE to a database image, such as: make image BASE=mariadb:11.8" >&2; exit 2; }
 	@sh deploy/container/image.sh '$(BASE)' '$(IMAGE)'
 
 .PHONY: lab
-lab: build ## get the database servers that tests and demo run on
+lab: build ## download the database servers for the tests and the demo
 	bin/resilver-lab fetch
 
 # All that the integration tests run on, both series of MariaDB among it. What takes the
@@ -110,7 +122,7 @@ promtool:
 		sh cmd/resilver-lab/lab/get-server.sh promtool .servers/promtool
 
 .PHONY: demo
-demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 for that one
+demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 selects the server
 	bin/resilver-lab demo --engine $(ENGINE) --server '$(SERVER)'
 
 PARTS   ?= copy repair rejoin scan switch
@@ -123,15 +135,15 @@ sizes_switch = --small 200MB --pool 256MB --soak 3s
 
 .PHONY: percona
 percona:
-	$(call need,command -v pt-table-checksum,percona-toolkit,resilver scan is measured beside pt-table-checksum)
+	$(call need,command -v pt-table-checksum,percona-toolkit,resilver scan is benchmarked against pt-table-checksum)
 
 .PHONY: haproxy
 haproxy:
-	$(call need,command -v haproxy,haproxy,a switch is also measured through HAProxy)
+	$(call need,command -v haproxy,haproxy,switchover is also measured through HAProxy)
 
 # The page has the last results of each part, of whatever day.
 .PHONY: bench
-bench: build $(if $(filter scan,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) ## measure on a quiet machine, both engines, about an hour; writes docs/performance.md; PARTS=repair for that part alone
+bench: build $(if $(filter scan,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) ## benchmark both engines and write docs/performance.md, about an hour on an idle machine; PARTS=repair selects a part
 	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(results)/$(part).json &&) true
 	bin/resilver-lab bench $(foreach part,copy repair rejoin scan switch,--from $(results)/$(part).json) --markdown docs/performance.md
 
@@ -157,7 +169,7 @@ sequential = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOf
 
 .PHONY: integration
 integration: series crash ## run all tests without a build tag, on real servers and with the race detector
-	$(call need,test -x /lib/systemd/systemd,systemd,tests have it read the units that install writes)
+	$(call need,test -x /lib/systemd/systemd,systemd,the tests validate unit files with systemd)
 	@.ci/gotest simulations -run '$(sequential)' ./watchdog
 	@.ci/gotest place ./healing/place
 	@packages=$$(go list ./... | grep -vE '/healing/(crash|place)$$'); \
@@ -165,34 +177,34 @@ integration: series crash ## run all tests without a build tag, on real servers 
 
 # Without the race detector, which would only slow down its hundreds of processes.
 .PHONY: crash
-crash: ## disturb a modelled rebuild at every point, in two minutes; RESILVER_SEED=7 in other ways
+crash: ## inject a fault at every point of a simulated rebuild, about 2 minutes; RESILVER_SEED=7 sets the seed
 	@RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 .ci/gotest crash -trimpath ./healing/crash
 
 .PHONY: debootstrap
 debootstrap:
-	$(call need,command -v debootstrap,debootstrap,the tests with systemd make a system of their own)
+	$(call need,command -v debootstrap,debootstrap,the systemd tests build their own images)
 
 .PHONY: rpm
 rpm:
-	$(call need,command -v rpm,rpm,the tests with systemd look into the packages)
+	$(call need,command -v rpm,rpm,the systemd tests inspect the rpm)
 
 .PHONY: docker
 docker:
 	@out=$$(docker version 2>&1) || { \
-		echo "docker is needed, whose daemon this user may ask; install docker.io and start it: $$(tail -n 1 <<< "$$out")" >&2; exit 1; }
+		echo "this user needs access to a Docker daemon; install docker.io and start it: $$(tail -n 1 <<< "$$out")" >&2; exit 1; }
 
 .PHONY: disks
 disks:
-	@[ "$$(id -u)" = 0 ] || { echo "the long proofs mount file systems, fill them and cut their power: run them as root" >&2; exit 1; }
-	$(call need,command -v mkfs.ext4 && command -v mount,e2fsprogs mount,the long proofs mount file systems)
+	@[ "$$(id -u)" = 0 ] || { echo "the proof tests mount file systems, fill them and simulate power loss: run them as root" >&2; exit 1; }
+	$(call need,command -v mkfs.ext4 && command -v mount,e2fsprogs mount,the proof tests mount file systems)
 
 .PHONY: networks
 networks:
-	$(call need,command -v ip && command -v nft && command -v nsenter,iproute2 nftables util-linux,the long proofs cut networks of their own)
+	$(call need,command -v ip && command -v nft && command -v nsenter,iproute2 nftables util-linux,the proof tests partition their own networks)
 
 .PHONY: clients
 clients:
-	$(call need,command -v haproxy && command -v chromium,haproxy chromium,some of the long proofs look at a cluster as its clients do)
+	$(call need,command -v haproxy && command -v chromium,haproxy chromium,some proof tests use a load balancer and a browser)
 
 PART ?=
 .PHONY: proof
@@ -202,35 +214,35 @@ proof: ## run all tests with the build tag proof, as root, in parts of at most 1
 # The following targets each run one group of make proof's tests, the random ones for longer.
 
 .PHONY: faults
-faults: build cc lab ## bring about every fault of the lab on both engines, and see what the sidecars make of it
+faults: build cc lab ## inject every lab fault on both engines, and check how the sidecars respond
 	@.ci/gotest faults -race -tags proof -timeout 30m -run '^TestFaults$$' $(e2e)
 
 .PHONY: cures
-cures: build cc lab ## bring about the conditions that have a command for a cure, run that as status prints it, and see them end
+cures: build cc lab ## check that the commands that status suggests fix their conditions
 	@.ci/gotest cures -race -tags proof -timeout 30m -parallel 4 -run '^TestCures$$' $(e2e)
 
 .PHONY: upgrade
-upgrade: cc lab ## build the released commits, and update real clusters of them to this tree; needs the history
+upgrade: cc lab ## upgrade real clusters from earlier releases to this tree; needs the git history
 	@.ci/gotest upgrade -race -tags proof -timeout 30m -parallel 4 -run '^TestUpgrade(UnderRebuilds|OfWhatWasStored)$$' $(e2e)
 
 .PHONY: switches
-switches: lab ## switch the primary a hundred times under writes, and kill each program at each step; ENGINES=mariadb for that alone
+switches: lab ## run 100 switchovers under writes, and kill each process at each step; ENGINES=mariadb selects an engine
 	@SHOW='writes rested|check: ' \
 		.ci/gotest switches -tags proof -timeout 30m -parallel 4 -run '^TestSwitches/$(ENGINES)' $(e2e)
 
 .PHONY: failovers
-failovers: disks networks clients lab ## fail the primary over amid kills, cuts, frozen programs and full disks: six clusters for MINUTES=10 each, three at a time; SEED=7 for other blows, ENGINES=mariadb for those alone
+failovers: disks networks clients lab ## test failover with kills, partitions, hangs and full disks: six clusters for MINUTES=10 each, three at a time; accepts SEED=7 and ENGINES=mariadb
 	@SHOW='writes rested|check: ' RESILVER_SEED=$(SEED) \
 		.ci/gotest failovers -tags proof -timeout 0 -parallel 3 -run '^TestFailovers$$/$(ENGINES)' $(e2e) -failovers.minutes $(MINUTES)
 
 CASES ?=
 .PHONY: incidents
-incidents: disks networks lab ## run failures under 16 clients, and check what they were told; CASES='L1|L3' for those alone, ENGINES=mariadb for that one, COUNT=10 to repeat
+incidents: disks networks lab ## inject failures under 16 clients, and check the results that they received; accepts CASES='L1|L3', ENGINES=mariadb and COUNT=10
 	@SHOW='rows acknowledged' \
 		.ci/gotest incidents -tags proof -timeout 0 -parallel 2 -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e)
 
 .PHONY: deaths
-deaths: disks networks lab ## cross each replica fault of the lab with the primary's death; CASES='row-missing|purged' for those alone
+deaths: disks networks lab ## combine each replica fault with a primary failure; CASES='row-missing|purged' selects faults
 	@SHOW='commits resumed on' \
 		.ci/gotest deaths -tags proof -timeout 0 -parallel 3 -run '^TestFaultAndDeath$$/($(CASES))' $(e2e)
 
@@ -239,7 +251,7 @@ SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || ec
 CELLS   ?=
 MINUTES ?= 10
 .PHONY: chaos
-chaos: disks build cc lab ## kill programs and cut the power in the middle of real rebuilds, for MINUTES=10; SEED=7 for other points, CELLS='mysql swap' for these; writes docs/reliability.md (full disks: make proof)
+chaos: disks build cc lab ## inject kills and power loss into real rebuilds for MINUTES=10, and write docs/reliability.md; accepts SEED=7 and CELLS='mysql swap' (full disks: make proof)
 	@grep -qsF '"$(VERSION)"' .lab/crash.json || $(MAKE) --no-print-directory crash RESILVER_SEED=$(SEED)
 	@failed=0; SHOW='cells to choose from|back in service after|cells are left' \
 		RESILVER_CHAOS=$(CURDIR)/.lab/chaos.jsonl RESILVER_CHAOS_REVISION=$(VERSION) RESILVER_CHAOS_SEED=$(SEED) RESILVER_CHAOS_CELLS='$(CELLS)' RESILVER_CHAOS_MINUTES=$(MINUTES) \
@@ -247,12 +259,12 @@ chaos: disks build cc lab ## kill programs and cut the power in the middle of re
 		bin/resilver-lab reliability --from .lab/chaos.jsonl --markdown docs/reliability.md; exit $$failed
 
 .PHONY: hiccups
-hiccups: networks cc lab ## see that no replica is rebuilt for nothing: MINUTES=10 of cuts, restarts, locks and the like on real clusters; SEED=7 for others
+hiccups: networks cc lab ## check that MINUTES=10 of brief partitions, restarts and locks cause no needless rebuild; accepts SEED=7
 	@SHOW='^ +[0-9.]+ s  db|for nothing' RESILVER_HICCUPS_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
 		.ci/gotest hiccups -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^TestHiccups$$' $(e2e)
 
 .PHONY: divergence
-divergence: cc lab ## change replicas behind replication's back, and see that they get the primary's rows again: MINUTES=10 on random tables; SEED=7 for others
+divergence: cc lab ## change rows directly on replicas for MINUTES=10, and check that they are repaired; accepts SEED=7
 	@SHOW='RESILVER_SEED=| rounds: |again after|rows differ|never had' RESILVER_DIVERGENCE_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
 		.ci/gotest divergence -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^Test(Divergence|Scan)$$' $(e2e)
 
@@ -265,11 +277,11 @@ system         = $(or $(system_$(SUITE)),$(SUITE))
 SUITE         ?=
 
 .PHONY: images
-images: docker debootstrap ## make the systems that make systemd starts, ahead of time
+images: docker debootstrap ## prebuild the container images for make systemd
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
-systemd: ## prove heals under systemd, in containers; SUITE=bookworm, trixie, mysql or hand for one of four, containers, secret or secret-mysql for those of docker compose
+systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql or hand, or a Docker Compose suite: containers, secret or secret-mysql
 	@RACE=1 .ci/proof $(or $(SUITE),bookworm trixie mysql hand)
 
 .PHONY: lint
@@ -281,13 +293,13 @@ lint: ## check format, go vet and the linters of .golangci.yml
 	$(LINT) run --allow-parallel-runners --build-tags proof,record,mysql80 ./...
 
 .PHONY: screenshots
-screenshots: clients cc lab ## take the manual's pictures of the status page anew, from a real rebuild
+screenshots: clients cc lab ## retake the manual's screenshots of the status page
 	RESILVER_SCREENSHOTS=$(CURDIR)/docs go test -race -tags proof -timeout 10m -count=1 -run '^TestStatusPage$$|^TestDataLossStaysInView$$/mariadb' ./cmd/resilver-lab/e2e
 
 .PHONY: docs
-docs: ## write the lists in the manual that are made from the code
+docs: ## regenerate the parts of the manual that come from the code
 	go test -count=1 -run TestMadeFromTheCode ./cmd/internal/manual -write
 
 .PHONY: clean
-clean: ## remove bin/; the fetched servers stay
+clean: ## remove bin/, but keep the downloaded servers
 	rm -rf bin

@@ -1,10 +1,9 @@
 #!/bin/sh
-# After the files are in place, the first time and at every upgrade. It starts
-# and restarts nothing: a sidecar that runs changes to the new program by itself,
-# once no copy is under way.
+# Runs after installation and after every upgrade. It starts and restarts nothing: a running
+# sidecar switches to the new binary automatically once no clone is in progress.
 set -e
 
-# It only dials mysqld's socket when a copy is given (donor.os_user).
+# This user only connects to mysqld's socket when the node is a donor (donor.os_user).
 getent passwd resilver-donor >/dev/null ||
 	useradd --system --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin resilver-donor
 

@@ -1,12 +1,12 @@
 #!/bin/sh
-# Before the program goes. It is told `remove` by dpkg, and by rpm how many
-# versions stay: 0. At an upgrade there is nothing to do.
+# Runs before the binary is removed. dpkg passes `remove`; rpm passes the number of
+# remaining versions, 0. Does nothing on an upgrade.
 set -e
 
 case "$1" in
 remove | 0)
-	# The server must start without the program afterwards. This fails while a
-	# rebuild runs, and the package stays.
+	# mysqld must be able to start without resilver afterwards. During a rebuild this command
+	# fails, and the package stays installed.
 	resilver uninstall --package
 	;;
 esac

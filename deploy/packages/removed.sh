@@ -1,6 +1,6 @@
 #!/bin/sh
-# After the files are gone, or replaced. Configuration, keys and state stay until dpkg
-# says `purge`; rpm has no such word. Data stay in any case.
+# Runs after the files are removed or replaced. Configuration, keys and state are deleted
+# only by a dpkg purge; rpm has no equivalent. Database files are never deleted.
 set -e
 
 if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
@@ -9,17 +9,18 @@ fi
 [ "$1" = purge ] || exit 0
 
 etc=$DPKG_ROOT/etc/resilver
-# A purge may come long after the removal, when resilver has come back in another way.
+# resilver may have been reinstalled by another method between the removal and the purge.
 for other in /usr/bin/resilver /usr/local/bin/resilver /etc/systemd/system/resilver.service; do
 	if [ -e "$DPKG_ROOT$other" ]; then
-		echo "resilver: configuration, keys and state stay: $other is not of this package, and may need them"
+		echo "resilver: kept configuration, keys and state: $other belongs to another installation, which may need them"
 		exit 0
 	fi
 done
 
-# `resilver uninstall --package` has noted what is resilver's own: its directories may hold anything.
+# Delete only what `resilver uninstall --package` listed: the directories may contain other
+# files.
 if ! left=$(cat "$etc/uninstalled" 2>/dev/null); then
-	[ ! -d "$etc" ] || echo "resilver: $etc and state_dir stay, with their keys: it is not known what else they hold"
+	[ ! -d "$etc" ] || echo "resilver: kept $etc and state_dir, including keys, because they may contain other files"
 	exit 0
 fi
 rm "$etc/uninstalled"
@@ -30,11 +31,11 @@ printf '%s\n' "$left" | while IFS= read -r line; do
 	"own /"?*) rm -rf --one-file-system "$path" ;;
 	"dir /"*)
 		if rmdir "$path" 2>/dev/null; then
-			echo "resilver: removed ${line#* }, with its keys"
+			echo "resilver: removed ${line#* }, including its keys"
 		else
-			echo "resilver: removed its own files and keys in ${line#* }; the rest stays"
+			echo "resilver: removed resilver's files and keys from ${line#* }; other files were kept"
 		fi
 		;;
-	"data /"*) echo "resilver: ${line#* } stays: a purge removes no data, old datadirs or archives" ;;
+	"data /"*) echo "resilver: ${line#* } stays in place: a purge never deletes data, old datadirs or archives" ;;
 	esac
 done

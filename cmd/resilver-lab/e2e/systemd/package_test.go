@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,6 +33,19 @@ func pack(t *testing.T, version string) (deb, rpm string) {
 // packaged are the files that a package brings for the machine to run.
 var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service", "/usr/lib/systemd/system/resilver-fence.service"}
 
+// documentation samples the manual, man pages and completions of both package formats.
+var documentation = []string{
+	"/usr/share/doc/resilver/README.md",
+	"/usr/share/doc/resilver/CHANGELOG.md",
+	"/usr/share/doc/resilver/docs/configuration.md",
+	"/usr/share/doc/resilver/docs/page.png",
+	"/usr/share/doc/resilver/deploy/haproxy/haproxy.cfg",
+	"/usr/share/man/man1/resilver.1.gz",
+	"/usr/share/man/man1/resilver-config-set.1.gz",
+	"/usr/share/bash-completion/completions/resilver",
+	"/usr/share/fish/vendor_completions.d/resilver.fish",
+}
+
 // TestPackage: installing one touches no server and starts nothing; a newer one
 // is taken up by the sidecar itself; one goes only where resilver lets it.
 func TestPackage(t *testing.T) {
@@ -55,6 +69,9 @@ func TestPackage(t *testing.T) {
 	before := m.sh(server)
 	m.sh("dpkg --install /root/first.deb")
 	m.sh("ls " + strings.Join(packaged, " ") + " /usr/share/doc/resilver/resilver.example.yaml /usr/share/doc/resilver/prometheus/resilver.rules.yml /usr/share/doc/resilver/grafana/resilver.json /usr/share/doc/resilver/NOTICES")
+	m.sh("ls -L /usr/share/zsh/vendor-completions/_resilver " + strings.Join(documentation, " "))
+	m.sh("zgrep -i switchover /usr/share/man/man1/resilver-switch.1.gz")
+	m.sh("bash -c '. /usr/share/bash-completion/completions/resilver && complete -p resilver'")
 	if got := m.sh("getent passwd resilver-donor"); !strings.HasSuffix(got, ":/nonexistent:/usr/sbin/nologin") {
 		t.Errorf("the user is %s", got)
 	}
@@ -89,12 +106,12 @@ func TestPackage(t *testing.T) {
 func removed(m *machine) {
 	m.must(m.Copy(m.t.Context(), deploy+"/mysql.service.d", "/etc/systemd/system/"))
 	m.sh("systemctl enable --now resilver.service; touch /var/lib/resilver/journal.json")
-	if out, code := m.try("dpkg --remove resilver"); code == 0 || !strings.Contains(out, "a rebuild is not finished") {
+	if out, code := m.try("dpkg --remove resilver"); code == 0 || !strings.Contains(out, "has an unfinished rebuild") {
 		m.t.Errorf("removed in the middle of a rebuild: %s", out)
 	}
 	m.sh("ls " + strings.Join(packaged, " "))
 	m.sh("rm /var/lib/resilver/journal.json; dpkg --remove resilver")
-	for _, path := range packaged {
+	for _, path := range slices.Concat(packaged, documentation) {
 		if _, code := m.try("ls " + path); code == 0 {
 			m.t.Errorf("%s is still there", path)
 		}
@@ -124,7 +141,7 @@ func rpmHolds(t *testing.T, path string) {
 		t.Errorf("it is %s", got)
 	}
 	files, scripts := ask("--list"), ask("--scripts")
-	for _, want := range packaged {
+	for _, want := range slices.Concat(packaged, documentation, []string{"/usr/share/zsh/site-functions/_resilver"}) {
 		if !strings.Contains(files, want+"\n") {
 			t.Errorf("it lacks %s:\n%s", want, files)
 		}
