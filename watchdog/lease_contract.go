@@ -105,7 +105,7 @@ func (p Pause) Cure() string {
 		cure = "run `resilver resume --node " + quote.Shell(p.Node) + "` on any node"
 	}
 	if !p.Until.IsZero() {
-		cure += "; " + passes(p.Until)
+		cure += ", or " + passes(p.Until)
 	}
 	return cure
 }

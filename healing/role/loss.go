@@ -35,9 +35,14 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 		return seen, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + q.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
 	case q.lacks != "":
 		fixes := slices.DeleteFunc([]string{q.stuck.Fix, "start " + q.record.Node, lose}, func(fix string) bool { return fix == "" })
-		return seen, "promoting a replica would lose transactions that may have been acknowledged: " + state.Short(q.lacks) + "; " + q.stuck.Reason, strings.Join(fixes, "; or ")
+		return seen, "promoting a replica would lose " + q.missingText(q.lacks) + " that may have been acknowledged; " + q.stuck.Reason, strings.Join(fixes, "; or ")
 	}
 	return seen, "", ""
+}
+
+// missingText gives the size of a loss, which a MariaDB GTID alone does not show.
+func (q *inquest) missingText(gtids string) string {
+	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, q.missing)), state.Short(gtids))
 }
 
 // unproven names the replicas that cannot show what they have acknowledged.

@@ -116,7 +116,7 @@ func (q *inquest) knowsAcknowledged() promotion.Finding {
 	}
 	if at := q.record.Lease.Unwhole; !at.IsZero() && time.Since(at.Time) < againAfter {
 		return promotion.Finding{Reason: "a second failover is not automatic before " + state.StampOf(at.Add(againAfter)).String() + ", because not every node has replicated since the last one",
-			Fix: "fix the nodes that `resilver status` lists"}
+			Fix: "get every replica and the former primary replicating again"}
 	}
 	return promotion.Finding{}
 }

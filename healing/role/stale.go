@@ -68,7 +68,7 @@ func (q *inquest) current() (seen, why, cure string) {
 	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on a replica to fail over and accept the data loss"
 	switch {
 	case q.stale != "":
-		return "stale", "replication had stopped or fallen behind at least " + state.Took(staleAfter) + " before the failure, and " + q.next + " lacks " + state.Short(q.stale), cure
+		return "stale", "replication had stopped or fallen behind at least " + state.Took(staleAfter) + " before the failure, and " + q.next + " lacks " + q.missingText(q.stale), cure
 	case q.awaited() && q.nextUnverified():
 		return "unverified", q.next + " crashed recently and may lack acknowledged rows, and no other replica is eligible", cure
 	}

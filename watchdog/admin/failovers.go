@@ -73,7 +73,7 @@ func recoveryStep(s state.Switch, history []watchdog.Record) string {
 
 	switch missing := s.Failover.Missing; {
 	case !missing.Compared:
-		return fmt.Sprintf("if %s is down, start it with its data so that the transactions can be recovered; otherwise %s", s.From, checkApplication)
+		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone, %s)", s.From, checkApplication)
 	case missing.Transactions == 0:
 		return checkApplication
 	}

@@ -124,7 +124,9 @@ func (n *NodeStatus) problem() string {
 		return "is down"
 	case is.Has(state.FormerPrimary):
 		return "has not rejoined"
-	case is.Has(state.Standstill):
+	case n.Reason == state.Recovering:
+		return "is recovering"
+	case is.Has(state.Standstill), is.Is(state.OfThread):
 		return "is not replicating"
 	case n.Health == state.HealthLagging:
 		return "is lagging"

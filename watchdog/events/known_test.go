@@ -145,11 +145,11 @@ func TestCompare(t *testing.T) {
 			lease(func(l *watchdog.LeaseState) { l.Breaker = watchdog.Breaker{} })},
 			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + watchdog.CureOf("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
 		"paused for a while": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{pause} }), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
-			[]string{"1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node; wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
+			[]string{"1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
 		"the shorter of two pauses": {[]func(*night){lease(func(l *watchdog.LeaseState) {
 			l.Pauses = []watchdog.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause}
 		}), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = l.Pauses[:1] })},
-			[]string{"1m0s db3 paused by bob: disk -> run `resilver resume --node db3` on any node", "1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node; wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
+			[]string{"1m0s db3 paused by bob: disk -> run `resilver resume --node db3` on any node", "1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
 		"resumed": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s  paused by ann: racks -> run `resilver resume` on any node", "2m0s  resumed: the pause by ann was lifted"}},
 		"accepted": {[]func(*night){lease(func(l *watchdog.LeaseState) {

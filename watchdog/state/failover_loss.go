@@ -68,7 +68,7 @@ func (f *Failover) Kept(former string) string {
 		unknown = "the exact number is unknown, because " + former + " may have lost some in its crash"
 	}
 
-	count := transactions(f.Missing.Transactions)
+	count := TransactionCount(f.Missing.Transactions)
 	switch {
 	case f.DataLoss() == LossNone:
 		return "no data was lost: " + former + " returned, and all its transactions had been replicated"
@@ -85,7 +85,7 @@ func (f *Failover) Kept(former string) string {
 func (f *Failover) losslessText(former string) string {
 	text := "no acknowledged write was lost"
 	if f.Missing.Transactions > 0 {
-		text += fmt.Sprintf(" (%s had %s still waiting for semi-sync)", former, transactions(f.Missing.Transactions))
+		text += fmt.Sprintf(" (%s had %s still waiting for semi-sync)", former, TransactionCount(f.Missing.Transactions))
 	}
 
 	// The other nodes cannot know what was done on an unreachable host.
@@ -96,7 +96,8 @@ func (f *Failover) losslessText(former string) string {
 	return text
 }
 
-func transactions(n int64) string {
+// TransactionCount is a number of transactions in words.
+func TransactionCount(n int64) string {
 	if n == 1 {
 		return "1 transaction"
 	}

@@ -34,7 +34,7 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 		return
 	}
 	if len(not) > 0 {
-		proven = append(proven, "not yet: "+strings.Join(not, ", "))
+		proven = append(proven, strings.Join(not, ", ")+" not yet")
 	}
 	if len(proven) > 0 { // none is known to be a replica while the primary is away
 		say(w, "rows last verified by checksum: %s\n", strings.Join(proven, ", "))

@@ -27,7 +27,7 @@ db3   replica  healthy     0.2s  BACKUPING  -        -
 paused: db3, by ann, until ` + "`resilver resume --node db3`" + `: backup
   Fix: run ` + "`resilver resume --node db3`" + ` on any node
 paused: the cluster, by bob, until 2026-01-02T03:04:09.000Z: upgrade [2J
-  Fix: run ` + "`resilver resume`" + ` on any node; wait: this clears automatically at 2026-01-02T03:04:09.000Z
+  Fix: run ` + "`resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T03:04:09.000Z
 breaker: OPEN since 2026-01-02T03:04:02.000Z: rolled back; rebuilds are suspended
   Fix: find the cause in ` + "`resilver history`, then run `resilver ack`" + ` on any node
 

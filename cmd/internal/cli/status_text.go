@@ -24,6 +24,10 @@ func statusText(w io.Writer, s admin.Status) {
 
 	var problems strings.Builder
 	for _, n := range s.Nodes {
+		if s.Writes != nil && n.Detail != "" && n.Detail == s.Writes.Reason {
+			say(&problems, "%s: waiting for a writable primary (see above)\n", n.Name)
+			continue
+		}
 		nodeProblems(&problems, n)
 	}
 	clusterProblems(&problems, s)
@@ -93,8 +97,12 @@ func nodesTable(w io.Writer, s admin.Status) {
 		if n.DonorState == admin.DonorBackuping {
 			donor = string(n.DonorState)
 		}
+		lag := secondsOrDash(n.LagSeconds)
+		if n.Reason == state.NoReport { // its last report is out of date
+			lag = "-"
+		}
 		role, health := roleAndHealth(n)
-		rows = append(rows, []string{n.Name, role, health, secondsOrDash(n.LagSeconds), donor, orDash(n.Version), orDash(n.Address), nodeText(n)})
+		rows = append(rows, []string{n.Name, role, health, lag, donor, orDash(n.Version), orDash(n.Address), nodeText(n)})
 	}
 	table(w, rows)
 }

@@ -21,7 +21,7 @@ func TestDataLossStaysInView(t *testing.T) {
 	for _, engine := range lab.Engines() {
 		t.Run(engine, func(t *testing.T) {
 			policy := map[string]string{"policy.errant": "refuse", "policy.broken_for": "10m", "policy.systemic_window": "20m"}
-			r := incident{clients: 1, policy: policy}.start(t, engine)
+			r := incident{clients: 1, policy: policy, loopback: true}.start(t, engine)
 			r.failOverLosing(250)
 			r.statusSays(r.db3, "DEGRADED", "LOST DATA", "Failover db1 -> db", "write downtime", "DATA LOSS: at least")
 
