@@ -25,7 +25,7 @@ func TestNewAuthority(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, steps, _ := strings.Cut(string(page), "\n### A new authority\n")
+	_, steps, _ := strings.Cut(string(page), "\n### Rotate the CA\n")
 	_, steps, _ = strings.Cut(steps, "```\n")
 	steps, _, found := strings.Cut(steps, "```\n")
 	if !found || strings.Count(steps, "--renew") != 3 {

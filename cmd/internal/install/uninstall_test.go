@@ -114,7 +114,7 @@ func TestStateFilesAreTheManuals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "\n| files | what |\n")
+	_, table, _ := strings.Cut(string(page), "\n| Files | Contents |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	var listed []string
 	for i, name := range strings.Split(table, "`") {

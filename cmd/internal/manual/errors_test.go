@@ -3,28 +3,71 @@ package manual
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"resilver/watchdog/state"
 )
 
-// example is a condition with placeholders for its arguments.
+// placeholder matches what a message prints in place of a missing argument.
+var placeholder = regexp.MustCompile(`\b(OBJECT|AT|ERRNO|STEP|PATH|SPAN|FREE|SIZE|LIMIT|WAY|N)\b`)
+
+// exampleObjects holds a typical value for each message that names an object.
+var exampleObjects = map[state.ID]string{
+	"on-role-failed": "`primary`", "on-role-ran": "`primary`", "crash-dispute": "db2",
+	"left-closed": "20261220-020322-ZF7I6R", "rebuilding": "auto", "leaving": "auto",
+	"not-cured": "`paused`", "not-following": "`errant`", "copy-waits": "`paused`", "not-rebuilt": "`disk-space`",
+	"not-proven": "MySQL 8.0", "by-word-only": "MySQL 8.0",
+	"unleased": "…", "not-failed-over": "…", "other-flavor": "…",
+}
+
+// examplePaths has no default, because a fix may tell the reader to delete the path.
+var examplePaths = map[state.ID]string{
+	"half-repaired": "/var/lib/mysql/resilver.repair", "ownership": "/var/lib/mysql",
+	"own-account": "/run/mysqld/mysqld.sock", "server-down": "/run/mysqld/mysqld.sock",
+	"disk-full": "/var/lib/mysql", "no-inodes": "/var/lib/mysql", "disk-read-only": "/var/lib/mysql", "disk-silent": "/var/lib/mysql",
+}
+
+// example is a condition of db2, with typical arguments.
 func example(id state.ID) state.Condition {
-	return state.Condition{ID: id, Node: "NODE", Source: "SOURCE"}
+	c := state.Condition{ID: id, Node: "db1", Source: "db3", Object: exampleObjects[id], Step: "stop", Path: examplePaths[id]}
+	if id == "events-stopped" || id == "crash-possible-loss" { // these name the affected node
+		c.Node = "db2"
+	}
+
+	// Optional arguments stay out, because they would read as fixed values.
+	missing := placeholder.FindAllString(c.Words(), -1)
+	if slices.Contains(missing, "ERRNO") {
+		c.Errno = 3100
+	}
+	if slices.Contains(missing, "AT") {
+		c.At = state.StampOf(time.Date(2026, 12, 20, 2, 0, 0, 0, time.UTC))
+	}
+	return c
+}
+
+// TestExamplesAreComplete fails if a new message needs an argument that example does not supply.
+func TestExamplesAreComplete(t *testing.T) {
+	for line := range strings.Lines(reasonsText(t) + othersText(t)) {
+		if name := placeholder.FindString(line); name != "" {
+			t.Errorf("no example value for %s in %s", name, line)
+		}
+	}
 }
 
 // cureText is a condition's cure, for both engines where they differ.
 func cureText(id state.ID) string {
 	c := example(id)
-	if c.Way = "what it names"; id.Is(state.Differs) {
-		c.Way = "[as they differ](scan.md#what-happens-to-rows-that-differ)"
+	if c.Way = "see `resilver status`"; id.Is(state.Differs) {
+		c.Way = "see [how differences are handled](scan.md#how-differences-are-handled)"
 	}
-	cure := cmp.Or(c.Cure(), "–")
-	if c.MariaDB = true; cmp.Or(c.Cure(), "–") != cure {
-		cure += "; on MariaDB `" + strings.Split(c.Cure(), "`")[1] + "`"
+	cure := cmp.Or(c.CureOn("db2"), "–")
+	if c.MariaDB = true; cmp.Or(c.CureOn("db2"), "–") != cure {
+		cure += " (MariaDB: `" + strings.Split(c.CureOn("db2"), "`")[1] + "`)"
 	}
 	return cure
 }
@@ -32,7 +75,7 @@ func cureText(id state.ID) string {
 // reasonsText has each condition that gives a reason, what is tried against it, and what an operator does.
 func reasonsText(*testing.T) string {
 	var b strings.Builder
-	b.WriteString("| reason | class | what is said | what is tried | what else ends it |\n|---|---|---|---|---|\n")
+	b.WriteString("| Reason | Class | Example message | Automatic steps | Manual fix |\n|---|---|---|---|---|\n")
 	for _, r := range state.Texts() {
 		if r.Reason == "" {
 			continue
@@ -49,7 +92,7 @@ func reasonsText(*testing.T) string {
 // othersText has the conditions that give no reason, and the outlooks.
 func othersText(*testing.T) string {
 	var b strings.Builder
-	b.WriteString("| id | what is said | what ends it |\n|---|---|---|\n")
+	b.WriteString("| ID | Example message | Manual fix |\n|---|---|---|\n")
 	for _, r := range state.Texts() {
 		if r.Reason == "" {
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", code(r.ID), example(r.ID).Words(), cureText(r.ID))
@@ -72,7 +115,7 @@ func fitText(*testing.T) string {
 			case s.May(use) != state.Yes:
 				row += " no |"
 			case use&state.Lead != 0 && s.May(state.Prefer) != state.Yes:
-				row += " where no other is better |"
+				row += " if no other is better |"
 			default:
 				row += " yes |"
 			}
@@ -83,7 +126,7 @@ func fitText(*testing.T) string {
 		alike[row] = append(alike[row], r.ID)
 	}
 	slices.SortStableFunc(rows, func(a, b string) int { return strings.Count(b, "yes") - strings.Count(a, "yes") })
-	text := "| condition | serves reads | counts for `keep-serving` | gives a copy | `--wipe-first` relies on it | [`/candidate`](reference.md#ports-and-routes) |\n|---|---|---|---|---|---|\n"
+	text := "| Condition | Serves reads | Counts for `keep-serving` | Can be a donor | Counts as healthy for `--wipe-first` | [`/candidate`](reference.md#ports-and-routes) |\n|---|---|---|---|---|---|\n"
 	for _, row := range rows {
 		text += "| " + code(alike[row]...) + " |" + row + "\n"
 	}
@@ -107,17 +150,18 @@ func errorsText(*testing.T) string {
 	numbers := map[string][]string{}
 	for _, e := range state.ErrorTexts() {
 		engine := map[string]string{"": "both", "mysql": "MySQL", "mariadb": "MariaDB"}[e.Engine]
+		thread := strings.NewReplacer("receiver", "I/O", "applier", "SQL").Replace(e.Thread)
 		number := strconv.Itoa(e.Errno)
 		if e.Observed {
 			number = "**" + number + "**"
 		}
-		row := fmt.Sprintf("| %s | %s | %s | `%s` |\n", e.Thread, engine, e.When, e.Reason)
+		row := fmt.Sprintf("| %s | %s | %s | `%s` |\n", thread, engine, e.When, e.Reason)
 		if numbers[row] == nil {
 			rows = append(rows, row)
 		}
 		numbers[row] = slices.Compact(append(numbers[row], number)) // a server has many words for some
 	}
-	text := "| number | at the | on | what brings it about | reason |\n|---|---|---|---|---|\n"
+	text := "| Error | Thread | Server | Cause | Reason |\n|---|---|---|---|---|\n"
 	for _, row := range rows {
 		text += "| " + strings.Join(numbers[row], ", ") + " " + row
 	}

@@ -19,11 +19,11 @@ import (
 
 func guardsText(*testing.T) string {
 	var b strings.Builder
-	b.WriteString("| guard | asked when | passes when | what ends a refusal |\n|---|---|---|---|\n")
+	b.WriteString("| Check | Runs at | Passes if | Fix |\n|---|---|---|---|\n")
 	for _, g := range watchdog.GuardTexts() {
 		cure := g.Cure
 		if g.Overridable {
-			cure += "; or `--override " + g.ID + "`"
+			cure += "; or use `--override " + g.ID + "`"
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Asked, g.Passes, cure)
 	}
@@ -57,7 +57,7 @@ func configKeys(t *testing.T) []configKey {
 // keysText has a table for each section; the keys that are in none come last.
 func keysText(t *testing.T) string {
 	var b strings.Builder
-	const table = "| key | default | |\n|---|---|---|\n"
+	const table = "| Key | Default | Description |\n|---|---|---|\n"
 	for _, k := range configKeys(t) {
 		section, _, inside := strings.Cut(k.path, ".")
 		switch {
@@ -67,9 +67,15 @@ func keysText(t *testing.T) string {
 		case k.value == "":
 			continue
 		case !inside:
-			fmt.Fprintf(&b, "\n## In no section\n\n%s", table)
+			fmt.Fprintf(&b, "\n## Top-level keys\n\n%s", table)
 		}
-		fmt.Fprintf(&b, "| `%s` | `%s` | %s |\n", k.path, k.value, strings.ReplaceAll(k.says, "|", `\|`))
+
+		// The example's value for a required key is not a default.
+		value := code(k.value)
+		if k.path == "cluster.name" || k.path == "cluster.join" {
+			value = "none"
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", k.path, value, strings.ReplaceAll(k.says, "|", `\|`))
 	}
 	return b.String()
 }
@@ -80,14 +86,14 @@ func commandsText(*testing.T) string {
 	var b strings.Builder
 	top := cli.Program{}.Command()
 	for _, group := range top.Groups() {
-		fmt.Fprintf(&b, "\n### %s\n", strings.TrimSuffix(group.Title, ":"))
+		fmt.Fprintf(&b, "\n## %s\n", strings.TrimSuffix(group.Title, ":"))
 		for _, c := range top.Commands() {
 			if c.GroupID == group.ID && !c.Hidden && c.Name() != "help" {
 				commandText(&b, c)
 			}
 		}
 	}
-	b.WriteString("\n### All of them take\n\n")
+	b.WriteString("\n## Global flags\n\n")
 	flagsText(&b, top.PersistentFlags())
 	return b.String()
 }
@@ -100,6 +106,9 @@ func commandText(b *strings.Builder, c *cobra.Command) {
 		return
 	}
 	fmt.Fprintf(b, "\n**`%s`**: %s\n", strings.TrimSuffix(c.UseLine(), " [flags]"), c.Short)
+	if len(c.Aliases) > 0 {
+		fmt.Fprintf(b, "\nAlias: %s\n", code(c.Aliases...))
+	}
 	if c.LocalNonPersistentFlags().HasAvailableFlags() {
 		b.WriteString("\n")
 		flagsText(b, c.LocalNonPersistentFlags())
@@ -142,5 +151,5 @@ func metricsText(t *testing.T) string {
 		t.Errorf("the code names %d metrics, of which %d were read", named, len(rows))
 	}
 	slices.Sort(rows)
-	return "| metric | labels | |\n|---|---|---|\n" + strings.Join(rows, "")
+	return "| Metric | Labels | Description |\n|---|---|---|\n" + strings.Join(rows, "")
 }

@@ -25,7 +25,7 @@ var made = []struct {
 	{"docs/errors.md", "errors", errorsText},
 	{"docs/guards.md", "guards", guardsText},
 	{"docs/guards.md", "uses", fitText},
-	{"docs/guards.md", "other conditions", othersText},
+	{"docs/errors.md", "other conditions", othersText},
 	{"docs/commands.md", "commands", commandsText},
 	{"docs/reference.md", "metrics", metricsText},
 }

@@ -80,7 +80,7 @@ func slug(title string) string {
 var released = []string{
 	"docs/configuration.md", "docs/containers.md#kubernetes", "docs/errant.md", "docs/errors.md", "docs/files.md", "docs/guards.md",
 	"docs/install.md", "docs/limits.md", "docs/modes.md#a-dead-server", "docs/modes.md#an-empty-server", "docs/modes.md#rollback",
-	"docs/operate.md#alerts", "docs/service.md",
+	"docs/operate.md#alerts", "docs/service.md", "docs/failover.md", "docs/containers.md", "docs/modes.md",
 }
 
 var place = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9-]+)?`)
