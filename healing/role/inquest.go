@@ -188,7 +188,7 @@ func (q *inquest) keepsReceiving() bool {
 }
 
 func (q *inquest) brakes() (seen, why, cure string) {
-	const byWord = "run `resilver switch` on a replica to fail over manually"
+	const byWord = "run `resilver switch` on any replica to fail over manually"
 	if q.order.By != "" {
 		return "by " + q.order.By, "", ""
 	}
@@ -219,7 +219,7 @@ func (q *inquest) pause(node string) (watchdog.Pause, bool) {
 // fenced refuses where nobody may have been there to close the server: it has answered when both that hold
 // its lease were silent, or no sidecar that runs now has ever heard that it was open under one.
 func (q *inquest) fenced() (seen, why, cure string) {
-	cure = "start " + q.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on a replica"
+	cure = "start " + q.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
 	greeted, answered := q.newest(func(s watchdog.Signs) *time.Duration { return s.Greeted })
 	renewed, _ := q.newest(func(s watchdog.Signs) *time.Duration { return &s.Unrenewed })
 	switch {
@@ -348,7 +348,7 @@ func (q *inquest) condition() state.Condition {
 		Object: name + " has received transactions that no replica has applied, and its SQL thread is stalled",
 		Way:    "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")"}
 	if q.hasUnstalledCandidate() {
-		c.Way += "; or accept the loss with `resilver switch --lose` on a replica"
+		c.Way += "; or accept the loss with `resilver switch --lose` on any replica"
 	}
 	return c
 }

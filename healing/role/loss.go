@@ -27,7 +27,7 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 	if !q.awaited() {
 		return "semi-sync was off", "", ""
 	}
-	const lose = "accept the loss with `resilver switch --lose` on a replica"
+	const lose = "accept the loss with `resilver switch --lose` on any replica"
 	missing := q.unproven()
 	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)
 	switch {

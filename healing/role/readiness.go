@@ -47,7 +47,7 @@ func (q *inquest) readiness() *state.Readiness {
 	ready.Lossless = q.awaited() && lease.Holds(0) && !lease.ExposesWaitingCommits()
 	if holder := q.ranking.Present().First(acknowledgesOnly); holder != nil && q.awaited() {
 		why := cmp.Or(holder.NotApplying.Reason, holder.Withholds)
-		ready.Reason = "if only " + holder.Name + " has received the last commits, the failover waits: " + why
+		ready.Reason = "the failover would have to wait if the last commits had reached only " + holder.Name + ", because " + why
 		ready.Fix = holder.NotApplying.Fix
 	} else if len(next.Drawbacks) > 0 {
 		ready.Reason, ready.Fix = next.Drawbacks[0].Reason, next.Drawbacks[0].Fix

@@ -65,7 +65,7 @@ func (q *inquest) findStale(c *counter, complete *promotion.Candidate) {
 
 // current refuses a replica that is known to lack more than the primary's last moments.
 func (q *inquest) current() (seen, why, cure string) {
-	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on a replica to fail over and accept the data loss"
+	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on any replica to promote " + q.next + " and accept the data loss"
 	switch {
 	case q.stale != "":
 		return "stale", "replication had stopped or fallen behind at least " + state.Took(staleAfter) + " before the failure, and " + q.next + " lacks " + q.missingText(q.stale), cure

@@ -47,7 +47,7 @@ func recentFailovers(group watchdog.LeaseState, now time.Time) []RecentFailover 
 			NeedsAck:             s.Failover.NeedsAck(),
 		}
 		if shown.NeedsAck {
-			shown.Fix = recoveryStep(s, group.History) + "; then run `resilver ack --data-loss` on any node (docs/after-failover.md)"
+			shown.Fix = recoveryStep(s, group.History) + "; then run `resilver ack --data-loss` on any node (steps: docs/after-failover.md)"
 		}
 		out = append(out, shown)
 	}
@@ -77,5 +77,5 @@ func recoveryStep(s state.Switch, history []watchdog.Record) string {
 	case missing.Transactions == 0:
 		return checkApplication
 	}
-	return fmt.Sprintf("run `resilver rejoin` on %s to archive the transactions that it still has, and replay the archive on the primary", s.From)
+	return fmt.Sprintf("run `resilver rejoin` on %s to move them into an archive, review it, and replay it on the primary", s.From)
 }

@@ -103,9 +103,21 @@ func (s *Status) problems() []string {
 	add(len(s.KeptOut) > 0, "the sidecar on "+strings.Join(s.KeptOut, ", ")+" is too old")
 	add(s.Failover != nil && !s.Failover.Ready, "failover is not ready")
 	add(s.Breaker.Open, "the circuit breaker is open")
-	add(len(s.Pauses) > 0, "automatic recovery is paused")
+	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())
 	add(len(s.Secret) > 0, "the cluster secret needs attention")
 	return out
+}
+
+func (s *Status) pausedNodes() string {
+	var names []string
+	for _, p := range s.Pauses {
+		if p.Node == "" {
+			return "all nodes"
+		}
+		names = append(names, p.Node)
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
 }
 
 // problem completes a sentence that begins with the node's name; empty if it has none.
@@ -124,6 +136,8 @@ func (n *NodeStatus) problem() string {
 		return "is down"
 	case is.Has(state.FormerPrimary):
 		return "has not rejoined"
+	case n.Reason == state.SemiSyncWait:
+		return "is waiting for semi-sync"
 	case n.Reason == state.Recovering:
 		return "is recovering"
 	case is.Has(state.Standstill), is.Is(state.OfThread):
@@ -159,8 +173,10 @@ func (s *Status) failoverOutlook() string {
 	switch {
 	case s.Failover != nil:
 		return text + "; " + s.Failover.Summary()
+	case s.writes().Isolated:
+		return text + "; " + s.Node + " cannot tell whether one has happened"
 	case s.writes().Node == "":
-		return text
+		return text + "; no replica has taken over yet"
 	}
 	return text + "; readiness unknown, because the primary's sidecar has not reported it"
 }

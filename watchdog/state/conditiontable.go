@@ -118,7 +118,7 @@ const (
 	makesRoom      = "free space on {self} or enlarge the file system; mysqld resumes within a minute, or must be started if it is down"
 	guardsWay      = "{way}[ (other failed checks: {n}; see `resilver plan` on {self})]"
 	noSourceWay    = "on {self}, run `resilver rejoin` to make it a replica, `SET GLOBAL read_only=OFF` if it is the new primary, or `resilver rebuild --provision` if it is empty"
-	fencedWay      = "restore the network or start the unreachable sidecars; resilver then makes {self} writable or rejoins it as a replica. Only if quorum is lost for good and no other node was promoted, run `resilver open --no-majority` on {self}"
+	fencedWay      = "restore the network or start the unreachable sidecars; resilver then makes {self} writable or rejoins it as a replica. Only if quorum is lost for good and no other node was promoted, run `resilver open --no-majority` on {self}; otherwise that causes a split brain"
 	unsupportedWay = "upgrade mysqld on {self}, or change the setting that the error names"
 )
 

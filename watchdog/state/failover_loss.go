@@ -91,7 +91,7 @@ func (f *Failover) losslessText(former string) string {
 	// The other nodes cannot know what was done on an unreachable host.
 	nothingMissing := f.Missing.Exact && f.Missing.Transactions == 0
 	if f.Cause == NoReport && !nothingMissing {
-		text += ", unless someone shut down mysqld on " + former + " or killed its sessions during a network partition"
+		text += ". This assumes that nobody ran SHUTDOWN or KILL on " + former + " while it was partitioned"
 	}
 	return text
 }

@@ -30,7 +30,7 @@ func (r *Readiness) Summary() string {
 		text += ", but the last writes could be lost"
 	}
 	if r.Reason != "" {
-		text += "; " + r.Reason
+		text += ". Caution: " + r.Reason
 	}
 	return text
 }

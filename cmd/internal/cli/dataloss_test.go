@@ -50,8 +50,8 @@ func TestStatusAfterAFailover(t *testing.T) {
 	const (
 		healthy = "HEALTHY: the primary db1 is writable, and all nodes are healthy\n"
 		heading = "\n\nFailover db3 -> db1 at 2026-01-02T03:04:13.000Z (30s ago), write downtime 12s\n  cause: mysqld on db3 crashed\n  "
-		fix     = "\n  Fix: run `resilver rejoin` on db3 to archive the transactions that it still has, and replay the archive on the primary; " +
-			"then run `resilver ack --data-loss` on any node (docs/after-failover.md)"
+		fix     = "\n  Fix: run `resilver rejoin` on db3 to move them into an archive, review it, and replay it on the primary; " +
+			"then run `resilver ack --data-loss` on any node (steps: docs/after-failover.md)"
 	)
 
 	for name, c := range map[string]struct {

@@ -22,7 +22,7 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 		case n.Role == state.RolePrimary:
 		case n.RowsProven.IsZero():
 			if n.Role == state.RoleReplica {
-				not = append(not, n.Name)
+				not = append(not, n.Name+" pending")
 			}
 		case n.Rows != nil && n.Rows.Oldest != "":
 			proven = append(proven, fmt.Sprintf("%s at %s (oldest table: %s)", n.Name, n.RowsProven, n.Rows.Oldest))
@@ -33,9 +33,7 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 	if len(proven) == 0 && here == nil { // nobody compares, or sidecars of an older release
 		return
 	}
-	if len(not) > 0 {
-		proven = append(proven, strings.Join(not, ", ")+" not yet")
-	}
+	proven = append(proven, not...)
 	if len(proven) > 0 { // none is known to be a replica while the primary is away
 		say(w, "rows last verified by checksum: %s\n", strings.Join(proven, ", "))
 	}

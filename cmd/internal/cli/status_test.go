@@ -16,7 +16,7 @@ func TestStatusText(t *testing.T) {
 	s.Breaker = watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}
 	var b strings.Builder
 	statusText(&b, s)
-	want := `DEGRADED: the primary db1 is writable; db2 is being rebuilt; the circuit breaker is open; automatic recovery is paused
+	want := `DEGRADED: the primary db1 is writable; db2 is being rebuilt; the circuit breaker is open; automatic recovery is paused for all nodes
 automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)
 
 NODE  ROLE     HEALTH      LAG   DONOR      VERSION  ADDRESS   NOTE
@@ -25,9 +25,9 @@ db2   replica  rebuilding  -     -          -        -         from db3: stage  
 db3   replica  healthy     0.2s  BACKUPING  -        -
 
 paused: db3, by ann, until ` + "`resilver resume --node db3`" + `: backup
-  Fix: run ` + "`resilver resume --node db3`" + ` on any node
+  Fix: when the pause is no longer needed, run ` + "`resilver resume --node db3`" + ` on any node
 paused: the cluster, by bob, until 2026-01-02T03:04:09.000Z: upgrade [2J
-  Fix: run ` + "`resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T03:04:09.000Z
+  Fix: when the pause is no longer needed, run ` + "`resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T03:04:09.000Z
 breaker: OPEN since 2026-01-02T03:04:02.000Z: rolled back; rebuilds are suspended
   Fix: find the cause in ` + "`resilver history`, then run `resilver ack`" + ` on any node
 
@@ -136,12 +136,12 @@ func TestStatusOfRows(t *testing.T) {
 		want     string
 	}{
 		"nobody compares": {here: watchdog.Scan{Off: "it is delayed"}},
-		"not yet":         {here: compared, want: first + "db2, db3 not yet\n"},
-		"of the others":   {db3: at(2), here: watchdog.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 not yet\n"},
+		"not yet":         {here: compared, want: first + "db2 pending, db3 pending\n"},
+		"of the others":   {db3: at(2), here: watchdog.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
 		"all": {db2: at(1), db3: at(2), here: compared,
 			want: first + "db2 at 2026-01-02T03:04:01.000Z (oldest table: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
 		"overdue, and tables left out": {db3: at(2), here: watchdog.Scan{Oldest: "shop.orders", Overdue: true, LeftOut: []watchdog.LeftOut{log, log, log, log}},
-			want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 not yet\n" +
+			want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n" +
 				"db2: the scan of shop.orders is overdue (scan.every)\n  Fix: run `resilver scan --status` on db2 to see why\n" +
 				"db2: tables excluded from scans: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` on db2 says why\n"},
 	} {

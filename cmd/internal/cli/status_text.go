@@ -28,6 +28,9 @@ func statusText(w io.Writer, s admin.Status) {
 			say(&problems, "%s: waiting for a writable primary (see above)\n", n.Name)
 			continue
 		}
+		if s.Writes != nil && n.Cure != "" && n.Cure == s.Writes.Cure {
+			n.Cure = "see above"
+		}
 		nodeProblems(&problems, n)
 	}
 	clusterProblems(&problems, s)
@@ -150,7 +153,11 @@ func statements(n admin.NodeStatus) []string {
 		repeated := c.ID == state.OwnTransactions && slices.ContainsFunc(n.Outlook, func(refusal state.Condition) bool {
 			return c.Quoted != "" && strings.Contains(refusal.Quoted, c.Quoted)
 		})
-		if !repeated {
+		irrelevant := c.ID == state.NeverRebuilt && is.Explained()
+		if c.ID == state.Fenced { // it quotes only the lack of quorum again
+			c.Quoted = ""
+		}
+		if !repeated && !irrelevant {
 			lines = append(lines, c.Detail())
 		}
 	}
@@ -181,7 +188,7 @@ func clusterProblems(w io.Writer, s admin.Status) {
 	}
 	for _, p := range s.Pauses {
 		say(w, "%s\n", pauseText(p))
-		fixLine(w, p.Cure())
+		fixLine(w, "when the pause is no longer needed, "+p.Cure())
 	}
 	if s.Breaker.Open {
 		say(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(s.Breaker.Since), s.Breaker.Reason)
