@@ -35,7 +35,7 @@ func benchCmd() *cobra.Command {
 	var f benchFlags
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure copy, outage, idle sidecar, repair, old primaries, scan and switch, beside what they are held against",
+		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover and failover",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.read(&o); err != nil {
@@ -49,20 +49,20 @@ func benchCmd() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&f.engines, "engine", lab.Engines(), "the database engines, one after the other")
+	flags.StringSliceVar(&f.engines, "engine", lab.Engines(), "database engines to benchmark, in order")
 	seriesFlag(cmd, &o.Server)
-	flags.StringVar(&f.only, "only", "", "measure this part alone: "+bench.OfCopies+", with outages and idle sidecars, "+bench.OfRepair+" of single rows, "+bench.OfRejoin+" of old primaries, "+bench.OfScan+" of all rows, or "+bench.OfSwitch+" of the primary")
+	flags.StringVar(&f.only, "only", "", "run only one part: "+bench.OfCopies+" (full rebuilds and idle sidecars), "+bench.OfRepair+" (row repair), "+bench.OfRejoin+" (former primaries), "+bench.OfScan+" (checksums) or "+bench.OfSwitch+" (switchover and failover)")
 	flags.StringVar(&f.data, "data", "1GiB", "size of the data on each server")
-	flags.StringVar(&f.small, "small", "200MiB", "size of the cluster that outages are compared with, and of the smaller one that loses rows")
-	flags.StringVar(&f.pool, "pool", "1GiB", "buffer pool of each server")
-	flags.IntVar(&o.Rounds, "rounds", 3, "how often everything is measured")
-	flags.IntVar(&o.Rate, "rate", 500, "rows a second that are written where there is load")
-	flags.DurationVar(&o.Soak, "soak", 10*time.Second, "how long they are written before anything is measured there")
-	flags.DurationVar(&o.Idle, "idle", time.Minute, "how long idle sidecars are watched")
-	flags.StringVarP(&f.output, "output", "o", "text", "text or json")
-	flags.StringVar(&f.markdown, "markdown", "", "write the page of performance to this file")
-	flags.StringArrayVar(&f.from, "from", nil, "measure nothing, and take the results from this file of -o json")
-	flags.BoolVar(&f.strict, "strict", false, "fail where a goal is not met")
+	flags.StringVar(&f.small, "small", "200MiB", "data size of the smaller cluster, for comparison with --data")
+	flags.StringVar(&f.pool, "pool", "1GiB", "buffer pool size of each server")
+	flags.IntVar(&o.Rounds, "rounds", 3, "number of rounds for each measurement")
+	flags.IntVar(&o.Rate, "rate", 500, "rows written per second in measurements under load")
+	flags.DurationVar(&o.Soak, "soak", 10*time.Second, "warm-up time before each measurement under load")
+	flags.DurationVar(&o.Idle, "idle", time.Minute, "how long to measure idle sidecars")
+	flags.StringVarP(&f.output, "output", "o", "text", "output format: text or json")
+	flags.StringVar(&f.markdown, "markdown", "", "write the performance page to this file")
+	flags.StringArrayVar(&f.from, "from", nil, "read results from this JSON file instead of running benchmarks")
+	flags.BoolVar(&f.strict, "strict", false, "fail if a goal is not met")
 	binaryFlag(cmd, &o.Binary)
 	return cmd
 }
@@ -70,10 +70,10 @@ func benchCmd() *cobra.Command {
 // read checks the flags.
 func (f *benchFlags) read(o *bench.Options) error {
 	if f.output != "text" && f.output != "json" {
-		return fmt.Errorf("output %q: want text or json", f.output)
+		return fmt.Errorf("invalid --output %q: use text or json", f.output)
 	}
 	if f.only != "" && !slices.Contains(bench.Parts(), f.only) {
-		return fmt.Errorf("only %q: want one of %s", f.only, strings.Join(bench.Parts(), ", "))
+		return fmt.Errorf("invalid --only %q: use one of %s", f.only, strings.Join(bench.Parts(), ", "))
 	}
 	for _, size := range []struct {
 		text string
@@ -114,7 +114,7 @@ func (f *benchFlags) results(cmd *cobra.Command, o bench.Options) ([]*bench.Resu
 		for _, o.Engine = range f.engines {
 			result, err := bench.Run(cmd.Context(), part, o)
 			if err != nil {
-				return nil, fmt.Errorf("bench of %s, %s: %w", part, o.Engine, err)
+				return nil, fmt.Errorf("benchmark %s on %s: %w", part, o.Engine, err)
 			}
 			all = append(all, result)
 		}

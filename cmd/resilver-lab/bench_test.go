@@ -64,7 +64,7 @@ func TestMarkdownFromResults(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	text, err := os.ReadFile(page)
-	if err != nil || !strings.Contains(string(text), "## Rebuilds by a copy") {
+	if err != nil || !strings.Contains(string(text), "## Full rebuild") {
 		t.Errorf("%v\n%s", err, text)
 	}
 }

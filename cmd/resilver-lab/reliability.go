@@ -16,11 +16,11 @@ func reliabilityCmd() *cobra.Command {
 	var from, model, markdown string
 	cmd := &cobra.Command{
 		Use:   "reliability",
-		Short: "Tell what came of rebuilds in which something died, from the results of make chaos and of the model",
+		Short: "Generate the reliability page from the results of make chaos and make crash",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if from == "" {
-				return usageError{fmt.Errorf("no --from: name the file of results that make chaos writes, .lab/chaos.jsonl")}
+				return usageError{fmt.Errorf("--from is required: pass the results file of `make chaos`, .lab/chaos.jsonl")}
 			}
 			results, err := chaos.Load(from)
 			if err != nil {
@@ -44,8 +44,8 @@ func reliabilityCmd() *cobra.Command {
 			return renameio.WriteFile(markdown, page, 0o644)
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "the file of results that make chaos writes")
-	cmd.Flags().StringVar(&model, "model", "", "the result of the modelled rebuilds (default: crash.json beside the file of results)")
-	cmd.Flags().StringVar(&markdown, "markdown", "", "write the page of reliability to this file, not to stdout")
+	cmd.Flags().StringVar(&from, "from", "", "results file written by make chaos")
+	cmd.Flags().StringVar(&model, "model", "", "results file written by make crash (default: crash.json next to the --from file)")
+	cmd.Flags().StringVar(&markdown, "markdown", "", "write the page to this file instead of stdout")
 	return cmd
 }

@@ -53,14 +53,14 @@ func (o *Options) check() error {
 		value int
 	}{{"data", o.DataMB}, {"small data", o.SmallMB}, {"pool", o.PoolMB}, {"rounds", o.Rounds}, {"rate", o.Rate}} {
 		if n.value < 1 {
-			errs = append(errs, fmt.Errorf("%s %d: want 1 or more", n.what, n.value))
+			errs = append(errs, fmt.Errorf("%s must be at least 1, got %d", n.what, n.value))
 		}
 	}
 	if o.Idle < time.Second {
-		errs = append(errs, fmt.Errorf("idle %s: want a second or more", o.Idle))
+		errs = append(errs, fmt.Errorf("idle must be at least 1s, got %s", o.Idle))
 	}
 	if o.Binary == "" || o.Out == nil {
-		errs = append(errs, errors.New("no resilver or no Out given"))
+		errs = append(errs, errors.New("options Binary and Out are required"))
 	}
 	return errors.Join(errs...)
 }
@@ -107,7 +107,7 @@ func Parts() (names []string) {
 func partNamed(name string) (part, error) {
 	i := slices.Index(Parts(), name)
 	if i < 0 {
-		return part{}, fmt.Errorf("no part %q: want one of %s", name, strings.Join(Parts(), ", "))
+		return part{}, fmt.Errorf("unknown part %q: use one of %s", name, strings.Join(Parts(), ", "))
 	}
 	return parts[i], nil
 }

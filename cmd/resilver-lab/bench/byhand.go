@@ -73,7 +73,7 @@ func (s *site) clone(ctx context.Context, run func(ctx context.Context, statemen
 			reader, d.Address, d.Port, s.password, dir, tls),
 	} {
 		if err := run(ctx, statement); err != nil {
-			return fmt.Errorf("clone by hand: %w", err)
+			return fmt.Errorf("manual clone: %w", err)
 		}
 	}
 	return nil
@@ -85,7 +85,7 @@ func (s *site) pipe(ctx context.Context, dir string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyDeadline)
 	defer cancel()
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return fmt.Errorf("make the copy's directory: %w", err)
+		return fmt.Errorf("create the clone directory: %w", err)
 	}
 	if err := s.c.Own(dir); err != nil {
 		return err
@@ -180,7 +180,7 @@ func (s *site) supervised() service.Supervised {
 // copy is the fastest that the engine has: CLONE on MySQL, where a backup tool
 // would take longer, the local pipe on MariaDB.
 func (s *site) oldWays() measure {
-	return s.outage("rebuild the old way", outageOld, clientOld, s.shutDown, s.wipe, s.copyInto, s.boot, s.reattach)
+	return s.outage("manual rebuild", outageOld, clientOld, s.shutDown, s.wipe, s.copyInto, s.boot, s.reattach)
 }
 
 func (s *site) wipe(context.Context) error { return os.RemoveAll(s.replica.Datadir) }
@@ -238,11 +238,11 @@ func copiedPosition(dir string) (string, error) {
 	name := filepath.Join(dir, "xtrabackup_binlog_info")
 	text, err := os.ReadFile(name)
 	if err != nil {
-		return "", fmt.Errorf("read the copy's position: %w", err)
+		return "", fmt.Errorf("read the clone's GTID position: %w", err)
 	}
 	fields := strings.Fields(string(text)) // file, offset, position
 	if len(fields) != 3 {
-		return "", fmt.Errorf("read the copy's position: %s holds %q", name, text)
+		return "", fmt.Errorf("read the clone's GTID position: %s contains %q", name, text)
 	}
 	return fields[2], nil
 }

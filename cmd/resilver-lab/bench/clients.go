@@ -28,7 +28,7 @@ const (
 
 // commitsAlone times commits at the primary where nothing is copied.
 func (s *site) commitsAlone() measure {
-	return measure{s, "commits at the primary, no copy", func(ctx context.Context) error {
+	return measure{s, "commits on the primary, no clone running", func(ctx context.Context) error {
 		commits, err := s.timeCommits(ctx, addRow, func(ctx context.Context) error { return lab.Pause(ctx, commitsLength) })
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func (s *site) commitsAlone() measure {
 
 // commitsDuring times them while the primary itself gives the copy.
 func (s *site) commitsDuring() measure {
-	return measure{s, "commits at the primary, which gives the copy", func(ctx context.Context) error {
+	return measure{s, "commits on the primary while it is the donor", func(ctx context.Context) error {
 		var r *watchdog.Record
 		commits, err := s.timeCommits(ctx, addRow, func(ctx context.Context) (err error) {
 			r, err = s.rebuildFrom(ctx, s.primary)
@@ -49,7 +49,7 @@ func (s *site) commitsDuring() measure {
 			return err
 		}
 		if r.Donor != s.primary.Name {
-			return fmt.Errorf("it copied from %s, not from the primary", r.Donor)
+			return fmt.Errorf("the donor was %s, not the primary", r.Donor)
 		}
 		before := lab.StepSeconds(r, state.StepPreflight, state.StepQuarantine)
 		from := r.Started.Add(time.Duration(before * float64(time.Second)))
@@ -66,7 +66,7 @@ type timedCommit struct {
 
 func (s *site) noteLongest(figure Figure, commits []timedCommit) error {
 	if len(commits) == 0 {
-		return errors.New("no commit fell into the time that counts")
+		return errors.New("no commit during the measured interval")
 	}
 	longest := slices.MaxFunc(commits, func(a, b timedCommit) int { return cmp.Compare(a.took, b.took) })
 	s.noteTime(figure, longest.took)
@@ -145,7 +145,7 @@ func (s *site) asClient(ctx context.Context, figure Figure, f action) error {
 	defer time.AfterFunc(bootDeadline, stop).Stop()
 	silence := <-longest
 	if err == nil && reading.Err() != nil {
-		err = fmt.Errorf("a client has no answer within %s", bootDeadline)
+		err = fmt.Errorf("the client got no response within %s", bootDeadline)
 	}
 	if err == nil {
 		s.noteTime(figure, silence)

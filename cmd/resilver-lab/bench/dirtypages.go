@@ -111,7 +111,7 @@ func (s *site) writeOut(ctx context.Context, n *lab.Node) error {
 	if err := n.SQL(ctx, set...); err != nil {
 		return err
 	}
-	err := lab.Poll(ctx, written, slowPace, n.Name+" to write its pages", func(ctx context.Context) (bool, string) {
+	err := lab.Poll(ctx, written, slowPace, n.Name+" to flush its dirty pages", func(ctx context.Context) (bool, string) {
 		pages, err := s.dirtyPages(ctx, n)
 		return err == nil && pages <= float64(max(1, s.changedPages()/8)), fmt.Sprint(pages, " ", err)
 	})

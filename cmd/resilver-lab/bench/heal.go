@@ -18,7 +18,7 @@ const fault = "row-missing"
 // heals breaks the replica and lets it heal by itself: the copy, the steps and
 // the times between fault and end are all of the same rebuild.
 func (s *site) heals() measure {
-	return measure{s, "resilver heals", func(ctx context.Context) error {
+	return measure{s, "automatic rebuild", func(ctx context.Context) error {
 		began := time.Now()
 		broken, err := s.breakIt(ctx)
 		if err != nil {
@@ -42,14 +42,14 @@ func (s *site) heals() measure {
 			return err
 		}
 		if staged == nil {
-			return errors.New("the end of stage was not seen")
+			return errors.New("missed the end of the stage step")
 		}
 		if err := s.caughtUp(ctx, s.replica); err != nil {
 			return err
 		}
 		caughtUp := time.Now()
 		if r.Donor != s.donor.Name {
-			return fmt.Errorf("it copied from %s, and the raw copies from %s", r.Donor, s.donor.Name)
+			return fmt.Errorf("resilver cloned from %s, but the baseline cloned from %s", r.Donor, s.donor.Name)
 		}
 		s.note(copyStage, lab.StepSeconds(r, state.StepStage))
 		gigabytes := float64(r.Bytes) / 1e9
@@ -73,7 +73,7 @@ func (s *site) breakIt(ctx context.Context) (time.Time, error) {
 	done := make(chan error, 1)
 	go func() { done <- s.c.Break(ctx, s.replica, fault) }()
 	var at time.Time
-	err := lab.Poll(ctx, bootDeadline, quickPace, "the applier to stop", func(ctx context.Context) (bool, string) {
+	err := lab.Poll(ctx, bootDeadline, quickPace, "the SQL thread to stop", func(ctx context.Context) (bool, string) {
 		status, err := s.replica.Replica(ctx)
 		at = time.Now()
 		return err == nil && status["Replica_SQL_Running"] == "No", status["Replica_SQL_Running"]
@@ -86,7 +86,7 @@ func (s *site) breakIt(ctx context.Context) (time.Time, error) {
 
 // noticed waits until the replica's sidecar knows that it is broken.
 func (s *site) noticed(ctx context.Context) (time.Time, error) {
-	err := lab.Poll(ctx, bootDeadline, quickPace, "the sidecar to notice", func(ctx context.Context) (bool, string) {
+	err := lab.Poll(ctx, bootDeadline, quickPace, "the sidecar to detect the fault", func(ctx context.Context) (bool, string) {
 		plan, err := s.replica.Plan(ctx)
 		return err == nil && plan.Diagnosis.Class.Curable(), fmt.Sprint(plan.Diagnosis.Class, err)
 	})
@@ -111,7 +111,7 @@ func (s *site) rebuilds(outage, client Figure) measure {
 // over.
 func (s *site) rebuildFrom(ctx context.Context, donor *lab.Node) (*watchdog.Record, error) {
 	began := time.Now()
-	err := lab.Poll(ctx, bootDeadline, slowPace, "a rebuild to be granted", func(ctx context.Context) (bool, string) {
+	err := lab.Poll(ctx, bootDeadline, slowPace, "the rebuild request to be accepted", func(ctx context.Context) (bool, string) {
 		var answer any
 		err := s.replica.Ask(ctx, &answer, "rebuild", "--from", donor.Name)
 		return err == nil, fmt.Sprint(err)
@@ -126,7 +126,7 @@ func (s *site) rebuildFrom(ctx context.Context, donor *lab.Node) (*watchdog.Reco
 func (s *site) copied(ctx context.Context, since time.Time, at ...func(state.Step)) (*watchdog.Record, error) {
 	r, err := s.healed(ctx, since, at...)
 	if err == nil && (r.OutageSeconds == nil || r.Bytes == 0) {
-		err = fmt.Errorf("the rebuild copied nothing: its method was %s", r.Method)
+		err = fmt.Errorf("the rebuild cloned no data (method %s)", r.Method)
 	}
 	return r, err
 }
@@ -135,7 +135,7 @@ func (s *site) copied(ctx context.Context, since time.Time, at ...func(state.Ste
 // and tells at of the steps on the way.
 func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Step)) (*watchdog.Record, error) {
 	var found *watchdog.Record
-	err := lab.Poll(ctx, healDeadline, slowPace, "the rebuild to end", func(ctx context.Context) (bool, string) {
+	err := lab.Poll(ctx, healDeadline, slowPace, "the rebuild to finish", func(ctx context.Context) (bool, string) {
 		self, err := s.replica.Self(ctx)
 		if err != nil {
 			return false, err.Error()
@@ -155,7 +155,7 @@ func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Ste
 		return found != nil, fmt.Sprint(self.Health, " ", self.Reason, " ", err)
 	})
 	if err == nil && found.Outcome != watchdog.Healed {
-		err = fmt.Errorf("the rebuild ended %s: %s", found.Outcome, found.Error)
+		err = fmt.Errorf("the rebuild finished with outcome %s: %s", found.Outcome, found.Error)
 	}
 	return found, err
 }

@@ -58,7 +58,7 @@ func usageOf(pid int) (usage, error) {
 		stat, err = p.Stat()
 	}
 	if err != nil {
-		return usage{}, fmt.Errorf("look at a process: %w", err)
+		return usage{}, fmt.Errorf("read process statistics: %w", err)
 	}
 	return usage{rss: float64(memory.Rss), anonymous: float64(memory.Anonymous), cpu: stat.CPUTime()}, nil
 }
@@ -68,7 +68,7 @@ func (s *site) sidecars() (map[*lab.Node]usage, error) {
 	for _, n := range s.c.Nodes {
 		u, err := usageOf(n.PID(lab.Sidecar))
 		if err != nil {
-			return nil, fmt.Errorf("look at the sidecar of %s: %w", n.Name, err)
+			return nil, fmt.Errorf("measure the sidecar on %s: %w", n.Name, err)
 		}
 		all[n] = u
 	}
@@ -103,7 +103,7 @@ func (s *site) statements(ctx context.Context, length time.Duration) (float64, e
 		return 0, err
 	}
 	if probes == 0 {
-		return 0, fmt.Errorf("%s's server saw no probe within %s", n.Name, length)
+		return 0, fmt.Errorf("mysqld on %s logged no probe within %s", n.Name, length)
 	}
 	return all / probes, nil
 }

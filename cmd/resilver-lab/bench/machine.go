@@ -33,7 +33,7 @@ func look(dir string) (Machine, error) {
 	m := Machine{Cores: runtime.NumCPU(), Disk: diskOf(dir), Kernel: said("uname", "-srm"), System: said("sh", "-c", `. /etc/os-release && echo "$PRETTY_NAME"`)}
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
-		return m, fmt.Errorf("look at the machine: %w", err)
+		return m, fmt.Errorf("read host information: %w", err)
 	}
 	if cpus, err := proc.CPUInfo(); err == nil && len(cpus) > 0 {
 		m.Processor = cpus[0].ModelName
@@ -64,18 +64,18 @@ func writeSpeed(dir string) (speed float64, err error) {
 	const size = 256 << 20
 	file, err := os.CreateTemp(dir, "speed-")
 	if err != nil {
-		return 0, fmt.Errorf("try the disk: %w", err)
+		return 0, fmt.Errorf("measure disk speed: %w", err)
 	}
 	defer func() { err = errors.Join(err, file.Close(), os.Remove(file.Name())) }()
 	block := make([]byte, 1<<20)
 	began := time.Now()
 	for range size / len(block) {
 		if _, err := file.Write(block); err != nil {
-			return 0, fmt.Errorf("try the disk: %w", err)
+			return 0, fmt.Errorf("measure disk speed: %w", err)
 		}
 	}
 	if err := file.Sync(); err != nil {
-		return 0, fmt.Errorf("try the disk: %w", err)
+		return 0, fmt.Errorf("measure disk speed: %w", err)
 	}
 	return size / time.Since(began).Seconds(), nil
 }

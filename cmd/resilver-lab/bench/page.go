@@ -31,13 +31,24 @@ func Document(results []*Result) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// line is a row of the page: figures that a user asks for, side by side in one cell.
+// line is a table row on the page: a label and the figure it shows.
 type line struct {
-	text    string
-	figures []Figure
+	text   string
+	figure Figure
 }
 
-func lineOf(text string, figures ...Figure) line { return line{text, figures} }
+// linesBySize repeats each line for the small and the large data size.
+func linesBySize(o *Options, lines []line) []line {
+	var sized []line
+	for _, l := range lines {
+		for _, mb := range slices.Compact(o.sizes()) {
+			text := fmt.Sprintf("%s, %d MB", l.text, mb)
+			sized = append(sized, line{text, l.figure.of(mb)})
+		}
+	}
+
+	return sized
+}
 
 // topic is the runs of one part. Its exported methods are the template's.
 type topic []*Result
@@ -60,55 +71,31 @@ func (t topic) Table() (string, error) {
 	}
 	for _, l := range p.lines(t[0].options()) {
 		row := []string{l.text}
+		measured := false
 		for _, r := range t {
-			row = append(row, l.cell(r.Figures))
+			cell := table.Missing
+			if value, ok := figures(r.Figures).medianOf(l.figure.Name); ok {
+				cell = quantity(value, l.figure.Unit)
+				measured = true
+			}
+			row = append(row, cell)
 		}
-		out.Add(row...)
+
+		if measured {
+			out.Add(row...)
+		}
 	}
 	return out.Markdown(), nil
 }
 
-func (l line) cell(measured figures) string {
-	var each []string
-	for _, f := range l.figures {
-		text := table.Missing
-		if value, there := measured.medianOf(f.Name); there {
-			text = quantity(value, f.Unit)
-		}
-		each = append(each, text)
-	}
-	return strings.Join(each, " · ")
-}
-
-// Missed names each goal that was not met, once for all runs.
-func (t topic) Missed() []string {
-	var goals []string
-	by := map[string][]string{}
-	for _, r := range t {
-		for _, v := range r.Verdicts {
-			if v.Met {
-				continue
-			}
-			if by[v.Goal] == nil {
-				goals = append(goals, v.Goal)
-			}
-			by[v.Goal] = append(by[v.Goal], fmt.Sprintf("%s %s, wanted %s", r.Engine, v.value(), v.Want()))
-		}
-	}
-	for i, goal := range goals {
-		goals[i] += " (" + strings.Join(by[goal], "; ") + ")"
-	}
-	return goals
-}
-
-// Origin says when, of what and where the runs were; what they have in common, once.
+// Origin states the date, rounds and hardware of the runs, once if they are the same.
 func (t topic) Origin() string {
 	var each []string
 	for _, r := range t {
 		m := r.Machine
-		text := fmt.Sprintf("%s, %s, %d rounds; %s, %d cores, %.0f GB", r.Time.Format(time.DateOnly), r.Resilver, r.Rounds, m.Processor, m.Cores, m.Memory/1e9)
+		text := fmt.Sprintf("Measured on %s in %d rounds (%s, %d cores, %.0f GB RAM)", r.Time.Format(time.DateOnly), r.Rounds, m.Processor, m.Cores, m.Memory/1e9)
 		if m.Load > busy*float64(m.Cores) {
-			text += fmt.Sprintf(", busy with other work (load average %.0f)", m.Load)
+			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", m.Load)
 		}
 		each = append(each, text)
 	}
@@ -136,7 +123,7 @@ func (r *Result) Text() string {
 		tables[at].Add(f.Text, quantity(f.Median, f.Unit), strings.Join(rounds, " · "))
 	}
 	if len(r.Verdicts) > 0 {
-		goals := table.Table{{"Goals", r.Server, "wanted"}}
+		goals := table.Table{{"Goals", r.Server, "target"}}
 		for _, v := range r.Verdicts {
 			goals.Add(v.Goal, v.value(), v.Want(), v.Word())
 		}

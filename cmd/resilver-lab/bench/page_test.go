@@ -32,14 +32,11 @@ func TestDocument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| | mysql 1.2.3 | mariadb 1.2.3 |\n", " · – | ", "2147 MB of rows", "500 transactions a second",
-		"`make bench PARTS=copy` repeats it. 2026-01-02, resilver 0.4, 3 rounds; EPYC, 2 cores, 25 GB.\n"} {
+	for _, want := range []string{"| | mysql 1.2.3 | mariadb 1.2.3 |\n", "`mbstream` | – | ", "2147 MB of incompressible data", "500 transactions per second",
+		"Measured on 2026-01-02 in 3 rounds (EPYC, 2 cores, 25 GB RAM). To repeat, run `make bench PARTS=copy`.\n"} {
 		if strings.Count(string(page), want) != 1 {
 			t.Errorf("the page does not say once: %q", want)
 		}
-	}
-	if strings.Contains(string(page), "not met") {
-		t.Errorf("all goals were met:\n%s", page)
 	}
 	for _, r := range results {
 		printed := strings.Join(strings.Fields(r.Text()), " ")
@@ -68,17 +65,17 @@ func TestDocument(t *testing.T) {
 	}
 }
 
-func TestDocumentTellsWhatWasNotMet(t *testing.T) {
+func TestTextReportsMissedGoals(t *testing.T) {
 	r := resultOf(lab.MySQL)
 	r.Verdicts[0].Met = false
 	r.Verdicts[1].Measured, r.Verdicts[1].Met = false, false
-	page, err := Document([]*Result{r})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, word := range []string{"Goals not met:\n- " + r.Verdicts[0].Goal + " (mysql ", r.Verdicts[1].Goal + " (mysql –, wanted " + r.Verdicts[1].Want() + ")\n"} {
-		if !strings.Contains(string(page), word) {
-			t.Errorf("the page does not say %q", word)
+
+	printed := strings.Join(strings.Fields(r.Text()), " ")
+	for i, word := range []string{"NOT met", "not measured"} {
+		v := r.Verdicts[i]
+		row := v.Goal + " " + v.value() + " " + v.Want() + " " + word
+		if !strings.Contains(printed, row) {
+			t.Errorf("the text has no row %q", row)
 		}
 	}
 }
@@ -89,7 +86,7 @@ func TestParts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want, n := range map[string]int{"\n## ": 2, "| | mysql 1.2.3 |\n": 1, "| | mysql 1.2.3 | mariadb 1.2.3 |\n": 1, "100 MB · 3000 MB | 0.80 s · 1.00 s | 0.80 s · 1.00 s |\n": 1} {
+	for want, n := range map[string]int{"\n| | ": 2, "| | mysql 1.2.3 |\n": 1, "| | mysql 1.2.3 | mariadb 1.2.3 |\n": 1, "row, 100 MB | 0.80 s | 0.80 s |\n": 1, "row, 3000 MB | 1.00 s | 1.00 s |\n": 1} {
 		if strings.Count(string(page), want) != n {
 			t.Errorf("the page does not say %d times %q:\n%s", n, want, page)
 		}

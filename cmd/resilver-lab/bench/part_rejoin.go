@@ -18,34 +18,33 @@ const ownTransactions = 100
 // What is measured is from the moment when the old primary answers, closed by its option file,
 // and its sidecar is started, until both threads of its replication run.
 var (
-	homeClean  = Figure{Name: "home.clean", Text: "an old primary with nothing of its own", Unit: seconds}
-	homeOwn    = Figure{Name: "home.own", Text: "one with 100 transactions of its own", Unit: seconds}
-	homeCopied = Figure{Name: "home.copied", Text: "one that lacks purged logs, by a copy", Unit: seconds}
+	homeClean  = Figure{Name: "home.clean", Text: "no errant transactions", Unit: seconds}
+	homeOwn    = Figure{Name: "home.own", Text: "100 errant transactions", Unit: seconds}
+	homeCopied = Figure{Name: "home.copied", Text: "binary logs purged, full rebuild", Unit: seconds}
 )
 
 // rejoinFigures are in the order in which they are printed.
 func rejoinFigures(o *Options) (fs figures) {
 	for _, mb := range slices.Compact(o.sizes()) {
-		fs.declare(fmt.Sprintf("From its return to its replicating, with %d MB", mb), homeClean.of(mb), homeOwn.of(mb), homeCopied.of(mb))
+		fs.declare(fmt.Sprintf("Time to rejoin a former primary, %d MB", mb), homeClean.of(mb), homeOwn.of(mb), homeCopied.of(mb))
 	}
 	return fs
 }
 
 func rejoinLines(o *Options) []line {
-	sized := func(text string, f Figure) line { return lineOf(text, f.of(o.SmallMB), f.of(o.DataMB)) }
-	return []line{
-		sized(fmt.Sprintf("it has nothing of its own, with %d MB · %d MB", o.SmallMB, o.DataMB), homeClean),
-		sized("it has 100 transactions of its own", homeOwn),
-		sized("it needs a copy", homeCopied),
-	}
+	return linesBySize(o, []line{
+		{"No errant transactions", homeClean},
+		{"100 errant transactions", homeOwn},
+		{"Full rebuild (binary logs purged)", homeCopied},
+	})
 }
 
 // rejoinGoals are the project's for old primaries that come back.
 func rejoinGoals(o *Options) []goal {
 	clean, own, copied := homeClean.of(o.DataMB), homeOwn.of(o.DataMB), homeCopied.of(o.DataMB)
 	return []goal{
-		{"a return without anything of its own against a copy", nil, ratio(clean, copied), 1, false, times},
-		{"a return with transactions of its own against a copy", nil, ratio(own, copied), 1, false, times},
+		{"rejoin without errant transactions, relative to a full rebuild", nil, ratio(clean, copied), 1, false, times},
+		{"rejoin with errant transactions, relative to a full rebuild", nil, ratio(own, copied), 1, false, times},
 	}
 }
 
@@ -70,7 +69,7 @@ func (s *site) primariesDie(ctx context.Context) error {
 	if err := s.recorded(ctx); err != nil {
 		return err
 	}
-	if err := s.rounds(ctx, "primaries die",
+	if err := s.rounds(ctx, "rejoin of a former primary",
 		s.comesHome(homeClean.of(s.mb), string(state.RungFollow), none, none),
 		s.comesHome(homeOwn.of(s.mb), watchdog.MethodRewind, s.writesAlone, s.goesOn),
 	); err != nil {
@@ -123,7 +122,7 @@ func (s *site) cameBy(ctx context.Context, method string, since time.Time) error
 		return err
 	}
 	if r.Method != method && (method != "" || r.Bytes == 0) {
-		return fmt.Errorf("it came back by %s, with %d bytes copied", r.Method, r.Bytes)
+		return fmt.Errorf("the former primary rejoined by unexpected method %s (%d bytes cloned)", r.Method, r.Bytes)
 	}
 	s.saySteps(r)
 	return nil

@@ -21,7 +21,7 @@ func TestRejoinGoals(t *testing.T) {
 			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
 		}
 		page, err := Document([]*Result{&r})
-		if err != nil || !strings.Contains(string(page), "| it needs a copy | – · 10.00 s |\n") || strings.Contains(string(page), "not met") == met {
+		if err != nil || !strings.Contains(string(page), "| Full rebuild (binary logs purged), 200 MB | 10.00 s |\n") || strings.Contains(string(page), ", 20 MB |") {
 			t.Errorf("%v\n%s", err, page)
 		}
 	}

@@ -21,12 +21,12 @@ const manyRows = 10_000
 // What is measured at each size of the table, but for the last one. From the lease to serving is
 // from started to ended of the history, for a copy too.
 var (
-	rowRepaired  = Figure{Name: "row.repaired", Text: "one lost row, from the lease to serving", Unit: seconds}
-	rowRestart   = Figure{Name: "row.restart", Text: "a graceful restart of that mysqld", Unit: seconds}
-	rowDirty     = Figure{Name: "row.dirty", Text: "changed pages that it had to write", Unit: pages}
-	rowCopied    = Figure{Name: "row.copied", Text: "a copy of everything, from the lease to serving", Unit: seconds}
-	rowCompared  = Figure{Name: "row.compared", Text: "the table compared afterwards, while it serves", Unit: seconds}
-	manyRepaired = Figure{Name: "many.repaired", Text: "10,000 scattered rows, from the lease to serving", Unit: seconds}
+	rowRepaired  = Figure{Name: "row.repaired", Text: "repair of one missing row", Unit: seconds}
+	rowRestart   = Figure{Name: "row.restart", Text: "graceful restart", Unit: seconds}
+	rowDirty     = Figure{Name: "row.dirty", Text: "dirty pages before the restart", Unit: pages}
+	rowCopied    = Figure{Name: "row.copied", Text: "full rebuild", Unit: seconds}
+	rowCompared  = Figure{Name: "row.compared", Text: "background scan after the repair", Unit: seconds}
+	manyRepaired = Figure{Name: "many.repaired", Text: "repair of 10,000 scattered rows", Unit: seconds}
 )
 
 // repairFigures are in the order in which they are printed.
@@ -36,28 +36,27 @@ func repairFigures(o *Options) (fs figures) {
 		if i == 0 {
 			list = slices.Insert(list, 1, manyRepaired.of(mb))
 		}
-		fs.declare(fmt.Sprintf("A table of %d MB", mb), list...)
+		fs.declare(fmt.Sprintf("%d MB table", mb), list...)
 	}
 	return fs
 }
 
 func repairLines(o *Options) []line {
-	sized := func(text string, f Figure) line { return lineOf(text, f.of(o.SmallMB), f.of(o.DataMB)) }
-	return []line{
-		sized(fmt.Sprintf("one lost row, in a table of %d MB · %d MB", o.SmallMB, o.DataMB), rowRepaired),
-		sized("the table compared afterwards, while it serves", rowCompared),
-		sized("a graceful restart instead", rowRestart),
-		sized("a copy instead", rowCopied),
-		sized("10,000 scattered rows", manyRepaired),
-	}
+	return linesBySize(o, []line{
+		{"Repair of one missing row", rowRepaired},
+		{"Repair of 10,000 scattered rows", manyRepaired},
+		{"Background scan after the repair", rowCompared},
+		{"Graceful restart", rowRestart},
+		{"Full rebuild", rowCopied},
+	})
 }
 
 // repairGoals are the project's for the repair of single rows.
 func repairGoals(o *Options) []goal {
 	smallest, largest := rowRepaired.of(o.SmallMB), rowRepaired.of(o.DataMB)
 	return []goal{
-		{"one lost row of the largest table, from the lease to serving", nil, plain(largest), 1, false, seconds},
-		{"one lost row of the largest table against one of the smallest", nil, ratio(largest, smallest), 1.25, false, times},
+		{"repair of one row in the large table", nil, plain(largest), 1, false, seconds},
+		{"repair of one row in the large table, relative to the small table", nil, ratio(largest, smallest), 1.25, false, times},
 	}
 }
 
@@ -66,7 +65,7 @@ func repairGoals(o *Options) []goal {
 // slows both.
 func (b *bench) repairs(ctx context.Context) error {
 	if b.DataMB <= b.SmallMB || b.SmallMB*lab.RowsPerMB < manyRows {
-		return fmt.Errorf("tables of %d and %d MB: want the second larger, and %d rows in the first", b.SmallMB, b.DataMB, manyRows)
+		return fmt.Errorf("invalid table sizes %d MB and %d MB: the second must be larger, and the first must hold at least %d rows", b.SmallMB, b.DataMB, manyRows)
 	}
 	return b.withLab(ctx, b.SmallMB, func(small *site, ctx context.Context) error {
 		return b.withLab(ctx, b.DataMB, func(large *site, ctx context.Context) error {
@@ -104,10 +103,10 @@ func (s *site) repairOf(rows int, f Figure) measure {
 			return err
 		}
 		if r.Method != watchdog.MethodRepair || r.Repaired.Added != rows {
-			return fmt.Errorf("%d rows were lost, and it healed by %s: %v", rows, r.Method, r.Repaired)
+			return fmt.Errorf("expected a repair of %d rows, got method %s: %v", rows, r.Method, r.Repaired)
 		}
 		s.noteHeal(f.of(s.mb), r)
-		err = lab.Poll(ctx, healDeadline, slowPace, "the table to be compared", func(context.Context) (bool, string) {
+		err = lab.Poll(ctx, healDeadline, slowPace, "the table scan to finish", func(context.Context) (bool, string) {
 			_, err := os.Lstat(filepath.Join(s.replica.Datadir, datadir.RepairName))
 			return errors.Is(err, fs.ErrNotExist), fmt.Sprint(err)
 		})

@@ -21,9 +21,9 @@ func wayFiguresOf(name, text string) wayFigures {
 	return wayFigures{
 		time:    Figure{Name: name + ".time", Text: text, Unit: seconds},
 		busy:    Figure{Name: name + ".busy", Text: text + ", while a client writes", Unit: seconds},
-		read:    Figure{Name: name + ".read", Text: text + ": rows that the primary reads", Unit: rows},
-		sent:    Figure{Name: name + ".sent", Text: text + ": what the primary sends", Unit: kilobytes},
-		longest: Figure{Name: name + ".longest", Text: text + ": the longest statement there", Unit: milliseconds},
+		read:    Figure{Name: name + ".read", Text: text + ": rows read on the primary", Unit: rows},
+		sent:    Figure{Name: name + ".sent", Text: text + ": data sent by the primary", Unit: kilobytes},
+		longest: Figure{Name: name + ".longest", Text: text + ": slowest statement on the primary", Unit: milliseconds},
 		commit:  Figure{Name: name + ".commit", Text: text, Unit: milliseconds},
 	}
 }
@@ -31,7 +31,7 @@ func wayFiguresOf(name, text string) wayFigures {
 var (
 	byScan = wayFiguresOf("scan", "resilver scan")
 	byTool = wayFiguresOf("checksum", checksumProgram)
-	noScan = wayFiguresOf("none", "no comparison")
+	noScan = wayFiguresOf("none", "no scan")
 )
 
 // scanFigures are in the order in which they are printed.
@@ -41,29 +41,33 @@ func scanFigures(o *Options) (fs figures) {
 		ways = ways[:1]
 	}
 	for _, w := range ways {
-		fs.declare("All rows of both replicas compared", w.time, w.busy, w.read, w.sent, w.longest)
+		fs.declare("Full scan of both replicas", w.time, w.busy, w.read, w.sent, w.longest)
 	}
 	for _, w := range append([]wayFigures{noScan}, ways...) {
-		fs.declare("Commits of a client beside it, 99th percentile", w.commit)
+		fs.declare("Client commit latency, 99th percentile", w.commit)
 	}
 	return fs
 }
 
 func scanLines(*Options) []line {
 	return []line{
-		lineOf("`resilver scan` · `"+checksumProgram+"`", byScan.time, byTool.time),
-		lineOf("the same while a client writes", byScan.busy, byTool.busy),
-		lineOf("their longest statement at the primary", byScan.longest, byTool.longest),
-		lineOf("the client's commits beside them, 99th percentile", byScan.commit, byTool.commit),
-		lineOf("the same without a comparison", noScan.commit),
+		{"Duration, idle: `resilver scan`", byScan.time},
+		{"Duration, idle: `pt-table-checksum`", byTool.time},
+		{"Duration while a client writes: `resilver scan`", byScan.busy},
+		{"Duration while a client writes: `pt-table-checksum`", byTool.busy},
+		{"Slowest statement on the primary: `resilver scan`", byScan.longest},
+		{"Slowest statement on the primary: `pt-table-checksum`", byTool.longest},
+		{"Commit latency, 99th percentile: `resilver scan`", byScan.commit},
+		{"Commit latency, 99th percentile: `pt-table-checksum`", byTool.commit},
+		{"Commit latency, 99th percentile: no scan", noScan.commit},
 	}
 }
 
 // scanGoals are the project's for comparisons of all rows.
 func scanGoals(*Options) []goal {
 	return []goal{
-		{"all rows of both replicas compared, against " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.time, byTool.time), 1, false, times},
-		{"what a client's commits take longer beside it, against " + checksumProgram, []string{lab.MariaDB}, longerCommits, 0.5, false, times},
+		{"full scan of both replicas, relative to " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.time, byTool.time), 1, false, times},
+		{"added commit latency, relative to " + checksumProgram, []string{lab.MariaDB}, longerCommits, 0.5, false, times},
 	}
 }
 
@@ -110,7 +114,7 @@ func (s *site) comparisons(ctx context.Context) error {
 		ways = append(ways, tool)
 	}
 	var idle, busy []measure
-	clients := []measure{s.commitsBeside(comparison{wayFigures: noScan, name: "no comparison"})}
+	clients := []measure{s.commitsBeside(comparison{wayFigures: noScan, name: "no scan"})}
 	for _, way := range ways {
 		if err := s.once(ctx, s.longestStatement(way)); err != nil {
 			return err
@@ -120,7 +124,7 @@ func (s *site) comparisons(ctx context.Context) error {
 	if err := s.rounds(ctx, "idle", idle...); err != nil {
 		return err
 	}
-	if err := s.rounds(ctx, "beside a client", clients...); err != nil {
+	if err := s.rounds(ctx, "commit latency", clients...); err != nil {
 		return err
 	}
 	return s.once(ctx, busy...) // no goal goes by it
@@ -160,7 +164,7 @@ func (s *site) compares(way comparison) measure {
 		}
 		read, all := after.read-before.read, s.DataMB*lab.RowsPerMB
 		if read < float64(all) {
-			return fmt.Errorf("the primary has read %.0f rows of %d: they were not compared", read, all)
+			return fmt.Errorf("incomplete scan: the primary read only %.0f of %d rows", read, all)
 		}
 		s.noteTime(way.time, took)
 		s.note(way.read, read)
@@ -227,7 +231,7 @@ const checksumProgram = "pt-table-checksum"
 // mayChecksum says what to install where the program is missing.
 func mayChecksum(engine string) error {
 	if _, err := exec.LookPath(checksumProgram); err != nil && engine == lab.MariaDB {
-		return errors.New("resilver scan is measured beside " + checksumProgram + ", which is not installed; run as root: apt-get install percona-toolkit")
+		return errors.New("the scan benchmark needs " + checksumProgram + ", which is not installed; run as root: apt-get install percona-toolkit")
 	}
 	return nil
 }
@@ -263,7 +267,7 @@ const (
 // commitsBeside times a client's commits beside comparisons, one after the other. The last of
 // them ends without the client.
 func (s *site) commitsBeside(way comparison) measure {
-	return measure{s, "a client beside " + way.name, func(ctx context.Context) error {
+	return measure{s, "commit latency with " + way.name, func(ctx context.Context) error {
 		compared := make(chan error, 1)
 		commits, err := s.timeCommits(ctx, s.addOrChange, func(ctx context.Context) error {
 			began := time.Now()
@@ -280,7 +284,7 @@ func (s *site) commitsBeside(way comparison) measure {
 			return err
 		}
 		if len(commits) < leastCommits {
-			return fmt.Errorf("%d commits in %s: too few to tell the slowest hundredth", len(commits), besideLength)
+			return fmt.Errorf("%d commits in %s are too few for a 99th percentile", len(commits), besideLength)
 		}
 		s.noteTime(way.commit, slowest(commits))
 		return nil

@@ -64,7 +64,7 @@ func TestLongerCommits(t *testing.T) {
 // TestScanPage: the other tool is MariaDB's alone.
 func TestScanPage(t *testing.T) {
 	page, err := Document([]*Result{scanned(lab.MySQL, nil), scanned(lab.MariaDB, nil)})
-	if err != nil || !strings.Contains(string(page), "`pt-table-checksum` | 10.00 s · – | 10.00 s · 10.00 s |\n") {
+	if err != nil || !strings.Contains(string(page), "idle: `pt-table-checksum` | – | 10.00 s |\n") {
 		t.Errorf("%v\n%s", err, page)
 	}
 }

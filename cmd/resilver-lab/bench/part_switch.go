@@ -13,11 +13,11 @@ import (
 // What is measured is the longest time in which one client, who writes all the time, gets no row
 // acknowledged.
 var (
-	switchIdle    = Figure{Name: "switch.idle", Text: "a switch", Unit: seconds}
-	switchLoaded  = Figure{Name: "switch.loaded", Text: "a switch under load", Unit: seconds}
-	restartIdle   = Figure{Name: "restart.idle", Text: "a graceful restart of the primary", Unit: seconds}
-	restartLoaded = Figure{Name: "restart.loaded", Text: "a graceful restart under load", Unit: seconds}
-	deathLoaded   = Figure{Name: "death.loaded", Text: "the primary's machine dies under load, with `policy.failover_after: 10s`", Unit: seconds}
+	switchIdle    = Figure{Name: "switch.idle", Text: "switchover, idle", Unit: seconds}
+	switchLoaded  = Figure{Name: "switch.loaded", Text: "switchover under load", Unit: seconds}
+	restartIdle   = Figure{Name: "restart.idle", Text: "graceful restart of the primary, idle", Unit: seconds}
+	restartLoaded = Figure{Name: "restart.loaded", Text: "graceful restart of the primary under load", Unit: seconds}
+	deathLoaded   = Figure{Name: "death.loaded", Text: "failover under load (policy.failover_after: 10s)", Unit: seconds}
 )
 
 // balanced is the figure of a client of HAProxy.
@@ -27,27 +27,30 @@ func (f Figure) balanced() Figure {
 }
 
 func switchFigures(*Options) (fs figures) {
-	fs.declare("Without an acknowledged write, at the servers", switchIdle, switchLoaded, restartIdle, restartLoaded, deathLoaded)
-	fs.declare("The same through HAProxy", switchIdle.balanced(), switchLoaded.balanced(), restartIdle.balanced(), restartLoaded.balanced(), deathLoaded.balanced())
+	fs.declare("Write downtime, direct connection", switchIdle, switchLoaded, restartIdle, restartLoaded, deathLoaded)
+	fs.declare("Write downtime through HAProxy", switchIdle.balanced(), switchLoaded.balanced(), restartIdle.balanced(), restartLoaded.balanced(), deathLoaded.balanced())
 	return fs
 }
 
 func switchLines(*Options) []line {
-	both := func(text string, f Figure) line { return lineOf(text, f, f.balanced()) }
 	return []line{
-		both("`resilver switch`: at the servers · through HAProxy", switchIdle),
-		both("the same under load", switchLoaded),
-		both("a graceful restart of the primary instead, under load", restartLoaded),
-		both(deathLoaded.Text, deathLoaded),
+		{"Switchover, idle, direct", switchIdle},
+		{"Switchover, idle, through HAProxy", switchIdle.balanced()},
+		{"Switchover under load, direct", switchLoaded},
+		{"Switchover under load, through HAProxy", switchLoaded.balanced()},
+		{"Graceful restart of the primary under load, direct", restartLoaded},
+		{"Graceful restart of the primary under load, through HAProxy", restartLoaded.balanced()},
+		{"Failover under load, direct", deathLoaded},
+		{"Failover under load, through HAProxy", deathLoaded.balanced()},
 	}
 }
 
 func switchGoals(*Options) []goal {
 	return []goal{
-		{"a switch, at the servers", nil, plain(switchIdle), 0.5, false, seconds},
-		{"a switch under load, at the servers", nil, plain(switchLoaded), 0.5, false, seconds},
-		{"a switch under load, through HAProxy", nil, plain(switchLoaded.balanced()), 1, false, seconds},
-		{"a death under load, through HAProxy", nil, plain(deathLoaded.balanced()), 12, false, seconds},
+		{"switchover, direct connection", nil, plain(switchIdle), 0.5, false, seconds},
+		{"switchover under load, direct connection", nil, plain(switchLoaded), 0.5, false, seconds},
+		{"switchover under load, through HAProxy", nil, plain(switchLoaded.balanced()), 1, false, seconds},
+		{"failover under load, through HAProxy", nil, plain(deathLoaded.balanced()), 12, false, seconds},
 	}
 }
 
@@ -78,7 +81,7 @@ func (b *bench) switches(ctx context.Context) error {
 		}{{switchIdle, false, s.switchOver}, {switchLoaded, true, s.switchOver}, {restartIdle, false, s.restartPrimary}, {restartLoaded, true, s.restartPrimary}} {
 			list = append(list, s.rests(m.figure, m.loaded, m.act, s.c.Addresses()...), s.rests(m.figure.balanced(), m.loaded, m.act, balancer))
 		}
-		if err := s.rounds(ctx, "writes rest", list...); err != nil {
+		if err := s.rounds(ctx, "write downtime", list...); err != nil {
 			return err
 		}
 		return s.deaths(ctx, balancer)
@@ -94,7 +97,7 @@ func (s *site) deaths(ctx context.Context, balancer string) error {
 		m := s.rests(f, true, func(context.Context) error { return s.primary.Die() }, addresses...)
 		return measure{s, m.name, func(ctx context.Context) error { return inTurn(ctx, s.leased, m.run, s.comesBack) }}
 	}
-	if err := s.rounds(ctx, "the primary dies", dies(deathLoaded, s.c.Addresses()...), dies(deathLoaded.balanced(), balancer)); err != nil {
+	if err := s.rounds(ctx, "failover", dies(deathLoaded, s.c.Addresses()...), dies(deathLoaded.balanced(), balancer)); err != nil {
 		return err
 	}
 	history, err := s.primary.History(ctx)
@@ -110,7 +113,7 @@ func (s *site) deaths(ctx context.Context, balancer string) error {
 
 // leased waits until the primary would be failed over.
 func (s *site) leased(ctx context.Context) error {
-	err := lab.WaitFor(ctx, bootDeadline, "the primary's lease", func(ctx context.Context) (bool, string) {
+	err := lab.WaitFor(ctx, bootDeadline, "the primary lease", func(ctx context.Context) (bool, string) {
 		status, err := s.primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprint(err)
 	})

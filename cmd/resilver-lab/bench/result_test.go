@@ -36,6 +36,18 @@ func TestReadsWhatEarlierReleasesPrinted(t *testing.T) {
 // TestRecordLosesNothing: all that a record leaves out comes back.
 func TestRecordLosesNothing(t *testing.T) {
 	_, results := printed(t)
+
+	// A record has no labels, so reading it yields the current wording, not the fixture's.
+	old := results[0]
+	current := rejoinFigures(old.options())
+	for i, f := range old.Figures {
+		old.Figures[i].Section = current.find(f.Name).Section
+		old.Figures[i].Text = current.find(f.Name).Text
+	}
+	for i, g := range rejoinGoals(old.options()) {
+		old.Verdicts[i].Goal = g.text
+	}
+
 	results = append(results, resultOf(lab.MySQL), resultOf(lab.MariaDB))
 	text, err := Record(results)
 	if err != nil {
@@ -53,7 +65,7 @@ func TestRecordLosesNothing(t *testing.T) {
 func TestRecordOfUnknownFigures(t *testing.T) {
 	for text, want := range map[string]string{
 		`[{"engine":"mysql","values":{"copy.plian":[1]}}]`: `no figure "copy.plian"`,
-		`[{"part":"all","values":{}}]`:                     `no part "all"`,
+		`[{"part":"all","values":{}}]`:                     `unknown part "all"`,
 	} {
 		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s is read: %v", text, err)

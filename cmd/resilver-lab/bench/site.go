@@ -60,7 +60,7 @@ func (b *bench) withLab(ctx context.Context, dataMB int, f func(*site, context.C
 		return err
 	}
 	defer func() { err = errors.Join(err, release()) }() // removes the lab
-	b.say("three %s servers with %d MB each, their sidecars without a rate limit", b.Engine, dataMB)
+	b.say("starting three %s servers with %d MB each, no clone rate limit", b.Engine, dataMB)
 	set := maps.Clone(settings)
 	maps.Copy(set, b.part.set)
 	c, err := lab.Up(ctx, lab.Options{Dir: dir, Engine: b.Engine, Server: b.Server, Binary: b.Binary, DataMB: dataMB, PoolMB: b.PoolMB, Out: io.Discard, Set: set})
@@ -170,7 +170,7 @@ func (s *site) equal(ctx context.Context) error {
 	}
 	s.say("%s", result)
 	if !result.OK() {
-		return errors.New("the nodes are not equal")
+		return errors.New("data differs between the nodes")
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func number(ctx context.Context, n *lab.Node, query string, args ...any) (float6
 	}
 	value, err := strconv.ParseFloat(text, 64)
 	if err != nil {
-		return 0, fmt.Errorf("read a number of %s: %w", n.Name, err)
+		return 0, fmt.Errorf("read a number from %s: %w", n.Name, err)
 	}
 	return value, nil
 }

@@ -27,9 +27,9 @@ type page struct {
 	Failed      []Result
 	Versions    []string    // of the servers
 	First, Last string      // days of the first and the last kill
-	Revision    string      // of the last one
 	Minutes     float64     // that a cell may take
 	Steps       table.Table // the cells that passed, by step and victim
+	Untested    []string    // steps in which no case ran
 	Spans       table.Table // how long these took, by victim
 }
 
@@ -37,7 +37,7 @@ type page struct {
 // and from what the model says, if anything.
 func Document(results []Result, model *Model, command string) ([]byte, error) {
 	if len(results) == 0 {
-		return nil, errors.New("write the document: no results; make chaos makes them")
+		return nil, errors.New("write the document: no results; run `make chaos` first")
 	}
 	latest := map[Cell]Result{}
 	for _, r := range results {
@@ -80,10 +80,10 @@ func (p *page) count(latest map[Cell]Result) {
 		}
 	}
 	p.Versions = slices.Sorted(maps.Keys(versions))
-	p.First, p.Last, p.Revision = first.Time.UTC().Format("2006-01-02"), last.Time.UTC().Format("2006-01-02"), last.Revision
+	p.First, p.Last = first.Time.UTC().Format("2006-01-02"), last.Time.UTC().Format("2006-01-02")
 }
 
-// tabulate fills the tables: a row for each step, and one for each victim.
+// tabulate fills the tables: a row for each tested step, and one for each victim.
 func (p *page) tabulate(latest map[Cell]Result) {
 	ran, passed := map[string]int{}, map[string]int{} // by step and column
 	columns := map[Victim][]Result{}
@@ -103,8 +103,8 @@ func (p *page) tabulate(latest map[Cell]Result) {
 	for _, point := range points {
 		steps = append(steps, Cell{Point: point}.Step())
 	}
-	p.Steps = table.Table{{"step"}}
-	p.Spans = table.Table{{"what died", "cells", "replica out of service, median", "longest", "healed, median", "longest"}}
+	p.Steps = table.Table{{"Step"}}
+	p.Spans = table.Table{{"Failure", "Cases", "Replica downtime, median", "Maximum", "Time until rebuilt, median", "Maximum"}}
 	for _, column := range Columns() {
 		p.Steps[0] = append(p.Steps[0], string(column))
 		if of := columns[column]; len(of) > 0 {
@@ -113,8 +113,15 @@ func (p *page) tabulate(latest map[Cell]Result) {
 	}
 	for _, step := range slices.Compact(steps) {
 		row := []string{step}
+		cases := 0
 		for _, column := range Columns() {
 			row = append(row, cellText(passed[step+string(column)], ran[step+string(column)]))
+			cases += ran[step+string(column)]
+		}
+
+		if cases == 0 {
+			p.Untested = append(p.Untested, step)
+			continue
 		}
 		p.Steps.Add(row...)
 	}
@@ -124,11 +131,11 @@ func (p *page) tabulate(latest map[Cell]Result) {
 func (p page) Kinds() table.Table {
 	m := p.Model
 	return table.Table{
-		{"", ""},
-		{"order", strings.Join(m.Orders, ", ")},
-		{"datadir", strings.Join(m.Layouts, ", ")},
-		{"point", fmt.Sprint(m.Points, ", from the first check to the release of the lease")},
-		{"what happens there", strings.Join(m.Blows, ", ")},
+		{"Dimension", "Values"},
+		{"Scenario", strings.Join(m.Orders, ", ")},
+		{"Datadir layout", strings.Join(m.Layouts, ", ")},
+		{"Injection point", fmt.Sprint(m.Points, " points, from the first check to the release of the rebuild lease")},
+		{"Fault", strings.Join(m.Blows, ", ")},
 	}
 }
 

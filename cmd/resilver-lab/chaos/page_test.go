@@ -26,8 +26,9 @@ func TestDocument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"`resilver-lab reliability`", "figures are missing", "**5 of 320 cells ran, 1 failed**, from 2026-01-03 to 2026-01-05, the last at revision `abc`, with mysql 1.2.3.",
-		" 3 replicas were healed by the same", " 1 by the next", "| swap | – | 1 | – | – | – |", "| stage | – | – | – | 1 | – |", "| own | **1 of 2** | – | – | – | – |",
+	for _, want := range []string{"`resilver-lab reliability`", "No simulation results", "**5 of 320 possible cases ran. 1 failed.** They ran from 2026-01-03 to 2026-01-05 with mysql 1.2.3.",
+		"completed in 3 cases", "In 1 more", "No case ran in: preflight, quarantine, prepare, rehearse, start,",
+		"| swap | – | 1 | – | – | – |", "| stage | – | – | – | 1 | – |", "| own | **1 of 2** | – | – | – | – |",
 		"| mysqld | 2 | 2.0 | 3.0 | 4.0 | 6.0 |", "- mysql own.end sidecar, on 2026-01-04 at revision `abc`, seed 7: why | not"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the page does not say %q", want)
@@ -56,7 +57,7 @@ func TestModel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"**312 of 1512 cells, and 250 rebuilds disturbed right before or after a call that changes something: none failed**, on 2026-12-19 in 38 s at revision `abc1234`; `make crash RESILVER_SEED=7` repeats", "| rebuild, drill |", "| 41, "} {
+	for _, want := range []string{"**312 of 1512 possible cases ran, plus 250 rebuilds with a fault just before or after a call that changes state. None failed.** The run took 38 s on 2026-12-19. A case", "| rebuild, drill |", "| 41 points, "} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the page does not say %q", want)
 		}

@@ -21,7 +21,7 @@ func main() {
 
 func record(args []string) error {
 	if len(args) != 2 {
-		return errors.New("want two files: one of -o json, and the one to write")
+		return errors.New("expected two files: the output of bench -o json, and the file to write")
 	}
 	text, err := os.ReadFile(args[0])
 	if err != nil {
