@@ -227,12 +227,12 @@ upgrade: cc lab ## upgrade real clusters from earlier releases to this tree; nee
 
 .PHONY: switches
 switches: lab ## run 100 switchovers under writes, and kill each process at each step; ENGINES=mariadb selects an engine
-	@SHOW='writes rested|check: ' \
+	@SHOW='write downtime|check: ' \
 		.ci/gotest switches -tags proof -timeout 30m -parallel 4 -run '^TestSwitches/$(ENGINES)' $(e2e)
 
 .PHONY: failovers
 failovers: disks networks clients lab ## test failover with kills, partitions, hangs and full disks: six clusters for MINUTES=10 each, three at a time; accepts SEED=7 and ENGINES=mariadb
-	@SHOW='writes rested|check: ' RESILVER_SEED=$(SEED) \
+	@SHOW='write downtime|check: ' RESILVER_SEED=$(SEED) \
 		.ci/gotest failovers -tags proof -timeout 0 -parallel 3 -run '^TestFailovers$$/$(ENGINES)' $(e2e) -failovers.minutes $(MINUTES)
 
 CASES ?=

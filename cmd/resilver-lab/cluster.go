@@ -21,11 +21,11 @@ func upCmd(dir *string) *cobra.Command {
 	var bare bool
 	cmd := &cobra.Command{
 		Use:   "up",
-		Short: "Start a new cluster, wait until all replicate, print its lab.json, leave it running",
+		Short: "Start a new cluster in the background, wait for replication and print its lab.json",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if o.Nodes == 0 { // in Options the default
-				return usageError{errors.New("--nodes 0: want at least 1")}
+				return usageError{errors.New("--nodes must be at least 1")}
 			}
 			if o.Dir, err = resolve(*dir); err != nil {
 				return err
@@ -50,26 +50,26 @@ func upCmd(dir *string) *cobra.Command {
 			return c.Close()
 		},
 	}
-	cmd.Flags().IntVar(&o.Nodes, "nodes", 3, "how many servers, the first one the primary")
+	cmd.Flags().IntVar(&o.Nodes, "nodes", 3, "number of servers; the first is the primary")
 	serverFlags(cmd, &o.Engine, &o.Server)
-	cmd.Flags().StringVar(&o.Layout, "layout", lab.LayoutFlat, "where the servers have their files: "+lab.LayoutFlat+"; "+lab.LayoutSplit+": logs, system tablespace, redo and undo outside the datadir; "+lab.LayoutMount+": the datadir a mount point, as root; "+lab.LayoutScattered+": tables may have a DATA DIRECTORY in DIR/ext, as root")
-	cmd.Flags().BoolVar(&o.Hosts, "hosts", false, "a network of its own for each node, for cut and mend; as root")
-	cmd.Flags().StringArrayVar(&set, "set", nil, "KEY=VALUE: a key of all sidecars' configuration, such as policy.broken_for=10s")
-	cmd.Flags().StringArrayVar(&o.Mysqld, "mysqld", nil, "KEY=VALUE: a line of all servers' option files, such as sync_binlog=0")
-	cmd.Flags().IntVar(&o.DataMB, "data", 0, "megabytes of rows to begin with")
-	cmd.Flags().BoolVar(&bare, "bare", false, "servers only, no resilver")
+	cmd.Flags().StringVar(&o.Layout, "layout", lab.LayoutFlat, "directory layout: "+lab.LayoutFlat+"; "+lab.LayoutSplit+" (logs, system tablespace, redo and undo outside the datadir); "+lab.LayoutMount+" (the datadir is a mount point, needs root); "+lab.LayoutScattered+" (tables can use a DATA DIRECTORY in DIR/ext, needs root)")
+	cmd.Flags().BoolVar(&o.Hosts, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
+	cmd.Flags().StringArrayVar(&set, "set", nil, "set KEY=VALUE in every sidecar's configuration, such as policy.broken_for=10s")
+	cmd.Flags().StringArrayVar(&o.Mysqld, "mysqld", nil, "add KEY=VALUE to every server's option file, such as sync_binlog=0")
+	cmd.Flags().IntVar(&o.DataMB, "data", 0, "initial data size in MB")
+	cmd.Flags().BoolVar(&bare, "bare", false, "start only the servers, without sidecars")
 	binaryFlag(cmd, &o.Binary)
 	return cmd
 }
 
 // serverFlags let a command choose the database.
 func serverFlags(cmd *cobra.Command, engine, series *string) {
-	cmd.Flags().StringVar(engine, "engine", lab.MySQL, "the database engine: "+strings.Join(lab.Engines(), " or "))
+	cmd.Flags().StringVar(engine, "engine", lab.MySQL, "database engine: "+strings.Join(lab.Engines(), " or "))
 	seriesFlag(cmd, series)
 }
 
 func seriesFlag(cmd *cobra.Command, series *string) {
-	cmd.Flags().StringVar(series, "server", "", "the series of the server, as 11.8 (default: the one on the PATH, or Debian's)")
+	cmd.Flags().StringVar(series, "server", "", "server release series, such as 11.8 (default: the server on the PATH, or Debian's)")
 }
 
 // binaryFlag lets a command find resilver beside itself.
@@ -78,7 +78,7 @@ func binaryFlag(cmd *cobra.Command, path *string) {
 	if self, err := os.Executable(); err == nil {
 		beside = filepath.Join(filepath.Dir(self), "resilver")
 	}
-	cmd.Flags().StringVar(path, "resilver", beside, "the resilver program")
+	cmd.Flags().StringVar(path, "resilver", beside, "path to the resilver binary")
 }
 
 func keyValues(set []string) (map[string]string, error) {
@@ -86,7 +86,7 @@ func keyValues(set []string) (map[string]string, error) {
 	for _, text := range set {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok || key == "" {
-			return nil, usageError{fmt.Errorf("--set %q: want KEY=VALUE", text)}
+			return nil, usageError{fmt.Errorf("invalid --set %q: use KEY=VALUE", text)}
 		}
 		keys[key] = value
 	}
@@ -96,7 +96,7 @@ func keyValues(set []string) (map[string]string, error) {
 func startCmd(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "start [NODE]",
-		Short: "Start again whatever of the cluster, or of one node, does not run",
+		Short: "Start the stopped processes of the cluster or of one node",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
 			if len(args) == 0 {
@@ -118,7 +118,7 @@ func downCmd(dir *string) *cobra.Command {
 	var keep bool
 	cmd := &cobra.Command{
 		Use:   "down",
-		Short: "End the cluster and remove its data",
+		Short: "Stop the cluster and delete its data",
 		Args:  cobra.NoArgs,
 		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			if keep {
@@ -127,14 +127,14 @@ func downCmd(dir *string) *cobra.Command {
 			return c.Down(cmd.Context())
 		}),
 	}
-	cmd.Flags().BoolVar(&keep, "keep", false, "end it in good order and keep its data, for start")
+	cmd.Flags().BoolVar(&keep, "keep", false, "shut down cleanly and keep the data for a later start")
 	return cmd
 }
 
 func statusCmd(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show what runs, and what servers and sidecars say",
+		Short: "Show each node's processes, replication state and health",
 		Args:  cobra.NoArgs,
 		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			cmd.Print(c.Overview(cmd.Context()))
@@ -147,12 +147,12 @@ func fetchCmd() *cobra.Command {
 	var series string
 	cmd := &cobra.Command{
 		Use:       "fetch [ENGINE...]",
-		Short:     "Get the database servers, where none is installed, and say which they are",
+		Short:     "Download database servers that are not installed, and print their versions",
 		ValidArgs: lab.Engines(),
 		Args:      cobra.OnlyValidArgs,
 		RunE: func(cmd *cobra.Command, engines []string) error {
 			if len(engines) != 1 && series != "" {
-				return usageError{errors.New("--server: name the one engine that it is of")}
+				return usageError{errors.New("--server requires exactly one engine")}
 			}
 			if len(engines) == 0 {
 				engines = lab.Engines()
@@ -176,7 +176,7 @@ func loadCmd(dir *string) *cobra.Command {
 	var length time.Duration
 	cmd := &cobra.Command{
 		Use:   "load",
-		Short: "Write steadily to the primary and remember what was acknowledged, until Ctrl-C",
+		Short: "Write to the primary until Ctrl-C, and record the acknowledged rows",
 		Args:  cobra.NoArgs,
 		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			load, err := c.StartLoad(cmd.Context(), rate)
@@ -192,15 +192,15 @@ func loadCmd(dir *string) *cobra.Command {
 			case <-load.Done(): // Ctrl-C, or a full disk
 			}
 			result, err := load.Stop()
-			cmd.Printf("%d rows acknowledged, %d refused\n", result.Acknowledged, result.Refused)
+			cmd.Printf("%d rows acknowledged, %d failed\n", result.Acknowledged, result.Refused)
 			if result.LastError != "" {
-				cmd.PrintErrf("the last refusal: %s\n", result.LastError)
+				cmd.PrintErrf("last error: %s\n", result.LastError)
 			}
 			return err
 		}),
 	}
-	cmd.Flags().IntVar(&rate, "rate", 50, "rows a second")
-	cmd.Flags().DurationVar(&length, "for", 0, "how long (default: until it is interrupted)")
+	cmd.Flags().IntVar(&rate, "rate", 50, "rows written per second")
+	cmd.Flags().DurationVar(&length, "for", 0, "how long to write (default: until interrupted)")
 	return cmd
 }
 
@@ -208,7 +208,7 @@ func checkCmd(dir *string) *cobra.Command {
 	var within time.Duration
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Compare every table on every node, and look for every acknowledged row",
+		Short: "Verify that all nodes have identical tables and every acknowledged row",
 		Args:  cobra.NoArgs,
 		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			result, err := c.Check(cmd.Context(), within)
@@ -217,12 +217,12 @@ func checkCmd(dir *string) *cobra.Command {
 			}
 			cmd.Println(result)
 			if !result.OK() {
-				return errors.New("the nodes are not equal")
+				return errors.New("data differs between the nodes")
 			}
 			return nil
 		}),
 	}
-	cmd.Flags().DurationVar(&within, "within", time.Minute, "how long the replicas may take to catch up")
+	cmd.Flags().DurationVar(&within, "within", time.Minute, "how long to wait for the replicas to catch up")
 	return cmd
 }
 
@@ -230,7 +230,7 @@ func demoCmd() *cobra.Command {
 	o := demo.Options{Out: os.Stdout}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Show a cluster that heals itself under steady writes, and the proof that nothing was lost",
+		Short: "Demonstrate a row repair, a rebuild and a switchover under load, then check for data loss",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Live = term.IsTerminal(int(os.Stdout.Fd()))
@@ -238,8 +238,8 @@ func demoCmd() *cobra.Command {
 		},
 	}
 	serverFlags(cmd, &o.Engine, &o.Server)
-	cmd.Flags().IntVar(&o.DataMB, "data", 220, "megabytes of data on each server")
-	cmd.Flags().IntVar(&o.Rate, "rate", 50, "rows a second that are written meanwhile")
+	cmd.Flags().IntVar(&o.DataMB, "data", 220, "data size on each server in MB")
+	cmd.Flags().IntVar(&o.Rate, "rate", 50, "rows written per second during the demo")
 	binaryFlag(cmd, &o.Binary)
 	return cmd
 }

@@ -16,7 +16,7 @@ import (
 func breakCmd(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "break NODE FAULT",
-		Short: "Break the replication of a node, for real",
+		Short: "Inject a replication fault on a replica",
 		Args:  cobra.ExactArgs(2),
 		RunE: onNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, args []string) error {
 			return c.Break(ctx, n, args[1])
@@ -27,7 +27,7 @@ func breakCmd(dir *string) *cobra.Command {
 func repairCmd(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "repair NODE",
-		Short: "Have a replica replicate again whatever its fault was, past what it cannot apply: its rows may differ afterwards",
+		Short: "Force replication to resume by skipping failed transactions (data may differ afterwards)",
 		Args:  cobra.ExactArgs(1),
 		RunE: onNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, _ []string) error {
 			return c.Resume(ctx, n)
@@ -38,7 +38,7 @@ func repairCmd(dir *string) *cobra.Command {
 func faultsCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list-faults",
-		Short: "Name the faults that break knows",
+		Short: "List the faults that the break command can inject",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list table.Table
@@ -62,7 +62,7 @@ func failoverCmd(dir *string) *cobra.Command {
 	})
 	return &cobra.Command{
 		Use:   "failover [STATE]",
-		Short: "Bring about a state between two primaries, as people and tools leave it, or name these states",
+		Short: "Reproduce an incomplete external failover, or list the available states",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -81,11 +81,11 @@ func failoverCmd(dir *string) *cobra.Command {
 func killCmd(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:       "kill NODE mysqld|sidecar|supervise",
-		Short:     "End a program of a node with SIGKILL",
+		Short:     "Kill a process on a node with SIGKILL",
 		ValidArgs: []string{string(lab.Mysqld), string(lab.Sidecar), string(lab.Supervisor)},
 		Args: cobra.MatchAll(cobra.ExactArgs(2), func(cmd *cobra.Command, args []string) error {
 			if !slices.Contains(cmd.ValidArgs, args[1]) {
-				return fmt.Errorf("no program %q: want mysqld, sidecar or supervise", args[1])
+				return fmt.Errorf("unknown process %q: use mysqld, sidecar or supervise", args[1])
 			}
 			return nil
 		}),
@@ -99,7 +99,7 @@ func cutCmd(dir *string) *cobra.Command {
 	var oneWay bool
 	cmd := &cobra.Command{
 		Use:   "cut NODE [NODE]",
-		Short: "Cut the network between two nodes, or of one to all others, in a lab with --hosts",
+		Short: "Partition two nodes from each other, or isolate one node (needs up --hosts)",
 		Args:  cobra.RangeArgs(1, 2),
 		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
 			var nodes []*lab.Node
@@ -112,25 +112,25 @@ func cutCmd(dir *string) *cobra.Command {
 			}
 			switch {
 			case len(nodes) == 1 && oneWay:
-				return usageError{errors.New("--one-way: name two nodes, from whom and to whom")}
+				return usageError{errors.New("--one-way requires two nodes: the sender and the recipient")}
 			case len(nodes) == 1:
 				return c.CutOff(cmd.Context(), nodes[0])
 			case nodes[0] == nodes[1]:
-				return usageError{errors.New("name two different nodes")}
+				return usageError{errors.New("specify two different nodes")}
 			case oneWay:
 				return c.CutOneWay(cmd.Context(), nodes[0], nodes[1])
 			}
 			return c.Cut(cmd.Context(), nodes[0], nodes[1])
 		}),
 	}
-	cmd.Flags().BoolVar(&oneWay, "one-way", false, "lose only what the first sends to the second")
+	cmd.Flags().BoolVar(&oneWay, "one-way", false, "drop only packets from the first node to the second")
 	return cmd
 }
 
 func mendCmd(dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "mend",
-		Short: "End all cuts of the network",
+		Short: "Remove all network partitions",
 		Args:  cobra.NoArgs,
 		RunE:  onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error { return c.Mend(cmd.Context()) }),
 	}

@@ -55,7 +55,7 @@ func run() int {
 		fmt.Fprintf(os.Stderr, "resilver-lab: interrupted: %s\n", quote.Lines(err.Error()))
 		return exitFailed
 	case !began, errors.As(err, &usage):
-		fmt.Fprintf(os.Stderr, "resilver-lab: %s\n%s --help says more\n", quote.Lines(err.Error()), command.CommandPath())
+		fmt.Fprintf(os.Stderr, "resilver-lab: %s\nRun `%s --help` for usage.\n", quote.Lines(err.Error()), command.CommandPath())
 		return exitUsage
 	}
 	fmt.Fprintf(os.Stderr, "resilver-lab: %s\n", quote.Lines(err.Error()))
@@ -68,7 +68,7 @@ type usageError struct{ error }
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "resilver-lab",
-		Short:         "Real MySQL and MariaDB clusters on this machine, to break and to watch heal",
+		Short:         "Run local MySQL and MariaDB clusters, inject faults and watch resilver fix them",
 		Version:       version,
 		SilenceUsage:  true,
 		SilenceErrors: true,

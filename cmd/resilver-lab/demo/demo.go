@@ -78,7 +78,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		return errors.Join(err, os.Remove(dir))
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	d.heading("Three real " + title + " servers on this machine, a sidecar beside each")
+	d.heading("Starting three " + title + " servers on this machine, each with a resilver sidecar")
 	d.cluster, err = lab.Up(ctx, lab.Options{Dir: dir, Engine: d.Engine, Server: d.Server, Binary: o.Binary, DataMB: d.DataMB, Out: indented{o.Out},
 		Set: map[string]string{"donor.max_rate": watchableRate, "policy.broken_for": watchableWait}})
 	if err != nil {
@@ -89,35 +89,35 @@ func Run(ctx context.Context, o Options) (err error) {
 }
 
 func (d *demo) run(ctx context.Context) (err error) {
-	d.say("db1 is the primary, db2 and db3 its replicas, each with %d MB of rows", d.DataMB)
+	d.say("db1 is the primary, db2 and db3 are replicas; each has %d MB of data", d.DataMB)
 	load, err := d.cluster.StartClient(ctx, d.Rate, d.cluster.Addresses()...)
 	if err != nil {
 		return err
 	}
 	defer func() { _, stopErr := load.Stop(); err = errors.Join(err, stopErr) }()
-	d.say("a client writes %d rows a second to the primary from now on, and remembers each one that was acknowledged", d.Rate)
+	d.say("a client writes %d rows per second to the primary and records every acknowledged write", d.Rate)
 
-	d.say("so that one can watch, a fault is healed after %s here (by default after a minute), and copies are slowed to %s/s", watchableWait, watchableRate)
-	d.say("in a browser on this machine: http://%s/", d.cluster.Node(1).HTTPAddress())
+	d.say("demo settings: resilver acts %s after a fault (default: 1m), and clones are throttled to %s/s", watchableWait, watchableRate)
+	d.say("status page: http://%s/", d.cluster.Node(1).HTTPAddress())
 
-	d.heading("db2 loses a row behind replication's back")
+	d.heading("Row repair: a missing row stops replication on db2")
 	if err := d.act(ctx, d.cluster.Node(2), "row-missing"); err != nil {
 		return err
 	}
-	d.heading("db3 is off for a while, and the primary purges the binary logs it still needs")
+	d.heading("Full rebuild: db3 needs binary logs that the primary has purged")
 	if err := d.act(ctx, d.cluster.Node(3), "purged"); err != nil {
 		return err
 	}
-	d.heading("An operator makes db2 the primary, while the client writes")
+	d.heading("Switchover: an operator promotes db2 while the client writes")
 	if err := d.switchTo(ctx, d.cluster.Node(2), load); err != nil {
 		return err
 	}
-	d.heading("Was anything lost?")
+	d.heading("Checking for data loss")
 	result, err := load.Stop()
 	if err != nil {
 		return err
 	}
-	d.say("%d rows were acknowledged to the client", result.Acknowledged)
+	d.say("the client recorded %d acknowledged rows", result.Acknowledged)
 	return d.conclude(ctx)
 }
 
@@ -131,7 +131,7 @@ func (d *demo) act(ctx context.Context, n *lab.Node, fault string) error {
 	if err := d.cluster.Break(ctx, n, fault); err != nil {
 		return err
 	}
-	d.tell(begin, "broken", f.Summary)
+	d.tell(begin, "fault", f.Summary)
 	s := newStory(n.Name)
 	var last snapshot
 	err = lab.WaitFor(ctx, healDeadline, n.Name+" to heal", func(ctx context.Context) (bool, string) {
@@ -148,7 +148,7 @@ func (d *demo) act(ctx context.Context, n *lab.Node, fault string) error {
 		return err
 	}
 	if last.record.Outcome != watchdog.Healed {
-		return fmt.Errorf("the rebuild of %s ended %s: %s", n.Name, last.record.Outcome, last.record.Error)
+		return fmt.Errorf("the rebuild of %s finished with outcome %s: %s", n.Name, last.record.Outcome, last.record.Error)
 	}
 	d.acts = append(d.acts, act{node: n.Name, fault: fault, record: *last.record,
 		noticedAfter: s.at[noticed].Sub(begin), healedAfter: s.at[replicating].Sub(begin)})
@@ -161,25 +161,25 @@ func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) erro
 		return err
 	}
 	begin, before := time.Now(), client.Progress()
-	d.tell(begin, "asked", "resilver switch "+n.Name)
+	d.tell(begin, "command", "resilver switch "+n.Name)
 	var s watchdog.Switched
 	if err := n.Ask(ctx, &s, "switch", n.Name); err != nil {
 		return err
 	}
-	d.tell(begin, "switched", s.To+" is the primary now, in the place of "+s.From)
+	d.tell(begin, "promoted", s.To+" replaced "+s.From+" as the primary")
 	rested, err := client.Rested(ctx, time.Minute)
 	if err != nil {
 		return err
 	}
 	if primary, err := d.cluster.Primary(ctx); err != nil || primary != n {
-		return errors.Join(errors.New(n.Name+" is not the one node that takes writes"), err)
+		return errors.Join(errors.New(n.Name+" should be the only writable node, but is not"), err)
 	}
-	d.tell(begin, "writing", fmt.Sprintf("the client writes to %s now, after a pause of %.2f s; tries that got an error: %d",
+	d.tell(begin, "writing", fmt.Sprintf("the client now writes to %s; write downtime %.2f s, failed attempts: %d",
 		n.Name, rested.Seconds(), client.Progress().Refused-before.Refused))
 	if err := d.cluster.WaitAgreed(ctx, time.Minute); err != nil {
 		return err
 	}
-	d.tell(begin, "following", "the other two replicate from "+n.Name)
+	d.tell(begin, "repointed", "the other two nodes now replicate from "+n.Name)
 	return nil
 }
 
@@ -212,22 +212,22 @@ func (d *demo) conclude(ctx context.Context) error {
 	d.say("%s", result)
 	fmt.Fprintf(d.Out, "\n%s\n", d.table())
 	if !result.OK() {
-		return errors.New("the nodes are not equal")
+		return errors.New("data differs between the nodes")
 	}
-	d.say("No operator had a hand in these two heals. It took %.0f s in all.", time.Since(d.start).Seconds())
+	d.say("resilver fixed both replicas automatically; the demo took %.0f s", time.Since(d.start).Seconds())
 	return nil
 }
 
 func (d *demo) table() string {
-	heals := table.Table{{"NODE", "FAULT", "DETECTED", "HEALED BY", "FROM", "OUTAGE", "TOTAL"}}
+	heals := table.Table{{"NODE", "FAULT", "DETECTED", "FIXED BY", "FROM", "DOWNTIME", "TOTAL"}}
 	for _, a := range d.acts {
 		outage := "-"
 		if a.record.OutageSeconds != nil {
 			outage = fmt.Sprintf("%.1f s", *a.record.OutageSeconds)
 		}
-		what, step, from := fmt.Sprintf("a copy of %.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
+		what, step, from := fmt.Sprintf("clone of %.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
 		if isRepair(&a.record) {
-			what, step, from = "a repair of "+watchdog.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
+			what, step, from = "repair of "+watchdog.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
 		}
 		heals.Add(a.node, a.fault, fmt.Sprintf("after %.1f s", a.noticedAfter.Seconds()), fmt.Sprintf("%s in %.1f s", what, lab.StepSeconds(&a.record, step)),
 			from, outage, fmt.Sprintf("%.1f s", a.healedAfter.Seconds()))
@@ -242,7 +242,7 @@ func (d *demo) cleanUp(ctx context.Context) error {
 	if err := d.cluster.Down(ctx); err != nil {
 		return err
 	}
-	d.say("cleaned up: %s is gone", filepath.Base(d.cluster.Dir))
+	d.say("stopped the cluster and deleted its directory, %s", filepath.Base(d.cluster.Dir))
 	return nil
 }
 

@@ -28,7 +28,7 @@ const (
 )
 
 func (m milestone) String() string {
-	return []string{"", "noticed", "confirmed", "lease", "repaired", "copying", "rehearsed", "swapped", "replicating"}[m]
+	return []string{"", "detected", "confirmed", "lease", "repaired", "cloning", "tested", "swapped", "replicating"}[m]
 }
 
 // snapshot is what a node's sidecar says at one moment; a part that could not
@@ -110,23 +110,23 @@ func (s *story) words(m milestone, snap snapshot) string {
 		d := snap.plan.Diagnosis
 		return fmt.Sprintf("%s is broken (%s): %s", s.node, d.Reason, shorten(preamble.ReplaceAllString(d.Detail, ""), 96))
 	case confirmed: // by which cure is not settled yet: a repair may turn into a copy
-		return "it stays broken, and no guard objects to healing it"
+		return "the fault persists and all safety checks pass"
 	case leased:
-		return "the sidecars let one node heal at a time: it is " + s.node + "'s turn"
+		return "the cluster grants " + s.node + " the rebuild lease (one node at a time)"
 	case repaired:
-		return "the rows that differed are as on " + snap.record.Repaired.From + " again; no copy was needed"
+		return "resilver restored the affected rows from " + snap.record.Repaired.From + "; no clone was needed"
 	case copying:
 		from := "a healthy node"
 		if snap.self != nil && snap.self.Rebuild != nil {
 			from = cmp.Or(snap.self.Rebuild.Donor, from)
 		}
-		return "a copy from " + from + " is made beside the live data, which stays as it is"
+		return "resilver clones " + from + " into a staging directory; " + s.node + " keeps running"
 	case rehearsed:
-		return "the copy booted privately, and holds the transactions it should"
+		return "a temporary mysqld started on the clone and has the expected GTIDs"
 	case swapped:
-		return "copy and live data exchanged in one step; the old data is kept aside"
+		return "resilver swapped in the clone and kept the old datadir"
 	case replicating:
-		return s.node + " replicates again, and follows the primary"
+		return s.node + " replicates from the primary again"
 	}
 	return ""
 }

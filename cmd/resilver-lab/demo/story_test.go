@@ -32,21 +32,21 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 	}{
 		{"nothing is known", []snapshot{{}, {}}, ""},
 		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: state.Diagnosis{Class: state.ClassCredential}}}}, ""},
-		{"noticed once", []snapshot{{plan: broken(false)}, {plan: broken(false)}}, "noticed"},
-		{"a guard objects while another node has the lease", []snapshot{{plan: broken(false), lease: other}}, "noticed"},
-		{"and none any more", []snapshot{{plan: broken(false), lease: other}, {plan: broken(true)}}, "noticed confirmed"},
+		{"detected once", []snapshot{{plan: broken(false)}, {plan: broken(false)}}, "detected"},
+		{"a guard objects while another node has the lease", []snapshot{{plan: broken(false), lease: other}}, "detected"},
+		{"and none any more", []snapshot{{plan: broken(false), lease: other}, {plan: broken(true)}}, "detected confirmed"},
 		{"step by step", []snapshot{
 			{plan: broken(false)}, {plan: broken(true)}, {lease: mine}, {self: inStep(state.StepPreflight), lease: mine},
 			{self: inStep(state.StepStage)}, {self: inStep(state.StepRehearse)}, {self: inStep(state.StepStop)},
 			{self: inStep(state.StepStart)}, {record: &watchdog.Record{}},
 			{record: &watchdog.Record{Outcome: watchdog.Healed}},
-		}, "noticed confirmed lease copying rehearsed swapped replicating"},
+		}, "detected confirmed lease cloning tested swapped replicating"},
 		{"repaired, and not copied", []snapshot{{plan: broken(true)}, {self: inStep(state.StepRepair)},
-			{record: &watchdog.Record{Outcome: watchdog.Healed, Method: "repair", Repaired: &watchdog.Repaired{From: "db1"}}}}, "noticed confirmed lease repaired replicating"},
+			{record: &watchdog.Record{Outcome: watchdog.Healed, Method: "repair", Repaired: &watchdog.Repaired{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
 		{"what went by between two looks is told too", []snapshot{{plan: broken(false)}, {self: inStep(state.StepVerify)}},
-			"noticed confirmed lease copying rehearsed swapped"},
+			"detected confirmed lease cloning tested swapped"},
 		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(state.StepStage)}, {record: &watchdog.Record{Outcome: watchdog.Failed}}},
-			"noticed confirmed lease copying"},
+			"detected confirmed lease cloning"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -99,7 +99,7 @@ func TestNoCureIsNamedBeforeItIsKnown(t *testing.T) {
 	lease := &watchdog.Holding{Holder: "db2", Donor: "db3"}
 	for _, plan := range []*admin.Plan{nil, broken(false), broken(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
 		for _, l := range newStory("db2").tell(time.Unix(0, 0), snapshot{plan: plan, lease: lease}) {
-			if strings.Contains(l.text, "copy") || strings.Contains(l.text, "db3") || strings.Contains(l.text, "healthy") {
+			if strings.Contains(l.text, "clone") || strings.Contains(l.text, "db3") || strings.Contains(l.text, "healthy") {
 				t.Errorf("by the plan %+v it told %q", plan, l.text)
 			}
 		}

@@ -298,7 +298,7 @@ func (f *failing) lostNothing() {
 	for _, id := range slices.Sorted(maps.Keys(f.told)) {
 		rests = append(rests, strconv.FormatFloat(*f.told[id].OutageSeconds, 'f', 1, 64))
 	}
-	f.t.Logf("%s: %d failovers, writes rested %s s; %d rows acknowledged, %d of them only in archives", f.t.Name(), len(rests), strings.Join(rests, " "), result.Acknowledged, archived)
+	f.t.Logf("%s: %d failovers, write downtime %s s; %d rows acknowledged, %d of them only in archives", f.t.Name(), len(rests), strings.Join(rests, " "), result.Acknowledged, archived)
 }
 
 func seedOfRun() uint64 {

@@ -23,7 +23,7 @@ func demo(t *testing.T, engine string) {
 	someone := ordinaryUser(t, engine)
 	var size []string
 	if engine == lab.MySQL {
-		interrupted(t, someone, engine, "copying", syscall.SIGINT)
+		interrupted(t, someone, engine, "cloning", syscall.SIGINT)
 	} else {
 		interrupted(t, someone, engine, "nodes in", syscall.SIGTERM)
 		size = []string{"--data", "60"}
@@ -34,16 +34,17 @@ func demo(t *testing.T, engine string) {
 		t.Fatalf("exit code %d", code)
 	}
 	text := d.text()
-	for _, then := range []string{`repaired`, `copying .*\[#+\.*\] +\d+%.* rehearsed .* swapped`} { // one rebuild after the other
-		told := regexp.MustCompile(`(?s)^.*?noticed +db\d is .*? confirmed .*? lease .*? ` + then + ` .*? replicating `).FindString(text)
+	for _, then := range []string{`repaired`, `cloning .*\[#+\.*\] +\d+%.* tested .* swapped`} { // one rebuild after the other
+		told := regexp.MustCompile(`(?s)^.*?detected +db\d is .*? confirmed .*? lease .*? ` + then + ` .*? replicating `).FindString(text)
 		if told == "" {
 			t.Error("it does not tell the story of each rebuild")
 		}
 		_, text, _ = strings.Cut(text, " replicating ")
 	}
 	text = d.text()
-	for _, want := range []string{`(?m)^NODE +FAULT +DETECTED +HEALED BY +FROM +OUTAGE +TOTAL$`, `(?m)^db2 +row-missing +after .* rows? in .* s$`,
-		`(?m)^db3 +purged +after .* MB in .* s$`, `(?s)resilver switch db2.* switched .* the client writes to db2 now.*Was anything lost`, `equal`, `It took \d+ s in all`, `cleaned up`} {
+	for _, want := range []string{`(?m)^NODE +FAULT +DETECTED +FIXED BY +FROM +DOWNTIME +TOTAL$`, `(?m)^db2 +row-missing +after .* rows? in .* s$`,
+		`(?m)^db3 +purged +after .* MB in .* s$`, `(?s)resilver switch db2.* promoted .* the client now writes to db2.*Checking for data loss`,
+		`have identical data`, `the demo took \d+ s`, `deleted its directory`} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("it does not say %s", want)
 		}
@@ -74,7 +75,7 @@ func interrupted(t *testing.T, who runner, engine, line string, sig syscall.Sign
 func oneRowChanged(t *testing.T, engine string) {
 	t.Helper()
 	d := runner{}.demo(t, engine, "--data", "20")
-	d.says(t, "db3 is off")
+	d.says(t, "db3 needs binary logs")
 	c, err := lab.Open(d.dir, logWriter{t})
 	must(t, err)
 	// The load comes to this row only after half an hour.
@@ -83,7 +84,7 @@ func oneRowChanged(t *testing.T, engine string) {
 	if code := d.end(t); code != 1 {
 		t.Errorf("with a row that differs: exit code %d, want 1", code)
 	}
-	if text := d.text(); !strings.Contains(text, "db1 differs from db2 in table `lab`.`bulk`") || !strings.Contains(text, "the nodes are not equal") {
+	if text := d.text(); !strings.Contains(text, "db1 differs from db2 in table `lab`.`bulk`") || !strings.Contains(text, "data differs between the nodes") {
 		t.Error("it does not say which table differs")
 	}
 	d.leftNothing(t)

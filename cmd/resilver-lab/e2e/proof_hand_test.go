@@ -66,13 +66,13 @@ func TestLabByHand(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "root@localhost") {
 		t.Errorf("the client: %v: %s", err, out)
 	}
-	hand(1, "there is a lab in", "up", "--resilver", binary)
+	hand(1, "a lab already exists in", "up", "--resilver", binary)
 	hand(0, "purged", "list-faults")
 	hand(0, "replica-ahead", "failover")
-	hand(1, `no state "chaos"`, "failover", "chaos")
-	hand(0, " 0 refused", "load", "--for", "2s")
-	hand(2, `no node "db9"`, "break", "db9", "row-missing")
-	hand(1, `no fault "gremlins"`, "break", "db2", "gremlins")
+	hand(1, `unknown state "chaos"`, "failover", "chaos")
+	hand(0, " 0 failed", "load", "--for", "2s")
+	hand(2, `unknown node "db9"`, "break", "db9", "row-missing")
+	hand(1, `unknown fault "gremlins"`, "break", "db2", "gremlins")
 	hand(1, "it is the primary", "break", "db1", "row-missing")
 	hand(0, "", "break", "db2", "row-missing")
 
@@ -82,25 +82,25 @@ func TestLabByHand(t *testing.T) {
 	if r := ended(t, c.Node(2), 1, 3*time.Minute); r.Outcome != watchdog.Healed {
 		t.Fatalf("outcome %s: %s", r.Outcome, r.Error)
 	}
-	hand(0, "none missing", "check")
+	hand(0, "have identical data", "check")
 	must(t, filepath.WalkDir(dir, func(path string, _ os.DirEntry, err error) error {
 		if info, statErr := os.Lstat(path); err == nil && statErr == nil && someone.as != nil && ownerOf(info) != someone.as.Uid {
 			t.Errorf("%s belongs to %d", path, ownerOf(info))
 		}
 		return nil // a running server removes files
 	}))
-	hand(2, "want mysqld, sidecar or supervise", "kill", "db3", "cat")
+	hand(2, "use mysqld, sidecar or supervise", "kill", "db3", "cat")
 	hand(0, "", "kill", "db3", "sidecar")
 	hand(0, "", "kill", "db3", "supervise")
 	hand(0, "off", "status")
-	hand(0, "agree on the roles", "start")
-	hand(0, "none missing", "check")
+	hand(0, "agree on the primary", "start")
+	hand(0, "have identical data", "check")
 	hand(0, "", "down", "--keep")
 	nobodyOf(t, dir)
 	for _, n := range c.Nodes {
 		jsonLines(t, n.SidecarLog())
 	}
-	hand(0, "agree on the roles", "start")
+	hand(0, "agree on the primary", "start")
 	hand(0, "", "down")
 	nothingOf(t, dir)
 	hand(1, "no lab in", "status")

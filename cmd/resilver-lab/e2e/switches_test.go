@@ -172,7 +172,7 @@ func (s *switching) hundred() {
 		primary, rests = next, append(rests, *out.RestedSeconds)
 	}
 	slices.Sort(rests)
-	s.t.Logf("%s: writes rested %.2f s in the middle, %.2f s at most", s.t.Name(), rests[50], rests[99])
+	s.t.Logf("%s: write downtime %.2f s median, %.2f s maximum", s.t.Name(), rests[50], rests[99])
 }
 
 // kills has a switch stand at each of its steps, while one of the programs that it waits for is killed.

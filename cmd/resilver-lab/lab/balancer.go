@@ -47,7 +47,7 @@ func (c *Cluster) StartBalancer(ctx context.Context) (writes string, stop func()
 		}
 	}()
 	if err := <-started; err != nil {
-		return "", nil, fmt.Errorf("start HAProxy, of the package haproxy: %w", err)
+		return "", nil, fmt.Errorf("start HAProxy (package haproxy): %w", err)
 	}
 	writes, stop = host+":3306", func() { _ = cmd.Process.Kill(); <-ended }
 	err = WaitFor(ctx, showDeadline, "HAProxy to listen", func(ctx context.Context) (bool, string) {

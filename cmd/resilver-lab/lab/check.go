@@ -32,7 +32,7 @@ func (r *CheckResult) OK() bool { return len(r.Differences) == 0 }
 
 func (r *CheckResult) String() string {
 	if r.OK() {
-		return fmt.Sprintf("all %d nodes equal in %d tables, %d acknowledged rows on each, none missing",
+		return fmt.Sprintf("all %d nodes have identical data in %d tables; none of the %d acknowledged rows is missing",
 			r.Nodes, r.Tables, r.Acknowledged)
 	}
 	return fmt.Sprintf("the nodes differ:\n  %s", strings.Join(r.Differences, "\n  "))
@@ -217,7 +217,7 @@ func (c *Cluster) acknowledged() (map[string]string, error) {
 	for line := range strings.Lines(string(text)) {
 		id, sum, ok := strings.Cut(strings.TrimSpace(line), " ")
 		if !ok {
-			return nil, fmt.Errorf("read the record of acknowledged rows: line %q: want an id and a checksum", line)
+			return nil, fmt.Errorf("read the record of acknowledged rows: line %q: expected an id and a checksum", line)
 		}
 		rows[id] = sum
 	}
@@ -277,7 +277,7 @@ func (n *Node) missing(ctx context.Context, want map[string]string) (out []strin
 		}
 		found++
 		if row["sum"] != sum {
-			out = append(out, fmt.Sprintf("%s has acknowledged row %s with other contents", n.Name, row["id"]))
+			out = append(out, fmt.Sprintf("%s has different data in acknowledged row %s", n.Name, row["id"]))
 		}
 	}
 	if found < len(want) {

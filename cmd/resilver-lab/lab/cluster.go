@@ -85,7 +85,7 @@ func Open(dir string, out io.Writer) (*Cluster, error) {
 		return nil, err
 	}
 	if !there {
-		return nil, fmt.Errorf("no lab in %s: start one with resilver-lab up --dir %s", dir, dir)
+		return nil, fmt.Errorf("no lab in %s: start one with `resilver-lab up --dir %s`", dir, dir)
 	}
 	if c.engine, err = engineOf(c.setup.Engine); err != nil {
 		return nil, fmt.Errorf("read the lab's setup: %w", err)
@@ -126,7 +126,7 @@ func (c *Cluster) Named(name string) (*Node, error) {
 		}
 		names = append(names, n.Name)
 	}
-	return nil, fmt.Errorf("no node %q: this lab has %v", name, names)
+	return nil, fmt.Errorf("unknown node %q: this lab has %v", name, names)
 }
 
 // Engine is what the lab's servers are: MySQL or MariaDB.
@@ -293,7 +293,7 @@ func (n *Node) gossip() string { return fmt.Sprintf("%s:%d", n.Address, gossipPo
 // Overview is the lab in a table: what runs, what the servers say of
 // themselves, what the sidecars say of them, and where the network is cut.
 func (c *Cluster) Overview(ctx context.Context) string {
-	nodes := table.Table{{"NODE", "ADDRESS", "MYSQLD", "SIDECAR", "WRITES", "REPLICATION", "SIDECAR SAYS"}}
+	nodes := table.Table{{"NODE", "ADDRESS", "MYSQLD", "SIDECAR", "WRITES", "REPLICATION", "SIDECAR STATUS"}}
 	for _, n := range c.Nodes {
 		nodes.Add(append([]string{n.Name, fmt.Sprintf("%s:%d", n.Address, n.Port), running(n.PID(Mysqld)), running(n.PID(Sidecar))}, n.summary(ctx)...)...)
 	}
@@ -326,7 +326,7 @@ func (n *Node) summary(ctx context.Context) []string {
 	case status == nil:
 		out[1] = "no source"
 	default:
-		out[1] = fmt.Sprintf("receiver %s, applier %s", status["Replica_IO_Running"], status["Replica_SQL_Running"])
+		out[1] = fmt.Sprintf("I/O thread %s, SQL thread %s", status["Replica_IO_Running"], status["Replica_SQL_Running"])
 		for _, errno := range []string{status["Last_IO_Errno"], status["Last_SQL_Errno"]} {
 			if errno != "0" {
 				out[1] += ", error " + errno
@@ -339,7 +339,7 @@ func (n *Node) summary(ctx context.Context) []string {
 			out[2] += fmt.Sprintf(" (%s)", self.Reason)
 		}
 		if self.Rebuild != nil {
-			out[2] += fmt.Sprintf(", rebuild at %s", self.Rebuild.Step)
+			out[2] += fmt.Sprintf(", rebuild step %s", self.Rebuild.Step)
 		}
 	}
 	return out

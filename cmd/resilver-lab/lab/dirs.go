@@ -206,7 +206,7 @@ func (id identity) mayReach(path string) (bool, error) {
 		switch err := syscall.Stat(path, &stat); {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
-			return false, fmt.Errorf("look at %s: %w", path, err)
+			return false, fmt.Errorf("stat %s: %w", path, err)
 		case !id.mayTraverse(stat):
 			return false, nil
 		}

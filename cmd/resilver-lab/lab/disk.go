@@ -39,9 +39,9 @@ const LayoutScattered = "scattered"
 func checkLayout(name string, id identity) error {
 	switch {
 	case !slices.Contains(layouts, name):
-		return fmt.Errorf("layout %q: want %s", name, strings.Join(layouts, ", "))
+		return fmt.Errorf("unknown layout %q: use one of %s", name, strings.Join(layouts, ", "))
 	case (name == LayoutMount || name == LayoutScattered) && !id.root:
-		return fmt.Errorf("layout %s: only root can mount", name)
+		return fmt.Errorf("layout %s needs root to mount file systems", name)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (n *Node) applyLayout() error {
 	}
 	real := filepath.Join(disk, "mysql")
 	if err := errors.Join(os.Rename(n.Datadir, real), os.Symlink(real, n.Datadir)); err != nil {
-		return fmt.Errorf("put the datadir behind a link: %w", err)
+		return fmt.Errorf("replace the datadir with a symlink: %w", err)
 	}
 	return os.WriteFile(filepath.Join(n.InnoDBDir(), "undo_notes.txt"), []byte("not mysqld's\n"), 0o644)
 }
@@ -127,7 +127,7 @@ func (n *Node) bind() error {
 	// mkfs leaves lost+found at the top of a file system, for root alone.
 	lost := filepath.Join(n.volume(), "lost+found")
 	if err := errors.Join(os.Rename(n.Datadir, n.volume()), os.Mkdir(lost, 0o700), os.Mkdir(n.Datadir, 0o700)); err != nil {
-		return fmt.Errorf("make a volume of the datadir: %w", err)
+		return fmt.Errorf("move the datadir to a volume: %w", err)
 	}
 	return n.mount()
 }
@@ -180,7 +180,7 @@ cp -a "$0.aside/." "$0" && sync --file-system "$0" && rm -r "$0.aside"`
 // so many megabytes, whose power can be cut. Only root can have it.
 func (n *Node) OwnDisk(ctx context.Context, mb int64) error {
 	if _, err := output(ctx, "sh", "-ec", ownDisk, n.dir, n.image(), fmt.Sprint(mb)); err != nil {
-		return fmt.Errorf("%s: a disk of its own: %w", n.Name, err)
+		return fmt.Errorf("%s: create a loopback disk: %w", n.Name, err)
 	}
 	return nil
 }
@@ -246,11 +246,11 @@ func (n *Node) changeBootID() error {
 // another lab may run in a mount namespace of its own, with a copy of all mounts
 // in it: as long as it lives, to mount the disk gives the dead file system again.
 func (n *Node) diskReleased(ctx context.Context) error {
-	return WaitFor(ctx, 3*time.Minute, n.Name+"'s disk to be mounted nowhere", func(context.Context) (bool, string) {
+	return WaitFor(ctx, 3*time.Minute, n.Name+"'s disk to be released", func(context.Context) (bool, string) {
 		loops, err := filepath.Glob("/sys/block/loop*/loop/backing_file")
 		for _, loop := range loops {
 			if image, err := os.ReadFile(loop); err == nil && strings.TrimSpace(string(image)) == n.image() {
-				return false, "it is behind " + loop
+				return false, "still attached to " + loop
 			}
 		}
 		return err == nil, fmt.Sprint(err)

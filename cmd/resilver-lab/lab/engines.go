@@ -123,7 +123,7 @@ func engineOf(name string) (*engine, error) {
 	case MariaDB:
 		return mariadbEngine(), nil
 	}
-	return nil, fmt.Errorf("engine %q: want %s", name, strings.Join(Engines(), " or "))
+	return nil, fmt.Errorf("unknown engine %q: use %s", name, strings.Join(Engines(), " or "))
 }
 
 func mysqlEngine() *engine {
@@ -342,7 +342,7 @@ func positions(text string) (map[string]uint64, error) {
 		}
 		parts := strings.Split(gtid, "-")
 		if len(parts) != 3 {
-			return nil, fmt.Errorf("read GTID position %q: want domain-server-number", text)
+			return nil, fmt.Errorf("read GTID position %q: expected domain-server-sequence", text)
 		}
 		n, err := strconv.ParseUint(parts[2], 10, 64)
 		if err != nil {

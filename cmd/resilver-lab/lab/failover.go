@@ -80,24 +80,24 @@ type handover struct {
 // FailoverStates are all such states, by the order in which they are shown.
 func FailoverStates() []FailoverState {
 	return []FailoverState{
-		{"replica-below-old", "a replica replicates from the old primary, which was closed",
+		{"replica-below-old", "a replica still replicates from the former primary, which is read-only",
 			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {started, former}, {wrote, former}, {closed, former}, {started, rest}}},
 		{"replica-ahead", "a replica has transactions that the new primary lacks",
 			[]turn{{deafened, chosen}, {wrote, former}, {hasAll, rest}, {killed, former}, {opened, chosen}, {moved, rest}}},
-		{"replica-ahead-hidden", "a replica has transactions that no primary has, and newer numbers than theirs are given",
+		{"replica-ahead-hidden", "a replica has transactions that neither primary has, hidden by higher GTID sequence numbers",
 			[]turn{{deafened, chosen}, {wrote, former}, {hasAll, rest}, {killed, former}, {opened, chosen}, {moved, rest}, {recorded, chosen}, {wrote, chosen}, {wrote, chosen},
 				{started, former}, {rejoined, former}, {killed, chosen}, {regained, former}, {wrote, former}, {wrote, former}}},
-		{"both-open-none-follows", "the old primary is back at once, and the new one has no replica yet",
+		{"both-open-none-follows", "both primaries are writable, and the new one has no replica yet",
 			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {started, former}}},
-		{"both-open-replica-stopped", "the old primary is back, and the new one's replicas have stopped",
+		{"both-open-replica-stopped", "both primaries are writable, and replication from the new one is stopped",
 			[]turn{{killed, former}, {opened, chosen}, {moved, rest}, {stopped, rest}, {started, former}}},
-		{"both-open-one-named", "the old primary is back and has the replicas, and an operator has named the new one",
+		{"both-open-one-named", "both primaries are writable; the former has the replicas, but an operator accepted the new one",
 			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {wrote, chosen}, {recorded, chosen}, {started, former}, {started, rest}, {named, chosen}}},
-		{"detached", "a replica was detached and opened, and the primary never stopped",
+		{"detached", "a replica was detached and made writable while the primary kept running",
 			[]turn{{killed, rest}, {opened, chosen}, {wrote, chosen}}},
-		{"new-dead", "the new primary is dead, and the old one is closed",
+		{"new-dead", "the new primary is down, and the former primary is read-only",
 			[]turn{{killed, former}, {opened, chosen}, {moved, rest}, {recorded, chosen}, {started, former}, {closed, former}, {killed, chosen}}},
-		{"new-dead-old-followed", "the new primary is dead, and the old one is closed and has a replica",
+		{"new-dead-old-followed", "the new primary is down, and the former primary is read-only and has a replica",
 			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {wrote, chosen}, {recorded, chosen}, {started, former}, {wrote, former}, {closed, former}, {started, rest}, {killed, chosen}}},
 	}
 }
@@ -108,9 +108,9 @@ func (c *Cluster) Failover(ctx context.Context, state string) (string, error) {
 	i := slices.IndexFunc(all, func(f FailoverState) bool { return f.Name == state })
 	switch {
 	case i < 0:
-		return "", fmt.Errorf("no state %q: resilver-lab failover names them", state)
+		return "", fmt.Errorf("unknown state %q: run `resilver-lab failover` to list the states", state)
 	case len(c.Nodes) < 3:
-		return "", fmt.Errorf("a lab of %d nodes has no such state: want 3 or more", len(c.Nodes))
+		return "", fmt.Errorf("failover states need at least 3 nodes, but this lab has %d", len(c.Nodes))
 	}
 	h, err := c.handover(ctx)
 	if err != nil {
@@ -120,7 +120,7 @@ func (c *Cluster) Failover(ctx context.Context, state string) (string, error) {
 	for _, turn := range all[i].turns {
 		for _, n := range h.nodes[turn.to] {
 			if err := turn.do(ctx, h, n); err != nil {
-				return "", fmt.Errorf("bring about %s: %w; done so far: %s", state, err, strings.Join(did, ", "))
+				return "", fmt.Errorf("set up state %s: %w; completed steps: %s", state, err, strings.Join(did, ", "))
 			}
 			did = append(did, turn.did+" "+n.Name)
 		}
@@ -142,32 +142,32 @@ func (c *Cluster) handover(ctx context.Context) (*handover, error) {
 }
 
 var (
-	opened   = statements("opened", becomePrimary...)
-	wrote    = statements("wrote on", "INSERT INTO lab.faults (note) VALUES ('between two primaries')")
-	stopped  = statements("stopped the replication of", "STOP REPLICA")
-	deafened = statements("stopped the receiver of", "STOP REPLICA IO_THREAD")
+	opened   = statements("promoted", becomePrimary...)
+	wrote    = statements("wrote to", "INSERT INTO lab.faults (note) VALUES ('between two primaries')")
+	stopped  = statements("stopped replication on", "STOP REPLICA")
+	deafened = statements("stopped the I/O thread on", "STOP REPLICA IO_THREAD")
 
-	killed = action{"killed the server of", func(ctx context.Context, _ *handover, n *Node) error {
+	killed = action{"killed mysqld on", func(ctx context.Context, _ *handover, n *Node) error {
 		if err := n.end(ctx, Supervisor, 0); err != nil {
 			return err
 		}
 		return n.end(ctx, Mysqld, 0)
 	}}
 	started = action{"started", func(ctx context.Context, _ *handover, n *Node) error { return n.StartServer(ctx) }}
-	closed  = action{"closed", func(ctx context.Context, h *handover, n *Node) error {
+	closed  = action{"enabled read-only on", func(ctx context.Context, h *handover, n *Node) error {
 		return n.SQL(ctx, "SET GLOBAL "+h.cluster.engine.closed)
 	}}
-	moved  = action{"moved", func(ctx context.Context, h *handover, n *Node) error { return n.Attach(ctx, h.nodes[chosen][0]) }}
+	moved  = action{"repointed", func(ctx context.Context, h *handover, n *Node) error { return n.Attach(ctx, h.nodes[chosen][0]) }}
 	hasAll = action{"waited for", func(ctx context.Context, h *handover, n *Node) error {
 		return caughtUp(ctx, h.cluster.injection(h.nodes[former][0], n))
 	}}
-	recorded = action{"waited for the sidecars to know", func(ctx context.Context, h *handover, n *Node) error {
+	recorded = action{"waited for the sidecars to record primary", func(ctx context.Context, h *handover, n *Node) error {
 		return h.cluster.WaitRecorded(ctx, n, showDeadline)
 	}}
-	named = action{"named", func(ctx context.Context, _ *handover, n *Node) error {
+	named = action{"accepted", func(ctx context.Context, _ *handover, n *Node) error {
 		return n.succeeds(ctx, "accept", "--role-only", n.Name)
 	}}
-	rejoined = action{"had its own rows archived, and rejoined", func(ctx context.Context, h *handover, n *Node) error {
+	rejoined = action{"archived errant transactions and rejoined", func(ctx context.Context, h *handover, n *Node) error {
 		// Its sidecar has to have seen first that it is to follow the other.
 		err := Poll(ctx, showDeadline, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
 			err := n.succeeds(ctx, "rejoin", "--follow")
@@ -178,7 +178,7 @@ var (
 		}
 		return n.WaitReplicating(ctx, showDeadline)
 	}}
-	regained = action{"made the primary again, with all replicas,", func(ctx context.Context, h *handover, n *Node) error {
+	regained = action{"repointed the replicas and failed back to", func(ctx context.Context, h *handover, n *Node) error {
 		if err := n.TakeOver(ctx, h.nodes[rest]...); err != nil {
 			return err
 		}

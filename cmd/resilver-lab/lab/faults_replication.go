@@ -12,24 +12,24 @@ import (
 )
 
 var threadFaults = []Fault{
-	{"threads-stopped", "both replication threads are stopped, as by an operator", "",
+	{"threads-stopped", "both replication threads are stopped with STOP REPLICA", "",
 		steps(onReplica("STOP REPLICA"), shows("Replica_SQL_Running", "No"))},
-	{"receiver-stopped", "the receiver alone is stopped, as by an operator", "",
+	{"receiver-stopped", "only the I/O thread is stopped", "",
 		steps(onReplica("STOP REPLICA IO_THREAD"), shows("Replica_IO_Running", "No"))},
-	{"applier-stopped", "the applier alone is stopped, as by an operator", "",
+	{"applier-stopped", "only the SQL thread is stopped", "",
 		steps(onReplica("STOP REPLICA SQL_THREAD"), shows("Replica_SQL_Running", "No"))},
-	{"receiver-killed", "the receiver's thread is killed", "",
+	{"receiver-killed", "the I/O thread is killed", "",
 		steps(kill(func(e *engine) string { return e.receiverThread }), shows("Replica_IO_Running", "No"))},
-	{"applier-killed", "the applier's thread is killed", "",
+	{"applier-killed", "the SQL thread is killed", "",
 		steps(kill(func(e *engine) string { return e.applierThread }), shows("Replica_SQL_Running", "No"))},
-	{"worker-killed", "the thread that applies a transaction is killed in the middle of it", "",
+	{"worker-killed", "a replication worker is killed in the middle of a transaction", "",
 		steps(impatient(30), // it would try again
 			blocked(steps(kill(func(*engine) string { return lockWaiter }), shows("Replica_SQL_Running", "No"))))},
-	{"lock-wait", "a client of the replica holds a row's lock until the applier gives up", "",
+	{"lock-wait", "a client on the replica holds a row lock until the SQL thread times out", "",
 		steps(impatient(1), blocked(applierFails("1205", "1205")))},
 	// Each holds a row that the other wants. The server ends the one that has
 	// changed less, so the client changes more.
-	{"deadlock", "a client of the replica and the applier wait for each other, and the applier has to give way", "",
+	{"deadlock", "the SQL thread deadlocks with a client on the replica and is rolled back", "",
 		steps(newRow, onPrimary("INSERT INTO lab.faults (id, note) VALUES (%d+1, 'new')"), caughtUp, impatient(30),
 			client("UPDATE lab.faults SET note='deadlock' WHERE id=%d+1; INSERT INTO lab.faults (note) VALUES ('heavy')"+strings.Repeat(", ('heavy')", 19),
 				steps(onPrimary("BEGIN; UPDATE lab.faults SET note='deadlock' WHERE id=%d; UPDATE lab.faults SET note='deadlock' WHERE id=%d+1; COMMIT"), lockAwaited),
@@ -50,7 +50,7 @@ func kill(query func(*engine) string) step {
 
 // thread waits until a query finds a thread of the replica.
 func (i *injection) thread(ctx context.Context, query string) (id string, err error) {
-	err = WaitFor(ctx, showDeadline, "a thread to be there", func(ctx context.Context) (bool, string) {
+	err = WaitFor(ctx, showDeadline, "the thread to appear", func(ctx context.Context) (bool, string) {
 		id, err = i.node.Value(ctx, query)
 		return err == nil && id != "", fmt.Sprint(id, err)
 	})
@@ -80,30 +80,30 @@ func blocked(s step) step {
 }
 
 var sourceFaults = []Fault{
-	{"wrong-password", "the replica is given a wrong password for its source", "", changeSource("PASSWORD='wrong'", "1045", "1045")},
-	{"source-unreachable", "the replica is given a port of its source where no server listens", "", changeSource("PORT=3305", "2003", "2003")}, // every server of a lab has 3306
-	{"source-unknown", "the replica is given a name of its source that does not exist", "", changeSource("HOST='nowhere.invalid'", "2005", "2005")},
-	{"source-untrusted", "the replica wants a certificate of its source whose CA it does not find", "",
+	{"wrong-password", "the replica uses the wrong replication password", "", changeSource("PASSWORD='wrong'", "1045", "1045")},
+	{"source-unreachable", "the replica connects to a source port on which nothing listens", "", changeSource("PORT=3305", "2003", "2003")}, // every server of a lab has 3306
+	{"source-unknown", "the replica's source host name does not resolve", "", changeSource("HOST='nowhere.invalid'", "2005", "2005")},
+	{"source-untrusted", "the replica cannot verify the source's certificate because the CA file is missing", "",
 		changeSource("SSL=1, SSL_VERIFY_SERVER_CERT=1, SSL_CA='/nowhere.pem'", "2026", "2026")},
-	{"source-full", "the source has as many connections as it may", MySQL, // MariaDB has ten at least
+	{"source-full", "the source has reached max_connections", MySQL, // MariaDB has ten at least
 		steps(limitConnections, onReplica("STOP REPLICA IO_THREAD; START REPLICA IO_THREAD"), receiverFails("1040", ""))},
-	{"receiver-gave-up", "the receiver has given up, and its source is back", MySQL,
+	{"receiver-gave-up", "the I/O thread runs out of retries before the source comes back", MySQL,
 		steps(onReplica("STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_RETRY_COUNT=2; START REPLICA"),
 			func(ctx context.Context, i *injection) error { return i.node.WaitReplicating(ctx, showDeadline) },
 			func(ctx context.Context, i *injection) error { return i.primary.StopServer(ctx) },
 			shows("Replica_IO_Running", "No"),
 			func(ctx context.Context, i *injection) error { return i.primary.StartServer(ctx) })},
-	{"password-gave-up", "the receiver has given up after a wrong password", MySQL,
+	{"password-gave-up", "the I/O thread runs out of retries with a wrong password", MySQL,
 		steps(changeSource("PASSWORD='wrong', RETRY_COUNT=2", "1045", ""), shows("Replica_IO_Running", "No"))},
-	{"account-dropped", "the account by which the replica enters its source is dropped", "",
+	{"account-dropped", "the replication account is dropped on the source", "",
 		refused("DROP USER follower_%d", "1045", "1045 1698")}, // who is not there is asked for any plugin's proof
-	{"account-locked", "the account by which the replica enters its source is locked", "",
+	{"account-locked", "the replication account is locked on the source", "",
 		refused("ALTER USER follower_%d ACCOUNT LOCK", "3118", "4151")},
-	{"account-expired", "the password of the replica's account on its source has expired", "",
+	{"account-expired", "the replication account's password has expired", "",
 		refused("ALTER USER follower_%d PASSWORD EXPIRE", "1862", "1820")},
-	{"account-tls", "the replica's account on its source is let in by TLS alone, which the replica does not use", "",
+	{"account-tls", "the replication account requires TLS, which the replica does not use", "",
 		refused("ALTER USER follower_%d REQUIRE SSL", "1045", "1045")},
-	{"right-revoked", "the replica's account on its source may not replicate any more", "",
+	{"right-revoked", "the replication account loses the REPLICATION SLAVE privilege", "",
 		refused("REVOKE REPLICATION SLAVE ON *.* FROM follower_%d", "13120", "1597")},
 }
 
@@ -131,7 +131,7 @@ var logFaults = []Fault{
 	{"purged", "the primary purges binary logs that the stopped replica still needs", "",
 		steps(onReplica("STOP REPLICA"), onPrimary("INSERT INTO lab.faults (note) VALUES ('purged')"), purge, onReplica("START REPLICA"),
 			logsLost, shows("Replica_IO_Running", "No"))},
-	{"source-log-missing", "a binary log that the stopped replica still needs is taken away from the primary", "", spoilSource(os.Remove)},
+	{"source-log-missing", "a binary log that the stopped replica still needs is deleted on the primary", "", spoilSource(os.Remove)},
 	{"source-log-damaged", "a binary log that the stopped replica still needs is overwritten on the primary", "",
 		spoilSource(func(path string) error { return overwriteAt(path, 0) })},
 }
@@ -178,7 +178,7 @@ func spoilSource(spoil func(path string) error) step {
 		}
 		path := filepath.Join(filepath.Dir(base), log)
 		if _, err := output(ctx, "cp", "-a", path, path+keptSuffix); err != nil {
-			return fmt.Errorf("keep a binary log: %w", err)
+			return fmt.Errorf("back up a binary log: %w", err)
 		}
 		if err := errors.Join(spoil(path), i.node.SQL(ctx, "START REPLICA")); err != nil {
 			return err
@@ -201,7 +201,7 @@ func (i *injection) closeLog(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if len(logs) < 2 {
-		return "", errors.New("the primary has but one binary log")
+		return "", errors.New("the primary has only one binary log")
 	}
 	older, err := i.primary.Executed(ctx) // all that the closed logs hold, and perhaps more
 	if err != nil {
@@ -216,11 +216,11 @@ func (i *injection) closeLog(ctx context.Context) (string, error) {
 }
 
 var relayFaults = []Fault{
-	{"relay-log-damaged", "a relay log is overwritten where the applier reads on", "", steps(spoilRelay(overwriteAt), applierFails("13121", "1594"))},
-	{"relay-log-missing", "the relay log that the applier reads is removed", "",
+	{"relay-log-damaged", "a relay log is corrupted at the SQL thread's position", "", steps(spoilRelay(overwriteAt), applierFails("13121", "1594"))},
+	{"relay-log-missing", "the SQL thread's current relay log is deleted", "",
 		steps(spoilRelay(func(path string, _ int64) error { return os.Remove(path) }), applierFails("13117", "1593"))},
 	// Such a server does not know its relay logs: neither thread runs, and none has an error.
-	{"relay-index-missing", "the list of relay logs is removed while the replica's server is stopped", "", steps(relayIndex, shows("Replica_IO_Running", "No"))},
+	{"relay-index-missing", "the relay log index is deleted while the replica's mysqld is stopped", "", steps(relayIndex, shows("Replica_IO_Running", "No"))},
 }
 
 // relayLog is where the applier reads on.
@@ -267,7 +267,7 @@ func relayIndex(ctx context.Context, i *injection) error {
 		return err
 	}
 	if err := os.Remove(strings.TrimSuffix(path, filepath.Ext(path)) + ".index"); err != nil {
-		return fmt.Errorf("remove the list of relay logs: %w", err)
+		return fmt.Errorf("remove the relay log index: %w", err)
 	}
 	return i.node.StartServer(ctx)
 }
@@ -277,26 +277,26 @@ func relayIndex(ctx context.Context, i *injection) error {
 const hiddenPositions = "lab.hidden_positions"
 
 var settingFaults = []Fault{
-	{"server-id-equal", "the replica has the server_id of its source", "", steps(func(ctx context.Context, i *injection) error {
+	{"server-id-equal", "the replica has the same server_id as its source", "", steps(func(ctx context.Context, i *injection) error {
 		return i.node.SQL(ctx, "STOP REPLICA", fmt.Sprintf("SET GLOBAL server_id=%d", i.primary.index), "START REPLICA")
 	}, receiverFails("13117", "1593"))},
-	{"packet-too-small", "the replica takes only small events, and the primary writes a large row", "", steps(func(ctx context.Context, i *injection) error {
+	{"packet-too-small", "the primary writes a row that exceeds the replica's maximum packet size", "", steps(func(ctx context.Context, i *injection) error {
 		return i.node.SQL(ctx, "STOP REPLICA", "SET GLOBAL "+i.engine.replica+"max_allowed_packet=1024", "START REPLICA")
 	}, newRow, onPrimary("CREATE TABLE lab.large_%d (id INT NOT NULL PRIMARY KEY, body BLOB); INSERT INTO lab.large_%d VALUES (1, REPEAT('x', 20000))"),
 		receiverFails("13125", "1153"))},
-	{"errant-transaction", "a client writes on the replica, with a transaction of its own", "", errant},
-	{"ahead-of-source", "the replica says that it has more of its source's transactions than the source", "",
+	{"errant-transaction", "a client writes to the replica and creates an errant transaction", "", errant},
+	{"ahead-of-source", "the replica has a GTID of its source that the source never executed", "",
 		steps(newRow, onReplica("STOP REPLICA"), ahead, onReplica("START REPLICA"), logsLost)},
-	{"temporary-table-lost", "the replica restarts, and the primary copies from a temporary table by statement", "",
+	{"temporary-table-lost", "the replica restarts and loses a temporary table that a replicated statement reads", "",
 		steps(newRow, onPrimary("CREATE TABLE lab.copied_%d (id INT NOT NULL PRIMARY KEY)"), temporaryLost)},
-	{"positions-missing", "the replica's table of positions is gone", MariaDB, steps(alone("RENAME TABLE mysql.gtid_slave_pos TO "+hiddenPositions),
+	{"positions-missing", "mysql.gtid_slave_pos is missing on the replica", MariaDB, steps(alone("RENAME TABLE mysql.gtid_slave_pos TO "+hiddenPositions),
 		onPrimary("INSERT INTO lab.faults (note) VALUES ('no position')"), applierFails("", "1942"))},
 	// More rows of a table without transactions than the log's cache takes.
-	{"events-lost", "the primary has not logged all that it wrote, and says so in its log", "",
+	{"events-lost", "the primary fails to log a write and logs a LOST_EVENTS incident", "",
 		steps(newRow, onPrimary("CREATE TABLE lab.lost_%d (id INT NOT NULL PRIMARY KEY, body TEXT) ENGINE=MyISAM; SET GLOBAL max_binlog_stmt_cache_size=4096"),
 			fails(onPrimary("INSERT INTO lab.lost_%d VALUES (1, REPEAT('x', 20000)), (2, REPEAT('x', 20000)), (3, REPEAT('x', 20000)), (4, REPEAT('x', 20000))")),
 			onPrimary("SET GLOBAL max_binlog_stmt_cache_size=DEFAULT"), applierFails("13119", "1590"))},
-	{"other-outcome", "a statement fails on the primary, having written rows, and not on the replica", "",
+	{"other-outcome", "a statement fails partway on the primary but succeeds on the replica", "",
 		steps(newRow, onPrimary("CREATE TABLE lab.outcome_%d (id INT NOT NULL, PRIMARY KEY (id)) ENGINE=MyISAM"), caughtUp,
 			alone("ALTER TABLE lab.outcome_%d DROP PRIMARY KEY"), fails(onPrimary(byStatement+"INSERT INTO lab.outcome_%d VALUES (1), (1)")),
 			shows("Replica_SQL_Running", "No"))},

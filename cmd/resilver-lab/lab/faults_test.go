@@ -26,7 +26,7 @@ func TestFaultsAreTold(t *testing.T) {
 func TestAFaultOfTheOtherEngineIsRefused(t *testing.T) {
 	c := &Cluster{engine: mariadbEngine()}
 	err := c.Break(t.Context(), &Node{Description: Description{Name: "db2"}}, "tablespace-missing")
-	if err == nil || !strings.Contains(err.Error(), "MariaDB has no such fault") {
+	if err == nil || !strings.Contains(err.Error(), "is not available on MariaDB") {
 		t.Errorf("it says %v", err)
 	}
 }

@@ -42,7 +42,7 @@ promtool)
 	alone=prometheus # installed it would start a server
 	programs=promtool
 	;;
-*) die "no engine $1: want mysql, mariadb or promtool" ;;
+*) die "unknown engine $1: use mysql, mariadb or promtool" ;;
 esac
 suite=${3:-$suite}
 
@@ -51,13 +51,13 @@ for tool in apt-get dpkg awk find; do
 done
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 [ -r "$keyring" ] || die "$keyring is missing; install debian-archive-keyring, or $cure"
-[ -n "$suite" ] || die "/etc/os-release names no suite of Debian; $cure"
+[ -n "$suite" ] || die "/etc/os-release does not name a Debian suite; $cure"
 
 # The registry is the one that this machine's own apt uses, be it that it never
 # fetched a list from there.
 uris=$(apt-get indextargets --no-release-info --format '$(REPO_URI) $(CREATED_BY) $(RELEASE)' |
 	awk '$2 == "Packages" && $0 !~ /security|updates|backports/ && !seen[$1]++ {print $1}')
-[ -n "$uris" ] || die "apt knows no package registry; add a Debian one to apt's sources, or $cure"
+[ -n "$uris" ] || die "no apt repository is configured; add a Debian one to apt's sources, or $cure"
 
 work=$dir.new
 trap 'rm -rf "$work"' EXIT
@@ -85,7 +85,7 @@ lists() {
 		EOF
 		! complaint=$(apt update 2>&1) || return 0
 	done
-	die "read the package lists of Debian's $suite: $(reason "$complaint"); mend that, or $cure"
+	die "read the package lists of Debian's $suite: $(reason "$complaint"); fix that, or $cure"
 }
 say "reading the package lists of Debian's $suite"
 lists
@@ -98,7 +98,7 @@ rm -rf "$work/apt"
 
 loader=$(find "$root/usr/lib64" "$root/usr/lib" "$root/lib" -name 'ld-linux*.so.*' \( -type f -o -type l -exec test -e {} \; \) -print 2>/dev/null | head -n 1)
 libc=$(find "$root" -name 'libc.so.6' | head -n 1)
-[ -n "$loader" ] && [ -n "$libc" ] || die "the packages hold no C library"
+[ -n "$loader" ] && [ -n "$libc" ] || die "the packages contain no C library"
 
 # The paths in the wrappers are those of the finished folder.
 final() { printf '%s%s' "$dir" "${1#"$work"}"; }

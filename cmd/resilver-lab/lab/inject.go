@@ -48,17 +48,17 @@ func (c *Cluster) Break(ctx context.Context, n *Node, fault string) error {
 		return err
 	}
 	if f.Only != "" && f.Only != c.Engine() {
-		return fmt.Errorf("break %s by %s: %s has no such fault", n.Name, fault, c.engine.title)
+		return fmt.Errorf("cannot break %s: fault %s is not available on %s", n.Name, fault, c.engine.title)
 	}
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return err
 	}
 	if primary == n {
-		return fmt.Errorf("break %s: it is the primary; faults are for replicas", n.Name)
+		return fmt.Errorf("cannot break %s: it is the primary; choose a replica", n.Name)
 	}
 	if err := f.inject(ctx, c.injection(primary, n)); err != nil {
-		return fmt.Errorf("break %s by %s: %w", n.Name, fault, err)
+		return fmt.Errorf("break %s with fault %s: %w", n.Name, fault, err)
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func FaultNamed(name string) (Fault, error) {
 		}
 		names = append(names, f.Name)
 	}
-	return Fault{}, fmt.Errorf("no fault %q: there are %s", name, strings.Join(names, ", "))
+	return Fault{}, fmt.Errorf("unknown fault %q: use one of %s", name, strings.Join(names, ", "))
 }
 
 // showDeadline bounds the wait for a fault to show itself.
@@ -98,7 +98,7 @@ func steps(list ...step) step {
 func fails(s step) step {
 	return func(ctx context.Context, i *injection) error {
 		if s(ctx, i) == nil {
-			return errors.New("the primary took what it should refuse")
+			return errors.New("a statement that should fail succeeded on the primary")
 		}
 		return nil
 	}

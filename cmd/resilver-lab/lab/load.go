@@ -63,7 +63,7 @@ func (c *Cluster) atPrimary(ctx context.Context) (*sql.Conn, error) {
 	}
 	var open bool
 	if err := conn.QueryRowContext(ctx, "SELECT NOT @@global.read_only").Scan(&open); err != nil || !open {
-		return nil, errors.Join(errors.New(primary.Name+" was closed"), err, conn.Close())
+		return nil, errors.Join(errors.New(primary.Name+" is read-only"), err, conn.Close())
 	}
 	return conn, nil
 }
@@ -147,14 +147,14 @@ func (c *Cluster) Addresses() (all []string) {
 
 func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.Context) (*sql.Conn, error)) (*Load, error) {
 	if rate < 1 || rate > 5000 {
-		return nil, fmt.Errorf("%d writes a second: want 1 to 5000", rate)
+		return nil, fmt.Errorf("the rate must be 1 to 5000 writes per second, got %d", rate)
 	}
 	file, err := os.OpenFile(filepath.Join(c.Dir, acknowledgedFile), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, fmt.Errorf("open the record of acknowledged rows: %w", err)
 	}
 	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("a load of this lab runs already: %w", err), file.Close())
+		return nil, errors.Join(fmt.Errorf("a load is already running in this lab: %w", err), file.Close())
 	}
 	next, err := c.nextWrite(ctx)
 	if err != nil {

@@ -47,11 +47,11 @@ func claim(ctx context.Context, dir string, nodes int) (subnet int, err error) {
 			continue
 		}
 		if err := os.Symlink(dir, link); err != nil {
-			return 0, fmt.Errorf("claim a network: %w", err)
+			return 0, fmt.Errorf("reserve a subnet: %w", err)
 		}
 		return x, nil
 	}
-	return 0, errors.New("claim a network: every 127.0.X.0 is taken; end a lab with resilver-lab down")
+	return 0, errors.New("reserve a subnet: every 127.0.X.0 is in use; remove a lab with `resilver-lab down`")
 }
 
 // claimsFolder opens the folder of claims, which all users of the machine share.
@@ -61,11 +61,11 @@ func claimsFolder() (*os.File, error) {
 		err = os.Chmod(claims, 0o777|fs.ModeSticky)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, fmt.Errorf("make the folder of claims: %w", err)
+		return nil, fmt.Errorf("create the subnet reservation directory: %w", err)
 	}
 	folder, err := os.Open(claims)
 	if err != nil {
-		return nil, fmt.Errorf("open the folder of claims: %w", err)
+		return nil, fmt.Errorf("open the subnet reservation directory: %w", err)
 	}
 	return folder, nil
 }
@@ -117,12 +117,12 @@ var hostTools = [][2]string{{"ip", "iproute2"}, {"nft", "nftables"}, {"nsenter",
 // checkHosts says whether this machine can give nodes a network of their own.
 func checkHosts(id identity) error {
 	if !id.root {
-		return errors.New("hosts: only root can give nodes a network of their own")
+		return errors.New("--hosts needs root to create network namespaces")
 	}
 	var errs []error
 	for _, tool := range hostTools {
 		if _, err := exec.LookPath(tool[0]); err != nil {
-			errs = append(errs, fmt.Errorf("hosts: there is no %s on the PATH: install %s", tool[0], tool[1]))
+			errs = append(errs, fmt.Errorf("--hosts needs %s on the PATH: install %s", tool[0], tool[1]))
 		}
 	}
 	return errors.Join(errs...)
@@ -174,7 +174,7 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 	}
 	for _, args := range commands {
 		if _, err := output(ctx, "ip", args...); err != nil {
-			return fmt.Errorf("make the hosts' network: %w", err)
+			return fmt.Errorf("create the network namespaces: %w", err)
 		}
 	}
 	return c.makeCuts(ctx)
@@ -206,7 +206,7 @@ func (c *Cluster) ensureHosts(ctx context.Context) error {
 		return nil
 	}
 	if other := otherClaimant(c.setup.Subnet, c.Dir); other != "" {
-		return fmt.Errorf("the lab in %s has the network of this one now: end that one first", other)
+		return fmt.Errorf("the lab in %s now uses this lab's subnet: stop that lab first", other)
 	}
 	if exists(namespaceOf(c.setup.Subnet, switchName)) {
 		return nil
@@ -226,7 +226,7 @@ func (c *Cluster) removeHosts(ctx context.Context) error {
 		err = errors.Join(err, failed)
 	}
 	if err != nil {
-		return fmt.Errorf("remove the hosts' network: %w", err)
+		return fmt.Errorf("remove the network namespaces: %w", err)
 	}
 	return nil
 }
@@ -252,11 +252,11 @@ func (n *Node) OnHost(f func() error) error {
 		ended <- func() (err error) {
 			network, err := os.Open(n.Namespace)
 			if err != nil {
-				return fmt.Errorf("%s: enter its network: %w", n.Name, err)
+				return fmt.Errorf("%s: enter the network namespace: %w", n.Name, err)
 			}
 			defer func() { err = errors.Join(err, network.Close()) }()
 			if err := unix.Setns(int(network.Fd()), unix.CLONE_NEWNET); err != nil {
-				return fmt.Errorf("%s: enter its network: %w", n.Name, err)
+				return fmt.Errorf("%s: enter the network namespace: %w", n.Name, err)
 			}
 			return f()
 		}()
@@ -273,10 +273,10 @@ func (c *Cluster) makeCuts(ctx context.Context) error {
 // filter gives commands to the packet filter of the switch: all or none.
 func (c *Cluster) filter(ctx context.Context, commands ...string) error {
 	if !c.setup.Hosts {
-		return errors.New("this lab has no hosts that can be cut: start one with resilver-lab up --hosts")
+		return errors.New("this lab does not support network partitions: start one with `resilver-lab up --hosts`")
 	}
 	if _, err := c.nft(ctx, strings.Join(commands, "\n")); err != nil {
-		return fmt.Errorf("change the network's cuts: %w", err)
+		return fmt.Errorf("update the network partition rules: %w", err)
 	}
 	return nil
 }

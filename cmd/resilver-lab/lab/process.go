@@ -126,7 +126,7 @@ func launch(argv, env []string, logFile, pidFile string, ended func()) (err erro
 func (n *Node) Signal(p Program, sig syscall.Signal) error {
 	pid := n.PID(p)
 	if pid == 0 {
-		return fmt.Errorf("%s: %s does not run", n.Name, p)
+		return fmt.Errorf("%s: %s is not running", n.Name, p)
 	}
 	return signal(pid, sig)
 }
@@ -142,7 +142,7 @@ func signal(pid int, sig syscall.Signal) error {
 // Kill ends a program with SIGKILL and waits until it is gone.
 func (n *Node) Kill(ctx context.Context, p Program) error {
 	if n.PID(p) == 0 {
-		return fmt.Errorf("%s: %s does not run", n.Name, p)
+		return fmt.Errorf("%s: %s is not running", n.Name, p)
 	}
 	return n.end(ctx, p, 0)
 }
@@ -181,8 +181,8 @@ func (n *Node) end(ctx context.Context, p Program, grace time.Duration) error {
 }
 
 func (n *Node) waitGone(ctx context.Context, pid int, p Program, within time.Duration) error {
-	return WaitFor(ctx, within, fmt.Sprintf("%s of %s to end", p, n.Name), func(context.Context) (bool, string) {
-		return !alive(pid), fmt.Sprintf("process %d runs", pid)
+	return WaitFor(ctx, within, fmt.Sprintf("%s on %s to exit", p, n.Name), func(context.Context) (bool, string) {
+		return !alive(pid), fmt.Sprintf("process %d is still running", pid)
 	})
 }
 
@@ -217,7 +217,7 @@ func (c *Cluster) isProgramOf(args []string, nodes []*Node) bool {
 
 // killStrays ends them.
 func (c *Cluster) killStrays(ctx context.Context, nodes ...*Node) error {
-	return WaitFor(ctx, 30*time.Second, "the lab's processes to end", func(context.Context) (bool, string) {
+	return WaitFor(ctx, 30*time.Second, "the lab's processes to exit", func(context.Context) (bool, string) {
 		pids, err := c.strays(nodes...)
 		if err != nil {
 			return false, err.Error()
@@ -227,7 +227,7 @@ func (c *Cluster) killStrays(ctx context.Context, nodes ...*Node) error {
 				return false, err.Error()
 			}
 		}
-		return len(pids) == 0, fmt.Sprintf("processes %v run", pids)
+		return len(pids) == 0, fmt.Sprintf("processes %v are still running", pids)
 	})
 }
 

@@ -77,7 +77,7 @@ func (n *Node) Replicating(ctx context.Context) (bool, string) {
 		return false, n.Name + " has no source"
 	}
 	receiver, applier := status["Replica_IO_Running"], status["Replica_SQL_Running"]
-	return receiver == "Yes" && applier == "Yes", fmt.Sprintf("receiver %s %s, applier %s %s",
+	return receiver == "Yes" && applier == "Yes", fmt.Sprintf("I/O thread %s %s, SQL thread %s %s",
 		receiver, status["Last_IO_Error"], applier, status["Last_SQL_Error"])
 }
 
@@ -108,7 +108,7 @@ func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 		return false, err.Error()
 	}
 	_, threads := n.Replicating(ctx)
-	return missing == "", "it lacks " + missing + ", " + threads
+	return missing == "", "missing " + missing + ", " + threads
 }
 
 // WaitReceived waits until a node has received a set of transactions, applied
@@ -127,13 +127,13 @@ func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
 		if err != nil {
 			return false, err.Error()
 		}
-		return missing == "", "it lacks " + missing
+		return missing == "", "missing " + missing
 	})
 }
 
 // PurgeLogs purges all binary logs of a node but the last one, once nobody reads them.
 func (n *Node) PurgeLogs(ctx context.Context, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to purge all but its last log", func(ctx context.Context) (bool, string) {
+	return WaitFor(ctx, within, n.Name+" to purge all but its last binary log", func(ctx context.Context) (bool, string) {
 		logs, err := n.Rows(ctx, "SHOW BINARY LOGS")
 		if err == nil && len(logs) > 1 {
 			err = n.SQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'")

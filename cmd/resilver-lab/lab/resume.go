@@ -30,7 +30,7 @@ const resumeDeadline = 2 * time.Minute
 // apply. Its rows may differ from the primary's afterwards, and its own binary
 // logs begin anew. It is the command `resilver-lab repair`.
 func (c *Cluster) Resume(ctx context.Context, n *Node) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, resumeDeadline, fmt.Errorf("not within %s", resumeDeadline))
+	ctx, cancel := context.WithTimeoutCause(ctx, resumeDeadline, fmt.Errorf("timed out after %s", resumeDeadline))
 	defer cancel()
 	if err := n.StartServer(ctx); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 		return err
 	}
 	if primary == n {
-		return fmt.Errorf("repair %s: it is the primary", n.Name)
+		return fmt.Errorf("cannot repair %s: it is the primary", n.Name)
 	}
 	i := c.injection(primary, n)
 	if err := errors.Join(i.returnLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
@@ -68,7 +68,7 @@ func (i *injection) returnLogs(ctx context.Context) error {
 	}
 	for _, path := range kept {
 		if err := os.Rename(path, strings.TrimSuffix(path, keptSuffix)); err != nil {
-			return fmt.Errorf("bring back a binary log: %w", err)
+			return fmt.Errorf("restore a binary log: %w", err)
 		}
 	}
 	return nil

@@ -51,13 +51,13 @@ func Servers(ctx context.Context, name, of string, out io.Writer) (*Server, erro
 		return nil, err
 	}
 	if err := os.MkdirAll(p.servers, 0o755); err != nil {
-		return nil, fmt.Errorf("make the folder for servers: %w", err)
+		return nil, fmt.Errorf("create the server directory: %w", err)
 	}
 	if s, ok := installed(ctx, engine, p.servers); ok && s.in(of) {
 		return s, nil
 	}
 	if of != "" && engine.suites[of] == "" {
-		return nil, fmt.Errorf("no %s %s: Debian has %s; put another on the PATH, with all of %s", engine.title, of,
+		return nil, fmt.Errorf("%s %s is not available: Debian provides %s; to use another series, put these binaries on the PATH: %s", engine.title, of,
 			strings.Join(slices.Sorted(maps.Keys(engine.suites)), " and "), strings.Join(engine.programs, ", "))
 	}
 	if err := p.link(); err != nil {
@@ -124,7 +124,7 @@ func unpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server
 			return err
 		}
 		if !s.in(of) {
-			return fmt.Errorf("the suite %s of Debian has %s now, and not %s", suite, s.Version, of)
+			return fmt.Errorf("the Debian suite %s now provides %s, not %s", suite, s.Version, of)
 		}
 		return nil
 	})
@@ -149,7 +149,7 @@ func fetch(ctx context.Context, e *engine, dir, suite string, out io.Writer) err
 	defer cancel()
 	script := dir + ".get"
 	if err := os.WriteFile(script, fetchScript, 0o755); err != nil {
-		return fmt.Errorf("write the fetching script: %w", err)
+		return fmt.Errorf("write the download script: %w", err)
 	}
 	defer os.Remove(script)
 	var why bytes.Buffer
@@ -169,7 +169,7 @@ func fetch(ctx context.Context, e *engine, dir, suite string, out io.Writer) err
 	if ctx.Err() != nil { // the script was killed and could not clean up
 		err = context.Cause(ctx)
 	}
-	return errors.Join(fmt.Errorf("fetch it into %s: %w", dir, err), os.RemoveAll(dir+".new"))
+	return errors.Join(fmt.Errorf("download to %s: %w", dir, err), os.RemoveAll(dir+".new"))
 }
 
 var versionText = regexp.MustCompile(`Ver (\d+\.\d+\.\d+)(-MariaDB)?`)

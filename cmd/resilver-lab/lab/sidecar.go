@@ -133,7 +133,7 @@ func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 				return false, err.Error()
 			}
 			if seen := c.disagreement(&s, primary); seen != "" {
-				return false, n.Name + " says: " + seen
+				return false, n.Name + " reports: " + seen
 			}
 		}
 		return true, ""
@@ -143,7 +143,7 @@ func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 // disagreement is what of a status is not as it should be; empty: nothing.
 func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 	if s.Leader == "" {
-		return "no leader"
+		return "no Raft leader"
 	}
 	for _, n := range c.Nodes {
 		seen, want := NodeIn(s, n.Name), state.RoleReplica
@@ -179,14 +179,14 @@ func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
 	}
 	self := NodeIn(&s, n.Name)
 	if self == nil {
-		return nil, fmt.Errorf("%s: its sidecar's status does not name it", n.Name)
+		return nil, fmt.Errorf("%s is missing from its own sidecar's status", n.Name)
 	}
 	return self, nil
 }
 
 // WaitRecorded waits until the sidecars' group holds a node for the primary.
 func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to be the primary on record", func(ctx context.Context) (bool, string) {
+	return WaitFor(ctx, within, n.Name+" to be recorded as the primary", func(ctx context.Context) (bool, string) {
 		for _, node := range c.Nodes {
 			status, err := node.Status(ctx)
 			if err != nil || status.Leader != node.Name {

@@ -28,11 +28,11 @@ const (
 func (n *Node) StartServer(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if err := n.launchServer(ctx, func() { cancel(errors.New("it ended")) }); err != nil {
+	if err := n.launchServer(ctx, func() { cancel(errors.New("the process exited")) }); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	if err := waitAnswer(ctx, n.db, bootDeadline); err != nil {
-		return fmt.Errorf("%s: %w; its log ends:\n%s", n.Name, err, n.logTails())
+		return fmt.Errorf("%s: %w; last log lines:\n%s", n.Name, err, n.logTails())
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (n *Node) StopServer(ctx context.Context) error {
 func (n *Node) StartSidecar() error {
 	c := n.cluster
 	if c.setup.Resilver == "" {
-		return errors.New("this lab has no resilver to start: its Binary was empty")
+		return errors.New("cannot start a sidecar: this lab was created without resilver (--bare)")
 	}
 	if n.PID(Sidecar) != 0 {
 		return nil
@@ -169,9 +169,9 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			logs += fmt.Sprintf("\n%s: %s", n.Name, tail(n.SidecarLog(), 6))
 		}
-		return fmt.Errorf("%w; the sidecars' logs end:%s", err, logs)
+		return fmt.Errorf("%w; last lines of the sidecar logs:%s", err, logs)
 	}
-	c.say("%d sidecars have a leader and agree on the roles", len(c.Nodes))
+	c.say("%d sidecars elected a Raft leader and agree on the primary", len(c.Nodes))
 	return nil
 }
 
@@ -203,7 +203,7 @@ func (c *Cluster) Down(ctx context.Context) error {
 		errs = append(errs, n.unmount())
 	}
 	if err := errors.Join(append(errs, c.removeHosts(ctx))...); err != nil {
-		return fmt.Errorf("end the lab: %w", err)
+		return fmt.Errorf("stop the lab: %w", err)
 	}
 	if err := os.RemoveAll(c.Dir); err != nil {
 		return err
@@ -257,7 +257,7 @@ func removeLab(dir string) error {
 func Tether(dir string) (release func() error, err error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("tether the lab: %w", err)
+		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)
 	}
 	cmd := exec.Command(self)
 	cmd.Env = append(os.Environ(), janitorEnv+"="+dir)
@@ -265,14 +265,14 @@ func Tether(dir string) (release func() error, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C is not for it
 	line, err := cmd.StdinPipe()
 	if err != nil {
-		return nil, fmt.Errorf("tether the lab: %w", err)
+		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)
 	}
 	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("tether the lab: %w", err)
+		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)
 	}
 	return func() error {
 		if err := errors.Join(line.Close(), cmd.Wait()); err != nil {
-			return fmt.Errorf("clear the lab away: %w", err)
+			return fmt.Errorf("clean up the lab: %w", err)
 		}
 		return nil
 	}, nil

@@ -43,13 +43,13 @@ func (s *Server) template(ctx context.Context, id identity, dataMB int) (string,
 		}
 		work := dir + ".new"
 		if err := os.RemoveAll(work); err != nil {
-			return fmt.Errorf("clear an unfinished template: %w", err)
+			return fmt.Errorf("remove an incomplete template: %w", err)
 		}
 		if err := s.makeTemplate(ctx, id, work, dataMB); err != nil {
-			return errors.Join(fmt.Errorf("make a template datadir: %w", err), os.RemoveAll(work))
+			return errors.Join(fmt.Errorf("create a template datadir: %w", err), os.RemoveAll(work))
 		}
 		if err := os.Rename(filepath.Join(work, "data"), dir); err != nil {
-			return fmt.Errorf("keep a template: %w", err)
+			return fmt.Errorf("save the template: %w", err)
 		}
 		return os.RemoveAll(work)
 	})
@@ -90,7 +90,7 @@ func seedOptions(dir string, s *Server, id identity) string {
 // initialise makes an empty datadir in what makeWorkDir made.
 func (s *Server) initialise(ctx context.Context, id identity, dir string) error {
 	if err := s.engine.initialise(ctx, s, id, filepath.Join(dir, "my.cnf")); err != nil {
-		return fmt.Errorf("initialise: %w; its log ends: %s", err, tail(filepath.Join(dir, "seed.err"), 5))
+		return fmt.Errorf("initialise: %w; last log lines: %s", err, tail(filepath.Join(dir, "seed.err"), 5))
 	}
 	return nil
 }
@@ -112,11 +112,11 @@ func (s *Server) makeTemplate(ctx context.Context, id identity, dir string, data
 		return err
 	}
 	if err := s.seed(ctx, id, dir, dataMB); err != nil {
-		return fmt.Errorf("%w; its log ends: %s", err, tail(filepath.Join(dir, "seed.err"), 5))
+		return fmt.Errorf("%w; last log lines: %s", err, tail(filepath.Join(dir, "seed.err"), 5))
 	}
 	for _, name := range s.engine.identityFiles {
 		if err := os.Remove(filepath.Join(data, name)); err != nil {
-			return fmt.Errorf("take the server's identity off the template: %w", err)
+			return fmt.Errorf("remove the server identity from the template: %w", err)
 		}
 	}
 	return nil

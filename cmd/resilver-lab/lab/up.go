@@ -49,19 +49,19 @@ func (o *Options) check() error {
 	o.Nodes, o.Engine, o.Layout, o.PoolMB = cmp.Or(o.Nodes, 3), cmp.Or(o.Engine, MySQL), cmp.Or(o.Layout, LayoutFlat), cmp.Or(o.PoolMB, 128)
 	var errs []error
 	if o.Nodes < 1 || o.Nodes > maxNodes {
-		errs = append(errs, fmt.Errorf("%d nodes: want 1 to %d", o.Nodes, maxNodes))
+		errs = append(errs, fmt.Errorf("cannot start %d nodes: use 1 to %d", o.Nodes, maxNodes))
 	}
 	if _, err := engineOf(o.Engine); err != nil {
 		errs = append(errs, err)
 	}
 	if o.PoolMB < 8 {
-		errs = append(errs, fmt.Errorf("%d MB of buffer pool: want 8 or more", o.PoolMB))
+		errs = append(errs, fmt.Errorf("the buffer pool must be at least 8 MB, got %d", o.PoolMB))
 	}
 	if o.DataMB < 0 {
-		errs = append(errs, fmt.Errorf("%d MB of data: want 0 or more", o.DataMB))
+		errs = append(errs, fmt.Errorf("the data size must not be negative, got %d MB", o.DataMB))
 	}
 	if o.Dir == "" || o.Out == nil {
-		errs = append(errs, errors.New("no Dir or no Out given"))
+		errs = append(errs, errors.New("options Dir and Out are required"))
 	}
 	if o.Binary != "" {
 		path, err := filepath.Abs(o.Binary)
@@ -69,12 +69,12 @@ func (o *Options) check() error {
 			_, err = os.Stat(path)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("look for resilver: %w; make build makes it", err))
+			errs = append(errs, fmt.Errorf("find the resilver binary: %w; run `make build`", err))
 		}
 		o.Binary = path
 	}
 	if dir, err := filepath.Abs(o.Dir); err != nil || len(dir) > maxPath {
-		errs = append(errs, fmt.Errorf("directory %s is too deep for unix sockets: want a path of at most %d letters", o.Dir, maxPath))
+		errs = append(errs, fmt.Errorf("path %s is too long for Unix sockets: use at most %d characters", o.Dir, maxPath))
 	} else {
 		o.Dir = dir
 	}
@@ -139,13 +139,13 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 
 func (c *Cluster) makeDir() error {
 	if ok, err := c.id.mayReach(filepath.Dir(c.Dir)); err != nil || !ok {
-		return errors.Join(fmt.Errorf("%s cannot be reached by %s, as whom mysqld runs: choose another directory", c.Dir, c.id.OS), err)
+		return errors.Join(fmt.Errorf("%s is not accessible to %s, the user that runs mysqld: choose another directory", c.Dir, c.id.OS), err)
 	}
 	if exists(filepath.Join(c.Dir, setupFile)) {
-		return fmt.Errorf("there is a lab in %s: resilver-lab start takes it up, resilver-lab down removes it", c.Dir)
+		return fmt.Errorf("a lab already exists in %s: resume it with `resilver-lab start` or remove it with `resilver-lab down`", c.Dir)
 	}
 	if entries, err := os.ReadDir(c.Dir); err == nil && len(entries) > 0 {
-		return fmt.Errorf("%s is not empty and no lab: choose another directory", c.Dir)
+		return fmt.Errorf("%s is not empty and is not a lab: choose another directory", c.Dir)
 	}
 	return os.MkdirAll(c.Dir, 0o755)
 }
@@ -189,13 +189,13 @@ func (c *Cluster) makeCerts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
 	defer cancel()
 	if _, err := output(ctx, c.setup.Resilver, "certs", "init", "--dir", c.certs(), "--cluster", "lab"); err != nil {
-		return fmt.Errorf("make the lab's CA: %w", err)
+		return fmt.Errorf("create the lab's CA: %w", err)
 	}
 	for _, n := range c.Nodes {
 		_, err := output(ctx, c.setup.Resilver, "certs", "issue", "--dir", c.certs(), "--out", c.certs(),
 			"--cluster", "lab", "--node", n.Name, "--host", n.Address)
 		if err != nil {
-			return fmt.Errorf("make the certificate of %s: %w", n.Name, err)
+			return fmt.Errorf("create the certificate for %s: %w", n.Name, err)
 		}
 	}
 	return nil
@@ -232,7 +232,7 @@ func (n *Node) layOut(ctx context.Context, template string) error {
 
 // boot starts the mysqlds and makes them replicate.
 func (c *Cluster) boot(ctx context.Context) error {
-	c.say("starting %d servers on %s to %d", len(c.Nodes), c.Node(1).Address, len(c.Nodes))
+	c.say("starting %d servers on %s to .%d", len(c.Nodes), c.Node(1).Address, len(c.Nodes))
 	if err := c.startServers(ctx); err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (c *Cluster) boot(ctx context.Context) error {
 			return err
 		}
 	}
-	c.say("%d replicas replicate", len(c.Nodes)-1)
+	c.say("replication is running on %d replicas", len(c.Nodes)-1)
 	return nil
 }
 
@@ -300,11 +300,11 @@ func (n *Node) grants(ctx context.Context) ([]string, error) {
 	}
 	text, err := output(ctx, c.setup.Resilver, args...)
 	if err != nil {
-		return nil, fmt.Errorf("make the accounts: %w", err)
+		return nil, fmt.Errorf("create the accounts: %w", err)
 	}
 	var accounts []struct{ Statements []string }
 	if err := json.Unmarshal(text, &accounts); err != nil {
-		return nil, fmt.Errorf("make the accounts: %w", err)
+		return nil, fmt.Errorf("create the accounts: %w", err)
 	}
 	var all []string
 	for _, a := range accounts {

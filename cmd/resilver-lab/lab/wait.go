@@ -23,7 +23,7 @@ func WaitFor(ctx context.Context, within time.Duration, what string, cond func(c
 
 // Poll is WaitFor for what is over in a moment: it looks as often as every says.
 func Poll(ctx context.Context, within, every time.Duration, what string, cond func(context.Context) (ok bool, seen string)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("not within %s", within))
+	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("timed out after %s", within))
 	defer cancel()
 	for {
 		ok, seen := cond(ctx)

@@ -46,7 +46,7 @@ var making sync.Map
 func Image(ctx context.Context, of string, log func(format string, args ...any)) (string, error) {
 	s, known := systems[of]
 	if !known {
-		return "", fmt.Errorf("no system is called %q", of)
+		return "", fmt.Errorf("unknown system %q", of)
 	}
 	lock, _ := making.LoadOrStore(of, new(sync.Mutex))
 	lock.(*sync.Mutex).Lock()
@@ -60,7 +60,7 @@ func Image(ctx context.Context, of string, log func(format string, args ...any))
 		return name, err
 	}
 	if _, err := exec.LookPath("debootstrap"); err != nil {
-		return "", fmt.Errorf("debootstrap is needed to make a system with systemd (as root: apt-get install debootstrap): %w", err)
+		return "", fmt.Errorf("debootstrap is needed to build a systemd image (as root: apt-get install debootstrap): %w", err)
 	}
 	from, err := archive(ctx, s.suite)
 	if err != nil {
@@ -71,7 +71,7 @@ func Image(ctx context.Context, of string, log func(format string, args ...any))
 		return "", err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	log("making the image %s of %s, one to three minutes", name, of)
+	log("building image %s for %s (1 to 3 minutes)", name, of)
 	begun := time.Now()
 	root := filepath.Join(dir, "root")
 	if out, err := run(ctx, "debootstrap", "--variant=minbase", "--include="+s.packages, s.suite, root, from); err != nil {
@@ -90,7 +90,7 @@ func Image(ctx context.Context, of string, log func(format string, args ...any))
 	if err := load(ctx, root, name); err != nil {
 		return "", err
 	}
-	log("made in %s", time.Since(begun).Round(time.Second))
+	log("built in %s", time.Since(begun).Round(time.Second))
 	return name, nil
 }
 
@@ -120,7 +120,7 @@ func (s system) addNewer(ctx context.Context, root, from string) error {
 func archive(ctx context.Context, suite string) (string, error) {
 	out, err := run(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(CREATED_BY) $(RELEASE) $(REPO_URI)")
 	if err != nil {
-		return "", fmt.Errorf("ask apt where packages are: %w", err)
+		return "", fmt.Errorf("list apt repositories: %w", err)
 	}
 	other := ""
 	for line := range strings.Lines(out) {
@@ -136,7 +136,7 @@ func archive(ctx context.Context, suite string) (string, error) {
 		}
 	}
 	if other == "" {
-		return "", errors.New("apt on this machine knows of no archive")
+		return "", errors.New("no apt repository is configured on this machine")
 	}
 	return other, nil
 }

@@ -148,10 +148,10 @@ func NewNetwork(ctx context.Context, hosts ...string) (*Network, error) {
 			return n, nil
 		}
 		if !strings.Contains(out, "overlaps") {
-			return nil, fmt.Errorf("make a network: %w\n%s", err, tail(out))
+			return nil, fmt.Errorf("create a network: %w\n%s", err, tail(out))
 		}
 	}
-	return nil, errors.New("make a network: no subnet is free")
+	return nil, errors.New("create a network: no subnet is free")
 }
 
 // Address is the address of a machine, which need not run.
@@ -189,7 +189,7 @@ func sweep(ctx context.Context) error {
 		argv := append([]string{"docker"}, kind.list...)
 		out, err := run(ctx, append(argv, "--filter", "label="+label, "--format", "{{.ID}} {{.Label \""+label+"\"}}")...)
 		if err != nil {
-			return fmt.Errorf("look for what old tests left: %w\n%s", err, tail(out))
+			return fmt.Errorf("list leftovers from earlier tests: %w\n%s", err, tail(out))
 		}
 		for line := range strings.Lines(out) {
 			id, text, _ := strings.Cut(strings.TrimSpace(line), " ")

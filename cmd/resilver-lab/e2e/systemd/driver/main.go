@@ -93,7 +93,7 @@ func do(ctx context.Context, s *service.Systemd, id service.Identify, state, wor
 		}
 		return err
 	}
-	return errors.New("unknown word " + word)
+	return errors.New("unknown command " + word)
 }
 
 // find waits for what identifies a server that has just been started.
