@@ -2,8 +2,11 @@ package lease
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
+	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
 
@@ -23,6 +26,25 @@ func (s *ledger) addFailover(done state.Switch) {
 		kept = slices.Delete(kept, forget, forget+1)
 	}
 	s.Failovers = slices.Insert(kept, 0, done)
+}
+
+// keepUnfinishedLoss records a failover that an operator or a second failover replaces after it has
+// chosen the new primary. What it left behind is lost all the same, unless the old primary is chosen.
+func (s *ledger) keepUnfinishedLoss(was, next *state.PrimaryRecord) {
+	promoting := was.Stage() == state.StageOpening && was.FailedOver() != nil && was.Switch.GivenUp == ""
+	if !promoting || !was.FailedOver().NeedsAck() {
+		return
+	}
+	continues := next.Switch != nil && next.Switch.Begun == was.Switch.Begun
+	if continues || next.Node == was.Switch.From {
+		return
+	}
+
+	unfinished := *was.Switch
+	unfinished.Position, unfinished.Events = "", nil
+	unfinished.Failover = new(*unfinished.Failover)
+	unfinished.Failover.Opened = s.stamp()
+	s.addFailover(unfinished)
 }
 
 // failover finds a finished failover by Switch.Begun; nil if it is not remembered.
@@ -69,5 +91,11 @@ func (n *Node) CountLoss(ctx context.Context, failover state.Switch, missing sta
 // AckLoss records that an operator has seen a failover's data loss.
 func (n *Node) AckLoss(ctx context.Context, failover state.Switch, by string) error {
 	c := command{Op: opAckLoss, Was: failover.Begun, Missing: &failover.Failover.Missing, Reason: by}
-	return n.operate(ctx, "acknowledge the data loss (the Raft leader must run this release)", c)
+	err := n.operate(ctx, "acknowledge the data loss", c)
+
+	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
+	if group := n.State(); errors.Is(err, watchdog.ErrNoQuorum) && group.Quorum {
+		return fmt.Errorf("the Raft leader %s did not accept the acknowledgement: upgrade resilver on %[1]s if it is older, and try again", group.Leader)
+	}
+	return err
 }

@@ -51,3 +51,18 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 	w.want(codeOK, w.do(command{Op: opAckLoss, Was: lossy, Missing: &counted, Reason: "ann"}))
 	needsAck("the second acknowledgement", false)
 }
+
+func TestLossOfAnUnfinishedFailover(t *testing.T) {
+	for accepted, want := range map[string]int{"db1": 0, "db2": 1, "db3": 1} {
+		w := newWorld(t)
+		w.want(codeOK, w.do(found("db1", 0)))
+		c := staged("db1", w.s.Primary.Epoch, state.StageOpening, "db2")
+		c.Primary.Switch.From, c.Primary.Switch.Failover = "db1", &state.Failover{Lacks: "0-1-350"}
+		w.want(codeOK, w.do(c))
+
+		w.want(codeOK, w.do(found(accepted, w.s.Primary.Epoch)))
+		if got := len(w.s.Failovers); got != want {
+			t.Errorf("after accepting %s, %d losses are recorded, want %d", accepted, got, want)
+		}
+	}
+}

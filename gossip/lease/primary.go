@@ -52,6 +52,7 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 			}
 		}
 		former = append(slices.Clone(was.Former), was.Server)
+		s.keepUnfinishedLoss(&was.PrimaryRecord, &next)
 	}
 	former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(c.Primary.Former, id) })
 	former = append(former, c.Primary.Former...)

@@ -41,6 +41,8 @@ type checkedRun struct {
 type crashRecord struct {
 	Run   checkedRun `json:"run"`
 	Crash Crash      `json:"crash,omitzero"`
+	// Intact says that the server was seen writable, and has since had neither another datadir nor a Crash.
+	Intact bool `json:"intact,omitempty"`
 }
 
 // CrashDetector checks each start of the server for a crash before it that may have cost rows.
@@ -79,6 +81,9 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	d.mu.Unlock()
 	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.Boot == service.Boot() {
 		d.followSettings(obs)
+		if obs.Writable() {
+			d.update(func(r *crashRecord) { r.Intact = true })
+		}
 		return nil
 	}
 
@@ -99,6 +104,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	crashed := setting != "" && d.crashedSince(ctx, logs, previous, obs)
 	d.update(func(r *crashRecord) {
 		r.Run = run
+		r.Intact = r.Intact && !crashed && run.Data != "" && run.Data == previous.Data
 		if crashed {
 			unacknowledged := r.Crash.Data == run.Data && r.Crash.PossibleLoss
 			r.Crash = Crash{Data: run.Data, Noticed: state.StampOf(time.Now()), Setting: setting, Host: previous.Boot != run.Boot, PossibleLoss: unacknowledged}
@@ -155,6 +161,13 @@ func (d *CrashDetector) Crash() (Crash, bool) {
 		return crash, true
 	}
 	return Crash{}, false
+}
+
+// Intact says that the server is known to have everything that it had when it was last writable.
+func (d *CrashDetector) Intact() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.record.Intact
 }
 
 // Resolve stores what has become of a crash, unless a later one has replaced it.

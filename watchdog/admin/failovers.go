@@ -72,8 +72,10 @@ func recoveryStep(s state.Switch, history []watchdog.Record) string {
 	}
 
 	switch missing := s.Failover.Missing; {
+	case !missing.Compared && s.Failover.PromotedAt == "": // nothing will be counted
+		return checkApplication + ", and " + s.From + " for errant transactions"
 	case !missing.Compared:
-		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone, %s)", s.From, checkApplication)
+		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone or it has already rejoined, %s)", s.From, checkApplication)
 	case missing.Transactions == 0:
 		return checkApplication
 	}

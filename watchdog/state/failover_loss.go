@@ -42,7 +42,7 @@ func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedB
 // had when it failed, as after a restore.
 func (s *Switch) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
 	f := s.Failover
-	if f.PromotedAt == "" || former.ServerUUID != s.FromServer {
+	if f.PromotedAt == "" || former.Executed == "" || former.ServerUUID != s.FromServer {
 		return missing, false
 	}
 	for _, extra := range lackedBy(f.PromotedAt, former.Executed) {
@@ -63,9 +63,9 @@ func (f *Failover) Kept(former string) string {
 		return f.losslessText(former)
 	}
 
-	unknown := "resilver counts them if " + former + " returns with its data"
+	unknown := "the exact number is unknown"
 	if f.Missing.Compared {
-		unknown = "the exact number is unknown, because " + former + " may have lost some in its crash"
+		unknown += ", because " + former + " may have lost some in its crash"
 	}
 
 	count := TransactionCount(f.Missing.Transactions)

@@ -65,6 +65,10 @@ func clusterVerdictText(w io.Writer, s admin.Status) {
 	if s.FailoverSeconds != nil && s.Failover != nil {
 		fixLine(w, s.Failover.Fix)
 	}
+
+	if s.FailoverSeconds != nil && s.Verdict.State == "" {
+		say(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", s.Node)
+	}
 }
 
 // writesLabel is a line prefix that the manual tells people to look for.

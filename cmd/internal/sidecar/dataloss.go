@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// demotedServer is an observation of the server, with the last crash that may have cost it rows.
+// demotedServer is an observation of the server, with the crash detector's verdict at that time.
 type demotedServer struct {
 	state.Observation
-	crashNoticed state.Stamp
+	intact bool
 }
 
 // noteDemoted remembers the server while it is read-only and has no source. A former primary can
@@ -24,8 +24,9 @@ func (s *Sidecar) noteDemoted(obs state.Observation) {
 	case obs.Writable():
 		s.demoted.Store(nil)
 	case obs.Reachable && len(obs.Sources) == 0:
-		crash, _ := s.crashes.Crash()
-		s.demoted.Store(&demotedServer{Observation: obs, crashNoticed: crash.Noticed})
+		crash, crashed := s.crashes.Crash()
+		unverified := crashed && !crash.Verified
+		s.demoted.Store(&demotedServer{Observation: obs, intact: s.crashes.Intact() && !unverified})
 	}
 }
 
@@ -49,11 +50,17 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 		return nil
 	}
 
-	durable := demoted.crashNoticed.Before(failover.Failover.Died.Add(-watchdog.MaxSkew))
-	missing, ok := failover.CountMissing(demoted.Observation, durable)
+	missing, ok := failover.CountMissing(demoted.Observation, demoted.intact)
 	if !ok {
 		return nil
 	}
+
+	// With init_rpl_role=SLAVE, MariaDB's crash recovery drops the last transactions from the binary log.
+	role, err := s.server.InitRplRole(ctx)
+	if err != nil {
+		return err
+	}
+	missing.Exact = missing.Exact && role != "SLAVE"
 	return s.leases.CountLoss(ctx, failover, missing)
 }
 
@@ -70,7 +77,7 @@ func uncountedFailover(group watchdog.LeaseState, node string, observed time.Tim
 	latest := group.Primary.Switch
 	demotedAgain := latest != nil && latest.From == node && latest.Begun != failover.Begun
 	rebuilt := slices.ContainsFunc(group.History, func(r watchdog.Record) bool {
-		return r.Node == node && r.Started.After(failed) && r.Started.Before(observed)
+		return r.Node == node && r.Rebuilds() && !r.Untouched && r.Started.After(failed) && r.Started.Before(observed)
 	})
 	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
 }

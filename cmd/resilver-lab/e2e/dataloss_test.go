@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/healing/mysqld"
 )
 
 // TestDataLossStaysInView follows an operator through an asynchronous failover that loses 250 transactions.
@@ -66,6 +67,30 @@ func TestDataLossIsCountedUnattended(t *testing.T) {
 				r.statusSays(r.db3, want...)
 			})
 		}
+	}
+}
+
+// TestDataLossIsNotRuledOutWithoutEvidence: the former primary has nothing extra, but may have lost it.
+func TestDataLossIsNotRuledOutWithoutEvidence(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		options     []string
+		forgetsRuns bool
+	}{
+		"truncating-recovery": {options: []string{"init_rpl_role=SLAVE"}},
+		"unsafe-crash":        {options: []string{"innodb_flush_log_at_trx_commit=0"}},
+		"crash-record-lost":   {forgetsRuns: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := incident{clients: 1, mysqld: c.options}.start(t, lab.MariaDB)
+			r.failOverLosing(0)
+			if c.forgetsRuns {
+				must(t, os.Remove(filepath.Join(r.db1.StateDir(), mysqld.CrashFile)))
+			}
+
+			r.restart()
+			r.statusSays(r.db3, "DEGRADED", "POSSIBLE DATA LOSS", "db1 may have lost some in its crash")
+		})
 	}
 }
 
