@@ -51,7 +51,7 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 			_, d.Cure = e.surplus(d)
 		case err != nil:
 			d.Why, d.Cure, d.Tries = "row repair failed: "+err.Error(), e.rebuildAdvice(), d.Tries+1
-			if d.removes != "" {
+			if d.removes != "" && e.rows.Missing+e.rows.Other == 0 { // deleting fixes only extra rows
 				d.Cure = e.deleteAdvice()
 			}
 		default:

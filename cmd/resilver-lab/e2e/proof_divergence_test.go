@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,7 +76,7 @@ func (d *divergence) round(t *testing.T, seed int) {
 	d.healed(t, n, len(before))
 	must(t, stop())
 	follows(t, n, w.primary)
-	withoutSurplus(t, n)
+	repairRemainingRows(t, n)
 	proven(t, n)
 	now, err := records(t.Context(), n, n.Name)
 	must(t, err)
@@ -90,6 +91,19 @@ func (d *divergence) round(t *testing.T, seed int) {
 	showKeys(1) // else definitions differ
 	d.same(t, n, w)
 	must(t, w.primary.SQL(t.Context(), "DROP DATABASE "+schema))
+}
+
+// repairRemainingRows removes extra rows. Row repair refuses some JSON values. Timing decides whether
+// replication meets one first, which leads to an automatic rebuild, or a scan, which advises one.
+func repairRemainingRows(t *testing.T, n *lab.Node) {
+	t.Helper()
+	code, out := removeSurplus(t, n)
+	if strings.Contains(out, "cannot be copied exactly as text") && strings.Contains(out, "`resilver rebuild` on "+n.Name) {
+		code, out = resilver(t, n, "rebuild", "--follow")
+	}
+	if code != 0 {
+		t.Errorf("%s: exit code %d: %s", n.Name, code, out)
+	}
 }
 
 // healed waits until a replica has got past all that it was to stop at.

@@ -240,12 +240,17 @@ func proven(t *testing.T, n *lab.Node) {
 // withoutSurplus has the rows removed that only a replica has, once its tables were compared.
 func withoutSurplus(t *testing.T, n *lab.Node) {
 	t.Helper()
+	if code, said := removeSurplus(t, n); code != 0 {
+		t.Errorf("%s: scan --remove-surplus: %d, %s", n.Name, code, said)
+	}
+}
+
+func removeSurplus(t *testing.T, n *lab.Node) (code int, out string) {
+	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, n.Name+"'s tables to be compared", func(ctx context.Context) (bool, string) {
 		return !inDoubt(n), present(ctx, n)
 	}))
-	if code, said := resilver(t, n, "scan", "--remove-surplus"); code != 0 {
-		t.Errorf("%s: scan --remove-surplus: %d, %s", n.Name, code, said)
-	}
+	return resilver(t, n, "scan", "--remove-surplus")
 }
 
 // inDoubt: its datadir has the note of a repair.
