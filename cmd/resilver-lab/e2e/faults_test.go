@@ -94,7 +94,9 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 				return false, err.Error()
 			}
 			refused := want.Refused == "" || slices.ContainsFunc(watchdog.Failing(plan.Guards), func(g watchdog.Guard) bool { return g.ID == want.Refused })
-			return string(plan.Diagnosis.Reason) == want.Reason && plan.Rung == cmp.Or(want.Planned, want.Cure) && refused,
+			// Replication runs on with an errant transaction. The background check may or may not have found it yet.
+			foundErrant := name == "errant-transaction" && plan.Diagnosis.Reason == state.Errant
+			return (string(plan.Diagnosis.Reason) == want.Reason || foundErrant) && plan.Rung == cmp.Or(want.Planned, want.Cure) && refused,
 				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, watchdog.Failing(plan.Guards))
 		}))
 		must(t, c.Resume(t.Context(), n)) // the next fault is another one at once
