@@ -123,7 +123,7 @@ func TestWithoutMysqld(t *testing.T) {
 		want string
 	}{
 		"an unknown guard overridden":   {admin.RebuildRequest{Override: []string{"no-such-guard"}}, `"no-such-guard"`},
-		"a firm guard overridden":       {admin.RebuildRequest{Override: []string{"cooldown", "not-primary"}}, "guard not-primary cannot be overridden"},
+		"a firm guard overridden":       {admin.RebuildRequest{Override: []string{"cooldown", "not-primary"}}, "safety check not-primary cannot be overridden"},
 		"from itself":                   {admin.RebuildRequest{From: "db1"}, "db1: a node cannot be its own donor"},
 		"from a node that nobody knows": {admin.RebuildRequest{From: "db9"}, "db9: no such node in the cluster"},
 	} {
