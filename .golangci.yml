@@ -38,18 +38,18 @@ linters:
           files:
             - "${base-path}/watchdog/{state,series,admin/unixhttp}/*.go"
             - "${base-path}/healing/{asuser,regular,retry,statedir}/*.go"
-            - "${base-path}/gossip/connlimit/*.go"
+            - "${base-path}/watchdog/sys/connlimit/*.go"
             - "!$test"
           allow:
             - resilver/config/
             - resilver/watchdog/state
             - resilver/watchdog/series
-            - resilver/watchdog/admin/unixhttp
-            - resilver/healing/asuser
-            - resilver/healing/regular
-            - resilver/healing/retry
-            - resilver/healing/statedir
-            - resilver/gossip/connlimit
+            - resilver/watchdog/sys/unixhttp
+            - resilver/watchdog/sys/asuser
+            - resilver/watchdog/sys/safefile
+            - resilver/watchdog/sys/retry
+            - resilver/watchdog/sys/statedir
+            - resilver/watchdog/sys/connlimit
           deny:
             - pkg: resilver/
               desc: all layers import these packages, so they import only each other
@@ -61,11 +61,11 @@ linters:
           allow:
             - resilver/config
             - resilver/watchdog
-            - resilver/healing/asuser
-            - resilver/healing/regular
-            - resilver/healing/retry
-            - resilver/healing/statedir
-            - resilver/gossip/connlimit
+            - resilver/watchdog/sys/asuser
+            - resilver/watchdog/sys/safefile
+            - resilver/watchdog/sys/retry
+            - resilver/watchdog/sys/statedir
+            - resilver/watchdog/sys/connlimit
           deny:
             - pkg: resilver/
               desc: watchdog declares interfaces, which healing and gossip implement
@@ -78,12 +78,12 @@ linters:
             - resilver/config
             - resilver/gossip
             - resilver/watchdog$
-            - resilver/watchdog/admin/unixhttp
+            - resilver/watchdog/sys/unixhttp
             - resilver/watchdog/state
-            - resilver/healing/asuser
-            - resilver/healing/regular
-            - resilver/healing/retry
-            - resilver/healing/statedir
+            - resilver/watchdog/sys/asuser
+            - resilver/watchdog/sys/safefile
+            - resilver/watchdog/sys/retry
+            - resilver/watchdog/sys/statedir
           deny:
             - pkg: resilver/
               desc: gossip knows nothing of SQL or of healing
@@ -96,7 +96,7 @@ linters:
             - resilver/config
             - resilver/healing
             - resilver/watchdog
-            - resilver/gossip/connlimit
+            - resilver/watchdog/sys/connlimit
           deny:
             - pkg: resilver/
               desc: healing reaches other nodes through the interfaces of watchdog
@@ -106,16 +106,16 @@ linters:
             - "${base-path}/healing/{datadir,layout,mysqld,place,private,service}/*.go"
             - "!$test"
           allow:
-            - resilver/healing/asuser
-            - resilver/healing/binlog
-            - resilver/healing/datadir
-            - resilver/healing/gtids
-            - resilver/healing/place
-            - resilver/healing/private
-            - resilver/healing/regular
-            - resilver/healing/retry
-            - resilver/healing/service
-            - resilver/healing/statedir
+            - resilver/watchdog/sys/asuser
+            - resilver/watchdog/mysql/binlog
+            - resilver/healing/node/datadir
+            - resilver/watchdog/mysql/gtids
+            - resilver/healing/node/swap
+            - resilver/healing/node/sandbox
+            - resilver/watchdog/sys/safefile
+            - resilver/watchdog/sys/retry
+            - resilver/healing/node/service
+            - resilver/watchdog/sys/statedir
           deny:
             - pkg: resilver/healing
               desc: code for one server and its files does not depend on the procedures that use it

@@ -162,8 +162,8 @@ test: build ## run the unit tests and heal one real replica, about 3 minutes
 # Many tests wait for a server or a timer, so there is room for more packages than cores.
 packages_at_once = $(shell echo $$(($$(nproc) + 2)))
 # Packages start in the order given, and the longest must not start last.
-longest = ./watchdog/replica $(e2e) ./healing/method
-# These simulations and the tests of healing/place check sequential code, so the race
+longest = ./watchdog/mysql $(e2e) ./healing/clone/method
+# These simulations and the tests of healing/node/swap check sequential code, so the race
 # detector would only slow them down.
 sequential = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOfFive)$$
 
@@ -171,14 +171,14 @@ sequential = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOf
 integration: series crash ## run all tests without a build tag, on real servers and with the race detector
 	$(call need,test -x /lib/systemd/systemd,systemd,the tests validate unit files with systemd)
 	@.ci/gotest simulations -run '$(sequential)' ./watchdog
-	@.ci/gotest place ./healing/place
-	@packages=$$(go list ./... | grep -vE '/healing/(crash|place)$$'); \
+	@.ci/gotest swap ./healing/node/swap
+	@packages=$$(go list ./... | grep -vE '/healing/(rebuild/crash|node/swap)$$'); \
 		.ci/gotest integration -race -timeout 20m -p $(packages_at_once) -skip '$(sequential)' $(longest) $$packages
 
 # Without the race detector, which would only slow down its hundreds of processes.
 .PHONY: crash
 crash: ## inject a fault at every point of a simulated rebuild, about 2 minutes; RESILVER_SEED=7 sets the seed
-	@RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 .ci/gotest crash -trimpath ./healing/crash
+	@RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 .ci/gotest crash -trimpath ./healing/rebuild/crash
 
 .PHONY: debootstrap
 debootstrap:

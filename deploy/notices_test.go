@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // notLinked are modules of go.mod that are in no program: those of tests, and of other

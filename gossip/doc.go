@@ -4,7 +4,7 @@
 //
 // Everything here is a hint: members share a key and are not told apart, and a
 // report is as old as the way it took. Nothing that destroys data rests on it.
-// What the nodes agree on is package gossip/lease; what they ask each other goes
+// What the nodes agree on is package gossip/consensus; what they ask each other goes
 // through package gossip/peer.
 //
 // Where to look:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"resilver/healing/retry"
+	"resilver/watchdog/sys/retry"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/gossip/connlimit"
+	"resilver/watchdog/sys/connlimit"
 )
 
 // quiet is how long a line that repeats is kept at debug.

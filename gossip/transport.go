@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"resilver/gossip/connlimit"
+	"resilver/watchdog/sys/connlimit"
 )
 
 // Memberlist reads a stream to its end before it tries a key on it. All streams together,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/healing/rebuild"
-	"resilver/healing/survey"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -16,7 +16,7 @@ import (
 // Healer carries out one rebuild at a time.
 type Healer struct {
 	o      rebuild.Options
-	survey *survey.Survey
+	survey *preflight.Survey
 
 	// tending is held by who has a copy that waits in hand: nobody gives back the lease that another has just taken for it.
 	tending sync.Mutex
@@ -59,7 +59,7 @@ func New(o rebuild.Options) (*Healer, error) {
 	if o.Ended == nil {
 		o.Ended = func(watchdog.Record) {}
 	}
-	h := &Healer{o: o, survey: &survey.Survey{Options: o.Options}, ended: make(chan struct{}, 1)}
+	h := &Healer{o: o, survey: &preflight.Survey{Options: o.Options}, ended: make(chan struct{}, 1)}
 	h.life, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
 }

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
-	"resilver/healing/survey"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -20,7 +20,7 @@ import (
 // that an earlier process left is to be looked for in its journal, and refusing
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
-	h := &Healer{o: rebuild.Options{Options: survey.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
+	h := &Healer{o: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
 	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Node: "db2"}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestBeginBesideAnother(t *testing.T) {
 // TestRetireOrBegin: of a rebuild that begins and the end of an idle sidecar one
 // wins, whole: the rebuild goes on, or has begun nothing.
 func TestRetireOrBegin(t *testing.T) {
-	o := rebuild.Options{Options: survey.Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}}}
+	o := rebuild.Options{Options: preflight.Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}}}
 	for range 1000 {
 		h := &Healer{ended: make(chan struct{}, 1)}
 		h.life, h.stop = context.WithCancelCause(t.Context())
@@ -79,7 +79,7 @@ func (lost) Conclude(context.Context, uint64, watchdog.Record) error { return ni
 func TestEndedRebuildIsOver(t *testing.T) {
 	var told watchdog.Record
 	h := &Healer{ended: make(chan struct{}, 1), life: t.Context(), o: rebuild.Options{
-		Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
+		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
 		Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Ended: func(rec watchdog.Record) { told = rec },
 	}}
 	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"resilver/healing/datadir"
+	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild"
 )
 

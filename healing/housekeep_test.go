@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
+	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

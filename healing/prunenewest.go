@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal"
 )
 
 const (

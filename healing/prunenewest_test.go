@@ -11,12 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
-	"resilver/healing/survey"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -71,7 +71,7 @@ func (a *aftermath) start(state string) {
 		a.stop()
 	}
 	a.h = &Healer{ended: make(chan struct{}, 1), o: rebuild.Options{
-		Options: survey.Options{Instance: mysqld.Instance{StateDir: state, Server: a.server, Logger: slog.New(slog.DiscardHandler)}},
+		Options: preflight.Options{Instance: mysqld.Instance{StateDir: state, Server: a.server, Logger: slog.New(slog.DiscardHandler)}},
 		Keep:    time.Hour, KeepFree: func(int64) int64 { return 1 << 62 }, Well: func() bool { return a.well.Load() },
 	}}
 	ctx, cancel := context.WithCancel(context.Background())

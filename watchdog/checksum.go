@@ -41,7 +41,7 @@ type Traced struct {
 }
 
 // Key is a value of a table's primary key, or of its first columns, as the
-// checksum functions of `watchdog/replica` write it: numbers and times as text,
+// checksum functions of `watchdog/mysql` write it: numbers and times as text,
 // strings as 0x and the hexadecimal digits of their bytes.
 type Key []string
 

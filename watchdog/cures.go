@@ -60,7 +60,7 @@ func (c Cures) settled(s state.State, now time.Time) Cures {
 	return c.ended(Failed, state.Short(s.Say().Detail), now)
 }
 
-// Curer carries out cures that need no copy: package healing/threads.
+// Curer carries out cures that need no copy: package healing/topology/replication.
 type Curer interface {
 	// Cure tries the rung whose turn it is in a state of this node, which replicates from the node
 	// source. ErrNotYet: its cause is still there, so that nothing was tried.

@@ -19,7 +19,7 @@ type Prober interface {
 }
 
 // Gatherer asks servers and disks what a rebuild's guards must know: package
-// healing/survey.
+// healing/rebuild/preflight.
 type Gatherer interface {
 	Gather(ctx context.Context, v state.View, w Wish) Facts
 }

@@ -180,7 +180,7 @@ func (n *simServer) follow(source *simServer) {
 	n.start()
 }
 
-// mend does what healing/threads does.
+// mend does what healing/topology/replication does.
 func (n *simServer) mend(r state.Rung, primary string) {
 	s := n.sim
 	if n.isPrimary() || n.has(simStopped) || n.has(simDown) {

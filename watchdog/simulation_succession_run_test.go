@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // TestEveryFailoverEndsWhole: whatever short sequence of deaths, returns, promotions and moves

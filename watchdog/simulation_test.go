@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 const (

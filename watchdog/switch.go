@@ -8,7 +8,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// SwitchOrder asks the primary's sidecar for another primary: package healing/role.
+// SwitchOrder asks the primary's sidecar for another primary: package healing/topology/role.
 type SwitchOrder struct {
 	To       string   `json:"to"`       // empty: the best one
 	Plan     bool     `json:"plan"`     // only say what would be done
@@ -69,7 +69,7 @@ type Standing struct {
 	Stays   string `json:"stays,omitempty"`
 }
 
-// Renewal is the primary's question for more time, and its sign of life: package healing/fence.
+// Renewal is the primary's question for more time, and its sign of life: package healing/topology/fence.
 type Renewal struct {
 	Epoch uint64        `json:"epoch"` // of the record that it goes by
 	TTL   time.Duration `json:"ttl"`

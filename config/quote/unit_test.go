@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"resilver/config/quote/quotetest"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // TestUnit: systemd reads every path back as it was, or it was refused.

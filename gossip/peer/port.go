@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"resilver/gossip/connlimit"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/connlimit"
 )
 
 // The protocols of the port, as ALPN names them.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // account is what is known of the replication account.
 type account struct {
-	seen        replica.ReplicationAccount
+	seen        mysql.ReplicationAccount
 	hasPassword bool // as seen
 	own         pause
 

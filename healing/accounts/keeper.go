@@ -11,11 +11,11 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/healing/journal"
-	"resilver/healing/retry"
-	"resilver/healing/statedir"
-	"resilver/watchdog/replica"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Between two passes: while something is to be done, and while nothing is.
@@ -32,9 +32,9 @@ type Passwords struct{ Own, Replication secret.Secret }
 
 // Options say which accounts are kept, and who is asked before.
 type Options struct {
-	Server *replica.Server
+	Server *mysql.Server
 	// Source is the server's source, with the password that it has stored.
-	Source   func(context.Context) (replica.SourceConfig, error)
+	Source   func(context.Context) (mysql.SourceConfig, error)
 	StateDir string
 	User     string // the replication account, at host '%'
 	// OwnFile has the password which the sidecar's account has in the server now, and is given
@@ -124,11 +124,11 @@ func (k *Keeper) pass(ctx context.Context) State {
 		if err == nil {
 			continue
 		}
-		if replica.LacksRight(err) { // as a copy from a donor of an earlier release does
+		if mysql.LacksRight(err) { // as a copy from a donor of an earlier release does
 			err = fmt.Errorf("%w; restart the container, because the sidecar's account is granted its privileges when mysqld starts", err)
 		}
 		pending = append(pending, err.Error())
-		if _, waits := errors.AsType[waiting](err); !waits && !errors.Is(err, replica.ErrDown) {
+		if _, waits := errors.AsType[waiting](err); !waits && !errors.Is(err, mysql.ErrDown) {
 			failed = append(failed, err.Error())
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
-	"resilver/healing/statedir"
+	"resilver/watchdog/sys/statedir"
 )
 
 // grace is how long replicas have to come back with a new password by themselves.

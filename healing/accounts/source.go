@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/statedir"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 const (
@@ -73,9 +73,9 @@ func (k *Keeper) keepSource(ctx context.Context, sources []state.SourceStatus, a
 	return nil
 }
 
-func (k *Keeper) store(ctx context.Context, c replica.SourceConfig, src state.SourceStatus) error {
+func (k *Keeper) store(ctx context.Context, c mysql.SourceConfig, src state.SourceStatus) error {
 	c.Password = k.work.want.Replication
-	if err := replica.TryLogin(ctx, c); err != nil && !errors.Is(err, replica.ErrUntried) {
+	if err := mysql.TryLogin(ctx, c); err != nil && !errors.Is(err, mysql.ErrUntried) {
 		return err
 	}
 	if err := k.mayChange(ctx); err != nil {

@@ -8,15 +8,15 @@ import (
 	"strings"
 
 	"resilver/config/secret"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/layout"
-	"resilver/healing/method"
-	"resilver/healing/place"
-	"resilver/healing/private"
-	"resilver/healing/service"
+	"resilver/healing/clone/method"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 )
 
 // preflight asks every guard once more, now that the lease is held and the
@@ -67,7 +67,7 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if err := r.readExtensions(ctx, facts.Down != nil); err != nil {
 		return err
 	}
-	bare, err := place.IsPlaceholder(service.HomeOf(r.place.Live.Path, r.j.Paths))
+	bare, err := swap.IsPlaceholder(service.HomeOf(r.place.Live.Path, r.j.Paths))
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 
 // nextSource notes what the replica is attached with: the primary and its account where it does not
 // follow that yet, else what it replicates with now.
-func (r *Rebuild) nextSource(ctx context.Context, now replica.SourceConfig) error {
+func (r *Rebuild) nextSource(ctx context.Context, now mysql.SourceConfig) error {
 	next := r.o.WithPassword(now)
 	if r.j.Rejoin || r.j.Provision {
 		var err error
@@ -108,7 +108,7 @@ func (r *Rebuild) nextSource(ctx context.Context, now replica.SourceConfig) erro
 func (r *Rebuild) howItRuns(ctx context.Context) error {
 	var program service.Program
 	var paths map[string]string
-	var source replica.SourceConfig
+	var source mysql.SourceConfig
 	err := r.insist(ctx, watchdog.Patience, func() (err error) {
 		paths, source, err = r.configured(ctx)
 		return err
@@ -134,11 +134,11 @@ func (r *Rebuild) howItRuns(ctx context.Context) error {
 }
 
 // configured are the server's paths and its source, unless it is to have none.
-func (r *Rebuild) configured(ctx context.Context) (paths map[string]string, source replica.SourceConfig, err error) {
+func (r *Rebuild) configured(ctx context.Context) (paths map[string]string, source mysql.SourceConfig, err error) {
 	if r.facts.Down != nil {
 		last, err := r.o.Last()
 		if err != nil || last.Source == nil {
-			return nil, source, cmp.Or(err, replica.ErrNotReplica)
+			return nil, source, cmp.Or(err, mysql.ErrNotReplica)
 		}
 		return last.Paths, *last.Source, nil
 	}
@@ -150,7 +150,7 @@ func (r *Rebuild) configured(ctx context.Context) (paths map[string]string, sour
 	case !r.j.Alone:
 	case err == nil:
 		err = errors.New("a replication source has been configured in the meantime")
-	case errors.Is(err, replica.ErrNotReplica):
+	case errors.Is(err, mysql.ErrNotReplica):
 		err = nil
 	}
 	return paths, source, err
@@ -181,7 +181,7 @@ func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 }
 
 // keptExtensions is what the copy was given of it, for history.
-func (r *Rebuild) keptExtensions(out private.Rehearsed) *watchdog.Extensions {
+func (r *Rebuild) keptExtensions(out sandbox.Rehearsed) *watchdog.Extensions {
 	if len(out.Kept) == 0 && len(out.Foreign) == 0 {
 		return r.j.Record.Extensions
 	}
@@ -210,10 +210,10 @@ func (r *Rebuild) scatter(ctx context.Context) error {
 	if err != nil || len(own)+len(r.j.Scattered) == 0 {
 		return err
 	}
-	if err := place.MakeDirs(r.place, r.j.Scattered); err != nil {
+	if err := swap.MakeDirs(r.place, r.j.Scattered); err != nil {
 		return err
 	}
-	all, err := place.Scatter(r.place, r.j.Outside, own, r.j.Scattered)
+	all, err := swap.Scatter(r.place, r.j.Outside, own, r.j.Scattered)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (r *Rebuild) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	all, err := place.Claim(r.j.Outside, own, r.j.Scattered)
+	all, err := swap.Claim(r.j.Outside, own, r.j.Scattered)
 	if err != nil {
 		return endf(errCancelled, "%w", err)
 	}
@@ -253,13 +253,13 @@ func (r *Rebuild) claim(ctx context.Context) error {
 
 // covers are what private servers find in the place of the directories of
 // tablespaces; a method that does not put them there itself wants none.
-func (r *Rebuild) covers() (out []private.Cover) {
+func (r *Rebuild) covers() (out []sandbox.Cover) {
 	if r.j.Flavor != "mysql" || len(r.j.Scattered) == 0 {
 		return nil
 	}
 	for _, p := range r.j.Outside {
 		if p.Scattered {
-			out = append(out, private.Cover{Over: p.Dir.Path, From: p.Waiting("")})
+			out = append(out, sandbox.Cover{Over: p.Dir.Path, From: p.Waiting("")})
 		}
 	}
 	return out
@@ -268,7 +268,7 @@ func (r *Rebuild) covers() (out []private.Cover) {
 // placeScattered takes what the copy has at paths of its own for those of the
 // journal: found are what the rehearsed server named, and links those of a flat
 // copy.
-func (r *Rebuild) placeScattered(found []string, links []place.Link) error {
+func (r *Rebuild) placeScattered(found []string, links []swap.Link) error {
 	for _, p := range r.j.Outside {
 		if p.Scattered && r.j.Flavor == "mysql" {
 			if err := p.Adopt(found); err != nil {

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/healing/boot"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/layout"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog/state"
 )
 
@@ -53,9 +53,9 @@ func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 	p, err := datadir.PlaceFor(h.J.Live.Path, "")
 	h.Do(t, err)
 	h.J.Scattered = []string{filepath.Join(ext, "far.ibd")}
-	h.J.Outside, err = place.Scatter(p, nil, h.J.Scattered, h.J.Scattered)
+	h.J.Outside, err = swap.Scatter(p, nil, h.J.Scattered, h.J.Scattered)
 	h.Do(t, err, h.J.Outside[0].Prepare("r1"))
-	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
 	h.J.Flavor = "mariadb"
 	return h, &Rebuild{o: o, j: *h.J, log: slog.New(slog.DiscardHandler), place: p}, ext
 }
@@ -64,7 +64,7 @@ func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 // one whose directory nobody has looked at is refused.
 func TestPlaceScattered(t *testing.T) {
 	h, r, ext := newFar(t)
-	links, err := place.HideLinks(h.J.Staged)
+	links, err := swap.HideLinks(h.J.Staged)
 	h.Do(t, err, r.placeScattered(nil, links))
 	h.Do(t, datadir.Mark(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	for name, want := range map[string]string{"far.ibd": "new", "other.ibd": "foreign", ".resilver/old/r1/far.ibd": "old"} {
@@ -78,7 +78,7 @@ func TestPlaceScattered(t *testing.T) {
 
 	h, r, _ = newFar(t)
 	h.Do(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
-	links, err = place.HideLinks(h.J.Staged)
+	links, err = swap.HideLinks(h.J.Staged)
 	h.Do(t, err)
 	if err := r.placeScattered(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
 		t.Errorf("got %v", err)

@@ -10,19 +10,19 @@ import (
 	"strings"
 	"time"
 
-	"resilver/healing/census"
-	"resilver/healing/compare"
-	"resilver/healing/datadir"
-	"resilver/healing/gtids"
-	"resilver/healing/journal"
-	"resilver/healing/place"
-	"resilver/healing/private"
-	"resilver/healing/retry"
-	"resilver/healing/scan"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
+	"resilver/healing/rows/compare"
+	"resilver/healing/rows/scan"
+	"resilver/healing/rows/schemadiff"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // bootTimeout is what a private server gets until it answers.
@@ -30,12 +30,12 @@ const bootTimeout = 5 * time.Minute
 
 // rehearse boots the copy once, sealed, and makes it fit to be the live one.
 func (r *Rebuild) rehearse(ctx context.Context) error {
-	links, err := place.HideLinks(r.j.Staged)
+	links, err := swap.HideLinks(r.j.Staged)
 	if err != nil {
 		return err
 	}
-	out, err := r.rehearsed(ctx, private.RehearseOptions{
-		Options: private.Options{Program: r.program(), Paths: r.j.Paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
+	out, err := r.rehearsed(ctx, sandbox.RehearseOptions{
+		Options: sandbox.Options{Program: r.program(), Paths: r.j.Paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
 		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: r.after,
 		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
 		AnyEngine: r.overridden("engines"), Whole: r.hasAll, ClosedByManager: r.managerCloses(ctx),
@@ -73,16 +73,16 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 
 // rehearsed rehearses, and compares the copy in between, where it is to be. The
 // step's clock stands still for that: it ends when nothing goes on any more.
-func (r *Rebuild) rehearsed(ctx context.Context, o private.RehearseOptions) (private.Rehearsed, error) {
+func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error) {
 	if !r.compares() {
 		return r.o.Machine.Rehearse(ctx, o)
 	}
 	id, back, err := r.as()
 	if err != nil {
-		return private.Rehearsed{}, err
+		return sandbox.Rehearsed{}, err
 	}
 	o.Outward = id
-	o.Compare = func(ctx context.Context, db *replica.Server) error {
+	o.Compare = func(ctx context.Context, db *mysql.Server) error {
 		r.clock.pause()
 		defer r.clock.resume()
 		ctx, stop := context.WithCancelCause(ctx)
@@ -101,7 +101,7 @@ func (r *Rebuild) rehearsed(ctx context.Context, o private.RehearseOptions) (pri
 // must not cost the copy.
 func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
-		set, err = survey.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
+		set, err = preflight.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
 		return err == nil, err
 	})
 	return set, err
@@ -131,7 +131,7 @@ func (r *Rebuild) lookFirst(ctx context.Context) error {
 }
 
 // hasAll holds the rehearsed copy against the primary.
-func (r *Rebuild) hasAll(ctx context.Context, db *replica.Server) error {
+func (r *Rebuild) hasAll(ctx context.Context, db *mysql.Server) error {
 	if r.first == nil {
 		return nil // the primary's sidecar cannot say
 	}
@@ -163,12 +163,12 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 	if donor == primary {
 		return nil
 	}
-	l := census.Look{
+	l := schemadiff.Look{
 		Sets: r.sets(), Patience: watchdog.Patience + r.o.Policy().Donor.MaxLag,
 		Primary: func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, primary) },
 		There:   func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, donor) },
 		Observe: func(ctx context.Context) (state.Observation, error) {
-			state, err := survey.AskState(ctx, r.o.Peers, donor)
+			state, err := preflight.AskState(ctx, r.o.Peers, donor)
 			return state.Observation, err
 		},
 	}
@@ -216,7 +216,7 @@ func (r *Rebuild) compares() bool {
 
 // comparable finds out before anything is copied whether a copy could be
 // compared.
-func (r *Rebuild) comparable(ctx context.Context, source replica.SourceConfig) error {
+func (r *Rebuild) comparable(ctx context.Context, source mysql.SourceConfig) error {
 	if !r.compares() {
 		return nil
 	}
@@ -271,7 +271,7 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 
 // compare has the scanner hold the copy against the primary, and fails where they differ.
 // Nobody can read the primary as of the copy's moment, so the copy replicates to each of its snapshots.
-func (r *Rebuild) compare(ctx context.Context, db *replica.Server) error {
+func (r *Rebuild) compare(ctx context.Context, db *mysql.Server) error {
 	source, err := r.source()
 	if err != nil {
 		return err

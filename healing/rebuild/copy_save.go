@@ -11,13 +11,13 @@ import (
 	"slices"
 
 	"resilver/config/quote"
-	"resilver/healing/archive"
-	"resilver/healing/binlog"
-	"resilver/healing/datadir"
-	"resilver/healing/gtids"
-	"resilver/healing/journal"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rows/archive"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
 
@@ -342,7 +342,7 @@ func (r *Rebuild) define(ctx context.Context) error {
 		return err
 	}
 	err = dir.Create(objectsName, func(f *os.File) error {
-		for _, o := range replica.ToMake(objects) {
+		for _, o := range mysql.ToMake(objects) {
 			if !slices.Contains(r.facts.Local.Objects, o.String()) {
 				continue
 			}
@@ -366,7 +366,7 @@ func (r *Rebuild) define(ctx context.Context) error {
 
 // definition is text for a file, never for a log: an account's has the hash of
 // its password.
-func (r *Rebuild) definition(ctx context.Context, o replica.Object) string {
+func (r *Rebuild) definition(ctx context.Context, o mysql.Object) string {
 	text, err := r.o.Server.Definition(ctx, o)
 	if err != nil {
 		return quote.Comment(o.String()+": resilver could not read the definition; the object is in the old datadir") + "\n"

@@ -9,14 +9,14 @@ import (
 	"slices"
 	"sync"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/method"
-	"resilver/healing/private"
-	"resilver/healing/retry"
-	"resilver/healing/survey"
-	"resilver/healing/transfer"
+	"resilver/healing/clone/method"
+	"resilver/healing/clone/transfer"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/sys/retry"
 )
 
 // stage copies from the donor beside the live datadir. mysqld stays up, and
@@ -120,8 +120,8 @@ func methodNamed(all []method.Method, name string) (method.Method, error) {
 }
 
 // program is how private servers are run: like the live one, as the datadir's owner.
-func (r *Rebuild) program() private.Program {
-	return private.Program{Prefix: r.j.Program.Prefix, Args: r.j.Program.Args, UID: r.j.Was.UID, GID: r.j.Was.GID}
+func (r *Rebuild) program() sandbox.Program {
+	return sandbox.Program{Prefix: r.j.Program.Prefix, Args: r.j.Program.Args, UID: r.j.Was.UID, GID: r.j.Was.GID}
 }
 
 // job is the copy that the method is asked for.
@@ -166,7 +166,7 @@ func (r *Rebuild) blame(ctx context.Context, err error) error {
 	if _, is := errors.AsType[*donorError](err); is || aboutLease(err) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, survey.AskDeadline)
+	ctx, cancel := context.WithTimeout(ctx, preflight.AskDeadline)
 	defer cancel()
 	there, silent := r.o.Peers.State(ctx, r.j.Record.Donor) // a tool's complaint does not tell
 	said, _ := errors.AsType[*transfer.DonorError](err)
@@ -262,7 +262,7 @@ func (r *Rebuild) own(ctx context.Context) error {
 
 // belongings are what the copy gets of the live datadir.
 func (r *Rebuild) belongings(ctx context.Context) ([]string, error) {
-	return survey.PreservedFiles(ctx, r.o.Machine, r.program(), r.place.Live.Path, r.j.Paths, r.o.Preserve)
+	return preflight.PreservedFiles(ctx, r.o.Machine, r.program(), r.place.Live.Path, r.j.Paths, r.o.Preserve)
 }
 
 // owned says that the new datadir belongs to whom the old one belonged to.

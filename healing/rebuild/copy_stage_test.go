@@ -9,11 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/journal"
-	"resilver/healing/method"
-	"resilver/healing/mysqld"
-	"resilver/healing/survey"
-	"resilver/healing/transfer"
+	"resilver/healing/clone/method"
+	"resilver/healing/clone/transfer"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -60,7 +60,7 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 		{"a lease that is gone", stale, down, false, watchdog.Failed},
 	} {
 		for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
-			r := &Rebuild{bytes: 300, o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
+			r := &Rebuild{bytes: 300, o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
 				j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{Donor: "db3", Trigger: trigger}}}}
 			err := fmt.Errorf("copy from the donor: %w", c.err)
 			if err = r.blame(t.Context(), err); !errors.Is(err, c.err) {
@@ -92,7 +92,7 @@ func TestWhoseFaultACopyIs(t *testing.T) {
 		{errors.New("no space left on device"), false},
 		{nil, false},
 	} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Peers: donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true}}}}}}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Peers: donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true}}}}}}
 		if _, got := errors.AsType[*donorError](r.blame(t.Context(), c.err)); got != c.donors {
 			t.Errorf("%v: the donor's fault: %t", c.err, got)
 		}

@@ -1,7 +1,7 @@
 // Package rebuild carries out what was decided, by three jobs. It does not decide that one is due.
 //
 // Make a copy ends when one lies beside the live data, rehearsed, and its label (package
-// healing/journal) says all that is asked later. The live server serves meanwhile.
+// healing/rebuild/journal) says all that is asked later. The live server serves meanwhile.
 //
 //	1 preflight   copy_preflight.go  the guards once more, under the lease
 //	2 quarantine  copy_save.go       the staging area; what only this node has is saved
@@ -14,7 +14,7 @@
 // (place_back.go). From stop to start the start guard keeps mysqld down.
 //
 //	 7 stop        place_stop.go      the live server is closed, checked and ended
-//	 8 swap        place_start.go     copy and live data change places, by package healing/place
+//	 8 swap        place_start.go     copy and live data change places, by package healing/node/swap
 //	 9 start                          mysqld starts on the copy
 //	10 attach                         it is given its source
 //	11 verify      place_verify.go    it replicates, and is opened to clients

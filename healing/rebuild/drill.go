@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

@@ -14,12 +14,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -27,7 +27,7 @@ import (
 // TestDrillNeverGoesLive: a drill has no way past rehearse.
 func TestDrillNeverGoesLive(t *testing.T) {
 	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, ctx: context.Background(), log: slog.New(slog.DiscardHandler)}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, ctx: context.Background(), log: slog.New(slog.DiscardHandler)}
 		r.j.Record.Trigger = trigger
 		if err := r.commit(); !errors.Is(err, errNeverLive) || r.past {
 			t.Errorf("%s: committed: %v, past %t", trigger, err, r.past)
@@ -66,7 +66,7 @@ func TestDrillGivesWay(t *testing.T) {
 				"db3": {Report: state.Report{Node: "db3", Class: class.Load().(state.Class)}, Alive: true},
 			}}
 		}
-		r := &Rebuild{o: &Options{Options: survey.Options{Policy: anyPolicy}, Cluster: seen{view: view}}, log: slog.New(slog.DiscardHandler)}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Policy: anyPolicy}, Cluster: seen{view: view}}, log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		go r.giveWay(ctx, cancel)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
@@ -120,7 +120,7 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 		var told bytes.Buffer
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: place, log: slog.New(slog.NewTextHandler(&told, nil)), j: *f.J}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: place, log: slog.New(slog.NewTextHandler(&told, nil)), j: *f.J}
 		r.j.Into = ref
 		if err := r.tidy(t.Context()); err != nil {
 			t.Errorf("%s: not tidied: %v", name, err)
@@ -140,7 +140,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 	at, err := datadir.PlaceFor(f.J.Live.Path, "")
 	f.Do(t, err)
 	apart := datadir.Ref{Path: "/backups"}
-	own := []place.Part{{Scattered: true}}
+	own := []swap.Part{{Scattered: true}}
 	for name, c := range map[string]struct {
 		j    journal.Journal
 		want string
@@ -151,7 +151,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		"in the datadir":          {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
 		"in the staging area":     {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Root}}}}, " is inside "},
 	} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: at, log: slog.New(slog.DiscardHandler), j: c.j}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: at, log: slog.New(slog.DiscardHandler), j: c.j}
 		r.j.Record.Trigger = state.TriggerBackup
 		err := r.keepable()
 		if c.want == "" {
@@ -180,7 +180,7 @@ func TestManifestSaysWhatIsMissing(t *testing.T) {
 		"mysql":   {"innodb_data_home_dir (ibdata*)", "#innodb_redo or ib_logfile*", "undo*"},
 		"mariadb": {"innodb_data_home_dir (ibdata*)", "ib_logfile*", "undo*", "aria_log_dir_path (aria_log*)", "log_bin", ".state"},
 	} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Preserve: []string{"auto.cnf", "*.pem", "keyring"}}}}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Preserve: []string{"auto.cnf", "*.pem", "keyring"}}}}
 		r.donor.Flavor = flavor
 		if got := r.leave(); !slices.Equal(got, []string{"*.pem", "auto.cnf", "keyring", "mysqld-auto.cnf*"}) {
 			t.Errorf("left out: %q", got)

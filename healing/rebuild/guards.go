@@ -9,14 +9,14 @@ import (
 	"strings"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/gtids"
-	"resilver/healing/journal"
-	"resilver/healing/layout"
-	"resilver/healing/retry"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // refusedError is a job that guards have ended.
@@ -174,8 +174,8 @@ func (r *Rebuild) letIn(ctx context.Context, at watchdog.Moment) watchdog.Answer
 		return watchdog.AnswerOf("", nil)
 	case at&watchdog.Waited != 0:
 		return r.facts.Account
-	case !dead && !r.j.Rejoin && survey.RefusedReceiver(r.facts.Self) != "":
-		return watchdog.AnswerOf(survey.RefusedReceiver(r.facts.Self), nil)
+	case !dead && !r.j.Rejoin && preflight.RefusedReceiver(r.facts.Self) != "":
+		return watchdog.AnswerOf(preflight.RefusedReceiver(r.facts.Self), nil)
 	}
 	if r.tookUp && (r.j.Rejoin || !r.j.SamePassword) { // the account may be another one by now; spare ones are stored nowhere
 		if err := r.nextSource(ctx, r.j.Follows); err != nil {
@@ -302,7 +302,7 @@ func (r *Rebuild) withoutLeft(ctx context.Context, obs state.Observation) state.
 	obs.Attached = slices.DeleteFunc(slices.Clone(obs.Attached), func(uuid string) bool {
 		for name, n := range view.Nodes {
 			if name != r.o.Node && n.Alive && n.ServerUUID == uuid {
-				state, err := survey.AskState(ctx, r.o.Peers, name)
+				state, err := preflight.AskState(ctx, r.o.Peers, name)
 				there := &state.Observation
 				promoted := len(there.Sources) == 0 && view.Primary.Names(n)
 				return err == nil && there.ServerUUID == uuid && (promoted || there.LeftFor(obs.ServerUUID))

@@ -10,42 +10,42 @@ import (
 	"testing"
 
 	"resilver/config/secret"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/statedir"
-	"resilver/healing/survey"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // TestWhatAPersonSetMeanwhileCounts: a replica whose source was configured anew
 // during the copy is left as it is; no secret is told.
 func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
-	was := replica.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
+	was := mysql.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
 	dead := watchdog.Facts{Down: &watchdog.Down{}}
 	for name, c := range map[string]struct {
-		change  func(*replica.SourceConfig)
+		change  func(*mysql.SourceConfig)
 		trigger string
 		want    string // empty: it goes on
 	}{
-		"nothing":    {func(*replica.SourceConfig) {}, "", ""},
-		"user":       {func(s *replica.SourceConfig) { s.User = "repl2" }, "", `replication was reconfigured: user changed from "repl" to "repl2"`},
-		"two things": {func(s *replica.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "replication was reconfigured: delay changed from 0 to 60, tls changed from false to true"},
-		"rollback":   {func(s *replica.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
+		"nothing":    {func(*mysql.SourceConfig) {}, "", ""},
+		"user":       {func(s *mysql.SourceConfig) { s.User = "repl2" }, "", `replication was reconfigured: user changed from "repl" to "repl2"`},
+		"two things": {func(s *mysql.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "replication was reconfigured: delay changed from 0 to 60, tls changed from false to true"},
+		"rollback":   {func(s *mysql.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
 	} {
 		now := was
 		now.Password = secret.Secret{} // as it is kept of a dead server
 		c.change(&now)
-		o := &Options{Options: survey.Options{Instance: mysqld.Instance{Known: remembered{mysqld.Last{Source: &now}}}}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{Known: remembered{mysqld.Last{Source: &now}}}}}
 		r := &Rebuild{o: o, inHand: inHand{facts: dead}}
 		r.j.Record.Trigger, r.j.Follows, r.j.SamePassword = c.trigger, was, true
 		if got, err := r.changed(t.Context(), watchdog.BeforeClosing); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{Known: remembered{}}}}, inHand: inHand{facts: dead}}
-	if _, err := r.changed(t.Context(), watchdog.BeforeClosing); !errors.Is(err, replica.ErrNotReplica) {
+	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{Known: remembered{}}}}, inHand: inHand{facts: dead}}
+	if _, err := r.changed(t.Context(), watchdog.BeforeClosing); !errors.Is(err, mysql.ErrNotReplica) {
 		t.Errorf("without a source: %v", err)
 	}
 }
@@ -138,10 +138,10 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 		t.Fatal(err)
 	}
 	last, _ := ran(dir).Last()
-	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]survey.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
+	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Known: ran(dir)}}}, j: journal.Journal{Label: journal.Label{Executed: "abx"}}}
+	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Known: ran(dir)}}}, j: journal.Journal{Label: journal.Label{Executed: "abx"}}}
 	primary := state.Observation{Flavor: "mariadb", Executed: "abxy"}
 	if lost, err := r.lost(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "x" {
 		t.Errorf("before it is archived: %q, %v", lost, err)
@@ -196,7 +196,7 @@ func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
 		"a server of no node":     {movedReplica{answer: at("u3", "u1")}, "u9", false},
 		"its mysqld is not there": {movedReplica{}, "u3", false},
 	} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
 		obs := r.withoutLeft(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
 		if left := !slices.Contains(obs.Attached, c.attached); left != c.left {
 			t.Errorf("%s: left %t", name, left)

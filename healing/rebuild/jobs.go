@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/journal"
-	"resilver/healing/retry"
-	"resilver/healing/service"
-	"resilver/healing/survey"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // step is one step of a job, with its deadline; 0: it has a rule of progress
@@ -289,7 +289,7 @@ func (c *clock) resume() {
 // Left is what an earlier process of this sidecar left, nil for nothing: a copy that is not finished
 // is thrown away, in stop the closing is undone unless the server had been ended with every check
 // passed, and from there on the rebuild goes forward.
-func Left(o *Options, s *survey.Survey) (*Rebuild, error) {
+func Left(o *Options, s *preflight.Survey) (*Rebuild, error) {
 	j, err := journal.Load(o.StateDir)
 	if err != nil || j == nil {
 		return nil, err
@@ -380,7 +380,7 @@ func (r *Rebuild) insist(ctx context.Context, patience time.Duration, try func()
 	deadline := time.Now().Add(patience)
 	for {
 		err := try()
-		if !errors.Is(err, replica.ErrHung) && !errors.Is(err, replica.ErrDown) || time.Now().After(deadline) {
+		if !errors.Is(err, mysql.ErrHung) && !errors.Is(err, mysql.ErrDown) || time.Now().After(deadline) {
 			return err
 		}
 		if end := r.pause(ctx, bootPause); end != nil {

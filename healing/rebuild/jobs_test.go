@@ -13,15 +13,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/method"
-	"resilver/healing/mysqld"
-	"resilver/healing/service"
-	"resilver/healing/survey"
+	"resilver/healing/clone/method"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -29,7 +29,7 @@ import (
 // rehearsal stands still, and what was left of it holds for all that comes after.
 func TestClockOfAStepStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}}}
+		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}}}
 		for _, compared := range []time.Duration{0, 10 * time.Hour} {
 			began := time.Now()
 			err := r.step(t.Context(), step{state.StepRehearse, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
@@ -77,7 +77,7 @@ func TestAhead(t *testing.T) {
 // an answer, and a server that stays away is given up.
 func TestInsist(t *testing.T) {
 	r := &Rebuild{life: t.Context()}
-	hung := fmt.Errorf("read paths: %w", replica.ErrHung)
+	hung := fmt.Errorf("read paths: %w", mysql.ErrHung)
 	other := errors.New("access denied")
 	for name, test := range map[string]struct {
 		answers  []error
@@ -85,8 +85,8 @@ func TestInsist(t *testing.T) {
 		want     error
 	}{
 		"slow once":      {[]error{hung, nil}, time.Minute, nil},
-		"away, then not": {[]error{replica.ErrDown, hung, other, nil}, time.Minute, other},
-		"no patience":    {[]error{hung, nil}, -time.Second, replica.ErrHung},
+		"away, then not": {[]error{mysql.ErrDown, hung, other, nil}, time.Minute, other},
+		"no patience":    {[]error{hung, nil}, -time.Second, mysql.ErrHung},
 	} {
 		asked := 0
 		err := r.insist(t.Context(), test.patience, func() error { asked++; return test.answers[asked-1] })
@@ -127,7 +127,7 @@ func TestOutliving(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &manager{err: ends}
-				r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{Service: m}}}}
+				r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{Service: m}}}}
 				var stop context.CancelCauseFunc
 				r.life, stop = context.WithCancelCause(t.Context())
 				ctx, end := r.outliving()
@@ -209,7 +209,7 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	}
 	var recorded watchdog.Record
 	ctx, lose := context.WithCancelCause(t.Context())
-	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
 		endless{name: "first", begun: func() { lose(watchdog.ErrLeaseLost) }},
 		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
 	}}, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Copied: func(int64) {}}

@@ -9,20 +9,20 @@ import (
 	"syscall"
 	"testing"
 
-	"resilver/healing/boot"
-	"resilver/healing/datadir"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/statedir"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/sys/statedir"
 )
 
 // TestNewUUIDOnAMountPoint: a server_uuid that is chosen in stop replaces a file
 // of the copy; the swap takes it.
 func TestNewUUIDOnAMountPoint(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
-	r := Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, j: *h.J, log: slog.New(slog.DiscardHandler)}
+	r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, j: *h.J, log: slog.New(slog.DiscardHandler)}
 	name := filepath.Join(h.J.Staged.Path, "auto.cnf")
 	before := inodeOf(t, name)
 	h.Do(t, r.renew())
@@ -56,7 +56,7 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 	h.SwapUntil(t, "")
 	place, err := h.J.Place()
 	h.Do(t, err)
-	r := Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: place}
+	r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: place}
 	for range 2 {
 		h.Do(t, r.keepOld())
 	}
@@ -87,9 +87,9 @@ func TestClosedNoteFollowsItsData(t *testing.T) {
 	for i, closed := range []string{"", "r1"} { // back, and forward again
 		kept, err := at.Quarantined()
 		h.Do(t, err)
-		h.J.Record.ID, h.J.Old, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, place.List{}
+		h.J.Record.ID, h.J.Old, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.List{}
 		h.SwapUntil(t, "")
-		r := Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: at}
+		r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: at}
 		for range 2 {
 			if h.Do(t, r.keepOld()); r.o.LeftClosed(h.J.Live.Path) != closed {
 				t.Errorf("the %s data were left closed by %q", h.Live(t), r.o.LeftClosed(h.J.Live.Path))

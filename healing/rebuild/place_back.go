@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/retry"
-	"resilver/healing/service"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // The way back is tried until it succeeds: a server that resilver has closed,

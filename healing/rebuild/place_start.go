@@ -13,16 +13,16 @@ import (
 	"time"
 
 	"resilver/config/secret"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/layout"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/retry"
-	"resilver/healing/service"
-	"resilver/healing/statedir"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/service"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // swap puts the copy in the place of the live data. It
@@ -32,7 +32,7 @@ import (
 func (r *Rebuild) swap(context.Context) error { return r.swapping().Forward() }
 
 // swapping is the swap to be done, with its failpoints.
-func (r *Rebuild) swapping() *place.Swap {
+func (r *Rebuild) swapping() *swap.Swap {
 	return r.j.Swapping(r.note, func(point string) {
 		if r.j.Wiping() {
 			r.o.Failpoint("wipe.moving")
@@ -187,7 +187,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 				return nil
 			}
 		}
-		if obs.Reachable && !errors.Is(err, replica.ErrDown) && !errors.Is(err, replica.ErrHung) {
+		if obs.Reachable && !errors.Is(err, mysql.ErrDown) && !errors.Is(err, mysql.ErrHung) {
 			return err
 		}
 		if retry.Wait(ctx, bootPause) != nil {
@@ -199,7 +199,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 // presentSource derives the source anew: the cluster may have another primary
 // than when the copy began. Where it has not, the address stays as this node
 // had it.
-func (r *Rebuild) presentSource(primary *watchdog.PeerState) (replica.SourceConfig, error) {
+func (r *Rebuild) presentSource(primary *watchdog.PeerState) (mysql.SourceConfig, error) {
 	source, err := r.source()
 	if err != nil || primary.Report.Node == r.j.Primary {
 		return source, err
@@ -214,7 +214,7 @@ func (r *Rebuild) presentSource(primary *watchdog.PeerState) (replica.SourceConf
 }
 
 // source is what the label says of it, with the password.
-func (r *Rebuild) source() (source replica.SourceConfig, err error) {
+func (r *Rebuild) source() (source mysql.SourceConfig, err error) {
 	source = r.j.Source
 	source.Password, err = r.keptPassword()
 	return source, err

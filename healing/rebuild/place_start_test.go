@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/mysqld"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/preflight"
 )
 
 // TestMovedLogsAreIndexed: an index of a flat copy names its files by paths relative to the
@@ -55,7 +55,7 @@ func TestWhyAServerDidNotComeUp(t *testing.T) {
 		if err := os.WriteFile(log, []byte(begin+c.log+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{}}}, log: slog.New(slog.DiscardHandler), life: t.Context()}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{}}}, log: slog.New(slog.DiscardHandler), life: t.Context()}
 		r.j.Paths = map[string]string{"log_error": log}
 		if got := r.inItsWords(c.err, time.Now()).Error(); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%s: %s", name, got)

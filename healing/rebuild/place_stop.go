@@ -8,13 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/service"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/service"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -104,7 +104,7 @@ func (r *Rebuild) closeAndLook(ctx context.Context) error {
 	}
 	r.o.Failpoint(string(r.j.Step) + ".closed")
 	// A tablespace that a wipe has missed would be in the way of the copy.
-	if r.j.Wiping() || slices.ContainsFunc(r.j.Outside, func(o place.Part) bool { return o.Scattered }) {
+	if r.j.Wiping() || slices.ContainsFunc(r.j.Outside, func(o swap.Part) bool { return o.Scattered }) {
 		if err := r.claim(ctx); err != nil {
 			return err
 		}
@@ -204,7 +204,7 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 		return err
 	}
 	// When it went away is not known; how open it was is.
-	was := replica.Openness{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
+	was := mysql.Openness{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
 	if err := r.note(func(j *journal.Journal) { j.Closed = &was }); err != nil {
 		return err
 	}

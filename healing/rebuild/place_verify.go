@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/gtids"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/statedir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // fetchingStalls is for how many times verify.stall a replica that applies
@@ -117,7 +117,7 @@ func (r *Rebuild) replicates(ctx context.Context) error {
 			}
 		}
 		if src := obs.Source(); r.j.At(state.StepRepair) && src != nil && src.Applier.Running == state.ThreadStopped && src.Applier.Errno != 0 {
-			return &replica.ApplierError{Reason: threads}
+			return &mysql.ApplierError{Reason: threads}
 		}
 		looked := time.Now()
 		if r.cutOff(ctx, way, obs) {

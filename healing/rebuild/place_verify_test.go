@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/mysqld"
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/state"
 )
 

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/retry"
-	"resilver/healing/survey"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // ownRole is this node's role, and the primary that it is judged by. Between stop and
@@ -75,7 +75,7 @@ func (r *Rebuild) findPrimary(ctx context.Context) (watchdog.PeerState, error) {
 	case len(others) == 0:
 		return watchdog.PeerState{}, errors.New("no node reports itself writable")
 	}
-	state, err := survey.AskState(ctx, r.o.Peers, others[0])
+	state, err := preflight.AskState(ctx, r.o.Peers, others[0])
 	if err == nil && !state.Observation.Writable() {
 		err = fmt.Errorf("%s is not writable", others[0])
 	}
@@ -108,7 +108,7 @@ func (r *Rebuild) presentPrimary(ctx context.Context) (watchdog.PeerState, error
 // also where the way between the two is cut. The answer names another one, where the group has that.
 func (r *Rebuild) samePrimary(ctx context.Context) (watchdog.PeerState, watchdog.Answer) {
 	if r.newPrimary() != "" {
-		ctx, cancel := context.WithTimeout(ctx, survey.AskDeadline)
+		ctx, cancel := context.WithTimeout(ctx, preflight.AskDeadline)
 		defer cancel()
 		if err := r.o.Leases.Confirm(ctx); err != nil { // this node may have just been started, and know an earlier one
 			return watchdog.PeerState{}, watchdog.AnswerOf("", err)
@@ -117,7 +117,7 @@ func (r *Rebuild) samePrimary(ctx context.Context) (watchdog.PeerState, watchdog
 	if err := r.primaryChanged(); err != nil {
 		return watchdog.PeerState{}, watchdog.AnswerOf(err.Error(), nil)
 	}
-	primary, err := survey.AskState(ctx, r.o.Peers, r.j.Primary)
+	primary, err := preflight.AskState(ctx, r.o.Peers, r.j.Primary)
 	if err != nil {
 		err = fmt.Errorf("the primary %s is unreachable from %s: %w", r.j.Primary, r.o.Node, err)
 	} else if !primary.Observation.Writable() {

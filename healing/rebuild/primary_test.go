@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/mysqld"
-	"resilver/healing/survey"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -102,7 +102,7 @@ func (h holding) Release(ctx context.Context, rec watchdog.Record) error {
 // copied is a rebuild of db2 from db3 whose copy is finished, and that holds the lease.
 func copied(t *testing.T, n *trio) *Rebuild {
 	t.Helper()
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: anyPolicy},
+	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: anyPolicy},
 		Cluster: n, Leases: n}}
 	r.o.Peers, r.o.MinFree, r.place.Root = primary{trio: n}, func(int64) int64 { return 0 }, t.TempDir()
 	r.j.Record, r.j.Primary = watchdog.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/journal"
-	"resilver/healing/survey"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -63,7 +63,7 @@ func TestEmptyNodeInStop(t *testing.T) {
 	} {
 		v := besideEmpty()
 		c.change(v)
-		o := &Options{Options: survey.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
+		o := &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
 		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
 		r := &Rebuild{o: o}
 		r.j.Order, r.j.Primary = journal.Order{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"

@@ -12,24 +12,24 @@ import (
 	"time"
 
 	"resilver/config/secret"
-	"resilver/healing/archive"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/method"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/scan"
-	"resilver/healing/service"
-	"resilver/healing/survey"
+	"resilver/healing/clone/method"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/service"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
+	"resilver/healing/rows/archive"
+	"resilver/healing/rows/scan"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
 // Rebuild is one entry in history, for as long as its jobs follow each other.
 type Rebuild struct {
 	o      *Options
-	survey *survey.Survey
+	survey *preflight.Survey
 	life   context.Context // ends with the process's will to go on
 	left   journal.Next    // what an earlier process has left to do; empty: this one began it
 
@@ -65,7 +65,7 @@ type inHand struct {
 	// repairs says that single rows are repaired first, and repaired that this was enough.
 	repairs, repaired bool
 	already           bool                // see watchdog.Decision
-	extensions        replica.Extensions  // what schema mysql says of this node alone
+	extensions        mysql.Extensions    // what schema mysql says of this node alone
 	fitness           method.Facts        // of this server, for the methods
 	staged            method.Copy         // with what was reported of it
 	donor             state.Observation   // before the copy,
@@ -76,14 +76,14 @@ type inHand struct {
 	needless bool           // see watchdog.Recheck
 	tookUp   bool           // the copy has waited
 	closed   mysqld.Closed  // the live server
-	locks    place.Locks    // on the old and the new data
+	locks    swap.Locks     // on the old and the new data
 	trail    archive.Trail  // of the live server, as it was last looked at
 	leaves   datadir.Served // what it was then
 	replica  string         // after a rollback: what its replication does
 }
 
 // New is what an order asks for.
-func New(o *Options, s *survey.Survey, order watchdog.Order) (*Rebuild, error) {
+func New(o *Options, s *preflight.Survey, order watchdog.Order) (*Rebuild, error) {
 	if (order.WipeFirst || order.Provision) && order.Trigger != state.TriggerManual || order.WipeFirst && order.Provision {
 		return nil, errors.New("wipe-first and provision require a manual rebuild and cannot be combined")
 	}
@@ -206,12 +206,12 @@ func (r *Rebuild) overridden(guard string) bool {
 
 // Options is what a healer needs.
 type Options struct {
-	survey.Options
+	preflight.Options
 	ClusterName string
 	Leases      watchdog.Leases
 	Cluster     watchdog.Cluster
 	// Connect opens this node's own account at a private server.
-	Connect func(socket string) (*replica.Server, error)
+	Connect func(socket string) (*mysql.Server, error)
 	// Tunnel opens one connection to the donor's mysqld, under the token.
 	Tunnel func(ctx context.Context, donor, clusterID string, token uint64) (net.Conn, error)
 	// Backup opens the stream of a backup that the donor makes, under the token.

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/compare"
-	"resilver/healing/journal"
-	"resilver/healing/layout"
-	"resilver/healing/repair"
+	"resilver/healing/node/layout"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rows/compare"
+	"resilver/healing/rows/repair"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

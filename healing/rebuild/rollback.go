@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/retry"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // A rollback needs no copy: it puts the datadir in place that the last rebuild set aside. That is
@@ -44,7 +44,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	kept, swap, err := survey.WayTo(r.place, r.j.Paths, facts.Self, own)
+	kept, swap, err := preflight.WayTo(r.place, r.j.Paths, facts.Self, own)
 	if err == nil && kept.ID != facts.Aside.ID {
 		err = fmt.Errorf("the newest old datadir is now %s (was %s)", kept.ID, facts.Aside.ID)
 	}
@@ -93,7 +93,7 @@ func (r *Rebuild) startOld(ctx context.Context) error {
 
 // openOldAs is how open the server was that is away now, but for one that a
 // failed rebuild had left closed to clients: that one stays so.
-func (r *Rebuild) openOldAs() (replica.Openness, error) {
+func (r *Rebuild) openOldAs() (mysql.Openness, error) {
 	open := *r.j.Closed
 	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Staged.At(r.j.Live.Path))
 	if note != nil {

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"resilver/healing/archive"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/watchdog/replica"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rows/archive"
+	"resilver/watchdog/mysql"
 )
 
 // reissues holds what was archived against the rehearsed copy.
@@ -26,7 +26,7 @@ func (r *Rebuild) identityAfter(set string, t archive.Trail) error {
 	if copied == "" {
 		copied = t.Primary.Executed
 	}
-	again, err := replica.Reissuable(set, copied, t.Self)
+	again, err := mysql.Reissuable(set, copied, t.Self)
 	if err != nil || again == "" {
 		return err
 	}

@@ -7,11 +7,11 @@ import (
 	"regexp"
 	"testing"
 
-	"resilver/healing/archive"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
+	"resilver/healing/rows/archive"
 	"resilver/watchdog/state"
 )
 
@@ -32,7 +32,7 @@ func staged(t *testing.T, flavor string) (*Rebuild, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler)}
+	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler)}
 	r.j.UUID, r.j.Staged, r.j.Flavor = ownUUID, ref, flavor
 	return r, file
 }

@@ -9,16 +9,16 @@ import (
 	"strings"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/private"
-	"resilver/healing/retry"
-	"resilver/healing/statedir"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // finish records how the rebuild ended, cleans up behind it and releases the
@@ -275,7 +275,7 @@ func (r *Rebuild) quiet() error {
 	if r.place.Root == "" {
 		return errors.Join(errs...)
 	}
-	n, err := private.EndOrphans(r.place.Root)
+	n, err := sandbox.EndOrphans(r.place.Root)
 	if n > 0 || err != nil {
 		r.log.Warn("killed temporary mysqld processes left by an earlier sidecar", "count", n, "error", err)
 	}
@@ -290,7 +290,7 @@ func (r *Rebuild) tidy(context.Context) error {
 		return errors.Join(errs...)
 	}
 	if errs[0] == nil {
-		errs = append(errs, private.Sweep(r.place.Root))
+		errs = append(errs, sandbox.Sweep(r.place.Root))
 	}
 	r.dropUnkept()
 	if scratch, err := r.place.Find(datadir.NameScratch); err == nil {
@@ -332,7 +332,7 @@ func (r *Rebuild) dropCopy() (err error) {
 
 // keepOld puts the old data into quarantine.
 func (r *Rebuild) keepOld() error {
-	if whole := place.ByEntry(r.j.Outside); whole != nil && r.j.Old != "" {
+	if whole := swap.ByEntry(r.j.Outside); whole != nil && r.j.Old != "" {
 		shelf, err := datadir.RefOf(whole.Shelf(r.ID()))
 		if err == nil {
 			err = r.moveClosed(map[uint64]uint64{r.j.Live.Ino: shelf.Ino, r.j.Staged.Ino: r.j.Live.Ino})
@@ -361,7 +361,7 @@ func (r *Rebuild) keepClosed(context.Context) error {
 
 // swapped is the directory that is the datadir after the swap.
 func (r *Rebuild) swapped() datadir.Ref {
-	if place.ByEntry(r.j.Outside) != nil || r.j.Rewind != nil {
+	if swap.ByEntry(r.j.Outside) != nil || r.j.Rewind != nil {
 		return r.j.Live
 	}
 	return r.j.Staged.At(r.j.Live.Path)
@@ -399,7 +399,7 @@ func (r *Rebuild) managerCloses(ctx context.Context) bool {
 // whether offline_mode was on, as the server was before resilver closed it,
 // now or in an earlier rebuild that failed. What an operator has opened since
 // then is open.
-func (r *Rebuild) openAs() (replica.Persisted, bool, error) {
+func (r *Rebuild) openAs() (mysql.Persisted, bool, error) {
 	persisted, offline := r.j.Persisted, r.j.Closed != nil && r.j.Closed.OfflineMode
 	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Live)
 	if err != nil || note == nil {
@@ -412,7 +412,7 @@ func (r *Rebuild) openAs() (replica.Persisted, bool, error) {
 }
 
 // allOn says that mysqld-auto.cnf is still as closing leaves it.
-func allOn(p replica.Persisted) bool {
+func allOn(p mysql.Persisted) bool {
 	for _, v := range p {
 		if v == nil || *v != "ON" {
 			return false

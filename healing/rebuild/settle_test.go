@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/journal/journaltest"
-	"resilver/healing/mysqld"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -42,16 +42,16 @@ func (unasked) State() watchdog.LeaseState { return watchdog.LeaseState{} }
 // TestCancelledWhileTheGuardsAreAsked: the record names who cancelled, not a
 // guard that could not be asked any more.
 func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
-	server, err := replica.Open(replica.Options{Socket: filepath.Join(t.TempDir(), "none.sock"), User: "resilver", Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
+	server, err := mysql.Open(mysql.Options{Socket: filepath.Join(t.TempDir(), "none.sock"), User: "resilver", Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Disconnect() //nolint:errcheck // it never connected
-	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.Live{Server: server}, Known: remembered{}}, Policy: anyPolicy}, Cluster: lone{}, Leases: unasked{}}
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.Live{Server: server}, Known: remembered{}}, Policy: anyPolicy}, Cluster: lone{}, Leases: unasked{}}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
-	err = (&Rebuild{o: o, survey: &survey.Survey{Options: o.Options}}).ask(ctx, watchdog.UnderLease, allFacts)
+	err = (&Rebuild{o: o, survey: &preflight.Survey{Options: o.Options}}).ask(ctx, watchdog.UnderLease, allFacts)
 	if err != by { //nolint:errorlint // this very error, and nothing around it
 		t.Errorf("ended with %v, want %v", err, by)
 	}
@@ -77,7 +77,7 @@ func TestWhatIsCharged(t *testing.T) {
 		{state.StepPreflight, errDied, false},
 		{"", errors.New("something else"), false},
 	} {
-		r := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: c.step}}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: c.step}}
 		r.conclude(c.err)
 		if r.j.Record.Untouched != c.untouched {
 			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.j.Record.Untouched)
@@ -92,7 +92,7 @@ func TestSettleIsAStep(t *testing.T) {
 	var seen []*journal.Journal
 	o := &Options{}
 	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}}
-	*o = Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(watchdog.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
+	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(watchdog.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return
 		}
@@ -132,7 +132,7 @@ func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 		f.J.Staged, f.J.Record.Outcome = datadir.Ref{}, watchdog.Cancelled
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
-		o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: context.Background(), lease: released, place: place, log: o.Logger, j: *f.J}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
@@ -162,7 +162,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
 		life, die := context.WithCancel(t.Context())
-		o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: life, place: place, log: o.Logger, j: *f.J}
 		r.lease = releasing{look: func() error {
 			if _, err := os.Stat(f.J.Staged.Path); (err == nil) != first {
@@ -196,12 +196,12 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 // before it; what a person has opened since is open.
 func TestOpenAs(t *testing.T) {
 	on := "ON"
-	closed := replica.Persisted{"offline_mode": &on}
-	free := replica.Persisted{"offline_mode": nil}
-	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &replica.Openness{}}}
+	closed := mysql.Persisted{"offline_mode": &on}
+	free := mysql.Persisted{"offline_mode": nil}
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &mysql.Openness{}}}
 	for name, test := range map[string]struct {
 		ino       uint64
-		persisted replica.Persisted
+		persisted mysql.Persisted
 		offline   bool
 		want      bool
 	}{
@@ -213,11 +213,11 @@ func TestOpenAs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			first := &Rebuild{o: &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: dir}}}, j: failed}
+			first := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: dir}}}, j: failed}
 			if err := first.keepClosed(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			next := &Rebuild{o: first.o, j: journal.Journal{Label: journal.Label{Persisted: test.persisted, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, Placing: journal.Placing{Closed: &replica.Openness{OfflineMode: test.offline}}}}
+			next := &Rebuild{o: first.o, j: journal.Journal{Label: journal.Label{Persisted: test.persisted, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, Placing: journal.Placing{Closed: &mysql.Openness{OfflineMode: test.offline}}}}
 			persisted, offline, err := next.openAs()
 			if err != nil || offline != test.want || allOn(persisted) != test.want {
 				t.Errorf("persisted %v, offline %t, %v", persisted, offline, err)

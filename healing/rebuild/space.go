@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/config/size"
-	"resilver/healing/datadir"
+	"resilver/healing/node/datadir"
 )
 
 const (

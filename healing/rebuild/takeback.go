@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/archive"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/retry"
-	"resilver/healing/service"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rows/archive"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // errCopies means that a copy is made, as less does not help.
@@ -121,7 +121,7 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.o.Failpoint("rewind.ready")
 	sent := r.left != ""
 	again := func(err error) bool {
-		return passes(err) || sent && !errors.Is(err, errTaken) && !errors.Is(err, replica.ErrUnsure)
+		return passes(err) || sent && !errors.Is(err, errTaken) && !errors.Is(err, mysql.ErrUnsure)
 	}
 	err := r.patiently(ctx, again, func(ctx context.Context) error {
 		switch obs := r.o.Server.Observe(ctx); {
@@ -140,11 +140,11 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 		undo, err := r.undo(ctx, t, r.j.Rewind.Own)
 		if err == nil {
 			err = r.o.Server.Undo(ctx, undo.From.File, r.j.Rewind.Had, undo.Changes, sent)
-			sent = sent || passes(err) && !replica.Answers(err) // else nothing has changed
+			sent = sent || passes(err) && !mysql.Answers(err) // else nothing has changed
 		}
 		return err
 	})
-	if err != nil && (!sent || errors.Is(err, replica.ErrUnsure)) { // the archive stays all the same
+	if err != nil && (!sent || errors.Is(err, mysql.ErrUnsure)) { // the archive stays all the same
 		return endf(errCancelled, "%w", err)
 	}
 	if err != nil {
@@ -158,7 +158,7 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 func (r *Rebuild) trailNow(ctx context.Context) (archive.Trail, error) {
 	obs := r.o.Server.Observe(ctx)
 	if !obs.Reachable {
-		return archive.Trail{}, fmt.Errorf("%w: %s", replica.ErrDown, obs.Err)
+		return archive.Trail{}, fmt.Errorf("%w: %s", mysql.ErrDown, obs.Err)
 	}
 	paths, err := r.o.Server.Paths(ctx)
 	if err != nil {
@@ -175,7 +175,7 @@ func (r *Rebuild) trailNow(ctx context.Context) (archive.Trail, error) {
 func (r *Rebuild) beginThere(ctx context.Context) error {
 	obs := r.o.Server.Observe(ctx)
 	if !obs.Reachable {
-		return fmt.Errorf("%w: %s", replica.ErrDown, obs.Err)
+		return fmt.Errorf("%w: %s", mysql.ErrDown, obs.Err)
 	}
 	if obs.Writable() && obs.Opened {
 		return r.promotedAmid(ctx, obs)
@@ -209,7 +209,7 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 
 // startAnew has the server read its new server_uuid. It comes up closed.
 func (r *Rebuild) startAnew(ctx context.Context, obs state.Observation) error {
-	err := r.o.Server.StartClosed(ctx, func(before replica.Persisted) error {
+	err := r.o.Server.StartClosed(ctx, func(before mysql.Persisted) error {
 		if r.j.Persisted != nil { // an earlier try has closed it
 			return nil
 		}
@@ -258,7 +258,7 @@ var errStillOpen = errors.New("mysqld has been writable since it started")
 
 // passes says of an error that the server, or its manager, does not answer now.
 func passes(err error) bool {
-	return errors.Is(err, replica.ErrDown) || errors.Is(err, service.ErrUnreachable) || replica.Passes(err) && !errors.Is(err, replica.ErrPosition)
+	return errors.Is(err, mysql.ErrDown) || errors.Is(err, service.ErrUnreachable) || mysql.Passes(err) && !errors.Is(err, mysql.ErrPosition)
 }
 
 // patiently tries again what fails by such an error, for as long as the step may take.

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/place"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -21,7 +21,7 @@ import (
 // memory: no job, no lease. The loop weighs it again and again, and has it placed or given up.
 
 // Waiting is the rebuild whose copy waits, nil for none. Nothing is done to that until Wake.
-func Waiting(o *Options, s *survey.Survey) (*Rebuild, error) {
+func Waiting(o *Options, s *preflight.Survey) (*Rebuild, error) {
 	j, err := journal.Waiting(o.StateDir)
 	if err != nil || j == nil {
 		return nil, err
@@ -170,7 +170,7 @@ func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
 		}
 		rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = state.StampOf(time.Now()), why.Error(), errors.Is(why, errChanged), false
 		// Somebody may have put others in their places.
-		j.Outside = slices.DeleteFunc(j.Outside, func(p place.Part) bool { return gone(p.Dir.There()) })
+		j.Outside = slices.DeleteFunc(j.Outside, func(p swap.Part) bool { return gone(p.Dir.There()) })
 		if gone(j.Staged.There()) {
 			j.Staged = datadir.Ref{}
 		}

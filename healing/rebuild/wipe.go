@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/statedir"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/statedir"
 )
 
 // A rebuild that wipes first places nothing, and then does both jobs: the one way to a node without
@@ -84,9 +84,9 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 	source := r.j.Source
 	source.Password = r.password
 	err := r.o.Server.TryLogin(ctx, source)
-	if errors.Is(err, replica.ErrUntried) && r.j.SamePassword && !r.j.Rejoin {
+	if errors.Is(err, mysql.ErrUntried) && r.j.SamePassword && !r.j.Rejoin {
 		if err = r.o.Server.Reconnect(ctx); err == nil {
-			err = replica.ReceiverLogin(ctx, r.o.Server.Observe)
+			err = mysql.ReceiverLogin(ctx, r.o.Server.Observe)
 		}
 	}
 	if err != nil {
@@ -112,7 +112,7 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	if err != nil {
 		return endf(errCancelled, "safety check wipe-first: %w", err)
 	}
-	placeholder, err := place.Placeholder(r.place, r.j.Outside, r.wipedBy().Condition().Words(), belongings)
+	placeholder, err := swap.Placeholder(r.place, r.j.Outside, r.wipedBy().Condition().Words(), belongings)
 	if err != nil {
 		return err
 	}
@@ -167,12 +167,12 @@ func (r *Rebuild) removeData() error {
 		r.log.Warn("cannot record the wipe in the marker file", "error", err)
 	}
 	r.place.Live.Ref = live
-	parts, err := place.Claim(r.j.Outside, nil, nil) // it has no tablespaces any more
+	parts, err := swap.Claim(r.j.Outside, nil, nil) // it has no tablespaces any more
 	if err != nil {
 		return err
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Live, j.Bare, j.Outside, j.Staged, j.Renames, j.Closings = live, true, parts, datadir.Ref{}, place.List{}, 0
+		j.Live, j.Bare, j.Outside, j.Staged, j.Renames, j.Closings = live, true, parts, datadir.Ref{}, swap.List{}, 0
 	})
 }
 

@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/boot"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/survey"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -42,7 +42,7 @@ func newWipeCase(t *testing.T) *wipeCase {
 	place, err := datadir.PlaceFor(live, "")
 	must(t, err)
 	must(t, place.Prepare())
-	o := &Options{Options: survey.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
 	r.j = journal.Journal{Step: state.StepWipe, Label: journal.Label{Record: watchdog.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Order: journal.Order{WipeFirst: true}, Replaced: journal.Replaced{Live: place.Live.Ref, Was: place.Live}}, Placing: journal.Placing{Away: state.StampOf(time.Now())}}
 	return &wipeCase{r, stateDir, "t.ibd"}
@@ -51,7 +51,7 @@ func newWipeCase(t *testing.T) *wipeCase {
 // placeholder brings it to where the old data may go.
 func (c *wipeCase) placeholder(t *testing.T) {
 	t.Helper()
-	placeholder, err := place.Placeholder(c.r.place, nil, c.r.wipedBy().Condition().Words(), c.r.o.Preserve)
+	placeholder, err := swap.Placeholder(c.r.place, nil, c.r.wipedBy().Condition().Words(), c.r.o.Preserve)
 	must(t, err)
 	must(t, c.r.note(func(j *journal.Journal) { j.Staged = placeholder }))
 	last := mysqld.Last{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // caller is the process at the other end of a connection.

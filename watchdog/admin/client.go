@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
-	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // Unreachable means that no daemon answers at the socket.

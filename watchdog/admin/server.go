@@ -15,10 +15,10 @@ import (
 	"strings"
 	"time"
 
-	"resilver/gossip/connlimit"
 	"resilver/watchdog"
-	"resilver/watchdog/admin/unixhttp"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/connlimit"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // Limits of the server.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // The rights of the socket and of a directory that has to be made for it.

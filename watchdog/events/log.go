@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/retry"
-	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // knownFile keeps what was told last. When it was last touched, this process lived.

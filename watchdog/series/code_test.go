@@ -32,7 +32,7 @@ type code struct {
 // TestCode holds the SQL in the code against the table: whatever is asked of a server,
 // all supported series of its flavour know it.
 func TestCode(t *testing.T) {
-	list, names := sources(t, "../replica")
+	list, names := sources(t, "../mysql")
 	if len(list) < 200 {
 		t.Fatalf("%d pieces of SQL were found", len(list))
 	}
@@ -82,7 +82,7 @@ func TestTheLabAndTests(t *testing.T) {
 		}
 	}
 	literals(t, "../../cmd/resilver-lab", hold)
-	for _, dir := range []string{"../replica", "../../healing", "../../cmd"} {
+	for _, dir := range []string{"../mysql", "../../healing", "../../cmd"} {
 		literalsOf(t, dir, true, hold)
 	}
 	if found < 1000 {
@@ -98,8 +98,15 @@ var option = regexp.MustCompile(`^--([a-z0-9-]*[a-z0-9])(=|$)`)
 // are called with.
 func TestOptions(t *testing.T) {
 	found := 0
-	for dir, kind := range map[string]string{"private": series.Option, "binlog": series.Tool, "donor": series.Tool, "method": series.Tool, "tool": series.Tool} {
-		literals(t, "../../healing/"+dir, func(at, text string, _ ast.Decl, _ ast.Node) {
+	kinds := map[string]string{
+		"healing/node/sandbox":  series.Option,
+		"healing/clone/donor":   series.Tool,
+		"healing/clone/method":  series.Tool,
+		"healing/clone/tool":    series.Tool,
+		"watchdog/mysql/binlog": series.Tool,
+	}
+	for dir, kind := range kinds {
+		literals(t, "../../"+dir, func(at, text string, _ ast.Decl, _ ast.Node) {
 			m := option.FindStringSubmatch(text)
 			if m == nil || strings.HasPrefix(m[1], "loose-") {
 				return

@@ -13,9 +13,9 @@ type Looks struct {
 	View  View
 	Group Group
 	// Doubts are the conditions that were found in its data, though it may replicate without an
-	// error: by healing/census, healing/scan and healing/witness.
+	// error: by healing/rows/schemadiff, healing/rows/scan and healing/topology/historyloss.
 	Doubts []Condition
-	// Duties are the conditions that healing/role tells.
+	// Duties are the conditions that healing/topology/role tells.
 	Duties []Condition
 	// LeftClosed is the id of a rebuild that failed and left the server closed to clients.
 	LeftClosed string

@@ -208,7 +208,7 @@ var (
 	ObjectsMissing  = is("objects-missing", same, noClass, HealthBroken, Count|Give|Rely|Prefer, nil, OfData|lacking, "it lacks tables, indexes or routines of the primary[ {node}]", "run `resilver rebuild` on {self}, or create a missing index or routine on {self} with sql_log_bin=0; list intended differences in verify.primary_only")
 	Recovering      = is("recovering", same, ClassUnknown, byClass, Count|Rely, nil, unsure|Passes, "replication is running again, but the recovery is not confirmed yet", passes)
 
-	// After a crash that the durability settings may have made lose rows: see healing/recovery.
+	// After a crash that the durability settings may have made lose rows: see healing/topology/recovery.
 	CrashUnverified   = is("crash-unverified", same, noClass, byClass, Give|Rely|Prefer, nil, ofServer|Passes, "mysqld crashed[ with {object}] and may lack rows; its tables are being compared with another node's", "")
 	CrashPossibleLoss = is("crash-possible-loss", same, noClass, byClass, 0, nil, 0, "POSSIBLE DATA LOSS: mysqld crashed[ with {object}] and may have lost writes that it acknowledged shortly before", "check the application's last writes, then run `resilver accept {node}` on any node to clear this warning")
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"resilver/watchdog/admin"
-	"resilver/watchdog/admin/unixhttp"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // check is the answer of a health check.

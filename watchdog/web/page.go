@@ -9,7 +9,7 @@ import (
 	"net/http"
 
 	"resilver/watchdog/admin"
-	"resilver/watchdog/admin/unixhttp"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // The page is plain files, as they are written. It asks for the two values that the

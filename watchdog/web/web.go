@@ -17,11 +17,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"resilver/gossip/connlimit"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/admin/unixhttp"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/connlimit"
+	"resilver/watchdog/sys/unixhttp"
 )
 
 // Options of a Web. All but Open and Config are required.

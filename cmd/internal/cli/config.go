@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config"
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 func (a *app) configCommand() *cobra.Command {

@@ -10,17 +10,17 @@ import (
 	"resilver/cmd/internal/install"
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/healing/service"
-	"resilver/healing/statedir"
+	"resilver/healing/node/service"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
+	"resilver/watchdog/sys/statedir"
 )
 
 // What doctor finds without the daemon.
 
 // checkFile checks the configuration and its certificates, as check-config does
 // and run.
-func checkFile(file string) (f checkup.Findings, node string) {
+func checkFile(file string) (f doctor.Findings, node string) {
 	cfg, warnings, err := examineFile(file, (*config.Config).Unprotected)
 	switch problems, judged := errors.AsType[config.Problems](err); {
 	case judged:
@@ -51,7 +51,7 @@ func checkFile(file string) (f checkup.Findings, node string) {
 
 // checkStateDir stands in for a daemon that gives no answer: a full disk may be why. A
 // directory that is not made yet, or closed to this user, tells nothing.
-func checkStateDir(file string) (f checkup.Findings) {
+func checkStateDir(file string) (f doctor.Findings) {
 	dir, _, err := config.LoadStateDir(file)
 	if err != nil {
 		return nil
@@ -68,7 +68,7 @@ func problemText(p config.Problem) string {
 	return p.String()
 }
 
-func certificateLeft(f *checkup.Findings, path string, left time.Duration) {
+func certificateLeft(f *doctor.Findings, path string, left time.Duration) {
 	const cure = "run `resilver setup --cluster NAME --renew` on the host that has the cluster's .ca directory, then `resilver install` with the new bundle on this node"
 	switch {
 	case left <= 0:
@@ -82,7 +82,7 @@ func certificateLeft(f *checkup.Findings, path string, left time.Duration) {
 
 // checkDaemon says why the daemon gave no answer, and whether it starts with the
 // machine where it did.
-func checkDaemon(ctx context.Context, silence error) (f checkup.Findings) {
+func checkDaemon(ctx context.Context, silence error) (f doctor.Findings) {
 	unit, err := service.StateOf(ctx, install.SidecarUnit)
 	if err != nil {
 		unit = service.UnitState{} // no systemd here

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"resilver/gossip/peer"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
 	"resilver/watchdog/state"
 )
 
@@ -120,7 +120,7 @@ func TestDoctorWithoutDaemon(t *testing.T) {
 			t.Errorf("%s: %s -> %s", name, text, cure)
 		}
 	}
-	var f checkup.Findings
+	var f doctor.Findings
 	if certificateLeft(&f, "c", -time.Hour); f.OK() {
 		t.Error("an expired certificate is fine")
 	}

@@ -12,9 +12,9 @@ import (
 
 	"resilver/config"
 	"resilver/config/quote"
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 // eventsPace is how often `events --follow` asks.

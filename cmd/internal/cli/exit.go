@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"resilver/config"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
 	"resilver/watchdog/admin"
 )
 

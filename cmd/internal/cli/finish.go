@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config"
-	"resilver/healing/boot"
+	"resilver/healing/rebuild/boot"
 )
 
 func (a *app) finishCommand() *cobra.Command {

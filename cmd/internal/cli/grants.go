@@ -15,7 +15,7 @@ import (
 	"resilver/config"
 	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/series"
 )
 
@@ -80,7 +80,7 @@ func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) e
 	}
 	out := []grantsOf{}
 	for _, role := range roles {
-		var o replica.GrantsOptions
+		var o mysql.GrantsOptions
 		switch role {
 		case "sidecar":
 			o = who.OfSidecar(cfg)
@@ -89,8 +89,8 @@ func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) e
 		default:
 			return &usageError{fmt.Errorf("unknown role %q: use sidecar or donor", role)}
 		}
-		statements, err := replica.Grants(o)
-		if errors.Is(err, replica.ErrNoPassword) {
+		statements, err := mysql.Grants(o)
+		if errors.Is(err, mysql.ErrNoPassword) {
 			return &usageError{fmt.Errorf("%s@localhost needs a password: specify --password-file FILE, such as %s", o.Name, cmp.Or(cfg.MySQL.PasswordFile, bundle.Etc+bundle.PasswordFile))}
 		}
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/healing/datadir"
+	"resilver/healing/node/datadir"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

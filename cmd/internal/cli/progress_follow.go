@@ -9,10 +9,10 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/size"
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // The pace of following, and how long silence and ignorance are borne.

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/term"
 
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 // A sidecar that was just started has to join the others, which then know a while less

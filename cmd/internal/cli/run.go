@@ -13,7 +13,7 @@ import (
 	"resilver/cmd/internal/container"
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
 )
 
 // runName is the command that reads its configuration anew where others end.

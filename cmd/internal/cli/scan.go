@@ -13,10 +13,10 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/size"
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 func (a *app) scanCommand() *cobra.Command {

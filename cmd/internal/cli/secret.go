@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/clustersecret"
-	"resilver/healing/retry"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 // secretEnds is for accounts and the gossip key to follow a secret's end, which takes a minute.

@@ -15,8 +15,8 @@ import (
 
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/healing/datadir"
-	"resilver/healing/journal/journaltest"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/watchdog/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config"
-	"resilver/healing/boot"
+	"resilver/healing/rebuild/boot"
 )
 
 // mayStart is the JSON of start-guard and finish.

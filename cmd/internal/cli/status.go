@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config/quote"
-	"resilver/healing/retry"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 // watchPace is how often `status --watch` asks.

@@ -16,8 +16,8 @@ import (
 
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
-	"resilver/healing/private"
-	"resilver/healing/service"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
 )
 
 func (a *app) superviseCommand() *cobra.Command {
@@ -92,7 +92,7 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		Socket:     sidecar.SuperviseSocket(stateDir),
 		ClosedFile: service.ClosedPath(stateDir),
 		Guard: func(context.Context) error {
-			return prepareStart(stateDir, private.Given(command)["datadir"], a.logger(log))
+			return prepareStart(stateDir, sandbox.Given(command)["datadir"], a.logger(log))
 		},
 		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(log)) },
 		Stdout:      fileOf(a.Stdout),

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"resilver/healing/role"
+	"resilver/healing/topology/role"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

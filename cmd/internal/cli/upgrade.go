@@ -13,8 +13,8 @@ import (
 	sddbus "github.com/coreos/go-systemd/v22/dbus"
 
 	"resilver/config/quote"
-	"resilver/healing/retry"
-	"resilver/healing/tool"
+	"resilver/healing/clone/tool"
+	"resilver/watchdog/sys/retry"
 )
 
 const (

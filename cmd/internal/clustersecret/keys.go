@@ -21,7 +21,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config/secret"
 	"resilver/gossip/peer"
-	"resilver/healing/statedir"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Files in the directory of the keys, beside the gossip key and the authorities' certificates.

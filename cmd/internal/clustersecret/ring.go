@@ -12,8 +12,8 @@ import (
 	"sync"
 
 	"resilver/config/secret"
-	"resilver/healing/statedir"
 	"resilver/watchdog"
+	"resilver/watchdog/sys/statedir"
 )
 
 // endedFile has, in state_dir, the fingerprints of the secrets that were ended: their file may

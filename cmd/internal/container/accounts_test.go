@@ -20,11 +20,11 @@ import (
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing/accounts"
-	"resilver/healing/boot"
-	"resilver/healing/mysqld"
-	"resilver/healing/statedir"
-	"resilver/watchdog/replica"
-	"resilver/watchdog/testtier"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/statedir"
+	"resilver/watchdog/sys/testtier"
 )
 
 func TestMain(m *testing.M) {
@@ -49,7 +49,7 @@ type kept struct {
 type keptNode struct {
 	*lab.Node
 	ownFile string
-	db      *replica.Server
+	db      *mysql.Server
 	keeper  *accounts.Keeper
 }
 
@@ -137,7 +137,7 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 	must(t, run(t.Context(), statements...))
 
 	log := slog.New(slog.NewTextHandler(&c.said, nil)).With("node", n.Name)
-	n.db, err = replica.Open(replica.Options{Socket: n.Socket, User: cfg.MySQL.User, Timeout: 10 * time.Second, Logger: log,
+	n.db, err = mysql.Open(mysql.Options{Socket: n.Socket, User: cfg.MySQL.User, Timeout: 10 * time.Second, Logger: log,
 		Passwords: func() []secret.Secret { return n.keeper.Logins() }})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
@@ -204,7 +204,7 @@ func (c *kept) level() {
 }
 
 func (c *kept) login(n *keptNode, password secret.Secret) error {
-	return replica.TryLogin(c.t.Context(), replica.SourceConfig{Host: n.Address, Port: n.Port, User: clustersecret.ReplicationUser, Password: password, GetSourcePublicKey: true})
+	return mysql.TryLogin(c.t.Context(), mysql.SourceConfig{Host: n.Address, Port: n.Port, User: clustersecret.ReplicationUser, Password: password, GetSourcePublicKey: true})
 }
 
 // right waits until the wanted password lets a replica in at all nodes.
@@ -269,7 +269,7 @@ func (c *kept) changedOnPrimary() {
 		return strings.Count(c.said.String(), "RESILVER_MYSQL_REPLICATION_USER") == 4, ""
 	})
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" REQUIRE NONE")
-	if err := c.login(c.nodes[0], c.wanted().Replication); !errors.Is(err, replica.ErrRefused) {
+	if err := c.login(c.nodes[0], c.wanted().Replication); !errors.Is(err, mysql.ErrRefused) {
 		c.t.Errorf("the operator's lock is gone: %v", err)
 	}
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" ACCOUNT UNLOCK")
@@ -328,7 +328,7 @@ func (c *kept) newSecret() {
 	must(t, off.StartServer(ctx))
 	c.right()
 	for _, n := range c.nodes {
-		if err := c.login(n, old.Replication); !errors.Is(err, replica.ErrRefused) {
+		if err := c.login(n, old.Replication); !errors.Is(err, mysql.ErrRefused) {
 			t.Errorf("the old password at %s: %v", n.Name, err)
 		}
 		if !c.maria() {
@@ -338,7 +338,7 @@ func (c *kept) newSecret() {
 			t.Errorf("%s has %d passwords of its own, or another", n.Name, len(logins))
 		}
 		// As after a crash between the server and the file.
-		db, err := replica.Open(replica.Options{Socket: n.Socket, User: "keeper", Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
+		db, err := mysql.Open(mysql.Options{Socket: n.Socket, User: "keeper", Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
 			Passwords: func() []secret.Secret { return []secret.Secret{old.Own, c.wanted().Own} }})
 		must(t, err)
 		_, err = db.Executed(ctx)

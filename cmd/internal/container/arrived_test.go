@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/healing/boot"
-	"resilver/healing/datadir"
-	"resilver/healing/private"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
@@ -53,7 +53,7 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 			}
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 			n := &node{cfg: config.Default(), environ: func(string) string { return "none" }, server: &server{flavor: flavorMariaDB,
-				datadir: filepath.Join(dir, "data"), Program: private.Program{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}}
+				datadir: filepath.Join(dir, "data"), Program: sandbox.Program{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}}
 			n.o.Logger = slog.New(slog.DiscardHandler)
 			n.cfg.StateDir, n.cfg.Admin.Socket = filepath.Join(dir, "state"), filepath.Join(dir, "s")
 			put(t, dir, "state/", "data/")

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/statedir"
-	"resilver/healing/tool"
+	"resilver/healing/clone/tool"
+	"resilver/watchdog/sys/statedir"
 )
 
 // A new datadir is made in the first of these directories, gets the name of the second once

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"resilver/config"
-	"resilver/healing/private"
+	"resilver/healing/node/sandbox"
 )
 
 // serversUser is not root, who gives directories away.
@@ -56,7 +56,7 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		if os.Geteuid() == 0 {
 			must(t, os.Lchown(at("tmp/planted"), serversUser, serversUser))
 		}
-		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: private.Program{UID: serversUser, GID: serversUser}}}
+		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: sandbox.Program{UID: serversUser, GID: serversUser}}}
 		n.cfg.StateDir, n.cfg.Admin.Socket = at("state"), at("run/resilver/admin.sock")
 		if err := n.directories(at("spare/s")); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%+v: %v", c, err)

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/healing/boot"
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/retry"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 const (

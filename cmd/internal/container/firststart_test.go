@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"resilver/config"
-	"resilver/healing/boot"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"

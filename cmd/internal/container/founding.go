@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/boot"
-	"resilver/healing/private"
-	"resilver/healing/retry"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/sys/retry"
 )
 
 // entrypointVariable names the image's own entrypoint where it is not found; "none" is none.
@@ -77,7 +77,7 @@ func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 			return fmt.Errorf("the image's entrypoint %s: %w", entrypoint, err)
 		default:
 		}
-		if runs(cmd.Process.Pid, s.Prefix[0]) && private.Greets(ctx, s.socket) {
+		if runs(cmd.Process.Pid, s.Prefix[0]) && sandbox.Greets(ctx, s.socket) {
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			return <-ended
 		}

@@ -9,13 +9,13 @@ import (
 	"github.com/google/renameio/v2"
 
 	"resilver/config/quote"
-	"resilver/healing/boot"
-	"resilver/healing/journal"
-	"resilver/healing/mysqld"
-	"resilver/healing/retry"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // optionFile is in runDir, and the server reads it when it starts.

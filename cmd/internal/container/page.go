@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"resilver/healing/retry"
+	"resilver/watchdog/sys/retry"
 )
 
 // pageVariable names a port at which the container's host sees the status page as if it were in

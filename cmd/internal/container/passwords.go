@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/healing/tool"
+	"resilver/healing/clone/tool"
 )
 
 // An account with the right FILE reads what mysqld may, and that is its own environment, too.

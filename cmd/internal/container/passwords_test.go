@@ -14,12 +14,12 @@ import (
 	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/config"
-	"resilver/healing/boot"
-	"resilver/healing/private"
-	"resilver/healing/retry"
-	"resilver/healing/service"
-	"resilver/healing/tool"
-	"resilver/watchdog/testtier"
+	"resilver/healing/clone/tool"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/testtier"
 )
 
 // openDir is one that the server's user can enter, with a server that runs as that user.
@@ -28,7 +28,7 @@ func openDir(t *testing.T) (string, *server) {
 	dir := t.TempDir()
 	must(t, os.Chmod(filepath.Dir(dir), 0o755))
 	must(t, os.Chmod(dir, 0o755))
-	s := &server{flavor: flavorMariaDB, Program: private.Program{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}}
+	s := &server{flavor: flavorMariaDB, Program: sandbox.Program{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}}
 	if s.UID == 0 {
 		s.UID, s.GID = serversUser, serversUser
 	}
@@ -105,7 +105,7 @@ func TestNoPasswordForFile(t *testing.T) {
 		if has, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", status.PID)); !strings.Contains(string(has), "MYSQL_USER=app") || strings.Contains(string(has), password) {
 			t.Errorf("its environment is %q, %v", has, err)
 		}
-		born, err := private.UniquePIDOf(status.PID)
+		born, err := sandbox.UniquePIDOf(status.PID)
 		must(t, err)
 		_, err = born.Kill()
 		must(t, err)

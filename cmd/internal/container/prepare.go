@@ -13,7 +13,7 @@ import (
 	"resilver/cmd/internal/clustersecret"
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/healing/private"
+	"resilver/healing/node/sandbox"
 )
 
 func lookupIn(environ []string) lookup {
@@ -82,7 +82,7 @@ func (n *node) configure(name string, ring *clustersecret.Ring) (*config.Config,
 			return nil, err
 		}
 	}
-	if _, limit, err := private.MemoryLeft(); err == nil && limit > 0 {
+	if _, limit, err := sandbox.MemoryLeft(); err == nil && limit > 0 {
 		otherwise["rebuild.mariabackup.use_memory"] = config.Size(min(max(limit/8, leastPrepares), mostPrepares)).String()
 	}
 	environ, err := ownSecrets(n.o.Environ, keysDir)

@@ -12,9 +12,9 @@ import (
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
 	"resilver/config/secret"
-	"resilver/healing/boot"
-	"resilver/healing/service"
-	"resilver/watchdog/replica"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/mysql"
 )
 
 // Options are what a container gives its first process.
@@ -130,7 +130,7 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 }
 
 // connect opens the sidecar's own account at the server.
-func (n *node) connect(timeout time.Duration) (*replica.Server, error) {
+func (n *node) connect(timeout time.Duration) (*mysql.Server, error) {
 	password := secret.Secret{}
 	if file := n.cfg.MySQL.PasswordFile; file != "" {
 		var err error
@@ -138,5 +138,5 @@ func (n *node) connect(timeout time.Duration) (*replica.Server, error) {
 			return nil, err
 		}
 	}
-	return replica.Open(replica.Options{Socket: n.server.socket, User: n.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: n.o.Logger})
+	return mysql.Open(mysql.Options{Socket: n.server.socket, User: n.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: n.o.Logger})
 }

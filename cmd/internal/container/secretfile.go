@@ -12,7 +12,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/clustersecret"
 	"resilver/config/secret"
-	"resilver/healing/statedir"
+	"resilver/watchdog/sys/statedir"
 )
 
 const keysDir = runDir + "/keys"

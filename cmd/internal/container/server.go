@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"resilver/cmd/internal/install"
-	"resilver/healing/datadir"
-	"resilver/healing/private"
-	"resilver/watchdog/replica"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/series"
 )
 
@@ -30,7 +30,7 @@ const (
 
 // server is the mysqld of the image, and how it is to be run.
 type server struct {
-	private.Program
+	sandbox.Program
 	flavor          string
 	version         int // of its series: its newest release
 	datadir, socket string
@@ -54,8 +54,8 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	if err != nil {
 		return nil, err
 	}
-	s := &server{Program: private.Program{Prefix: []string{path}, Args: args, UID: uid, GID: gid}, flavor: flavorMySQL}
-	text, err := private.VersionOf(ctx, s.Program)
+	s := &server{Program: sandbox.Program{Prefix: []string{path}, Args: args, UID: uid, GID: gid}, flavor: flavorMySQL}
+	text, err := sandbox.VersionOf(ctx, s.Program)
 	if err != nil {
 		return nil, err
 	}
@@ -66,11 +66,11 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	if s.version = number*100 + 99; err != nil || !series.Supported(s.flavor, s.version) {
 		return nil, fmt.Errorf("%s %s is not supported; see docs/limits.md for the supported versions", series.Engine(s.flavor), text)
 	}
-	files, err := private.OptionFiles(ctx, s.Program)
+	files, err := sandbox.OptionFiles(ctx, s.Program)
 	if err != nil {
 		return nil, err
 	}
-	s.complete(private.Given(slices.Concat(files, args)), node)
+	s.complete(sandbox.Given(slices.Concat(files, args)), node)
 	return s, nil
 }
 
@@ -113,7 +113,7 @@ func (s *server) complete(given map[string]string, node string) {
 		s.own = append(s.own, "--ignore-db-dirs="+datadir.NameOutside)
 	} else {
 		wanted = append(wanted, [][2]string{{"enforce_gtid_consistency", "ON"}, {"gtid_mode", "ON"}}...)
-		for _, line := range replica.PluginOptions([]string{"auth_socket", "clone"}) {
+		for _, line := range mysql.PluginOptions([]string{"auth_socket", "clone"}) {
 			if _, file, _ := strings.Cut(line, "="); !strings.Contains(given["plugin_load_add"]+given["plugin_load"], file) {
 				s.plugins = append(s.plugins, "--"+line)
 			}

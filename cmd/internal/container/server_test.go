@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"resilver/config"
-	"resilver/healing/boot"
+	"resilver/healing/rebuild/boot"
 )
 
 // TestOptionsThatAreMissing: an option that somebody has set stays, whatever it says, but for

@@ -13,8 +13,8 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/sidecar"
-	"resilver/healing/retry"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
+	"resilver/watchdog/sys/retry"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"resilver/config"
 	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/healing/donor"
-	"resilver/watchdog/replica"
+	"resilver/healing/clone/donor"
+	"resilver/watchdog/mysql"
 )
 
 // Accounts says for which engine the accounts are, and for whom.
@@ -19,8 +19,8 @@ type Accounts struct {
 }
 
 // OfSidecar is the sidecar's own account.
-func (a Accounts) OfSidecar(cfg *config.Config) replica.GrantsOptions {
-	o := replica.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: replica.AccountSidecar, Name: cfg.MySQL.User, OSUser: a.Sidecar,
+func (a Accounts) OfSidecar(cfg *config.Config) mysql.GrantsOptions {
+	o := mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountSidecar, Name: cfg.MySQL.User, OSUser: a.Sidecar,
 		Password: a.Password, Checksum: cfg.Verify.Checksum != config.ChecksumOff || cfg.Scan.Every > 0, Repair: cfg.Repairs()}
 	// On MariaDB only the account of that very name is known by its system user.
 	if cfg.MySQL.PasswordFile != "" || !a.Password.IsZero() || a.Flavor == "mariadb" && o.Name != o.OSUser {
@@ -30,11 +30,11 @@ func (a Accounts) OfSidecar(cfg *config.Config) replica.GrantsOptions {
 }
 
 // OfDonor is what copies from this server log in as.
-func (a Accounts) OfDonor(cfg *config.Config) replica.GrantsOptions {
+func (a Accounts) OfDonor(cfg *config.Config) mysql.GrantsOptions {
 	if a.Flavor == "mariadb" {
-		return replica.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: replica.AccountBackup, Name: a.Mysqld, OSUser: a.Mysqld}
+		return mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountBackup, Name: a.Mysqld, OSUser: a.Mysqld}
 	}
-	return replica.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: replica.AccountClone, Name: donor.CloneAccount, OSUser: cfg.Donor.OSUser}
+	return mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountClone, Name: donor.CloneAccount, OSUser: cfg.Donor.OSUser}
 }
 
 // dropAccounts is a line for a shell that removes resilver's accounts from this server alone,

@@ -18,11 +18,11 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
 	"resilver/config/secret"
-	"resilver/healing/private"
-	"resilver/healing/role"
-	"resilver/healing/statedir"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/topology/role"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/statedir"
 )
 
 func (p *planning) planProgram(ctx context.Context) error {
@@ -86,7 +86,7 @@ func (p *planning) planFiles(context.Context) error {
 
 func (p *planning) planOptions(ctx context.Context) error {
 	s := p.Server
-	has := private.Given(s.Given)
+	has := sandbox.Given(s.Given)
 	opens := p.opensPrimary(ctx)
 	p.lacking = lacking(s.wanted(opens), has, s.plugins())
 	p.Notes = append(p.Notes, append(p.lacking.Contrary, s.doubts(has, opens)...)...)
@@ -133,11 +133,11 @@ func (p *planning) opensPrimary(ctx context.Context) bool {
 
 // reads proves that the next start will go by the new lines.
 func (s *Server) reads(ctx context.Context, path string, lines []string) error {
-	now, err := private.OptionFiles(ctx, private.Program{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: s.uid, GID: s.gid})
+	now, err := sandbox.OptionFiles(ctx, sandbox.Program{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: s.uid, GID: s.gid})
 	if err != nil {
 		return err
 	}
-	has := private.Given(now)
+	has := sandbox.Given(now)
 	for _, line := range lines {
 		name, value, _ := strings.Cut(line, "=")
 		if !strings.Contains(has[name], value) {
@@ -149,7 +149,7 @@ func (s *Server) reads(ctx context.Context, path string, lines []string) error {
 
 // planAccounts: accounts, plugins and what can be set without a restart.
 func (p *planning) planAccounts(ctx context.Context) error {
-	s, e := p.Server, replica.Installation{Plugins: p.Server.Inactive, Globals: p.lacking.Globals}
+	s, e := p.Server, mysql.Installation{Plugins: p.Server.Inactive, Globals: p.lacking.Globals}
 	who := Accounts{Flavor: s.Seen.Flavor, Sidecar: "root", Mysqld: s.User}
 	if file := p.Config.MySQL.PasswordFile; file != "" {
 		var err error
@@ -185,8 +185,8 @@ func (p *planning) planAccounts(ctx context.Context) error {
 }
 
 // admits says that the sidecar's account is there with its rights.
-func (s *Server) admits(ctx context.Context, o replica.GrantsOptions) bool {
-	as, err := replica.Open(replica.Options{Socket: s.Socket, User: o.Name, Password: o.Password, Timeout: 10 * time.Second, Logger: s.logger, Knows: s.knows(ctx)})
+func (s *Server) admits(ctx context.Context, o mysql.GrantsOptions) bool {
+	as, err := mysql.Open(mysql.Options{Socket: s.Socket, User: o.Name, Password: o.Password, Timeout: 10 * time.Second, Logger: s.logger, Knows: s.knows(ctx)})
 	if err != nil {
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config/quote"
-	"resilver/healing/datadir"
+	"resilver/healing/node/datadir"
 )
 
 // This file has what is left on a node once the units are gone, and what a purge removes of it.

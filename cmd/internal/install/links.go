@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"resilver/healing/asuser"
+	"resilver/watchdog/sys/asuser"
 )
 
 // maxLinks are followed in one path, as by the kernel.

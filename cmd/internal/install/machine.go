@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
-	"resilver/healing/tool"
+	"resilver/healing/clone/tool"
 )
 
 // Machine is the machine that is installed on.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/healing/private"
-	"resilver/healing/regular"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog/sys/safefile"
 )
 
 // optionPlace is where the options of our own go.
@@ -22,7 +22,7 @@ type optionPlace struct {
 // belongs to no engine comes first, as packages have it; where there is none, as in
 // the packages of MySQL for Red Hat, one more line in the main file includes ours.
 func placeOf(args []string) optionPlace {
-	files, suffix := private.FirstFiles(args)
+	files, suffix := sandbox.FirstFiles(args)
 	at := optionPlace{section: "[mysqld" + suffix + "]"}
 	var dirs []string
 	for _, file := range files {
@@ -52,7 +52,7 @@ const deepest = 8
 
 // included are the directories that an option file includes and that exist.
 func included(file string, depth int) (dirs []string) {
-	text, err := regular.ReadSetting(file)
+	text, err := safefile.ReadSetting(file)
 	if err != nil || depth > deepest { // one that is missing, or that root may not read, includes nothing
 		return nil
 	}

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"resilver/healing/datadir"
-	"resilver/healing/private"
-	"resilver/watchdog/replica"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -58,7 +58,7 @@ func (s *Server) wanted(opens bool) []option {
 // joining are options that a server has to replicate with, and that its package leaves as
 // they are for one that is alone.
 func (s *Server) joining() (out []option) {
-	if private.Given(s.Given)["server_id"] == "" {
+	if sandbox.Given(s.Given)["server_id"] == "" {
 		out = append(out, option{"server_id", strconv.FormatUint(uint64(s.id), 10), s.Variables["server_id"], true, "must be unique in the cluster"})
 	}
 	if s.mariadb() {
@@ -108,7 +108,7 @@ func (s *Server) plugins() []string {
 	if s.mariadb() {
 		return nil
 	}
-	return replica.PluginOptions(s.Inactive)
+	return mysql.PluginOptions(s.Inactive)
 }
 
 // Lacking is what becomes of the options that a server needs.
@@ -131,7 +131,7 @@ func lacking(wanted []option, given map[string]string, plugins []string) Lacking
 	for _, o := range wanted {
 		set, is := given[o.name]
 		fits := strings.EqualFold(o.now, o.value)
-		if slices.Contains(private.Adding, o.name) {
+		if slices.Contains(sandbox.Adding, o.name) {
 			set, is = o.value, is && strings.Contains(set, o.value)
 		}
 		if o.name == "log_bin" && is && set != "OFF" {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/healing/mysqld"
-	"resilver/healing/private"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/sandbox"
 	"resilver/watchdog/state"
 )
 
@@ -55,7 +55,7 @@ func TestLacking(t *testing.T) {
 		"the primary stays open": {primary, "", "super_read_only=ON", nil, 0, 0},
 		"one plugin is given":    {mysql, "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
 	} {
-		got := lacking(c.server.wanted(true), private.Given(strings.Fields(c.options)), c.server.plugins())
+		got := lacking(c.server.wanted(true), sandbox.Given(strings.Fields(c.options)), c.server.plugins())
 		if c.globals == nil {
 			c.globals = map[string]string{}
 		}
@@ -84,14 +84,14 @@ func TestNeverClosesAPrimary(t *testing.T) {
 		s := replicaOf("mysql")
 		s.Seen.ReadOnly, s.Seen.SuperReadOnly = false, false
 		c.change(s)
-		got := lacking(s.wanted(false), private.Given(nil), nil)
-		if s.closes() != c.closes || len(s.doubts(private.Given(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
-			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(private.Given(nil), false), got)
+		got := lacking(s.wanted(false), sandbox.Given(nil), nil)
+		if s.closes() != c.closes || len(s.doubts(sandbox.Given(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
+			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(sandbox.Given(nil), false), got)
 		}
 	}
 	promoted := replicaOf("mariadb")
 	promoted.Seen.Sources, promoted.Seen.ReadOnly = nil, false
-	if got := promoted.doubts(private.Given([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
+	if got := promoted.doubts(sandbox.Given([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
 		t.Errorf("a promoted server that starts closed: %q", got)
 	}
 }

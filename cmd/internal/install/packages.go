@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"resilver/healing/tool"
+	"resilver/healing/clone/tool"
 )
 
 // sidecarPath is where a sidecar that systemd has started looks for programs.

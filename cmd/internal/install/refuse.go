@@ -10,8 +10,8 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config/quote"
-	"resilver/healing/datadir"
-	"resilver/watchdog/replica"
+	"resilver/healing/node/datadir"
+	"resilver/watchdog/mysql"
 )
 
 // room wants some space for the program and its state.
@@ -52,7 +52,7 @@ func (p *planning) refuseServer(ctx context.Context) error {
 		return errors.New("this server is a member of a replication group, which provisions its own members: resilver supports only primary/replica replication")
 	}
 	if s.Variables["master_info_repository"] == "FILE" {
-		return replica.SourceInFile(s.Replica(), s.Seen.SuperReadOnly)
+		return mysql.SourceInFile(s.Replica(), s.Seen.SuperReadOnly)
 	}
 	for _, source := range s.Seen.Sources {
 		if !source.AutoPosition { // which the server refuses without GTIDs

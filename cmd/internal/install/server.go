@@ -16,10 +16,10 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config/secret"
-	"resilver/healing/datadir"
-	"resilver/healing/private"
-	"resilver/healing/service"
-	"resilver/watchdog/replica"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -35,7 +35,7 @@ type Server struct {
 	mounted   bool     // its datadir is a mount point
 	bare      bool     // it is empty, and to become a replica
 	id        uint32   // the server_id that it gets then, where it has that of its package
-	sql       *replica.Server
+	sql       *mysql.Server
 	logger    *slog.Logger
 	uid, gid  uint32
 }
@@ -159,7 +159,7 @@ type Login struct {
 func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 	s := &Server{Process: p, logger: slog.New(slog.DiscardHandler)}
 	var err error
-	if s.sql, err = replica.Open(replica.Options{Socket: p.Socket, User: login.User, Password: login.Password, Timeout: 10 * time.Second, Logger: s.logger, Knows: p.knows(ctx)}); err != nil {
+	if s.sql, err = mysql.Open(mysql.Options{Socket: p.Socket, User: login.User, Password: login.Password, Timeout: 10 * time.Second, Logger: s.logger, Knows: p.knows(ctx)}); err != nil {
 		return nil, err
 	}
 	if s.Seen = s.sql.Observe(ctx); !s.Seen.Reachable {
@@ -211,7 +211,7 @@ func (s *Server) read(ctx context.Context) (err error) {
 		return fmt.Errorf("find the user that mysqld runs as: %w", err)
 	}
 	s.User, s.uid, s.gid = owner.Username, of.Uid, of.Gid
-	given, err := private.OptionFiles(ctx, private.Program{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: of.Uid, GID: of.Gid})
+	given, err := sandbox.OptionFiles(ctx, sandbox.Program{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: of.Uid, GID: of.Gid})
 	s.Given = append(given, s.Program.Args...)
 	return err
 }

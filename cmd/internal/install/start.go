@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/healing/fence"
-	"resilver/healing/retry"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
+	"resilver/healing/topology/fence"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 func (p *planning) planUnits(ctx context.Context) error {

@@ -10,9 +10,9 @@ import (
 	"resilver/config"
 	"resilver/config/quote"
 	"resilver/deploy"
-	"resilver/healing/datadir"
-	"resilver/healing/layout"
-	"resilver/healing/service"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/node/service"
 )
 
 // Where things lie.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"resilver/config/quote/quotetest"
-	"resilver/healing/service"
-	"resilver/watchdog/testtier"
+	"resilver/healing/node/service"
+	"resilver/watchdog/sys/testtier"
 )
 
 func textOf(files []file, path string) string {

@@ -141,7 +141,7 @@ var metric = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: )?"([^"]+)"((?
 // metricsText has each metric with its help. It is read from the code, as a scrape lacks
 // those that have no value.
 func metricsText(t *testing.T) string {
-	source := sourceOf(t, "cmd/internal/sidecar", "*metrics.go") + sourceOf(t, "gossip", "metrics.go") + sourceOf(t, "gossip/lease", "metrics.go")
+	source := sourceOf(t, "cmd/internal/sidecar", "*metrics.go") + sourceOf(t, "gossip", "metrics.go") + sourceOf(t, "gossip/consensus", "metrics.go")
 	var rows []string
 	for _, m := range metric.FindAllStringSubmatch(source, -1) {
 		labels := strings.ReplaceAll(strings.TrimPrefix(m[3]+m[4], ", "), `"`, "")

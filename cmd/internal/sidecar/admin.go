@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/healing/datadir"
-	"resilver/healing/retry"
+	"resilver/healing/node/datadir"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // daemon answers the admin socket.

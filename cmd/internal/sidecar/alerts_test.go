@@ -19,7 +19,7 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/state"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 var deployed = filepath.Join("..", "..", "..", "deploy")

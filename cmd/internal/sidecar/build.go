@@ -13,18 +13,18 @@ import (
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/gossip"
-	"resilver/gossip/lease"
+	"resilver/gossip/consensus"
 	"resilver/gossip/peer"
-	"resilver/healing/boot"
-	"resilver/healing/mysqld"
-	"resilver/healing/private"
-	"resilver/healing/retention"
-	"resilver/healing/service"
-	"resilver/healing/statedir"
-	"resilver/healing/witness"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/topology/historyloss"
+	"resilver/healing/topology/retention"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // buildState makes the state directory, for the sidecar alone, and locks it
@@ -54,7 +54,7 @@ func (s *Sidecar) buildServer() error {
 	}
 	o := s.account(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
 	o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
-	if s.server, err = replica.Open(o); err != nil {
+	if s.server, err = mysql.Open(o); err != nil {
 		return err
 	}
 	s.onStop("connections to mysqld", s.server.Disconnect)
@@ -67,8 +67,8 @@ const privateTimeout = 10 * time.Second
 
 // account is this node's own at a server: the live one, or a private one during
 // a rehearsal.
-func (s *Sidecar) account(socket string, password secret.Secret, timeout time.Duration) replica.Options {
-	o := replica.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.o.Logger}
+func (s *Sidecar) account(socket string, password secret.Secret, timeout time.Duration) mysql.Options {
+	o := mysql.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.o.Logger}
 	if s.o.Secret != nil && !password.IsZero() {
 		o.Passwords = func() []secret.Secret { return s.secret.accounts.Logins() } // built later
 	}
@@ -173,7 +173,7 @@ func (s *Sidecar) cutOff() *watchdog.CutOff {
 }
 
 func (s *Sidecar) buildLease() error {
-	node, err := lease.New(lease.Options{
+	node, err := consensus.New(consensus.Options{
 		Name: s.cfg.Node.Name, Cluster: s.cfg.Cluster.Name, StateDir: s.raftDir(), Join: s.cfg.Cluster.Join,
 		Stream: s.port.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
 		Members: s.members, NextPrimary: s.nextPrimary, Call: s.port.Client().Call, Logger: s.o.Logger, Registerer: s.metrics.others,
@@ -191,15 +191,15 @@ func (s *Sidecar) buildLease() error {
 }
 
 // members is what gossip knows of everybody, in the lease's words.
-func (s *Sidecar) members() []lease.Member {
+func (s *Sidecar) members() []consensus.Member {
 	if s.gossip == nil {
 		return nil
 	}
 	view := s.gossip.View()
-	var out []lease.Member
+	var out []consensus.Member
 	for _, m := range s.gossip.Members() {
 		n := view.Nodes[m.Name]
-		out = append(out, lease.Member{Name: m.Name, GossipAddress: m.GossipAddress, PeerAddress: m.PeerAddress, RaftID: m.RaftID,
+		out = append(out, consensus.Member{Name: m.Name, GossipAddress: m.GossipAddress, PeerAddress: m.PeerAddress, RaftID: m.RaftID,
 			Alive: m.Alive, Healthy: n.Reachable && n.Progress == nil})
 	}
 	return out
@@ -254,7 +254,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Curer: s.curer, Cured: recall[watchdog.Cures](s, keptCures), KeepCures: func(c watchdog.Cures) { s.keep(keptCures, c) },
 		Confirmed: recall[state.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, state.StampOf(started)) },
 		Proven: s.instance.Proven,
-		Began:  private.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&witness.NewestLog{Known: s.known}).Name,
+		Began:  sandbox.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&historyloss.NewestLog{Known: s.known}).Name,
 		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
 		Reopened:   s.role.Reopened,
 		Readiness:  s.readiness.Load,

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"resilver/healing/donor"
+	"resilver/healing/clone/donor"
 	"resilver/watchdog"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/recovery"
-	"resilver/healing/scan"
+	"resilver/healing/rows/scan"
+	"resilver/healing/topology/recovery"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

@@ -3,7 +3,7 @@ package sidecar
 import (
 	"context"
 
-	"resilver/healing/dataless"
+	"resilver/healing/rows/dataless"
 	"resilver/watchdog"
 )
 

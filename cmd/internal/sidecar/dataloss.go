@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // demotedServer is an observation of the server, with the crash detector's verdict at that time.

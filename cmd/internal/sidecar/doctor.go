@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/gossip/lease"
-	"resilver/healing/retry"
-	"resilver/healing/service"
-	"resilver/healing/statedir"
+	"resilver/gossip/consensus"
+	"resilver/healing/node/service"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Doctor checks this node and the way to the others. All is asked now, and
@@ -28,7 +28,7 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) { return d.do
 func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s := d.Sidecar
 	s.awaitRole(ctx)
-	facts := checkup.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.now().Policy.Mode == config.ModeObserve,
+	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.now().Policy.Mode == config.ModeObserve,
 		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.now().Policy.MaxBytes)}
 	facts.State = s.loop.State()
 	facts.Unproven, facts.Waits = s.loop.Unproven()
@@ -70,14 +70,14 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 		}
 	}
 	out.Report = s.report(facts)
-	found := checkup.Judge(facts)
+	found := doctor.Judge(facts)
 	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
 	if early { // of a server that is not there yet nothing is to be mended; the way to the others may be
 		found = slices.DeleteFunc(found, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
 		found = append(found, admin.Finding{ID: "server", Verdict: admin.Warn, Text: s.cfg.Node.Name + " is starting for the first time; mysqld cannot be checked until it is running",
 			Cure: "retry when mysqld is running; `resilver status` shows the progress"})
 	}
-	found.StateDir(room, room.Err == nil && lease.BallastSpent(s.raftDir()))
+	found.StateDir(room, room.Err == nil && consensus.BallastSpent(s.raftDir()))
 	found = append(found, s.secret.findingsNow(ctx)...)
 	out.OK, out.Findings = found.OK() && !early, found
 	return out
@@ -106,7 +106,7 @@ func (s *Sidecar) awaitRole(ctx context.Context) {
 }
 
 // askServer asks what the server lets the sidecar and its donors do.
-func (s *Sidecar) askServer(ctx context.Context, facts *checkup.Facts) {
+func (s *Sidecar) askServer(ctx context.Context, facts *doctor.Facts) {
 	var err error
 	compares := s.now().Verify.Checksum != config.ChecksumOff
 	if facts.Grants, err = s.server.MissingRights(ctx, compares, false); err != nil {
@@ -128,13 +128,13 @@ func (s *Sidecar) askServer(ctx context.Context, facts *checkup.Facts) {
 }
 
 // askUnit asks systemd, where it manages mysqld.
-func (s *Sidecar) askUnit(ctx context.Context, facts *checkup.Facts) {
+func (s *Sidecar) askUnit(ctx context.Context, facts *doctor.Facts) {
 	unit, ok := s.service.(*service.Systemd)
 	if !ok {
 		return
 	}
 	for _, lack := range service.Lacks(unit.Check(ctx)) {
-		facts.Unit = append(facts.Unit, checkup.Lack(lack))
+		facts.Unit = append(facts.Unit, doctor.Lack(lack))
 	}
 	sockets, err := unit.Insistent(ctx)
 	if err != nil {
@@ -144,9 +144,9 @@ func (s *Sidecar) askUnit(ctx context.Context, facts *checkup.Facts) {
 }
 
 // askFailover leaves out what the server does not say: other findings name the cause.
-func (s *Sidecar) askFailover(ctx context.Context) checkup.Failover {
+func (s *Sidecar) askFailover(ctx context.Context) doctor.Failover {
 	r := s.leases.Primary()
-	is := checkup.Failover{Auto: s.now().Policy.Failover == config.FailoverAuto, Lease: r.Leased(), StandsBy: s.holder.StandsBy()}
+	is := doctor.Failover{Auto: s.now().Policy.Failover == config.FailoverAuto, Lease: r.Leased(), StandsBy: s.holder.StandsBy()}
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]
 		is.Primary = r.Node

@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"resilver/watchdog"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
 )
 
 // checkupSettings reads the server settings that doctor checks.
 func (s *Sidecar) checkupSettings(ctx context.Context) (map[string]string, error) {
-	settings, err := s.server.Variables(ctx, checkup.SettingNames()...)
+	settings, err := s.server.Variables(ctx, doctor.SettingNames()...)
 	if err != nil {
 		return settings, err
 	}
 	role, err := s.server.InitRplRole(ctx)
 	if role != "" {
-		settings[checkup.InitRplRole] = role
+		settings[doctor.InitRplRole] = role
 	}
 	return settings, err
 }
@@ -27,7 +27,7 @@ const liveStateLimit = 5 * time.Second
 
 // askLiveStates asks every node for its semi-sync state and its privileged clients. Nodes that do
 // not answer are left out.
-func (s *Sidecar) askLiveStates(ctx context.Context, peers []checkup.Peer) map[string]checkup.Live {
+func (s *Sidecar) askLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.Live {
 	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
 	defer cancel()
 	parties := map[string]watchdog.Party{s.cfg.Node.Name: s.role}
@@ -38,7 +38,7 @@ func (s *Sidecar) askLiveStates(ctx context.Context, peers []checkup.Peer) map[s
 	}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	states := map[string]checkup.Live{}
+	states := map[string]doctor.Live{}
 	for node, party := range parties {
 		all.Go(func() {
 			standing, err := party.Standing(ctx, node) // naming the node itself as the next primary avoids a test login
@@ -48,7 +48,7 @@ func (s *Sidecar) askLiveStates(ctx context.Context, peers []checkup.Peer) map[s
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			states[node] = checkup.Live{SemiSync: standing.Observation.SemiSync, Privileged: standing.Duties.Privileged, Grantees: standing.Duties.Grantees}
+			states[node] = doctor.Live{SemiSync: standing.Observation.SemiSync, Privileged: standing.Duties.Privileged, Grantees: standing.Duties.Grantees}
 		})
 	}
 	all.Wait()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
 	"resilver/watchdog/state"
 )
 
@@ -17,7 +17,7 @@ const (
 
 // tryLogins has this node log in at the servers of the peers that have answered, and them at
 // this one's. They take turns: each asks this server, which has few sessions, for its state.
-func (s *Sidecar) tryLogins(ctx context.Context, peers []checkup.Peer) {
+func (s *Sidecar) tryLogins(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
 		if p.Said != nil || p.Older {

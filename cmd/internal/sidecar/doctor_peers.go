@@ -8,7 +8,7 @@ import (
 
 	"resilver/gossip"
 	"resilver/watchdog"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
 	"resilver/watchdog/state"
 )
 
@@ -41,7 +41,7 @@ func (s *Sidecar) ways(ctx context.Context, m gossip.Member) []watchdog.Way {
 
 // askPeers asks all other nodes at once, and tries the addresses that were never
 // heard.
-func (s *Sidecar) askPeers(ctx context.Context) []checkup.Peer {
+func (s *Sidecar) askPeers(ctx context.Context) []doctor.Peer {
 	var others []gossip.Member
 	for _, m := range s.gossip.Members() {
 		if m.Name != s.cfg.Node.Name {
@@ -51,7 +51,7 @@ func (s *Sidecar) askPeers(ctx context.Context) []checkup.Peer {
 	for _, address := range s.unheard() {
 		others = append(others, gossip.Member{GossipAddress: address})
 	}
-	out := make([]checkup.Peer, len(others))
+	out := make([]doctor.Peer, len(others))
 	var all sync.WaitGroup
 	for i, m := range others {
 		all.Go(func() { out[i] = s.askPeer(ctx, m) })
@@ -60,8 +60,8 @@ func (s *Sidecar) askPeers(ctx context.Context) []checkup.Peer {
 	return out
 }
 
-func (s *Sidecar) askPeer(ctx context.Context, m gossip.Member) checkup.Peer {
-	p := checkup.Peer{Node: m.Name, Alive: m.Alive}
+func (s *Sidecar) askPeer(ctx context.Context, m gossip.Member) doctor.Peer {
+	p := doctor.Peer{Node: m.Name, Alive: m.Alive}
 	if m.Name == "" {
 		p.Ways = s.gossip.Reach(ctx, "", m.GossipAddress)
 		return p

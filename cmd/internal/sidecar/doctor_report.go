@@ -11,17 +11,17 @@ import (
 
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
 	"resilver/watchdog/state"
 )
 
 // report is what `doctor --report` prints, nil where the server does not answer.
-func (s *Sidecar) report(facts checkup.Facts) *admin.Report {
+func (s *Sidecar) report(facts doctor.Facts) *admin.Report {
 	if !facts.Server.Reachable || facts.Settings == nil {
 		return nil
 	}
 	r := &admin.Report{Resilver: s.o.Version, System: system(), Manager: s.cfg.MySQL.Service.Kind,
-		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: checkup.Reported(facts.Settings)}
+		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: doctor.Reported(facts.Settings)}
 	history := s.leases.State().History
 	i := slices.IndexFunc(history, func(r watchdog.Record) bool {
 		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.Drill() || slices.ContainsFunc(r.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepStage }))

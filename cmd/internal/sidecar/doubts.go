@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/census"
-	"resilver/healing/recovery"
-	"resilver/healing/witness"
+	"resilver/healing/rows/schemadiff"
+	"resilver/healing/topology/historyloss"
+	"resilver/healing/topology/recovery"
 	"resilver/watchdog/state"
 )
 
@@ -15,19 +15,19 @@ import (
 // replication looks well.
 func (s *Sidecar) buildDoubts() (err error) {
 	fresh := s.fresh()
-	if s.witness, err = witness.New(witness.Options{
+	if s.witness, err = historyloss.New(historyloss.Options{
 		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, Fresh: fresh, Policy: s.policy,
 		Known: s.known, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.port.Client(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
 	every := func() time.Duration { return s.now().Verify.Census }
-	if s.strays, err = census.NewStrays(census.StraysOptions{
+	if s.strays, err = schemadiff.NewStrays(schemadiff.StraysOptions{
 		Node: s.cfg.Node.Name, Every: every, Fresh: fresh, Data: s.witness.Data, Cluster: s.gossip, Seen: s.seen, Joins: func() string { return s.loop.State().Turn.Follows }, Find: s.healer.OnlyHere, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
-	s.census, err = census.New(census.Options{
+	s.census, err = schemadiff.New(schemadiff.Options{
 		Node: s.cfg.Node.Name, Every: every, Fresh: fresh, Except: func() []string { return s.now().Verify.PrimaryOnly }, Data: s.witness.Data,
 		Server: s.server, Cluster: s.gossip, Peers: s.port.Client(),
 		Seen: s.seen, Logger: s.o.Logger,

@@ -13,17 +13,17 @@ import (
 	"resilver/config/quote"
 	"resilver/config/secret"
 	"resilver/gossip/peer"
-	"resilver/healing/fence"
-	"resilver/healing/retry"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
+	"resilver/healing/topology/fence"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // fenced is a node as those reach it who hold the primary's lease.
 type fenced struct {
-	*replica.Server
+	*mysql.Server
 	*peer.Client
 	// seen is a look that was made anyway; nil: there are none.
 	seen func() state.Observation
@@ -43,7 +43,7 @@ func (f fenced) Observe(ctx context.Context) state.Observation {
 
 func (fenced) Gone(p service.Identity) bool                    { return p.Gone() }
 func (fenced) Kill(p service.Identity) error                   { return p.Kill() }
-func (fenced) Knock(ctx context.Context, address string) error { return replica.Knock(ctx, address) }
+func (fenced) Knock(ctx context.Context, address string) error { return mysql.Knock(ctx, address) }
 
 // buildFence builds this node's part in the primary's lease, as the primary and as a witness.
 func (s *Sidecar) buildFence() error {
@@ -65,7 +65,7 @@ func (s *Sidecar) renew(caller string, r watchdog.Renewal) (string, error) {
 
 func (s *Sidecar) listenForPrimary(ctx context.Context) error {
 	return s.promises.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
-		return replica.Knock(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
+		return mysql.Knock(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
 	})
 }
 
@@ -157,8 +157,8 @@ func standBy(ctx context.Context, files fence.Files, a fence.Access, log *slog.L
 }
 
 // openByAccess reaches the server as the sidecar has recorded it with the lease.
-func openByAccess(files fence.Files, a fence.Access, log *slog.Logger) (*replica.Server, error) {
-	o := replica.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
+func openByAccess(files fence.Files, a fence.Access, log *slog.Logger) (*mysql.Server, error) {
+	o := mysql.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
 		password, _ := secretOf(a.PasswordFile) // a server that refuses it is killed instead of closed
 		return []secret.Secret{password}
 	}}
@@ -169,7 +169,7 @@ func openByAccess(files fence.Files, a fence.Access, log *slog.Logger) (*replica
 		}
 		o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, unit) }
 	}
-	return replica.Open(o)
+	return mysql.Open(o)
 }
 
 // beforeStopLimit is the longest that BeforeStop delays a stop.
@@ -207,7 +207,7 @@ func beforeStop(ctx context.Context, files fence.Files, log *slog.Logger) error 
 	defer func() { _ = server.Disconnect() }()
 	drained, err := server.PrepareShutdown(ctx)
 	switch {
-	case errors.Is(err, replica.ErrCommitsWait):
+	case errors.Is(err, mysql.ErrCommitsWait):
 		log.Warn("killing mysqld because a shutdown would acknowledge commits that no replica has", "pid", orders.Process.PID)
 		return orders.Process.Kill()
 	case drained:

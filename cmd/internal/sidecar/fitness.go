@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/healing/retry"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // fitnessLimit bounds one examination.

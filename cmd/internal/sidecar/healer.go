@@ -10,16 +10,16 @@ import (
 
 	"resilver/config"
 	"resilver/healing"
-	"resilver/healing/donor"
-	"resilver/healing/method"
-	"resilver/healing/mysqld"
+	"resilver/healing/clone/donor"
+	"resilver/healing/clone/method"
+	"resilver/healing/clone/tool"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
-	"resilver/healing/scan"
-	"resilver/healing/survey"
-	"resilver/healing/threads"
-	"resilver/healing/tool"
+	"resilver/healing/rebuild/preflight"
+	"resilver/healing/rows/scan"
+	"resilver/healing/topology/replication"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -33,7 +33,7 @@ func (s *Sidecar) buildHealer() error {
 	if err != nil {
 		return err
 	}
-	facts := survey.Options{
+	facts := preflight.Options{
 		Instance: mysqld.Instance{
 			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.Live{Server: s.server}, Machine: mysqld.Host{Listener: s.server.Listener},
 			Service: s.service, Known: s.known, Logger: s.o.Logger,
@@ -47,8 +47,8 @@ func (s *Sidecar) buildHealer() error {
 	s.instance = facts.Instance
 	s.follower = facts.Follower
 	s.completed, s.forgetOwn = facts.WithPassword, facts.ForgetOwn
-	s.curer = &threads.Curer{Server: mysqld.Live{Server: s.server}, Peers: facts.Peers, Complete: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
-		Source: func(ctx context.Context, primary *watchdog.PeerState) (replica.SourceConfig, error) {
+	s.curer = &replication.Curer{Server: mysqld.Live{Server: s.server}, Peers: facts.Peers, Complete: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
+		Source: func(ctx context.Context, primary *watchdog.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
 		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
@@ -62,8 +62,8 @@ func (s *Sidecar) buildHealer() error {
 	s.healer, err = healing.New(rebuild.Options{
 		Options:     facts,
 		ClusterName: cfg.Cluster.Name, Leases: s.leases, Cluster: s.gossip,
-		Connect: func(socket string) (*replica.Server, error) {
-			return replica.Open(s.account(socket, own, max(s.cfg.Probe.Timeout, privateTimeout)))
+		Connect: func(socket string) (*mysql.Server, error) {
+			return mysql.Open(s.account(socket, own, max(s.cfg.Probe.Timeout, privateTimeout)))
 		},
 		Tunnel: s.port.Client().Tunnel, Backup: s.port.Client().Backup,
 		Checksums: s.port.Client().Checksums, Refresh: s.refresh,

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -28,7 +28,7 @@ func (p *silentPrimary) is(address string) (alive bool) {
 	if p.address == address && time.Since(p.asked) < askedAgain {
 		return p.answers
 	}
-	p.answers = replica.Knock(context.Background(), address) == nil
+	p.answers = mysql.Knock(context.Background(), address) == nil
 	p.address, p.asked = address, time.Now()
 	return p.answers
 }

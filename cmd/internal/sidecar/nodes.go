@@ -14,11 +14,11 @@ import (
 	"resilver/config/quote"
 	"resilver/gossip"
 	"resilver/gossip/peer"
-	"resilver/healing/retry"
-	"resilver/healing/statedir"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Nodes are the sidecars of the cluster, and until when their certificates are good.

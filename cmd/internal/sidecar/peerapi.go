@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"resilver/gossip/peer"
-	"resilver/healing/binlog"
-	"resilver/healing/donor"
-	"resilver/healing/mysqld"
-	"resilver/healing/retry"
-	"resilver/healing/tool"
+	"resilver/healing/clone/donor"
+	"resilver/healing/clone/tool"
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // handlers answer the other sidecars. None of them takes anything from a
@@ -60,7 +60,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 // peerAccount is by which account this node's server replicates, or would.
 func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 	c, err := s.instance.Server.SourceConfig(ctx)
-	if err != nil && !errors.Is(err, replica.ErrNotReplica) && !errors.Is(err, replica.ErrSourceInFile) && !errors.Is(err, replica.ErrManySources) {
+	if err != nil && !errors.Is(err, mysql.ErrNotReplica) && !errors.Is(err, mysql.ErrSourceInFile) && !errors.Is(err, mysql.ErrManySources) {
 		return watchdog.Account{}, err
 	}
 	tls := &c.SourceTLS
@@ -68,7 +68,7 @@ func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 		last, _ := s.known.Last() // empty where it is lost
 		tls = last.TLS
 	}
-	if c = s.completed(c); c.Password.IsZero() && errors.Is(err, replica.ErrNotReplica) { // a promotion has removed it from the server
+	if c = s.completed(c); c.Password.IsZero() && errors.Is(err, mysql.ErrNotReplica) { // a promotion has removed it from the server
 		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)
 		if err != nil {
 			s.o.Logger.Warn("cannot send the replication account to a peer", "error", err)
@@ -167,7 +167,7 @@ func (c *contents) forget() {
 }
 
 // run asks again and again until ctx ends.
-func (c *contents) run(ctx context.Context, server *replica.Server) error {
+func (c *contents) run(ctx context.Context, server *mysql.Server) error {
 	for {
 		began := time.Now()
 		now := askContents(ctx, server)
@@ -191,7 +191,7 @@ func (c *contents) run(ctx context.Context, server *replica.Server) error {
 	}
 }
 
-func askContents(ctx context.Context, server *replica.Server) watchdog.Contents {
+func askContents(ctx context.Context, server *mysql.Server) watchdog.Contents {
 	held, err := server.Contents(ctx)
 	var bytes int64
 	if err == nil {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"resilver/healing/retry"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // readinessInterval is how often the primary repeats its forecast of a failover while gossip shows no

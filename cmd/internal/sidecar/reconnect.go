@@ -3,13 +3,13 @@ package sidecar
 import (
 	"context"
 
-	"resilver/healing/threads"
+	"resilver/healing/topology/replication"
 	"resilver/watchdog/state"
 )
 
 // reconnect restarts this replica's receiver as soon as a restarted primary answers.
 func (s *Sidecar) reconnect(ctx context.Context) error {
-	r := &threads.Reconnector{Curer: s.curer, Seen: s.seen, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
+	r := &replication.Reconnector{Curer: s.curer, Seen: s.seen, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
 		Primary: func() *state.PrimaryRecord {
 			group, progress := s.leases.State(), s.healer.Progress()
 			busy := s.scanner.Holds() || progress != nil && !progress.Drill()

@@ -12,13 +12,13 @@ import (
 
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/healing/retry"
-	"resilver/healing/role"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
+	"resilver/healing/topology/role"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // buildRole builds what keeps the server in its role, and what tells the node's own program of that.
@@ -162,7 +162,7 @@ func (d *daemon) dead(ctx context.Context, r *state.PrimaryRecord) bool {
 	if r.Node == d.cfg.Node.Name {
 		return d.server.Observe(ctx).Trouble == state.TroubleDown || r.Stage() == state.StageEnding
 	}
-	return d.role.Silent() || replica.Knock(ctx, d.gossip.View().Nodes[r.Node].SQLAddress) != nil && !d.isUp(ctx, r.Node)
+	return d.role.Silent() || mysql.Knock(ctx, d.gossip.View().Nodes[r.Node].SQLAddress) != nil && !d.isUp(ctx, r.Node)
 }
 
 func (d *daemon) isUp(ctx context.Context, node string) bool {

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"resilver/config"
-	"resilver/healing/scan"
+	"resilver/healing/rows/scan"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 )

@@ -20,11 +20,11 @@ import (
 	"resilver/gossip"
 	"resilver/gossip/peer"
 	"resilver/healing/accounts"
-	"resilver/healing/mysqld"
-	"resilver/healing/retry"
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 const (

@@ -18,10 +18,10 @@ import (
 	"resilver/cmd/internal/clustersecret"
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/healing/boot"
-	"resilver/healing/retry"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/testtier"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/config"
-	"resilver/gossip/lease"
+	"resilver/gossip/consensus"
 	"resilver/healing/rebuild"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
@@ -19,7 +19,7 @@ import (
 // settings are the configuration in force: that of the file, with what was set for all
 // nodes. Nothing that may change while the sidecar runs is read from elsewhere.
 type settings struct {
-	group   func() (keys map[string]lease.Setting, version uint64)
+	group   func() (keys map[string]consensus.Setting, version uint64)
 	changed func(now *config.Config, set map[string]string, refused config.Problems)
 
 	mu      sync.Mutex

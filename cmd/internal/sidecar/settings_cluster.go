@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/gossip/lease"
-	"resilver/healing/retry"
+	"resilver/gossip/consensus"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/checkup"
+	"resilver/watchdog/doctor"
+	"resilver/watchdog/sys/retry"
 )
 
 // peerConfig tells another node what holds here.
@@ -36,7 +36,7 @@ func (s *Sidecar) peerConfig(context.Context) (watchdog.Settings, error) {
 	return out, nil
 }
 
-func settingOf(k config.Key, group map[string]lease.Setting) watchdog.Setting {
+func settingOf(k config.Key, group map[string]consensus.Setting) watchdog.Setting {
 	out := watchdog.Setting{Path: k.Path, Value: k.Value, From: watchdog.FromDefault, Line: k.Line}
 	set, shared := group[k.Path]
 	switch {
@@ -52,12 +52,12 @@ func settingOf(k config.Key, group map[string]lease.Setting) watchdog.Setting {
 
 // ignored are the settings for all nodes that do not hold here, and what the nodes' own
 // files say where there are any.
-func (d *daemon) ignored(ctx context.Context) (out []checkup.Ignored, nodes []admin.NodeConfig) {
+func (d *daemon) ignored(ctx context.Context) (out []doctor.Ignored, nodes []admin.NodeConfig) {
 	_, refused := d.settings.current()
 	group, _ := d.leases.Settings()
 	for _, p := range refused {
 		if k, set := group[p.Path]; set {
-			out = append(out, checkup.Ignored{Path: p.Path, Value: k.Value, By: k.By, Why: p.Message, Own: !config.Shared(p.Path)})
+			out = append(out, doctor.Ignored{Path: p.Path, Value: k.Value, By: k.By, Why: p.Message, Own: !config.Shared(p.Path)})
 		}
 	}
 	if len(out) == 0 {

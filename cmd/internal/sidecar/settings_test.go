@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/gossip/lease"
+	"resilver/gossip/consensus"
 	"resilver/gossip/peer"
-	"resilver/healing/retry"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 // TestSettingsInForce: those for all nodes hold at once, also over a file that is read anew,
@@ -28,8 +28,8 @@ func TestSettingsInForce(t *testing.T) {
 		}
 		return c
 	}
-	group, version, told := map[string]lease.Setting{}, uint64(0), 0
-	s := settings{file: file(""), group: func() (map[string]lease.Setting, uint64) { return group, version },
+	group, version, told := map[string]consensus.Setting{}, uint64(0), 0
+	s := settings{file: file(""), group: func() (map[string]consensus.Setting, uint64) { return group, version },
 		changed: func(*config.Config, map[string]string, config.Problems) { told++ }}
 	holds := func(mode string, brokenFor time.Duration) {
 		t.Helper()
@@ -40,7 +40,7 @@ func TestSettingsInForce(t *testing.T) {
 		}
 	}
 	holds(config.ModeHeal, time.Minute)
-	group, version = map[string]lease.Setting{"policy.mode": {Value: config.ModeObserve}, "policy.broken_for": {Value: "2m"}}, 7
+	group, version = map[string]consensus.Setting{"policy.mode": {Value: config.ModeObserve}, "policy.broken_for": {Value: "2m"}}, 7
 	holds(config.ModeObserve, 2*time.Minute)
 	s.read(file("policy: {broken_for: 3m}\n"))
 	holds(config.ModeObserve, 3*time.Minute)

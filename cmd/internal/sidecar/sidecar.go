@@ -31,24 +31,24 @@ import (
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/gossip"
-	"resilver/gossip/lease"
+	"resilver/gossip/consensus"
 	"resilver/gossip/peer"
 	"resilver/healing"
-	"resilver/healing/census"
-	"resilver/healing/dataless"
-	"resilver/healing/donor"
-	"resilver/healing/fence"
-	"resilver/healing/mysqld"
-	"resilver/healing/retention"
-	"resilver/healing/role"
-	"resilver/healing/scan"
-	"resilver/healing/service"
-	"resilver/healing/threads"
-	"resilver/healing/witness"
+	"resilver/healing/clone/donor"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/service"
+	"resilver/healing/rows/dataless"
+	"resilver/healing/rows/scan"
+	"resilver/healing/rows/schemadiff"
+	"resilver/healing/topology/fence"
+	"resilver/healing/topology/historyloss"
+	"resilver/healing/topology/replication"
+	"resilver/healing/topology/retention"
+	"resilver/healing/topology/role"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/events"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/web"
 )
@@ -73,7 +73,7 @@ type Sidecar struct {
 	cfg *config.Config // as the file has it; what may change meanwhile is in now
 	o   Options
 
-	server      *replica.Server
+	server      *mysql.Server
 	service     service.Service
 	settings    *settings
 	fitness     *fitness
@@ -83,22 +83,22 @@ type Sidecar struct {
 	sends       *rate.Limiter // what this node sends as a donor
 	port        *peer.Port
 	gossip      *gossip.Gossip
-	leases      *lease.Node
+	leases      *consensus.Node
 	known       *mysqld.Keeper
 	crashes     *mysqld.CrashDetector
 	healer      *healing.Healer
-	curer       *threads.Curer
-	completed   func(replica.SourceConfig) replica.SourceConfig // with the account of mysql.replication, where a server has none stored
-	forgetOwn   func() error                                    // what was found that only this node has
-	leads       bool                                            // it took writes as the primary at the last look
+	curer       *replication.Curer
+	completed   func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
+	forgetOwn   func() error                                // what was found that only this node has
+	leads       bool                                        // it took writes as the primary at the last look
 	loop        *watchdog.Loop
 	role        *role.Keeper
 	onRole      *role.Program
 	holder      *fence.Holder
 	promises    *fence.Witness
-	witness     *witness.Witness
-	census      *census.Census
-	strays      *census.Strays
+	witness     *historyloss.Witness
+	census      *schemadiff.Census
+	strays      *schemadiff.Strays
 	errant      *dataless.Tracker
 	scanner     *scan.Scanner
 	retention   *retention.Retention

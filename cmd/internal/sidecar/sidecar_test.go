@@ -18,11 +18,11 @@ import (
 
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/healing/boot"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // Memberlist waits for the answer to its last ping for up to a second after its end.

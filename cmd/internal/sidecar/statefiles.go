@@ -3,8 +3,8 @@ package sidecar
 import (
 	"path/filepath"
 
-	"resilver/healing/role"
-	"resilver/healing/statedir"
+	"resilver/healing/topology/role"
+	"resilver/watchdog/sys/statedir"
 )
 
 // kept is a file of state_dir for what outlives the process, and what it costs to lose that.

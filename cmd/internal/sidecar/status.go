@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/healing/boot"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/private"
-	"resilver/healing/service"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
 )
 
 // rawCopies are the copies that a user makes by hand, from the same donor, to
@@ -111,7 +111,7 @@ func runs(cmd *exec.Cmd, name string) error {
 }
 
 // scratch boots the very scratch server that resilver clones into.
-func (s *site) scratch(ctx context.Context) (*private.Server, *sql.DB, error) {
+func (s *site) scratch(ctx context.Context) (*sandbox.Server, *sql.DB, error) {
 	program, uid, gid := s.c.Mysqld()
 	paths := map[string]string{}
 	for _, name := range []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"} {
@@ -121,8 +121,8 @@ func (s *site) scratch(ctx context.Context) (*private.Server, *sql.DB, error) {
 		}
 		paths[name] = path
 	}
-	server, err := private.Scratch(ctx, private.Options{
-		Program: private.Program{Prefix: []string{program}, UID: uint32(uid), GID: uint32(gid)},
+	server, err := sandbox.Scratch(ctx, sandbox.Options{
+		Program: sandbox.Program{Prefix: []string{program}, UID: uint32(uid), GID: uint32(gid)},
 		Paths:   paths, Area: s.area, BootTimeout: bootDeadline, Logger: slog.New(slog.DiscardHandler),
 	}, nil)
 	if err != nil {

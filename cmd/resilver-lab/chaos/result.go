@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/statedir"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Outcome is what became of the rebuild that something was killed under.
@@ -105,7 +105,7 @@ func FreshFirst(cells []Cell, results []Result, revision string) ([]Cell, int) {
 	return append(fresh, again...), len(fresh)
 }
 
-// Model is what the last run of healing/crash says of itself: there the healer
+// Model is what the last run of healing/rebuild/crash says of itself: there the healer
 // is real, and the servers are modelled.
 type Model struct {
 	Time     time.Time `json:"time"`

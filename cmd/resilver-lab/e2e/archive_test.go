@@ -18,15 +18,15 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/archive"
-	"resilver/healing/binlog"
-	"resilver/healing/datadir"
-	"resilver/healing/gtids"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rows/archive"
 	"resilver/watchdog"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // bare starts servers that replicate, without sidecars.
@@ -50,9 +50,9 @@ func bare(t *testing.T, engine string, nodes int) *lab.Cluster {
 }
 
 // connected is a lab's server, as its root.
-func connected(t *testing.T, n *lab.Node) *replica.Server {
+func connected(t *testing.T, n *lab.Node) *mysql.Server {
 	t.Helper()
-	s, err := replica.Open(replica.Options{Socket: n.Socket, User: rootOf(t, n), Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler)})
+	s, err := mysql.Open(mysql.Options{Socket: n.Socket, User: rootOf(t, n), Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	t.Cleanup(func() { _ = s.Disconnect() })
 	return s
@@ -74,7 +74,7 @@ type errantCase struct {
 	*testing.T
 	c             *lab.Cluster
 	db1, db2, db3 *lab.Node
-	own, other    *replica.Server
+	own, other    *mysql.Server
 	paths         map[string]string
 	place         datadir.Place
 	kept          string // what was archived so far

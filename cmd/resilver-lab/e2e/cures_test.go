@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/datadir"
+	"resilver/healing/node/datadir"
 	"resilver/watchdog/state"
 )
 

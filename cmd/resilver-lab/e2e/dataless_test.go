@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/dataless"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rows/dataless"
 	"resilver/watchdog"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/mysqld"
 )
 
 // TestDataLossStaysInView follows an operator through an asynchronous failover that loses 250 transactions.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/datadir"
+	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild"
 	"resilver/watchdog"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/boot"
-	"resilver/healing/mysqld"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/journal"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

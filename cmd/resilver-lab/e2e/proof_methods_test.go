@@ -75,7 +75,7 @@ func standIn(t *testing.T, c *lab.Cluster) string {
 	dir := filepath.Join(c.Dir, "tools") // which mysqld's user can enter
 	must(t, os.Mkdir(dir, 0o755))
 	_, release, _ := strings.Cut(c.Version(), " ")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-X main.release="+release, "-o", dir+"/xtrabackup.real", "resilver/healing/method/testdata/xtrabackup").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-X main.release="+release, "-o", dir+"/xtrabackup.real", "resilver/healing/clone/method/testdata/xtrabackup").CombinedOutput(); err != nil {
 		t.Fatalf("build the stand-in: %v\n%s", err, out)
 	}
 	mbstream := filepath.Join(filepath.Dir(server.Mysqld), "mbstream")

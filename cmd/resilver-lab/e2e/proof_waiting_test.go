@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/journal"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 )
 

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/boot"
-	"resilver/healing/datadir"
-	"resilver/healing/mysqld"
-	"resilver/healing/place"
-	"resilver/healing/service"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/service"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )
@@ -273,7 +273,7 @@ func isWiped(t *testing.T, n *lab.Node) {
 	t.Helper()
 	last, err := mysqld.LoadLast(n.StateDir())
 	must(t, err)
-	if is, err := place.IsPlaceholder(service.HomeOf(n.Datadir, last.Paths)); err != nil || !is {
+	if is, err := swap.IsPlaceholder(service.HomeOf(n.Datadir, last.Paths)); err != nil || !is {
 		t.Fatalf("%s: its datadir is a placeholder: %t, %v", n.Name, is, err)
 	}
 	if err := boot.StartGuard(n.StateDir(), n.Datadir); err == nil {

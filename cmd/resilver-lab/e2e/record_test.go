@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog/replica"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -123,7 +123,7 @@ func record(ctx context.Context, c *lab.Cluster, fault string) (*observed, error
 		return nil, err
 	}
 	who := map[string]string{lab.MySQL: "root", lab.MariaDB: self.Username}
-	server, err := replica.Open(replica.Options{Socket: n.Socket, User: who[n.Engine()], Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})
+	server, err := mysql.Open(mysql.Options{Socket: n.Socket, User: who[n.Engine()], Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // TestHeal takes one cluster of each server through what resilver is for: its

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/archive"
+	"resilver/healing/rows/archive"
 )
 
 // maintenance is what people do on replicas, and what servers log of it.

@@ -16,7 +16,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"resilver/cmd/resilver-lab/table"
-	"resilver/healing/statedir"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Cluster is a lab: its nodes on this machine, db1 the primary at first.

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // testWriter shows the lab's progress as the test's log.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"resilver/watchdog/state"
-	"resilver/watchdog/testtier"
+	"resilver/watchdog/sys/testtier"
 )
 
 // These tests hold the watchdog's error table against the programs themselves, so that

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"resilver/healing/statedir"
+	"resilver/watchdog/sys/statedir"
 )
 
 const (

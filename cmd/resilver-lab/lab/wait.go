@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/retry"
+	"resilver/watchdog/sys/retry"
 )
 
 // pace is how often a condition is looked at.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/retry"
+	"resilver/watchdog/sys/retry"
 )
 
 // label marks the containers of the tests with the process that made them.

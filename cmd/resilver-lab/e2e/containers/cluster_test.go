@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/testmachine"
-	"resilver/healing/retry"
+	"resilver/watchdog/sys/retry"
 )
 
 const deploy = "../../../../deploy"

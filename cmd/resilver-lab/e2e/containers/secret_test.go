@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/retry"
+	"resilver/watchdog/sys/retry"
 )
 
 const (

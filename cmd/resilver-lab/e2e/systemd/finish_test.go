@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/journal"
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 	"resilver/watchdog/state"
 )

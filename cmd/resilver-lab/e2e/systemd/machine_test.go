@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/testmachine"
-	"resilver/healing/service"
+	"resilver/healing/node/service"
 )
 
 const (

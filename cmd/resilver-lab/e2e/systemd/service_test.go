@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/service"
+	"resilver/healing/node/service"
 )
 
 // TestSystemd runs one machine through everything; each part leaves the server

@@ -1,4 +1,4 @@
-// Command driver lets a test use healing/service inside a machine of its own:
+// Command driver lets a test use healing/node/service inside a machine of its own:
 // it does one thing to a unit and prints what came of it as JSON.
 package main
 
@@ -11,9 +11,9 @@ import (
 	"os"
 	"time"
 
-	"resilver/healing/datadir"
-	"resilver/healing/service"
-	"resilver/healing/statedir"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/service"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Result is what came of it.

@@ -1,0 +1,46 @@
+package archtest
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// opensByPath finds what opens whatever has a name; harmless are the lines that open the
+// kernel's files, a directory, or a file that they make.
+var (
+	opensByPath = regexp.MustCompile(`\b(os\.(Open|Create|Truncate)|(os|root|area|dir)\.(ReadFile|WriteFile)|\w+\.(OpenFile|OpenRoot)|tls\.LoadX509KeyPair)\(`)
+	harmless    = regexp.MustCompile(`"/proc/|procFile\(|O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
+)
+
+// ownFiles are the sources whose files lie in state_dir or /run, where only root writes.
+var ownFiles = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/restoreapplier.go", "healing/node/mysqld/wiped.go", "healing/rebuild/place_start.go",
+	"healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
+
+// TestServersFilesAreOpenedInOnePlace: the code that works in a server's directories opens
+// their files by watchdog/sys/safefile, which waits at no FIFO and knows hard links.
+func TestServersFilesAreOpenedInOnePlace(t *testing.T) {
+	tree := os.DirFS(filepath.Join("..", "..", ".."))
+	for _, dir := range []string{"healing", "watchdog/mysql", "watchdog/sys"} {
+		err := fs.WalkDir(tree, dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/testdata/") ||
+				slices.ContainsFunc(ownFiles, func(own string) bool { return strings.HasPrefix(path, own) }) {
+				return err
+			}
+			text, err := fs.ReadFile(tree, path)
+			for line := range strings.Lines(string(text)) {
+				if opensByPath.MatchString(line) && !harmless.MatchString(line) {
+					t.Errorf("%s: use watchdog/sys/safefile in place of %s", path, strings.TrimSpace(line))
+				}
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}

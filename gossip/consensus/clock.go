@@ -1,0 +1,159 @@
+package consensus
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// drift is the bound that is assumed on how far two nodes' clocks run apart
+// while a lease lasts: one per cent, a hundred times what a bad quartz does.
+const drift = 0.01
+
+// maxMargin is what the holder gives up of its lease besides the drift.
+const maxMargin = 2 * time.Second
+
+// holderSpan is how long a holder may act after it first sent its request.
+func holderSpan(ttl time.Duration) time.Duration {
+	margin := min(maxMargin, ttl/20)
+	return ttl - time.Duration(float64(ttl)*drift) - margin
+}
+
+// expirySpan is how long a leader waits after it applied a renewal.
+func expirySpan(ttl time.Duration) time.Duration {
+	return ttl + time.Duration(float64(ttl)*drift)
+}
+
+// tickEvery is how often the log is told the time while something runs out by it. A node
+// that has restarted knows no more of what has passed, and must not take that for a step.
+const tickEvery = watchdog.MaxSkew / 2
+
+// shift moves the ledger to a clock that is step ahead of its own and says now, both in
+// milliseconds, so that as much is left as before of all that runs out by time. It writes to
+// nothing that a copy of the ledger shares.
+func (s *ledger) shift(step, now int64) {
+	if step == 0 {
+		return
+	}
+	s.Clock += step
+	s.retime(func(at int64) int64 { return at + step })
+	s.redate(min(0, step), now)
+	s.Pauses = slices.Clone(s.Pauses)
+	for i, p := range s.Pauses {
+		s.Pauses[i].Until = shifted(p.Until, step)
+	}
+}
+
+// retime changes the times from which budgets and cooldowns count.
+func (s *ledger) retime(to func(at int64) int64) {
+	s.Charges, s.Nodes = slices.Clone(s.Charges), maps.Clone(s.Nodes)
+	for i, c := range s.Charges {
+		s.Charges[i].At = to(c.At)
+	}
+	for name, n := range s.Nodes {
+		if n.Ended != 0 {
+			n.Ended = to(n.Ended)
+			s.Nodes[name] = n
+		}
+	}
+}
+
+// redate moves the records that lie in the future: donors and drills are left alone for a
+// while after them. The others say when something was, and stay.
+func (s *ledger) redate(step, now int64) {
+	s.History = slices.Clone(s.History)
+	for i, r := range s.History {
+		if max(r.Started.UnixMilli(), r.Ended.UnixMilli()) > now {
+			s.History[i].Started, s.History[i].Ended = shifted(r.Started, step), shifted(r.Ended, step)
+		}
+	}
+}
+
+func shifted(at state.Stamp, step int64) state.Stamp {
+	if at.IsZero() {
+		return at
+	}
+	return state.StampOf(time.UnixMilli(at.UnixMilli() + step))
+}
+
+// timed says that a pause, a budget or a cooldown may still have to run out.
+func (s *ledger) timed() bool {
+	last := int64(0)
+	for _, c := range s.Charges {
+		last = max(last, c.At)
+	}
+	for _, n := range s.Nodes {
+		last = max(last, n.Ended)
+	}
+	return last > s.Clock-watchdog.MaxCooldown.Milliseconds() ||
+		slices.ContainsFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Until.UnixMilli() > s.Clock })
+}
+
+// step is how far a wall clock that says now is ahead of the group's time and of what this
+// node has itself seen pass since, in milliseconds; 0 where they agree.
+func (m *machine) step(now time.Time) int64 {
+	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockAt).Milliseconds()
+	if m.doc.Index == 0 || max(step, -step) <= watchdog.MaxSkew.Milliseconds() {
+		return 0
+	}
+	return step
+}
+
+// count is what time it is for a member, in milliseconds since 1970.
+type count struct {
+	Wall int64 `json:"wall"`
+	// Group is the time of the last command and what has passed there since, after steps of
+	// Skew in all; absent where the member has not been running since then.
+	Group *int64 `json:"group,omitempty"`
+	Skew  int64  `json:"skew"`
+}
+
+func (m *machine) count(now time.Time) *count {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := &count{Wall: now.UnixMilli()}
+	if s := m.state; m.witnessed && m.doc.Index != 0 {
+		c.Group, c.Skew = new(s.Clock+time.Since(m.clockAt).Milliseconds()), s.Skew
+	}
+	return c
+}
+
+// catchUp has a new leader learn what has passed while it was not running, which it would
+// else take for a step of its clock: from a member that was, or where none was, from the
+// earliest of their wall clocks.
+func (m *machine) catchUp(counts []*count) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var walls, counted []int64
+	for _, c := range counts {
+		walls = append(walls, c.Wall)
+		if c.Group != nil && c.Skew == m.state.Skew {
+			counted = append(counted, *c.Group)
+		}
+	}
+	now := slices.Min(walls)
+	if len(counted) > 0 {
+		now = slices.Max(counted)
+	}
+	if passed := time.Duration(now-m.state.Clock) * time.Millisecond; !m.witnessed && passed > time.Since(m.clockAt) {
+		m.clockAt = time.Now().Add(-passed)
+	}
+}
+
+// tellTime is done by the leader, where no other command has done it.
+func (n *Node) tellTime(ctx context.Context, inst *instance) {
+	m := inst.machine
+	m.mu.Lock()
+	due := m.doc.Index != 0 && (m.step(inst.wall()) != 0 || time.Since(m.clockAt) >= tickEvery && m.state.timed())
+	m.mu.Unlock()
+	if due {
+		n.propose(ctx, inst, command{Op: opTick})
+	}
+}
+
+// tick does nothing that not every command does.
+func (*ledger) tick(uint64, command) answer { return answer{Code: codeOK} }

@@ -1,0 +1,168 @@
+package consensus
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// commandVersion is that of the commands of all releases; another one is answered with codeInvalid.
+const commandVersion = 1
+
+// op is what a command asks for.
+type op string
+
+// The operations. The ones marked local are proposed by the leader alone and
+// never accepted from another node.
+const (
+	opInit      op = "init-cluster" // local
+	opAcquire   op = "acquire"
+	opRenew     op = "renew"
+	opEnter     op = "enter-critical"
+	opRelease   op = "release"
+	opExpire    op = "expire"           // local
+	opOverdue   op = "critical-overdue" // local
+	opTick      op = "tick"             // local
+	opPause     op = "pause"
+	opResume    op = "resume"
+	opAck       op = "ack"
+	opAccept    op = "accept"
+	opRemove    op = "remove-node"
+	opPrimary   op = "set-primary"
+	opSwitch    op = "switch"
+	opLose      op = "lose-node" // local
+	opConfigure op = "configure"
+	opCountLoss op = "count-loss"
+	opAckLoss   op = "ack-loss"
+	maxReqSize     = 200
+)
+
+// command is what the leader judges. Node is who asks, as the leader has authenticated it; At is
+// the leader's wall time.
+type command struct {
+	V       int               `json:"v"`
+	Req     string            `json:"req"` // a repeat gets the first answer
+	Op      op                `json:"op"`
+	At      int64             `json:"at"` // milliseconds since 1970
+	Node    string            `json:"node"`
+	ID      string            `json:"id,omitempty"` // rebuild id, or the cluster's id
+	Token   uint64            `json:"token,omitempty"`
+	Renewed uint64            `json:"renewed,omitempty"`
+	Edition int               `json:"edition,omitempty"`
+	TTL     time.Duration     `json:"ttl,omitempty"` // of a lease, or of a pause
+	Reason  string            `json:"reason,omitempty"`
+	Request *watchdog.Request `json:"request,omitempty"`
+	Record  *watchdog.Record  `json:"record,omitempty"`
+	Pause   *watchdog.Pause   `json:"pause,omitempty"`
+	Removed []removal         `json:"removed,omitempty"`
+	Primary *primacy          `json:"primary,omitempty"`
+	Was     uint64            `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
+	// Set are keys of the configuration for all nodes; null takes one back.
+	Set    map[string]*string `json:"set,omitempty"`
+	Config *shared            `json:"config,omitempty"`
+	// Missing is about the failover whose Switch.Begun is Was.
+	Missing *state.Missing `json:"missing,omitempty"`
+
+	// What the leader adds, and no other node can say.
+	step  int64 // of its clock since the last command, in milliseconds
+	known records
+	term  uint64
+}
+
+// code is the kind of an answer.
+type code string
+
+// The answers: done, a definite no by a guard, a token that is not in force,
+// and a command that the leader does not know.
+const (
+	codeOK      code = "ok"
+	codeRefused code = "refused"
+	codeStale   code = "stale"
+	codeInvalid code = "invalid"
+)
+
+// answer is what is said to a command, once its write is committed.
+type answer struct {
+	Code      code              `json:"code"`
+	ClusterID string            `json:"cluster_id,omitempty"`
+	Lease     *watchdog.Holding `json:"lease,omitempty"`
+	Refusal   *watchdog.Refusal `json:"refusal,omitempty"`
+	Reason    string            `json:"reason,omitempty"`
+	Index     uint64            `json:"index,omitempty"` // of the entry that gave this answer
+	// Primary is the leader's record, where it was asked to confirm or to switch that. No copy keeps it.
+	Primary *primacy `json:"primary,omitempty"`
+}
+
+func refused(guard, reason string) answer {
+	return answer{Code: codeRefused, Refusal: &watchdog.Refusal{Guard: guard, Reason: reason}}
+}
+
+func invalid(reason string) answer { return answer{Code: codeInvalid, Reason: reason} }
+
+// randomHex returns n random bytes in hex.
+func randomHex(n int) string {
+	b := make([]byte, n)
+	_, _ = rand.Read(b) // never fails, by its contract since Go 1.24
+	return hex.EncodeToString(b)
+}
+
+// What one sidecar asks another, and the answers: JSON over the mutual TLS port.
+const (
+	askCommand = "command" // propose this command, if you lead
+	askStatus  = "status"  // who are you, what do you hold?
+	askJoin    = "join"    // add me to the group, if you lead
+)
+
+// maxBody bounds a request and an answer, in bytes.
+const maxBody = 1 << 20
+
+type question struct {
+	Ask     string   `json:"ask"`
+	Cluster string   `json:"cluster"`
+	Edition int      `json:"edition,omitempty"` // of who asks; absent before the document
+	Command *command `json:"command,omitempty"`
+	Join    *joiner  `json:"join,omitempty"`
+}
+
+// joiner is a node that wants to be a member.
+type joiner struct {
+	RaftID      string `json:"raft_id"`
+	PeerAddress string `json:"peer_address"`
+}
+
+type reply struct {
+	Answer *answer `json:"answer,omitempty"`
+	Status *status `json:"status,omitempty"`
+	// NotLeader says that nothing was done; Leader is then the peer address of
+	// the leader, as far as the node knows one.
+	NotLeader bool   `json:"not_leader,omitempty"`
+	Leader    string `json:"leader,omitempty"`
+	// Unknown says that the command may yet be committed.
+	Unknown string `json:"unknown,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+// status is what a node says of itself, to form a cluster and to lead it.
+type status struct {
+	Name        string   `json:"name"`
+	Cluster     string   `json:"cluster"`
+	ClusterID   string   `json:"cluster_id"`
+	RaftID      string   `json:"raft_id"`
+	PeerAddress string   `json:"peer_address"`
+	Join        []string `json:"join"` // sorted
+	// Means are the members that Join names, as this node finds them; absent until all of
+	// them are there.
+	Means     []string `json:"means,omitempty"`
+	Empty     bool     `json:"empty"`
+	Leader    string   `json:"leader"` // peer address
+	LastIndex uint64   `json:"last_index"`
+	Edition   int      `json:"edition,omitempty"`
+	records            // the primary and the settings as its copy has them
+	Count     *count   `json:"count,omitempty"`
+	// Where a majority is lost: how new its log is, and whether it forms a new group.
+	LastTerm uint64 `json:"last_term,omitempty"`
+	Founding bool   `json:"founding,omitempty"`
+}

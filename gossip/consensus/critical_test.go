@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+)
+
+func TestCriticalLeaseNeverExpires(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		lead := g.leader()
+		holder := g.other(lead)
+		l := g.mustAcquire(holder, "a", lead)
+		if err := l.EnterCritical(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range three() {
+			if n != holder {
+				g.net.cut(holder, n)
+			}
+		}
+		time.Sleep(50 * time.Second)
+		if g.node(lead).State().Breaker.Open {
+			t.Error("breaker open before critical_max")
+		}
+		time.Sleep(30 * time.Second)
+		s := g.node(lead).State()
+		if !s.Breaker.Open || s.Lease == nil || s.Lease.Phase != watchdog.PhaseCritical {
+			t.Errorf("after critical_max: breaker %+v, lease %+v", s.Breaker, s.Lease)
+		}
+		if err := l.Context().Err(); err != nil {
+			t.Errorf("the context of a critical lease died: %v", err)
+		}
+		g.net.mend()
+		g.until("contact", func() bool { return g.node(holder).State().Quorum })
+		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAckEndsAnOverdueLease(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		lead := g.leader()
+		holder := g.other(lead)
+		l := g.mustAcquire(holder, "a", lead)
+		if err := l.EnterCritical(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		g.stop(holder)
+		g.until("breaker", func() bool { return g.node(lead).State().Breaker.Open })
+		if err := g.node(lead).Ack(t.Context(), "ann"); err != nil {
+			t.Fatal(err)
+		}
+		if s := g.node(lead).State(); s.Breaker.Open || s.Lease != nil {
+			t.Errorf("after ack: %+v %+v", s.Breaker, s.Lease)
+		}
+		g.start(holder)
+		g.until("back", func() bool { return g.node(holder).State().Quorum })
+		if err := g.node(holder).Conclude(t.Context(), l.Token(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			t.Errorf("conclude: %v", err)
+		}
+		if s := g.node(g.leader()).State(); s.Breaker.Open || s.History[0].Outcome != watchdog.Healed {
+			t.Errorf("concluded: %+v %+v", s.Breaker, s.History[0])
+		}
+	})
+}
+
+// TestCriticalAgainIsAskedAgain: a holder that was cut off in stop does not hear that an
+// ack has ended its lease, and that another node is critical now. It must not go by what
+// it was told before.
+func TestCriticalAgainIsAskedAgain(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		lead := g.leader()
+		holder := g.other(lead)
+		next := g.other(lead, holder)
+		l := g.mustAcquire(holder, "a", lead)
+		for range 2 {
+			if err := l.EnterCritical(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.net.cut(holder, lead)
+		g.net.cut(holder, next)
+		g.until("breaker", func() bool { return g.node(lead).State().Breaker.Open })
+		if err := g.node(lead).Ack(t.Context(), "ann"); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.mustAcquireEventually(next, "b", lead).EnterCritical(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		g.net.mend()
+		g.until("contact", func() bool { return g.node(holder).State().Quorum })
+		if err := l.EnterCritical(t.Context()); !errors.Is(err, watchdog.ErrLeaseLost) {
+			t.Errorf("two nodes are critical: %v", err)
+		}
+		if l.Context().Err() == nil {
+			t.Error("the lease that an ack ended is held for valid")
+		}
+	})
+}

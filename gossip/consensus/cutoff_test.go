@@ -1,0 +1,70 @@
+package consensus
+
+import (
+	"testing"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// near says that a stamp is at most so far from a time.
+func near(s state.Stamp, at time.Time, d time.Duration) bool {
+	return !s.IsZero() && s.Sub(at).Abs() <= d
+}
+
+// TestStateOfOneCutOff: it says when it last heard of a leader, for as long as the
+// cut lasts, and holds no lease for valid that must have expired; the others do not
+// notice, nor does it once it is back.
+func TestStateOfOneCutOff(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		lead := g.leader()
+		holder := g.other(lead)
+		alone := g.other(lead, holder)
+		g.mustAcquire(holder, "a", lead)
+		time.Sleep(20 * time.Second)
+		if s := g.node(alone).State(); s.InForce() == nil || !s.Lapsed.IsZero() || !near(s.Heard, time.Now(), 2*time.Second) {
+			t.Errorf("in touch: %+v", s)
+		}
+		g.net.cut(alone, lead)
+		g.net.cut(alone, holder)
+		cut := time.Now()
+		g.until("no quorum", func() bool { return !g.node(alone).State().Quorum })
+		for range 3 {
+			time.Sleep(20 * time.Second)
+			s := g.node(alone).State()
+			if s.Lease == nil || s.InForce() != nil || !near(s.Lapsed, cut.Add(6*time.Second), 2*time.Second) {
+				t.Errorf("the lease lapsed at %s, the cut was at %s: %+v", s.Lapsed, cut, s.Lease)
+			}
+			if !near(s.Heard, cut, 2*time.Second) {
+				t.Errorf("a leader was heard of at %s, the cut was at %s", s.Heard, cut)
+			}
+		}
+		if s := g.node(holder).State(); s.InForce() == nil {
+			t.Errorf("the others lost the lease from sight: %+v", s)
+		}
+		g.stop(alone)
+		time.Sleep(time.Second)
+		g.start(alone)
+		began := time.Now()
+		time.Sleep(30 * time.Second)
+		if s := g.node(alone).State(); s.Quorum || !near(s.Heard, began, time.Second) {
+			t.Errorf("restarted at %s while it is cut off: %+v", began, s)
+		}
+		g.net.mend()
+		g.until("in touch again", func() bool { s := g.node(alone).State(); return s.Quorum && s.InForce() != nil })
+		if s := g.node(alone).State(); !near(s.Heard, time.Now(), 2*time.Second) {
+			t.Errorf("back in touch: %+v", s)
+		}
+	})
+}
+
+// TestNewClusterHeardOfNobody: one that waits for its nodes was never in touch.
+func TestNewClusterHeardOfNobody(t *testing.T) {
+	bare(t, three(), func(t *testing.T, g *group) {
+		g.start("db1")
+		time.Sleep(time.Minute)
+		if s := g.node("db1").State(); s.Quorum || !s.Heard.IsZero() {
+			t.Errorf("state %+v", s)
+		}
+	})
+}

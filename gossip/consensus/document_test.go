@@ -1,0 +1,225 @@
+package consensus
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+)
+
+// decided has the machine judge a command, and returns the write without applying it.
+func decided(t *testing.T, m *machine, c command) *write {
+	t.Helper()
+	c.V, c.Req = commandVersion, randomHex(4)
+	w, _, err := m.doc.decide(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+// TestOnlyOneOfTwoVerdictsCounts: both were reached by the same document.
+func TestOnlyOneOfTwoVerdictsCounts(t *testing.T) {
+	m := newWorld(t).machine()
+	first := decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
+	second := decided(t, m, command{Op: opAcquire, Node: "db3", TTL: time.Minute, Request: request("b")})
+	for i, w := range []*write{first, second, first} {
+		if taken := m.Apply(logOf(uint64(10+i), entry{w})); taken != (i == 0) {
+			t.Errorf("write %d is taken: %v", i, taken)
+		}
+	}
+	if m.state.Lease.Holder != "db2" || len(m.state.History) != 1 || m.unfit != nil {
+		t.Errorf("%+v, %v", m.state, m.unfit)
+	}
+}
+
+// TestWhatALaterReleaseWroteIsKept: its keys, and its fields in the values that stay as they are,
+// by copies, leaders and snapshots.
+func TestWhatALaterReleaseWroteIsKept(t *testing.T) {
+	m := newWorld(t).machine()
+	later := values{
+		"switch": json.RawMessage(`{"to":"db2"}`), "accepted": json.RawMessage(`{"node":"db1","why":"later"}`),
+		fmt.Sprintf(numbered, recordKeys, 1): json.RawMessage(`{"id":"old","token":1,"outcome":"healed","placed":3}`),
+	}
+	m.Apply(logOf(10, entry{&write{Was: m.doc.Index, Set: later}}))
+	m = restored(t, m)
+	m.Apply(logOf(11, entry{decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})}))
+	m.Apply(logOf(12, entry{decided(t, m, command{Op: opRelease, Node: "db2", Token: m.state.LastToken, Record: &watchdog.Record{Outcome: watchdog.Healed}})}))
+	m = restored(t, m)
+	for key, value := range later {
+		if got := m.doc.Keys[key]; string(got) != string(value) {
+			t.Errorf("%s is %s", key, got)
+		}
+	}
+	if s := m.state; s.Lease != nil || len(s.History) != 2 || s.History[0].Outcome != watchdog.Healed || s.History[1].ID != "old" {
+		t.Errorf("%+v", s)
+	}
+}
+
+// TestAWriteIsAsSmallAsItsChange: however long the history is, and the document stays bounded.
+func TestAWriteIsAsSmallAsItsChange(t *testing.T) {
+	w := newWorld(t)
+	w.quick = true
+	for i := range maxHistory + 2 {
+		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, Error: strings.Repeat("x", maxTextBytes)})
+	}
+	token, m := w.grant("db2", "a"), w.machine()
+	whole := len(logOf(0, m.doc).Data)
+	for _, c := range []command{{Op: opRenew}, {Op: opRelease, Record: &watchdog.Record{Outcome: watchdog.Healed}}} {
+		c.Node, c.Token = "db2", token
+		if size := len(logOf(0, entry{decided(t, m, c)}).Data); size > whole/50 {
+			t.Errorf("%s takes %d bytes, the document %d", c.Op, size, whole)
+		}
+	}
+	if n := len(m.doc.Keys); n > maxHistory+maxSeen+16 {
+		t.Errorf("%d keys: %v", n, slices.Sorted(maps.Keys(m.doc.Keys)))
+	}
+}
+
+// alike waits until all running nodes have the same document.
+func (g *group) alike() {
+	g.t.Helper()
+	g.until("all copies are alike", func() bool {
+		var docs []string
+		for _, name := range g.names {
+			if g.node(name) != nil {
+				m := g.copyOf(name)
+				m.mu.Lock()
+				docs = append(docs, string(logOf(0, m.doc).Data))
+				m.mu.Unlock()
+			}
+		}
+		return len(slices.Compact(docs)) == 1
+	})
+}
+
+// struck runs a test with a group whose leader does something once, between judging and writing.
+func struck(t *testing.T, test func(t *testing.T, g *group, next *atomic.Pointer[func()])) {
+	t.Helper()
+	bare(t, three(), func(t *testing.T, g *group) {
+		var next atomic.Pointer[func()]
+		for _, s := range g.seats {
+			s.tune = func(o *Options) {
+				o.TTL, o.Heartbeat = 5*time.Minute, time.Second
+				o.judged = func() {
+					if do := next.Swap(nil); do != nil {
+						(*do)()
+					}
+				}
+			}
+		}
+		g.startAll()
+		g.changedOver()
+		test(t, g, &next)
+	})
+}
+
+// TestLeaderDiesBetweenJudgingAndWriting: nothing was done, and the next one judges anew.
+func TestLeaderDiesBetweenJudgingAndWriting(t *testing.T) {
+	struck(t, func(t *testing.T, g *group, next *atomic.Pointer[func()]) {
+		lead := g.leader()
+		holder := g.other(lead)
+		var dying sync.WaitGroup
+		defer dying.Wait()
+		next.Store(new(func() {
+			dying.Go(func() { g.stop(lead) })
+			time.Sleep(time.Second)
+		}))
+		l := g.mustAcquire(holder, "a", g.other(lead, holder))
+		if s := g.node(g.leader()).State(); g.leader() == lead || s.Lease.Token != l.Token() || len(s.History) != 1 || len(s.Attempts.Charges) != 1 {
+			t.Errorf("%s had judged; now %+v", lead, s)
+		}
+	})
+}
+
+// TestOldVerdictOfALeaderThatLeadsAgain: it froze with a grant in its hand, and another has given
+// the lease away meanwhile.
+func TestOldVerdictOfALeaderThatLeadsAgain(t *testing.T) {
+	struck(t, func(t *testing.T, g *group, next *atomic.Pointer[func()]) {
+		lead := g.leader()
+		holder := g.other(lead)
+		next.Store(new(func() {
+			g.handOver(lead, holder)
+			g.mustAcquire(holder, "b", lead)
+			g.handOver(g.leader(), lead)
+			g.until("it leads again", func() bool { return g.node(lead).State().IsLeader })
+		}))
+		_, err := g.acquire(lead, "a", holder)
+		if no, ok := errors.AsType[*watchdog.Refusal](err); !ok || no.Guard != "lease" {
+			t.Errorf("%s has the lease, and %s is told: %v", holder, lead, err)
+		}
+		g.alike()
+	})
+}
+
+// TestNextLeaderGivesTheFirstAnswer: though it would judge otherwise by now.
+func TestNextLeaderGivesTheFirstAnswer(t *testing.T) {
+	struck(t, func(t *testing.T, g *group, _ *atomic.Pointer[func()]) {
+		lead := g.leader()
+		asker := g.node(g.other(lead))
+		c := command{Op: opAcquire, Req: "once", TTL: time.Minute, Request: request("a")}
+		c.Request.Donor = lead
+		first, _, err := asker.submit(t.Context(), c)
+		if err != nil || first.Code != codeOK {
+			t.Fatal(first, err)
+		}
+		if err := asker.Conclude(t.Context(), first.Lease.Token, watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			t.Fatal(err)
+		}
+		g.stop(lead)
+		again, _, err := asker.submit(t.Context(), c)
+		if again.Index = first.Index; err != nil || !reflect.DeepEqual(again, first) || g.node(g.leader()).State().Lease != nil {
+			t.Errorf("%+v, %v; at first %+v", again, err, first)
+		}
+	})
+}
+
+// TestOneCommandAtATime: none that is asked for at once is lost, or written in vain.
+func TestOneCommandAtATime(t *testing.T) {
+	struck(t, func(t *testing.T, g *group, _ *atomic.Pointer[func()]) {
+		const many = 20
+		inst, done := g.node(g.leader()).instance()
+		defer done()
+		before := inst.raft.LastIndex()
+		var asking sync.WaitGroup
+		for i := range many {
+			asking.Go(func() {
+				if err := g.node(g.names[i%3]).Pause(t.Context(), watchdog.Pause{Reason: fmt.Sprint(i)}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		asking.Wait()
+		if pauses, entries := len(g.node("db1").State().Pauses), inst.raft.LastIndex()-before; pauses != many || entries > 2*many { // each with its nudge
+			t.Errorf("%d pauses by %d entries", pauses, entries)
+		}
+	})
+}
+
+// TestValueThatCannotBeRead: the copy takes it as all do, says so, and judges by nothing older.
+func TestValueThatCannotBeRead(t *testing.T) {
+	w := newWorld(t)
+	token, m := w.grant("db2", "a"), w.machine()
+	lease := m.doc.Keys["lease"]
+	if taken := m.Apply(logOf(10, entry{&write{Was: m.doc.Index, Set: values{"lease": json.RawMessage(`["db2","db3"]`)}}})); taken != true {
+		t.Fatal("not taken")
+	}
+	for _, m := range []*machine{m, restored(t, m)} {
+		if _, _, err := m.judge(command{Op: opTick}, time.Now); err == nil || !strings.Contains(err.Error(), "cannot read the cluster state and must be upgraded") || m.check("", "c1", token, "db2") == nil {
+			t.Errorf("it judges, or vouches for the token: %v", err)
+		}
+		m.Apply(logOf(11, entry{&write{Was: 10, Set: values{"lease": lease}}}))
+		if err := m.check("", "c1", token, "db2"); err != nil || len(m.state.History) != 1 {
+			t.Errorf("once it can be read again: %v, %+v", err, m.state)
+		}
+	}
+}

@@ -1,0 +1,326 @@
+package consensus
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// This is the door for earlier releases. Their log has commands, which every copy judges by
+// itself, and so has that of a group with one of them among its members. When the last member can
+// keep a document the group changes over to that, and keeps them out from then on.
+//
+// Such commands must come to what they came to then, whatever becomes of today's rules:
+// TestLogsOfReleases holds that.
+
+// Editions, as a sidecar tells its own; 6f51567 tells none.
+const (
+	secondRules = 2 // 04993f3
+	lastRules   = 5 // 9dedbcf
+	documents   = 8 // and all later releases
+)
+
+// Operations that end with the change-over.
+const (
+	opAdopt  op = "adopt"
+	opAmend  op = "amend-rules"
+	opChange op = "change-over" // in no log
+)
+
+// standstill is what an earlier release finds in the place of the change-over, and of a later
+// snapshot. It does not know what is agreed on since, and so must grant nothing.
+var standstill = watchdog.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
+
+// earlierEntry is a command as the log has it. With Begin it is the change-over.
+type earlierEntry struct {
+	command
+	Begin *begin `json:"begin,omitempty"`
+}
+
+// begin is the first document. Copies may have differed until then, so it has all keys. It
+// counts if it came into the log in the term in which it was made.
+type begin struct {
+	Term uint64 `json:"term"`
+	Keys values `json:"keys"`
+}
+
+// image is a snapshot, of any release.
+type image struct {
+	Version int `json:"version"`
+	Edition int `json:"edition,omitempty"`
+	ledger
+	Document *document `json:"document,omitempty"`
+}
+
+const imageVersion = 1
+
+func (m *machine) image() image {
+	if m.doc.Index == 0 {
+		return image{Version: imageVersion, Edition: m.rules, ledger: *m.state}
+	}
+	return image{Version: imageVersion, ledger: ledger{Pauses: []watchdog.Pause{standstill}}, Document: &m.doc}
+}
+
+// readImage refuses a snapshot that it does not understand.
+func readImage(b []byte) (*image, error) {
+	i := &image{ledger: *newLedger()}
+	if err := json.Unmarshal(b, i); err != nil {
+		return nil, fmt.Errorf("read lease snapshot: %w", err)
+	}
+	if i.Version != imageVersion {
+		return nil, fmt.Errorf("read lease snapshot: version %d, this build reads %d", i.Version, imageVersion)
+	}
+	i.translate()
+	return i, nil
+}
+
+// translate finds what earlier releases have kept in their sentences alone.
+func (s *ledger) translate() {
+	for i, r := range s.History { // which has the rebuild under way, too
+		if w := (work{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
+			s.OpenFor = w
+		}
+		s.History[i].Expired = r.Expired || r.Outcome == watchdog.Cancelled && r.Error == lost
+	}
+}
+
+// applyEarlier is Apply for what is no write. After the change-over a command counts no more.
+func (m *machine) applyEarlier(l *raft.Log) any {
+	var e earlierEntry
+	switch err := json.Unmarshal(l.Data, &e); {
+	case err != nil:
+		return invalid("unreadable command")
+	case e.Begin != nil && e.Begin.Term == l.Term:
+		m.open(document{Index: l.Index, Keys: e.Begin.Keys})
+		return true
+	case e.Begin != nil || m.doc.Index != 0:
+		return false
+	}
+	return m.state.once(l.Index, e.command, func() answer {
+		m.state.Clock = max(m.state.Clock, e.At) // the largest time stayed, also a wrong one
+		if m.rules < secondRules {
+			return m.byFirstRules(l.Index, e.command)
+		}
+		return m.byLaterRules(l.Index, e.command)
+	})
+}
+
+// byLaterRules is where 04993f3 and 9dedbcf differ from today.
+func (m *machine) byLaterRules(index uint64, c command) answer {
+	s := m.state
+	switch {
+	case c.Op == opAdopt:
+		return s.adopt(index, c)
+	case c.Op == opAmend:
+		if c.Edition >= lastRules {
+			s.recall(records{c.Removed, c.Primary, c.Config}, c.At)
+		}
+		m.rules = max(m.rules, c.Edition)
+		return answer{Code: codeOK}
+	case m.lacks(c.Op):
+		return answer{Code: codeStale}
+	case c.Op == opAcquire && c.Request != nil:
+		c.Request.Joins = c.Request.Joins && m.rules >= lastRules
+	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
+		s.Pauses = slices.DeleteFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Node == cut(c.Pause.Node) })
+		c.TTL = 0
+	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
+		if c.Primary.Former = nil; c.Primary.By != "" {
+			c.Was = s.Primary.place()
+		}
+	}
+	a := s.run(index, c)
+	if i := slices.IndexFunc(s.Removed, func(r removal) bool { return r.Index == index }); i >= 0 {
+		s.Removed[i].KeyFrom = 0 // until opAmend
+	}
+	return a
+}
+
+// byFirstRules is where 6f51567 differs from those.
+func (m *machine) byFirstRules(index uint64, c command) answer {
+	s := m.state
+	if c.Op == opExpire {
+		return s.lapse(c, watchdog.Record{Outcome: watchdog.Failed, Error: "lost"})
+	}
+	charges, openFor, held := s.Charges, s.OpenFor, s.holds(c)
+	if c.Op == opRelease {
+		s.OpenFor = work{} // no end of a rebuild closed the breaker
+		defer func() { s.OpenFor = openFor }()
+	}
+	a := m.byLaterRules(index, c)
+	switch {
+	case c.Op == opRelease && !held: // a late one gave nothing back
+		s.Charges = charges
+	case c.Op == opAcquire && a.Code == codeOK: // a rebuild began with its last lease
+		s.History[0].Started = s.Lease.Since
+	}
+	return a
+}
+
+// adopt is asked by a sidecar that starts and finds a rebuild in its journal: it takes up a
+// critical lease, and releases one that was still copying.
+func (s *ledger) adopt(index uint64, c command) answer {
+	if !s.holds(c) || s.Lease.ID != c.ID {
+		return answer{Code: codeStale}
+	}
+	if s.Lease.Phase != watchdog.PhaseCritical {
+		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: "the sidecar was restarted"})
+		return answer{Code: codeStale}
+	}
+	return s.renew(index, c)
+}
+
+// lacks says that the group goes by rules that have no such operation.
+func (m *machine) lacks(o op) bool {
+	return m.doc.Index == 0 && (o == opSwitch || m.rules < lastRules && (o == opPrimary || o == opConfigure))
+}
+
+// waitsFor is lacks for who does not hold the machine's lock.
+func (m *machine) waitsFor(o op) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lacks(o)
+}
+
+// entryBefore is what the leader writes for a command before the change-over.
+func (m *machine) entryBefore(c command) (earlierEntry, error) {
+	if c.Op != opChange {
+		return earlierEntry{command: c}, nil
+	}
+	s := newLedger()
+	if err := recode(m.state, s); err != nil {
+		return earlierEntry{}, fmt.Errorf("upgrade the Raft log format: %w", err)
+	}
+	for i := range s.Seen {
+		s.Seen[i].Serial = uint64(i)
+	}
+	s.recall(c.known, c.At)
+	// Nobody is to wait for a clock that was once ahead.
+	s.retime(func(at int64) int64 { return min(at, c.At) })
+	s.redate(min(0, c.At-s.Clock), c.At)
+	s.Clock = c.At
+	keys, err := s.values()
+	return earlierEntry{command{V: c.V, Req: c.Req, Op: opPause, At: c.At, Node: c.Node, Pause: &standstill}, &begin{c.term, keys}}, err
+}
+
+// joined is a pause that also stands for the one that it replaces before the change-over.
+func joined(p watchdog.Pause, others []watchdog.Pause) watchdog.Pause {
+	for _, old := range others {
+		if old.Node != p.Node {
+			continue
+		}
+		p.Until = slices.MinFunc([]watchdog.Pause{p, old}, longestFirst).Until
+		if old.By == p.By && strings.HasPrefix(old.Reason+";", p.Reason+";") {
+			p.Reason = old.Reason
+		} else {
+			p.Reason += "; and by " + old.By + ": " + old.Reason
+		}
+	}
+	return p
+}
+
+// changeOver is done by the leader, by what all members have just said. Where one cannot, it does
+// what a leader of 9dedbcf would: the group goes by its rules once all know them, and a new gossip
+// key is used unless one says that it does not.
+func (n *Node) changeOver(ctx context.Context, inst *instance, all map[raft.ServerID]said) {
+	if inst.machine.keepsDocument() {
+		return
+	}
+	least, silent := n.opts.edition, false
+	for _, is := range all {
+		if silent = silent || is.status == nil; is.status != nil {
+			least = min(least, is.status.Edition)
+		}
+	}
+	own, known := inst.machine.records(), n.known()
+	founded, _ := inst.machine.foundedNow() // the other survivors are no members yet
+	behind := own.Primary.place() < known.Primary.place() || own.Config.place() < known.Config.place()
+	switch first := inst.machine.waitsFor(opPrimary); {
+	case least >= documents && !silent && founded == 0:
+		if n.propose(ctx, inst, command{Op: opChange}) {
+			n.log.Info("upgraded the Raft log format; sidecars of older releases can no longer join")
+		}
+	case least >= lastRules && (first && !silent || !first && (behind || n.removed.keyWaits())):
+		n.propose(ctx, inst, command{Op: opAmend, Edition: lastRules, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
+	}
+}
+
+// keyWaits says that a new gossip key is not used yet.
+func (r *removals) keyWaits() bool {
+	return slices.ContainsFunc(r.all(), func(r removal) bool { return r.Key != "" && r.KeyFrom == 0 })
+}
+
+// keptOutFor is how long a sidecar is named after it was last turned away.
+const keptOutFor = 30 * time.Second
+
+// laggards are the members of earlier releases, as far as this node knows.
+type laggards struct {
+	mu      sync.Mutex
+	awaited []string             // before the change-over; those that do not answer, too
+	keptOut map[string]time.Time // after it
+}
+
+// await notes who keeps the group from changing over.
+func (l *laggards) await(all map[raft.ServerID]said) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.awaited = nil
+	for id, is := range all {
+		if is.status == nil || is.status.Edition < documents {
+			l.awaited = append(l.awaited, nameOf(id))
+		}
+	}
+}
+
+// named are those that the group waits for, or those that it keeps out, sorted.
+func (l *laggards) named(changedOver bool) (awaited, keptOut []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !changedOver {
+		return slices.Compact(slices.Sorted(slices.Values(l.awaited))), nil
+	}
+	for node, at := range l.keptOut {
+		if time.Since(at) < keptOutFor {
+			keptOut = append(keptOut, node)
+		}
+	}
+	slices.Sort(keptOut)
+	return nil, keptOut
+}
+
+// letIn refuses a sidecar of an earlier release once the group has changed over. It would take
+// writes for invalid commands, stand still, and might be elected.
+func (n *Node) letIn(node string, earlier bool) error {
+	n.laggards.mu.Lock()
+	defer n.laggards.mu.Unlock()
+	if !earlier || !n.changedOver.Load() {
+		delete(n.laggards.keptOut, node)
+		return nil
+	}
+	if time.Since(n.laggards.keptOut[node]) >= keptOutFor {
+		n.log.Warn("rejected a sidecar that runs an older release; upgrade it", "member", node)
+	}
+	n.laggards.keptOut[node] = time.Now()
+	return errors.New(state.KeptOutText(node))
+}
+
+// notYet says why an operator's command has to wait for members of earlier releases.
+func (n *Node) notYet(o op) error {
+	inst, done := n.instance()
+	defer done()
+	awaited, _ := n.laggards.named(n.changedOver.Load())
+	if inst == nil || len(awaited) == 0 || !inst.machine.waitsFor(o) {
+		return nil
+	}
+	return fmt.Errorf("not available yet: %s", state.AwaitedText(awaited))
+}

@@ -1,0 +1,342 @@
+package consensus
+
+import (
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"pgregory.net/rapid"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+var recordings = flag.String("lease.recorded", "testdata", "where the logs of the releases are")
+
+// recorded is a command that a release has judged; testdata/record_test.go makes them.
+type recorded struct {
+	Index    uint64          `json:"index"`
+	Data     json.RawMessage `json:"data"`
+	Answer   answer          `json:"answer"`
+	Snapshot json.RawMessage `json:"snapshot"` // after it, now and then
+}
+
+func recordedRuns(t *testing.T, release string) (runs [][]recorded) {
+	t.Helper()
+	f, err := os.Open(filepath.Join(*recordings, release+".json.gz"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	z, err := gzip.NewReader(f)
+	if err == nil {
+		err = json.NewDecoder(z).Decode(&runs)
+	}
+	if err != nil || len(runs) == 0 {
+		t.Fatal(len(runs), err)
+	}
+	return runs
+}
+
+// TestLogsOfReleases: each command gets the answer that the release gave, and leads to the state
+// of its snapshots, from the beginning or from one of those. The change-over keeps all of it.
+func TestLogsOfReleases(t *testing.T) {
+	for _, release := range []string{"6f51567", "04993f3", "9dedbcf"} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			for i, run := range recordedRuns(t, release) {
+				m := newMachine(newRemembered(&removals{}))
+				for _, e := range run {
+					a, _ := m.Apply(&raft.Log{Index: e.Index, Data: e.Data}).(answer)
+					if !reflect.DeepEqual(verdict(a), verdict(e.Answer)) {
+						t.Fatalf("run %d, %s: %+v, and then it was %+v", i, e.Data, verdict(a), verdict(e.Answer))
+					}
+					if e.Snapshot == nil {
+						continue
+					}
+					if where := differs(t, m.image(), e.Snapshot); where != "" {
+						t.Fatalf("run %d, at %d: %s", i, e.Index, where)
+					}
+					if i%2 == 1 {
+						m = machineOf(t, e.Snapshot)
+					}
+				}
+				changeKeepsAll(t, m, run[len(run)-1].Index+1)
+			}
+		})
+	}
+}
+
+// verdict is an answer without its words.
+func verdict(a answer) []any {
+	out := []any{a.Code, a.ClusterID}
+	if a.Lease != nil {
+		out = append(out, *a.Lease)
+	}
+	if a.Refusal != nil {
+		out = append(out, a.Refusal.Guard)
+	}
+	return out
+}
+
+// differs says where got does not have what a release had, but for the words of refusals and breaker.
+func differs(t rapid.TB, got, want any) string {
+	t.Helper()
+	var a, b any
+	if err := errors.Join(recode(got, &a), recode(want, &b)); err != nil {
+		t.Fatal(err)
+	}
+	return lacking(a, b, "")
+}
+
+func lacking(got, want any, path string) string {
+	switch want := want.(type) {
+	case map[string]any:
+		got, _ := got.(map[string]any)
+		for key, value := range want {
+			if where := lacking(got[key], value, path+"."+key); where != "" {
+				return where
+			}
+		}
+	case []any:
+		got, _ := got.([]any)
+		if len(got) != len(want) {
+			return fmt.Sprintf("%s is %v, and was %v", path, got, want)
+		}
+		for i := range want {
+			if where := lacking(got[i], want[i], path); where != "" {
+				return where
+			}
+		}
+	default:
+		if list, ok := got.([]any); !(ok && len(list) == 0) && got != want && !strings.HasSuffix(path, "refusal.reason") && path != ".breaker.reason" {
+			return fmt.Sprintf("%s is %v, and was %v", path, got, want)
+		}
+	}
+	return ""
+}
+
+func changeKeepsAll(t *testing.T, m *machine, index uint64) {
+	t.Helper()
+	before := *m.state
+	data, _, err := m.judge(command{V: commandVersion, Req: "change", Op: opChange, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m.Apply(&raft.Log{Index: index, Term: 8, Data: data}) != false || m.Apply(&raft.Log{Index: index + 1, Term: 7, Data: data}) != true {
+		t.Fatal("the change-over counts in another term, or not in its own")
+	}
+	for i := range before.Seen {
+		before.Seen[i].Serial = uint64(i)
+	}
+	before.recall(records{}, before.Clock)
+	if after := restored(t, m); differs(t, after.state, before) != "" || after.state.Breaker != before.Breaker || !after.changedOver.Load() {
+		t.Fatalf("after the change-over %s", differs(t, after.state, before))
+	}
+}
+
+// TestSentencesOfAnEarlierSnapshot: it has only these for why the breaker is open, and for a lease
+// that expired.
+func TestSentencesOfAnEarlierSnapshot(t *testing.T) {
+	s := machineOf(t, []byte(`{"version":1,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
+		"history":[{"node":"db2","id":"r2"},{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`)).state
+	if s.OpenFor != s.Lease.work() || !s.History[1].Expired || s.History[2].Expired {
+		t.Errorf("%+v", s)
+	}
+}
+
+// TestEarlierReleaseStandsStill: where it gets as far as the change-over, or a snapshot after it,
+// it grants nothing. What it writes all the same does not count.
+func TestEarlierReleaseStandsStill(t *testing.T) {
+	m := newMachine(newRemembered(&removals{}))
+	m.Apply(logOf(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"}))
+	byLog := restored(t, m)
+	data, _, err := m.judge(command{V: commandVersion, Req: "change", Op: opChange}, time.Now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Apply(&raft.Log{Index: 2, Data: data})
+	var asItReads command
+	var image image
+	if err := errors.Join(json.Unmarshal(data, &asItReads), recode(m.image(), &image)); err != nil {
+		t.Fatal(err)
+	}
+	byLog.Apply(logOf(2, asItReads))
+	image.Document = nil
+	bySnapshot := machineOf(t, logOf(0, image).Data)
+	bySnapshot.Apply(logOf(2, command{V: commandVersion, Req: "init", Op: opInit, ID: "c2"}))
+	acquire := logOf(3, command{V: commandVersion, Req: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
+	for _, earlier := range []*machine{byLog, bySnapshot} {
+		if a, _ := earlier.Apply(acquire).(answer); a.Refusal == nil || a.Refusal.Guard != "paused" {
+			t.Errorf("%+v", a)
+		}
+	}
+	if m.Apply(acquire) != false || m.state.Lease != nil || len(m.state.Pauses) != 0 {
+		t.Errorf("%+v", m.state)
+	}
+}
+
+// of has nodes be of a release, from their next start on. They are this one's code all the same:
+// they tell that edition, and never change over.
+func (g *group) of(edition int, names ...string) {
+	for _, name := range names {
+		g.seats[name].edition = edition
+	}
+}
+
+func (g *group) update(name string, edition int) { g.restart(name, edition, 0) }
+
+// formedBy forms the group of nodes of an earlier release.
+func (g *group) formedBy(edition int) {
+	g.t.Helper()
+	g.of(edition, g.names...)
+	var servers []raft.Server
+	for _, name := range g.names {
+		id := g.start(name).id
+		servers = append(servers, raft.Server{ID: id, Address: addressOf(id, peerAddress(name))})
+	}
+	inst, done := g.node(g.names[0]).instance()
+	defer done()
+	if err := inst.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
+		g.t.Fatal(err)
+	}
+	g.leader()
+}
+
+// changedOver waits until every running node keeps the document.
+func (g *group) changedOver() {
+	g.t.Helper()
+	g.until("the group has changed over", func() bool {
+		return !slices.ContainsFunc(g.names, func(name string) bool { return g.node(name) != nil && !g.copyOf(name).keepsDocument() })
+	})
+}
+
+// TestChangeOverWithTheLastMember: dead or alive it is awaited, another may go back until then, and
+// a lease lasts through all of it.
+func TestChangeOverWithTheLastMember(t *testing.T) {
+	bare(t, three(), func(t *testing.T, g *group) {
+		g.formedBy(lastRules)
+		awaited := func(want ...string) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			if s := g.node("db1").State(); !slices.Equal(s.Awaited, want) || g.copyOf("db1").keepsDocument() {
+				t.Fatalf("want %v awaited: %+v", want, s)
+			}
+		}
+		g.update("db1", documents)
+		g.leader()
+		l := g.mustAcquireEventually("db1", "a", "db2")
+		if err := l.EnterCritical(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		g.update("db2", documents)
+		awaited("db3")
+		g.update("db2", lastRules)
+		g.update("db3", documents)
+		awaited("db2")
+		g.stop("db2")
+		awaited("db2")
+		g.update("db2", documents)
+		g.changedOver()
+		if _, err := g.acquire("db3", "b", "db2"); err == nil {
+			t.Fatal("granted twice")
+		}
+		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			t.Fatal(err)
+		}
+		if next := g.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(g.node("db1").State().Awaited) > 0 {
+			t.Errorf("token %d after %d; %+v", next.Token(), l.Token(), g.node("db1").State())
+		}
+	})
+}
+
+// TestNodeThatWentBackAfterwards: it gets no entry, no vote and no lease, also from a member that has
+// just started. It is told why, still hears of the primary, the others name it, and updated it is back.
+func TestNodeThatWentBackAfterwards(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		g.changedOver()
+		time.Sleep(time.Second) // until it is on disk
+		g.stopAll()
+		g.update("db3", lastRules)
+		g.start("db2")
+		time.Sleep(time.Minute)
+		if s := g.node("db2").State(); s.Quorum || !slices.Equal(s.KeptOut, []string{"db3"}) {
+			t.Fatalf("a leader is elected with its vote, or it is not named: %+v", s)
+		}
+		g.start("db1")
+		lead := g.leader()
+		if err := g.node(lead).Pause(t.Context(), watchdog.Pause{Node: "db1"}); err != nil {
+			t.Fatal(err)
+		}
+		for range 3 {
+			time.Sleep(20 * time.Second)
+			if err := g.node(g.leader()).YieldLeadership(t.Context()); err != nil {
+				t.Errorf("the leader hands over to it: %v", err)
+			}
+		}
+		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
+		if err := errors.Join(g.node("db1").Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id", By: "ann"}, nil), g.node("db3").Confirm(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		if s := g.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {
+			t.Errorf("db3: %+v", s)
+		}
+		if _, err := g.acquire("db3", "a", "db2"); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("it asks for the lease: %v", err)
+		}
+		if s := g.node("db1").State(); !slices.Equal(s.KeptOut, []string{"db3"}) {
+			t.Errorf("db1: %+v", s)
+		}
+		g.update("db3", documents)
+		g.alike()
+		g.mustAcquireEventually("db3", "a", "db2")
+		g.until("it is named no more", func() bool { return len(g.node("db1").State().KeptOut) == 0 })
+	})
+}
+
+// TestCopyWithAGap: an earlier release that got past the change-over has left it out of its
+// snapshot. Such a copy says what to do, vouches for no token, does not stay the leader, and never
+// takes the document's place.
+func TestCopyWithAGap(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		g.changedOver()
+		lead := g.leader()
+		behind := g.other(lead)
+		forget := func() *machine {
+			time.Sleep(10 * time.Second)
+			m := g.copyOf(behind)
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.doc, m.state = document{}, newLedger()
+			return m
+		}
+		m := forget()
+		if err := g.node(lead).Pause(t.Context(), watchdog.Pause{Node: "db1"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		if s := g.node(behind).State(); !strings.Contains(s.Unfit, "remove raft/") || s.Refused != "" || s.Quorum {
+			t.Errorf("%+v", s)
+		}
+		if _, err := m.Snapshot(); err == nil || g.found(behind, lead) == nil {
+			t.Error("a snapshot, or a new group, would hide the gap")
+		}
+		g.update(behind, documents)
+		forget() // and no write shows it
+		g.handOver(g.leader(), behind)
+		g.until("it has led, and given up", func() bool { return g.node(behind).restarts.Load() > 0 })
+		if s := g.node(g.leader()).State(); len(s.Pauses) != 1 {
+			t.Errorf("%+v", s)
+		}
+	})
+}

@@ -1,0 +1,101 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// maxFailovers bounds how many failovers are remembered.
+const maxFailovers = 16
+
+// addFailover records a finished failover. A loss that nobody has acknowledged is forgotten last.
+func (s *ledger) addFailover(done state.Switch) {
+	kept := slices.Clone(s.Failovers)
+	if len(kept) >= maxFailovers {
+		forget := len(kept) - 1
+		for i, old := range kept {
+			if !old.Failover.NeedsAck() {
+				forget = i
+			}
+		}
+		kept = slices.Delete(kept, forget, forget+1)
+	}
+	s.Failovers = slices.Insert(kept, 0, done)
+}
+
+// keepUnfinishedLoss records a failover that an operator or a second failover replaces after it has
+// chosen the new primary. What it left behind is lost all the same, unless the old primary is chosen.
+func (s *ledger) keepUnfinishedLoss(was, next *state.PrimaryRecord) {
+	promoting := was.Stage() == state.StageOpening && was.FailedOver() != nil && was.Switch.GivenUp == ""
+	if !promoting || !was.FailedOver().NeedsAck() {
+		return
+	}
+	continues := next.Switch != nil && next.Switch.Begun == was.Switch.Begun
+	if continues || next.Node == was.Switch.From {
+		return
+	}
+
+	unfinished := *was.Switch
+	unfinished.Position, unfinished.Events = "", nil
+	unfinished.Failover = new(*unfinished.Failover)
+	unfinished.Failover.Opened = s.stamp()
+	s.addFailover(unfinished)
+}
+
+// failover finds a finished failover by Switch.Begun; nil if it is not remembered.
+func (s *ledger) failover(begun uint64) *state.Switch {
+	for i := range s.Failovers {
+		if s.Failovers[i].Begun == begun {
+			return &s.Failovers[i]
+		}
+	}
+	return nil
+}
+
+// countLoss records the former primary's count. A loss that has grown must be acknowledged again.
+func (s *ledger) countLoss(_ uint64, c command) answer {
+	done := s.failover(c.Was)
+	if done == nil || c.Missing == nil || done.From != c.Node || done.Failover.Missing.Compared {
+		return answer{Code: codeStale}
+	}
+
+	if c.Missing.Transactions > done.Failover.Missing.Transactions {
+		done.Failover.AckedBy = ""
+	}
+	done.Failover.Missing = *c.Missing
+	return answer{Code: codeOK}
+}
+
+// ackLoss acknowledges a loss, unless it has grown beyond what the operator's node knew.
+func (s *ledger) ackLoss(_ uint64, c command) answer {
+	done := s.failover(c.Was)
+	if done == nil || c.Missing == nil || done.Failover.Missing.Transactions > c.Missing.Transactions {
+		return answer{Code: codeStale}
+	}
+
+	done.Failover.AckedBy = cut(c.Reason)
+	return answer{Code: codeOK}
+}
+
+// CountLoss records how many of this node's transactions a failover left behind.
+func (n *Node) CountLoss(ctx context.Context, failover state.Switch, missing state.Missing) error {
+	c := command{Op: opCountLoss, Was: failover.Begun, Missing: &missing}
+	return n.operate(ctx, "record the failover's missing transactions", c)
+}
+
+// AckLoss records that an operator has seen a failover's data loss.
+func (n *Node) AckLoss(ctx context.Context, failover state.Switch, by string) error {
+	c := command{Op: opAckLoss, Was: failover.Begun, Missing: &failover.Failover.Missing, Reason: by}
+	err := n.operate(ctx, "acknowledge the data loss", c)
+
+	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
+	if group := n.State(); errors.Is(err, watchdog.ErrNoQuorum) && group.Quorum {
+		return fmt.Errorf("the Raft leader %s did not accept the acknowledgement: upgrade resilver on %[1]s if it is older, and try again", group.Leader)
+	}
+	return err
+}

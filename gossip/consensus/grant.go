@@ -1,0 +1,190 @@
+package consensus
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// failuresInRow of one node open the breaker.
+const failuresInRow = 3
+
+// acquire grants the lease, or says which guard refuses it. A repeat by the
+// rebuild's id returns the same grant, renewed: its asker counts its deadline
+// anew.
+func (s *ledger) acquire(serial uint64, c command) answer {
+	req := c.Request
+	if req == nil || req.ID == "" || c.Node == "" || c.TTL <= 0 {
+		return invalid("incomplete acquire")
+	}
+	if g := s.Lease; g != nil && g.ID == req.ID && g.Holder == c.Node && g.Phase == watchdog.PhaseCopying {
+		g.Renewed = serial
+		return s.granted()
+	}
+	if r := s.refusal(c.Node, req); r != nil {
+		return answer{Code: codeRefused, Refusal: r}
+	}
+	token := max(serial, s.LastToken+1)
+	s.LastToken = token
+	s.Lease = &grant{Holding: watchdog.Holding{
+		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
+		Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(),
+	}}
+	s.begin(c.Node, req)
+	return s.granted()
+}
+
+// refusal is the first guard that says no, nil where none does.
+func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
+	no := func(guard, format string, args ...any) *watchdog.Refusal {
+		return &watchdog.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
+	}
+	over := func(guard string) bool { return slices.Contains(req.Override, guard) }
+	switch {
+	case s.ClusterID == "":
+		return no("lease", "the cluster has no id yet")
+	case s.Founded != 0:
+		return no("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
+	case s.Lease != nil:
+		return no("lease", "held by %s for rebuild %s from %s, %s",
+			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
+	case s.Primary != nil && s.Primary.Switching():
+		return no("lease", "%s", s.Primary.Switch.Condition().Words())
+	case slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && !again(r, node) }):
+		return no("lease", "rebuild %s has already ended", req.ID)
+	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
+		return no("donor", "the donor must be another node")
+	}
+	if p := s.pauseOf(node); p != nil {
+		return no("paused", "by %s: %s", p.By, p.Reason)
+	}
+	if req.Trigger == state.TriggerRollback {
+		return nil // it copies nothing, and only an operator asks for it
+	}
+	drill := state.Drill(req.Trigger)
+	if !over("breaker") {
+		if !drill && s.sameAgain(node, req.Cause) {
+			with := req.Cause.Words()
+			if req.Cause.GTID != "" {
+				with += " at " + req.Cause.GTID
+			}
+			s.open(fmt.Sprintf("%s failed again with %s after a rebuild", node, with))
+		}
+		if s.Breaker.Open {
+			return no("breaker", "open: %s", s.Breaker.Reason)
+		}
+	}
+	if drill || req.Joins || slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && r.CopyWaits }) {
+		return nil // it is not charged, or was when its copy was made
+	}
+	now := time.UnixMilli(s.Clock)
+	for _, b := range s.Bounds(req.Budget, node, now) {
+		if b.Full && !over(b.Guard) {
+			return no(b.Guard, "%s", b.Words(node))
+		}
+	}
+	return nil
+}
+
+// again says that a rebuild of this id may begin once more: its grant was given
+// back before anything was done under it, or with a copy that waits.
+func again(r watchdog.Record, node string) bool {
+	return r.Node == node && r.Outcome == watchdog.Cancelled && r.Untouched
+}
+
+// pauseOf is the pause in force for the node.
+func (s *ledger) pauseOf(node string) *watchdog.Pause {
+	for i, p := range s.Pauses {
+		if (p.Node == "" || p.Node == node) && !ended(p, s.Clock) {
+			return &s.Pauses[i]
+		}
+	}
+	return nil
+}
+
+// sameAgain says that the node's last rebuild healed the very error, at the
+// very transaction, that it has again.
+func (s *ledger) sameAgain(node string, cause state.Cause) bool {
+	healed := s.Nodes[node].Healed
+	return cause.GTID != "" && healed != nil && healed.Same(cause)
+}
+
+// open opens the breaker; the first reason stays.
+func (s *ledger) open(reason string) {
+	if s.Breaker.Open {
+		return
+	}
+	s.Breaker = watchdog.Breaker{Open: true, Reason: reason, Since: s.stamp()}
+}
+
+// begin charges the budgets, where it is an attempt at healing, and starts the record.
+func (s *ledger) begin(node string, req *watchdog.Request) {
+	rec := watchdog.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: req.Joins,
+		Donor: req.Donor, Method: req.Method, Token: s.Lease.Token, Started: s.Lease.Since}
+	var before watchdog.Record
+	if i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID }); i >= 0 {
+		before, rec.Started = s.History[i], s.History[i].Started
+		s.History = slices.Delete(s.History, i, i+1)
+	}
+	if before.CopyWaits {
+		s.Move(before.Token, rec.Token)
+	} else {
+		s.Charge(watchdog.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
+	}
+	s.History = slices.Insert(s.History, 0, rec)
+	s.forget()
+}
+
+// forget drops the oldest records. Repairs of rows may be many, and push no rebuild out: what
+// became of those is asked for later.
+func (s *ledger) forget() {
+	scans := 0
+	s.History = slices.DeleteFunc(s.History, func(r watchdog.Record) bool {
+		if r.Trigger == state.TriggerScan {
+			scans++
+		}
+		return r.Trigger == state.TriggerScan && scans > maxScans
+	})
+	if len(s.History) > maxHistory {
+		s.History = slices.Delete(s.History, maxHistory, len(s.History))
+	}
+}
+
+// end closes the lease in force with what its holder, or the leader, says of
+// it.
+func (s *ledger) end(rec watchdog.Record) {
+	g := s.Lease
+	s.Lease = nil
+	rec = s.amend(g.Token, rec)
+	rec.Token = g.Token
+	s.GiveBack(rec)
+	s.Count(rec, s.Clock)
+}
+
+// amend completes rec by what the grant fixed, and puts it in the place of
+// the record that the grant began.
+func (s *ledger) amend(token uint64, rec watchdog.Record) watchdog.Record {
+	i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.Token == token })
+	if i < 0 {
+		return rec
+	}
+	old := s.History[i]
+	rec.ID, rec.Node, rec.Donor, rec.Token, rec.Started = old.ID, old.Node, old.Donor, old.Token, old.Started
+	rec.Trigger, rec.By, rec.Cause, rec.Joins = old.Trigger, old.By, old.Cause, old.Joins
+	if rec.Method == "" {
+		rec.Method = old.Method
+	}
+	if !slices.Contains(watchdog.Results(), rec.Outcome) {
+		rec.Outcome = watchdog.Failed
+	}
+	rec.Error = cut(rec.Error)
+	rec.Ended = s.stamp()
+	if !old.Ended.IsZero() && !old.CopyWaits {
+		rec.Ended = old.Ended
+	}
+	s.History[i] = rec
+	return rec
+}

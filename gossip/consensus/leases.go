@@ -1,0 +1,327 @@
+package consensus
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+const (
+	// operatorTime bounds an operator's command that comes without a deadline.
+	operatorTime = 30 * time.Second
+	// contactMax is how long a donor trusts its copy without a word from a
+	// leader. It outlasts an election.
+	contactMax = 10 * time.Second
+	// maxRecordBytes is what a record may take in the log; guards go first.
+	maxRecordBytes = 64 << 10
+)
+
+// Acquire implements watchdog.Leases. It gives up after a third of the ttl,
+// because the deadline counts from its first sending. A lease that was granted
+// after it gave up is released in the background.
+func (n *Node) Acquire(ctx context.Context, req watchdog.Request) (watchdog.Lease, error) {
+	if req.ID == "" {
+		return nil, errors.New("acquire lease: no rebuild id")
+	}
+	if (req.Donor == "" || req.Donor == n.opts.Name) && req.Trigger != state.TriggerRollback {
+		return nil, &watchdog.Refusal{Guard: "donor", Reason: "the donor must be another node"}
+	}
+	if h := n.holding(req.ID); h != nil && h.usable() {
+		return h, nil
+	}
+	tryCtx, cancel := context.WithTimeout(ctx, n.opts.TTL/3)
+	defer cancel()
+	c := command{Op: opAcquire, Req: "acquire/" + randomHex(8), TTL: n.opts.TTL, Request: &req}
+	sent := n.opts.clock()
+	a, unsure, err := n.submit(tryCtx, c)
+	if err != nil {
+		if unsure {
+			n.giveBack(c)
+		}
+		return nil, fmt.Errorf("acquire lease: %w", err)
+	}
+	if a.Code == codeRefused {
+		return nil, a.Refusal
+	}
+	if a.Code != codeOK || a.Lease == nil {
+		return nil, fmt.Errorf("acquire lease: unexpected response %q", a.Code)
+	}
+	deadline := sent + holderSpan(a.Lease.TTL)
+	if n.opts.clock() >= deadline {
+		n.giveBack(c)
+		return nil, fmt.Errorf("acquire lease: the response came too late: %w", watchdog.ErrLeaseLost)
+	}
+	return n.keep(*a.Lease, a.ClusterID, deadline)
+}
+
+// keep takes a lease into the list of those held, unless this node has begun
+// to give it back: then its end may be committed at any moment. A node that has
+// stopped holds nothing, which says nothing of the lease.
+func (n *Node) keep(l watchdog.Holding, group string, deadline time.Duration) (watchdog.Lease, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.stopped || !n.started {
+		return nil, fmt.Errorf("acquire lease: %w: the sidecar is stopped", watchdog.ErrNoQuorum)
+	}
+	old := n.held[l.Token]
+	if old != nil && old.usable() {
+		return old, nil
+	}
+	if n.spoiled[l.Token] || old != nil && old.isEnding() {
+		return nil, fmt.Errorf("acquire lease: %w: the lease is being released", watchdog.ErrLeaseLost)
+	}
+	h := n.hold(l, group, deadline)
+	n.held[l.Token] = h
+	return h, nil
+}
+
+func (n *Node) holding(id string) *held {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, h := range n.held {
+		if h.id == id {
+			return h
+		}
+	}
+	return nil
+}
+
+func (n *Node) forget(h *held) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.held[h.token] == h {
+		delete(n.held, h.token)
+	}
+}
+
+// giveBack finds out in the background what became of an acquire whose answer
+// never came, and releases its grant unused. It ends at the latest
+// when the lease would have expired.
+func (n *Node) giveBack(c command) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.stopped || !n.started {
+		return
+	}
+	n.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(n.life, n.opts.TTL)
+		defer cancel()
+		a, _, err := n.submit(ctx, c)
+		if err != nil || a.Code != codeOK || a.Lease == nil || !n.spoil(a.Lease.Token) {
+			return
+		}
+		rec := watchdog.Record{Outcome: watchdog.Cancelled, Error: "the rebuild lease was not confirmed in time", Untouched: true}
+		_, _, _ = n.release(ctx, a.Lease.Token, rec) // else it expires
+	})
+}
+
+// spoil marks a grant that will be released unused; false if it is in use.
+func (n *Node) spoil(token uint64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.held[token] != nil {
+		return false
+	}
+	if n.spoiled == nil {
+		n.spoiled = map[uint64]bool{}
+	}
+	n.spoiled[token] = true
+	return true
+}
+
+func (n *Node) release(ctx context.Context, token uint64, rec watchdog.Record) (answer, bool, error) {
+	c := command{Op: opRelease, Req: fmt.Sprintf("release/%d", token), Token: token, Record: fitRecord(rec)}
+	if rec.CopyWaits { // its end may be told by the same token
+		c.Req += "/waits"
+	}
+	return n.submit(ctx, c)
+}
+
+// Conclude implements watchdog.Leases.
+func (n *Node) Conclude(ctx context.Context, token uint64, rec watchdog.Record) error {
+	if _, _, err := n.release(ctx, token, rec); err != nil {
+		return fmt.Errorf("release lease: %w", err)
+	}
+	return nil
+}
+
+// Check implements watchdog.Leases. It also says ErrTokenAhead while no leader
+// has been heard of for ten seconds: this node's copy may be old then.
+func (n *Node) Check(clusterID string, token uint64, holder string) error {
+	return n.check(n.opts.Name, clusterID, token, holder)
+}
+
+// CheckHolder is Check by a node that need not be the donor.
+func (n *Node) CheckHolder(clusterID string, token uint64, holder string) error {
+	return n.check("", clusterID, token, holder)
+}
+
+func (n *Node) check(donor, clusterID string, token uint64, holder string) error {
+	inst, done := n.instance()
+	defer done()
+	if inst == nil || !inst.inTouch() {
+		return watchdog.ErrTokenAhead
+	}
+	return inst.machine.check(donor, clusterID, token, holder)
+}
+
+// inTouch says that this node's copy follows a leader, or is the leader's.
+func (i *instance) inTouch() bool {
+	if i.raft.State() == raft.Leader {
+		return i.leads.Load() == i.raft.CurrentTerm()
+	}
+	return time.Since(i.raft.LastContact()) <= contactMax
+}
+
+// heard is when this node last heard of a leader, or led; zero for never. After a
+// restart nothing is known of the time before it, which then counts as the last.
+func (i *instance) heard() time.Time {
+	last := i.raft.LastContact()
+	switch {
+	case i.raft.State() == raft.Leader && i.leads.Load() == i.raft.CurrentTerm():
+		return time.Now()
+	case last.IsZero() && i.raft.LastIndex() > 1: // the first entry forms the group, a leader makes the next
+		return i.began
+	}
+	return last
+}
+
+// State implements watchdog.Leases.
+func (n *Node) State() watchdog.LeaseState {
+	inst, done := n.instance()
+	defer done()
+	if inst == nil {
+		n.mu.Lock()
+		last, heard := n.last, n.heard
+		n.mu.Unlock()
+		v := last.view(n.opts.wall())
+		v.Heard = state.StampOf(heard)
+		return v
+	}
+	v := inst.machine.view(n.opts.wall())
+	if why := n.refused.Load(); why != nil {
+		v.Refused = *why
+	}
+	_, leader := inst.raft.LeaderWithID()
+	v.Leader = nameOf(leader)
+	v.IsLeader = inst.raft.State() == raft.Leader
+	v.Quorum = leader != "" && (!v.IsLeader || inst.leads.Load() == inst.raft.CurrentTerm())
+	if v.Quorum {
+		v.Lapsed = state.Stamp{} // what the leader has not ended is in force
+	}
+	v.Heard = state.StampOf(inst.heard())
+	v.Applied = inst.raft.AppliedIndex()
+	if o := inst.outcast.Load(); o != nil { // its leader, or itself, leads nobody that counts
+		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = o.why, state.StampOf(o.since), "", false, false
+	}
+	if since, why := inst.machine.unfitSince(); why != nil {
+		v.Unfit, v.Heard, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
+	}
+	// Until a leader is heard this copy of the log may merely not have been read so far.
+	if v.Awaited, v.KeptOut = n.laggards.named(n.changedOver.Load()); !v.Quorum {
+		v.Awaited = nil
+	}
+	for _, s := range inst.servers() {
+		v.Members = append(v.Members, nameOf(s.ID))
+		if s.Suffrage == raft.Voter {
+			v.Voters = append(v.Voters, nameOf(s.ID))
+		}
+	}
+	slices.Sort(v.Voters)
+	slices.Sort(v.Members)
+	return v
+}
+
+// Pause implements watchdog.Leases.
+func (n *Node) Pause(ctx context.Context, p watchdog.Pause) error {
+	if !n.changedOver.Load() {
+		p = joined(p, n.State().Pauses)
+	}
+	c := command{Op: opPause, Pause: &p}
+	if !p.Until.IsZero() {
+		c.TTL = p.Until.Sub(n.opts.wall())
+	}
+	return n.operate(ctx, "pause", c)
+}
+
+// Resume implements watchdog.Leases.
+func (n *Node) Resume(ctx context.Context, node string) error {
+	return n.operate(ctx, "resume", command{Op: opResume, ID: node})
+}
+
+// Ack implements watchdog.Leases. A critical lease ends by it only once it is
+// overdue: until then its holder may be alive between stop and verify.
+func (n *Node) Ack(ctx context.Context, by string) error {
+	return n.operate(ctx, "ack", command{Op: opAck, Reason: by})
+}
+
+// Accept implements watchdog.Leases.
+func (n *Node) Accept(ctx context.Context, node, by string) error {
+	return n.operate(ctx, "accept", command{Op: opAccept, ID: node, Reason: by})
+}
+
+// operate commits an operator's command.
+func (n *Node) operate(ctx context.Context, action string, c command) error {
+	ctx, cancel := context.WithTimeout(ctx, operatorTime)
+	defer cancel()
+	if err := n.notYet(c.Op); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
+	}
+	a, _, err := n.submit(ctx, c)
+	if err != nil {
+		return fmt.Errorf("%s: %w", action, err)
+	}
+	if a.Refusal != nil {
+		return a.Refusal
+	}
+	if a.Primary != nil { // which is all that it has changed, and writers may wait
+		n.learn(records{Primary: a.Primary})
+	} else {
+		n.catchUp(ctx, a.Index)
+	}
+	if a.Code == codeStale {
+		return fmt.Errorf("%s: %w", action, watchdog.ErrChanged)
+	}
+	return nil
+}
+
+// catchUpTime bounds the wait until this node has applied an operator's command,
+// too: a moment after the leader, or, where the nudge is lost, within twice raft's
+// commit time-out.
+const catchUpTime = 5 * time.Second
+
+// catchUp waits until this node has applied a committed command, so that the
+// operator's next question is answered with it; false where it takes too long.
+func (n *Node) catchUp(ctx context.Context, index uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	for {
+		inst, done := n.instance()
+		seen := inst != nil && inst.machine.applied() >= index
+		done()
+		if seen || !sleep(ctx, 10*time.Millisecond) {
+			return seen
+		}
+	}
+}
+
+// fitRecord leaves out of a record what would make it too large for the log.
+func fitRecord(rec watchdog.Record) *watchdog.Record {
+	rec.Error, rec.DonorFault = cut(rec.Error), cut(rec.DonorFault)
+	large := func() bool { b, err := json.Marshal(rec); return err != nil || len(b) > maxRecordBytes }
+	if large() {
+		rec.Guards = nil
+		if large() {
+			rec.Steps = nil
+		}
+	}
+	return &rec
+}

@@ -1,0 +1,215 @@
+package consensus
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"resilver/watchdog"
+)
+
+// Where a majority of the voters is lost for good, one survivor forms a new group of
+// itself, with all that its copy of the log holds, and the other survivors join it. What
+// it has to do is kept beside the log until it is done, so that a crash loses none of it.
+
+// foundingKey is where that is kept.
+var foundingKey = []byte("resilver-founding")
+
+// tokenLeap is how far tokens go on beyond what the lost majority may have given out.
+const tokenLeap = 1 << 32
+
+type founding struct {
+	Req     string    `json:"req"`
+	Removed []removal `json:"removed"`
+	Formed  bool      `json:"formed"` // raft has the new configuration; the log lacks the removals
+}
+
+// storedFounding is nil where there is nothing to do.
+func storedFounding(s raft.StableStore) (*founding, error) {
+	b, err := s.Get(foundingKey)
+	if err != nil && !absent(err) {
+		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
+	}
+	if len(b) == 0 {
+		return nil, nil
+	}
+	var f founding
+	if err := json.Unmarshal(b, &f); err != nil {
+		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
+	}
+	return &f, nil
+}
+
+func (f *founding) save(s raft.StableStore) error {
+	b, err := json.Marshal(f)
+	if err == nil {
+		err = s.Set(foundingKey, b)
+	}
+	if err != nil {
+		return fmt.Errorf("write the quorum recovery record: %w", err)
+	}
+	return nil
+}
+
+// refound gives raft a configuration of this node alone, before it starts. Done twice it
+// does the same.
+func refound(c *raft.Config, i *instance, snaps raft.SnapshotStore) error {
+	f, err := storedFounding(i.store)
+	if f == nil || f.Formed || err != nil {
+		return err
+	}
+	alone := raft.Configuration{Servers: []raft.Server{{ID: c.LocalID, Address: raft.ServerAddress(i.layer.address)}}}
+	if err := raft.RecoverCluster(c, newMachine(newRemembered(&removals{})), i.store, i.store, snaps, i.trans, alone); err != nil {
+		return fmt.Errorf("re-form the cluster: %w", err)
+	}
+	f.Formed = true
+	return f.save(i.store)
+}
+
+// finishFounding commits what a new group must know before it grants anything.
+func (n *Node) finishFounding(ctx context.Context, inst *instance) error {
+	f, err := storedFounding(inst.store)
+	if f == nil || err != nil {
+		return err
+	}
+	for i, r := range f.Removed {
+		c := n.signed(command{Op: opLose, Req: fmt.Sprintf("%s/%d", f.Req, i), Removed: []removal{r}})
+		if _, err := inst.commit(ctx, c); err != nil {
+			return err
+		}
+	}
+	return inst.store.Set(foundingKey, nil)
+}
+
+// lose is remove for a node that was lost with a majority. That may have granted leases
+// which this copy never saw: none is granted until they have expired.
+func (s *ledger) lose(serial uint64, c command) answer {
+	if len(c.Removed) != 1 {
+		return invalid("no node to remove")
+	}
+	if l := s.Lease; l != nil && (l.Holder == c.Removed[0].Node || l.Donor == c.Removed[0].Node && l.Phase == watchdog.PhaseCopying) {
+		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: c.Removed[0].Node + " was lost, with a majority of the sidecars"})
+	}
+	s.takeOff(serial, c)
+	s.LastToken = max(s.LastToken, serial) + tokenLeap
+	s.Founded = serial
+	return answer{Code: codeOK}
+}
+
+// Found forms a new group of this node, without those that are lost for good. Key is the
+// gossip key from then on.
+func (n *Node) Found(ctx context.Context, lost []watchdog.Removal, key string) error {
+	if !n.founding.CompareAndSwap(false, true) { // which the others are told
+		return errors.New("the cluster is already being re-formed")
+	}
+	defer n.founding.Store(false)
+	f := founding{Req: "found/" + randomHex(8)}
+	for _, r := range lost {
+		f.Removed = append(f.Removed, removal{Removal: r})
+	}
+	if len(lost) == 0 {
+		return errors.New("specify the nodes that are permanently lost")
+	}
+	f.Removed[len(lost)-1].Key = key
+	if err := n.beginFounding(ctx, &f); err != nil {
+		return err
+	}
+	for sleep(ctx, retryMin) {
+		if s := n.State(); s.IsLeader && s.Quorum {
+			return nil
+		}
+	}
+	return fmt.Errorf("the cluster is still being re-formed; this continues in the background: %w", context.Cause(ctx))
+}
+
+func (n *Node) beginFounding(ctx context.Context, f *founding) error {
+	inst, done := n.instance()
+	defer done()
+	if inst == nil {
+		return errors.New("raft is not running on " + n.opts.Name + ": check its sidecar's log")
+	}
+	var names []string
+	for _, r := range f.Removed {
+		names = append(names, r.Node)
+	}
+	if err := n.mayFound(ctx, inst, names); err != nil {
+		return err
+	}
+	if err := f.save(inst.store.backend); err != nil {
+		return err
+	}
+	inst.fail(errors.New("re-forming the cluster after a permanent loss of quorum"))
+	return nil
+}
+
+// mayFound refuses wherever the old group could go on, or another survivor should do it.
+func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) error {
+	if _, why := inst.machine.unfitSince(); why != nil {
+		return why
+	}
+	own, all := n.status(inst), n.survey(ctx, inst, false)
+	var silent []string
+	for _, s := range inst.servers() {
+		name, is := nameOf(s.ID), all[s.ID]
+		switch {
+		case s.ID == n.id:
+		case slices.Contains(lost, name):
+			if is.answers || slices.ContainsFunc(n.opts.Members(), func(m Member) bool { return m.Alive && m.Name == name }) {
+				return fmt.Errorf("%s is alive, or was a few seconds ago: retry when it has been unreachable for longer", name)
+			}
+		case !is.answers && s.Suffrage == raft.Voter:
+			silent = append(silent, name)
+		case is.status != nil:
+			if err := is.status.forbidsFounding(own); err != nil {
+				return err
+			}
+		case is.answers:
+			return fmt.Errorf("raft is not running on %s: try again once it is", name)
+		}
+	}
+	switch {
+	case !inst.memberNow():
+		return errors.New(n.opts.Name + " was never a cluster member: run the command on a node that was")
+	case n.majority(inst, all):
+		return errors.New("the cluster still has quorum: run `resilver node remove NODE` without --majority-lost")
+	case len(silent) > 0:
+		return fmt.Errorf("cannot reach %s either: start its sidecar, or add it to the command if it is permanently lost", strings.Join(silent, ", "))
+	}
+	return nil
+}
+
+// forbidsFounding says why another survivor keeps this one from forming a new group.
+func (s *status) forbidsFounding(own *status) error {
+	switch {
+	case s.Leader != "":
+		return fmt.Errorf("%s has a Raft leader: the remaining nodes join its cluster automatically", s.Name)
+	case s.Founding:
+		return fmt.Errorf("%s is already re-forming the cluster: the remaining nodes join it automatically", s.Name)
+	case s.Edition < lastRules:
+		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", s.Name)
+	case s.LastTerm > own.LastTerm || s.LastTerm == own.LastTerm && s.LastIndex > own.LastIndex:
+		return fmt.Errorf("%[1]s has more recent cluster state: run the command on %[1]s", s.Name)
+	}
+	return nil
+}
+
+// endFounding lets leases be granted again, once none of the old group can be in force.
+func (n *Node) endFounding(ctx context.Context, inst *instance) {
+	if index, age := inst.machine.foundedNow(); index != 0 && age > expirySpan(n.opts.TTL) {
+		n.propose(ctx, inst, command{Op: opExpire, Renewed: index})
+	}
+}
+
+// foundedNow is the index at which the group was formed anew, while that keeps leases
+// from being granted, and how long ago this node has applied it.
+func (m *machine) foundedNow() (uint64, time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.Founded, time.Since(m.foundedAt)
+}

@@ -1,0 +1,317 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"resilver/watchdog"
+)
+
+const (
+	maxVoters = 5
+	// settled is how long a member must have been alive, without a break,
+	// before it gets a vote or takes its former self's place.
+	settled = 10 * time.Second
+	// caughtUp is how many entries a member may be behind the leader.
+	caughtUp = 50
+)
+
+// move is one change of the membership.
+type move struct {
+	kind    string // promote | remove | readdress
+	server  raft.Server
+	address raft.ServerAddress // readdress
+	check   raft.ServerID      // a member that must have caught up first, empty: none
+}
+
+// roll is what the leader remembers of the members' lives.
+type roll struct{ since map[raft.ServerID]time.Time }
+
+// look notes who is alive since when.
+func (r *roll) look(members []Member, now time.Time) {
+	alive := map[raft.ServerID]bool{}
+	for _, m := range members {
+		if id := raft.ServerID(m.RaftID); m.Alive && id != "" {
+			alive[id] = true
+			if _, ok := r.since[id]; !ok {
+				r.since[id] = now
+			}
+		}
+	}
+	for id := range r.since {
+		if !alive[id] {
+			delete(r.since, id)
+		}
+	}
+}
+
+// steady says whether the member has been alive for long enough.
+func (r *roll) steady(id raft.ServerID, now time.Time) bool {
+	since, ok := r.since[id]
+	return ok && now.Sub(since) >= settled
+}
+
+// wantVoters is how many voters a group of so many members has: odd, at most
+// five, because an even count buys nothing. Two members both vote.
+func wantVoters(members int) int {
+	if members <= 2 {
+		return members
+	}
+	return min(maxVoters, members-1+members%2)
+}
+
+// plan says what to change next, nil where nothing. It never demotes, never
+// removes a dead voter except for its next incarnation, and never gives a vote
+// that a quorum of the living would not carry.
+func plan(self raft.ServerID, servers []raft.Server, members []Member, steady func(raft.ServerID) bool) *move {
+	lives := func(id raft.ServerID) bool {
+		return id == self || slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(id) })
+	}
+	voters, living, fit := 0, 0, 0
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			voters++
+			if lives(s.ID) {
+				living++
+			}
+		} else if lives(s.ID) && !slices.ContainsFunc(servers, func(o raft.Server) bool { return o.Suffrage == raft.Voter && nameOf(o.ID) == nameOf(s.ID) }) {
+			fit++ // one that has joined anew takes its former self's place, and is none more
+		}
+	}
+	for _, s := range servers {
+		if s.ID == self {
+			continue
+		}
+		if m := moved(s, members); m != nil {
+			return m
+		}
+		if lives(s.ID) {
+			continue
+		}
+		if m := replaced(s, servers, members, steady, voters, living); m != nil {
+			return m
+		}
+	}
+	// An even count on the way to an odd one is fine, if the odd one is near.
+	if voters >= wantVoters(voters+fit) {
+		return nil
+	}
+	for _, s := range servers {
+		if s.Suffrage != raft.Voter && lives(s.ID) && steady(s.ID) && living+1 >= (voters+1)/2+1 {
+			return &move{kind: "promote", server: s, check: s.ID}
+		}
+	}
+	return nil
+}
+
+// moved is a member that is reached under another address than the group has.
+func moved(s raft.Server, members []Member) *move {
+	for _, m := range members {
+		if m.Alive && m.RaftID == string(s.ID) && m.PeerAddress != "" && addressOf(s.ID, m.PeerAddress) != s.Address {
+			return &move{kind: "readdress", server: s, address: addressOf(s.ID, m.PeerAddress)}
+		}
+	}
+	return nil
+}
+
+// replaced is the former self of a member that has joined anew.
+func replaced(s raft.Server, servers []raft.Server, members []Member, steady func(raft.ServerID) bool, voters, living int) *move {
+	for _, m := range members {
+		id := raft.ServerID(m.RaftID)
+		if !m.Alive || id == "" || id == s.ID || nameOf(id) != nameOf(s.ID) || !steady(id) {
+			continue
+		}
+		if !slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID == id }) {
+			continue
+		}
+		if s.Suffrage == raft.Voter && living < max(2, (voters-1)/2+1) {
+			continue
+		}
+		return &move{kind: "remove", server: s, check: id}
+	}
+	return nil
+}
+
+// keepMembers makes at most one change.
+func (n *Node) keepMembers(ctx context.Context, inst *instance, r *roll) {
+	members, now := n.opts.Members(), time.Now()
+	r.look(members, now)
+	m := plan(n.id, inst.servers(), members, func(id raft.ServerID) bool { return r.steady(id, now) })
+	if m == nil || m.check != "" && !n.caughtUp(ctx, inst, m.check) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err := inst.change(ctx, func(prev uint64, d time.Duration) raft.IndexFuture {
+		id := m.server.ID
+		switch {
+		case m.kind == "remove":
+			return inst.raft.RemoveServer(id, prev, d)
+		case m.kind == "promote":
+			return inst.raft.AddVoter(id, m.server.Address, prev, d)
+		case m.server.Suffrage == raft.Voter:
+			return inst.raft.AddVoter(id, m.address, prev, d)
+		}
+		return inst.raft.AddNonvoter(id, m.address, prev, d)
+	})
+	if err != nil {
+		n.log.Warn("cannot change raft membership", "change", m.kind, "member", m.server.ID, "err", err)
+		return
+	}
+	n.log.Info("raft membership changed", "change", m.kind, "member", m.server.ID)
+}
+
+// caughtUp asks a member itself how far it is.
+func (n *Node) caughtUp(ctx context.Context, inst *instance, id raft.ServerID) bool {
+	s := n.statusOf(ctx, id)
+	return s != nil && s.ClusterID == inst.machine.clusterID() && n.letIn(s.Name, s.Edition < documents) == nil &&
+		s.LastIndex+caughtUp >= inst.raft.LastIndex()
+}
+
+// statusOf is what a member says of itself, nil where it does not answer.
+func (n *Node) statusOf(ctx context.Context, id raft.ServerID) *status {
+	peer := n.resolveMember(id)
+	if peer == "" {
+		return nil
+	}
+	s, err := n.statusAt(ctx, peer)
+	if err != nil || s == nil || s.RaftID != string(id) {
+		return nil
+	}
+	return s
+}
+
+// statusAt is what the node at a peer address says of itself, nil where raft is not
+// running there. What it knows of the group this one knows then, too.
+func (n *Node) statusAt(ctx context.Context, peer string) (*status, error) {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	r, err := n.ask(ctx, peer, question{Ask: askStatus})
+	if r.Status != nil {
+		n.learn(r.Status.records)
+	}
+	return r.Status, err
+}
+
+// said is what a member answered.
+type said struct {
+	answers bool
+	status  *status // nil where raft is not running there
+	removed string  // why it lets this node in no more
+}
+
+// outcast says that this node was removed, as members of a newer group tell it.
+type outcast struct {
+	why   string
+	by    raft.ServerID
+	since time.Time
+}
+
+// survey asks other members at once how they are, all or the silent ones, and notes
+// whether they let this node in.
+func (n *Node) survey(ctx context.Context, inst *instance, silent bool) map[raft.ServerID]said {
+	members := n.opts.Members()
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	out := map[raft.ServerID]said{}
+	for _, s := range inst.servers() {
+		if s.ID == n.id || silent && slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(s.ID) }) {
+			continue
+		}
+		asked.Go(func() {
+			got := n.hear(ctx, s)
+			mu.Lock()
+			defer mu.Unlock()
+			out[s.ID] = got
+		})
+	}
+	asked.Wait()
+	if o := inst.outcast.Load(); o != nil && out[o.by].status != nil {
+		inst.outcast.Store(nil)
+	}
+	for id, is := range out {
+		if is.removed != "" && inst.outcast.CompareAndSwap(nil, &outcast{is.removed, id, time.Now()}) {
+			n.log.Warn("this node was removed from the cluster and no longer participates", "by", id, "reason", is.removed)
+		}
+	}
+	return out
+}
+
+// hear asks one, at its last address where gossip has none.
+func (n *Node) hear(ctx context.Context, s raft.Server) said {
+	_, last := splitAddress(s.Address)
+	is, err := n.statusAt(ctx, cmp.Or(n.resolveMember(s.ID), last))
+	var no interface{ Answer() string }
+	switch {
+	case errors.As(err, &no) && errors.Is(err, watchdog.ErrRemoved):
+		return said{answers: true, removed: no.Answer()}
+	case err != nil:
+		return said{answers: errors.As(err, &no)}
+	case is != nil && is.RaftID != string(s.ID):
+		return said{answers: is.Name == nameOf(s.ID)}
+	}
+	return said{answers: true, status: is}
+}
+
+// askOthers is done by the leader, before it grants anything, and again after the time
+// that it returns. A majority that was given up for lost must not go on when it comes back:
+// the new group says so.
+// A leader of a release before 9dedbcf does not ask, and has to be kept from starting there.
+func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
+	term := inst.leads.Load()
+	all := n.survey(ctx, inst, false)
+	if inst.outcast.Load() != nil {
+		return memberTick
+	}
+	if !n.majority(inst, all) {
+		return 0
+	}
+	counts := []*count{inst.machine.count(inst.wall())}
+	for _, is := range all {
+		if is.status != nil && is.status.Count != nil {
+			counts = append(counts, is.status.Count)
+		}
+	}
+	if inst.asked.Load() != term {
+		inst.machine.catchUp(counts)
+	}
+	n.changeOver(ctx, inst, all)
+	inst.asked.Store(term)
+	for _, is := range all {
+		if !is.answers || !inst.machine.keepsDocument() {
+			return memberTick
+		}
+	}
+	return recordTick
+}
+
+// majority says that most voters have answered, this one among them.
+func (n *Node) majority(inst *instance, all map[raft.ServerID]said) bool {
+	voters, heard := 0, 0
+	for _, s := range inst.servers() {
+		if s.Suffrage == raft.Voter {
+			voters++
+			if s.ID == n.id || all[s.ID].answers {
+				heard++
+			}
+		}
+	}
+	return 2*heard > voters
+}
+
+// mayPropose says whether this leader may have the command committed yet.
+func (i *instance) mayPropose(c command) error {
+	if o := i.outcast.Load(); o != nil && c.Op != opRelease {
+		return errors.New(o.why)
+	}
+	if (c.Op == opAcquire || confirms(c)) && i.asked.Load() != i.raft.CurrentTerm() {
+		return raft.ErrNotLeader // in effect
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/anishathalye/porcupine"
+
+	"resilver/watchdog"
+)
+
+// asked is one question to the lease. Rebuilds that ask never share an id.
+type asked struct {
+	op op
+	id string
+}
+
+// told is the answer as its asker got it: codeOK, codeRefused, codeStale, or
+// none, where it is not known whether the question was ever heard.
+type told struct {
+	code   code
+	token  uint64 // of a grant
+	holder string // of a refusal: the rebuild that has the lease, and its phase
+	phase  watchdog.Phase
+}
+
+func (a told) String() string {
+	switch {
+	case a.code == "":
+		return "no answer"
+	case a.token != 0:
+		return fmt.Sprintf("%s, token %d", a.code, a.token)
+	case a.code == codeRefused:
+		return fmt.Sprintf("%s, %s is %s", a.code, a.holder, a.phase)
+	}
+	return string(a.code)
+}
+
+// right is the lease as one machine would have it that takes one question at a
+// time: much less than the real one, and written apart from it.
+type right struct {
+	last  uint64 // the largest token that any node was told
+	id    string // the rebuild that has the lease, or had it while copying
+	phase watchdog.Phase
+}
+
+func (r right) String() string {
+	return fmt.Sprintf("%s %s, last token %d", cmp.Or(r.id, "free"), r.phase, r.last)
+}
+
+// sequential is right for porcupine.
+var sequential = porcupine.Model{
+	Init: func() any { return right{} },
+	Step: func(state, input, output any) (bool, any) {
+		return state.(right).step(input.(asked), output.(told))
+	},
+}
+
+// step says whether the answer can be given here, and what it leaves behind. A
+// lease that is copying may expire at any moment, which shows only when
+// another answer depends on it: so it needs no step of its own. One that is
+// critical stays until its holder releases it.
+func (r right) step(q asked, a told) (bool, right) {
+	mine := r.id == q.id
+	critical := r.phase == watchdog.PhaseCritical
+	free := right{last: r.last}
+	switch q.op {
+	case opAcquire:
+		switch {
+		case a.code == codeRefused:
+			return r.id == a.holder && r.phase == a.phase, r
+		case critical:
+			return a.code == "", r // heard or not, it was not granted
+		case a.code == codeOK && a.token <= r.last:
+			return false, r
+		}
+		return true, right{max(r.last, a.token), q.id, watchdog.PhaseCopying}
+	case opEnter:
+		if !mine {
+			return a.code == "", r
+		}
+		r.phase = watchdog.PhaseCritical
+	case opRelease:
+		if mine {
+			return true, free
+		}
+	}
+	return true, r
+}

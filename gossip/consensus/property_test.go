@@ -1,0 +1,181 @@
+package consensus
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"resilver/config"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// TestMachineInvariants drives the machine by random commands and repeats, and
+// holds after each: tokens only grow, a grant is made only while the lease is
+// free, a critical lease ends only by its holder or by an ack once it is
+// overdue, budgets are bounded, and a repeat gets the first answer.
+func TestMachineInvariants(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s := newLedger()
+		s.apply(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"})
+		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+		index := uint64(1)
+		var past []command
+		first := map[string]answer{}
+		budget := watchdog.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
+		for i := range rapid.IntRange(1, 120).Draw(t, "steps") {
+			index += uint64(rapid.IntRange(1, 3).Draw(t, "gap"))
+			now = now.Add(time.Duration(rapid.IntRange(-60, 1200).Draw(t, "sec")) * time.Second)
+			var c command
+			if len(past) > 0 && rapid.IntRange(0, 5).Draw(t, "repeat") == 0 {
+				c = past[max(0, len(past)-1-rapid.IntRange(0, 10).Draw(t, "back"))]
+			} else {
+				c = drawCommand(t, s, i, budget)
+			}
+			c.At = now.UnixMilli()
+			var before grant
+			held := s.Lease != nil
+			if held {
+				before = *s.Lease
+			}
+			last := s.LastToken
+			a := judged(t, s, index, c)
+			if old, ok := first[c.Req]; ok {
+				if !reflect.DeepEqual(a, old) {
+					t.Fatalf("repeat of %s got %+v, first %+v", c.Req, a, old)
+				}
+				continue
+			}
+			past, first[c.Req] = append(past, c), a
+			checkStep(t, s, c, a, held, before, last)
+		}
+	})
+}
+
+// judged applies a command. Now and then it holds that the way through the document leads to the same.
+func judged(t *rapid.T, s *ledger, index uint64, c command) answer {
+	if index%32 != 0 {
+		return s.apply(index, c)
+	}
+	copied := *s
+	a, err := written(&copied, index, c)
+	s.Serial = index
+	if b := s.apply(index, c); err != nil || !reflect.DeepEqual(verdict(a), verdict(b)) || differs(t, copied, s) != "" {
+		t.Fatalf("%s by the document: %+v, %+v, %v; by the ledger %+v, %+v", c.Op, a, copied, err, b, s)
+	}
+	return a
+}
+
+func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before grant, last uint64) {
+	if s.LastToken < last {
+		t.Fatalf("token went from %d to %d", last, s.LastToken)
+	}
+	if s.LastToken > last && (held || c.Op != opAcquire || a.Code != codeOK) {
+		t.Fatalf("granted over %+v by %+v", before, c)
+	}
+	if held && s.Lease != nil && (s.Lease.Token != before.Token || s.Lease.Holder != before.Holder) {
+		t.Fatalf("lease %+v became %+v", before, s.Lease)
+	}
+	if held && s.Lease == nil && before.Phase == watchdog.PhaseCritical {
+		byHolder := c.Op == opRelease && c.Node == before.Holder && c.Token == before.Token
+		if !byHolder && !(c.Op == opAck && before.Overdue) {
+			t.Fatalf("critical lease ended by %+v", c)
+		}
+	}
+	if a.Code == codeOK && c.Op == opAcquire && s.LastToken > last && s.pauseOf(c.Node) != nil {
+		t.Fatal("granted while paused")
+	}
+	if !slices.Contains([]op{opAcquire}, c.Op) || len(c.Request.Override) > 0 {
+		return
+	}
+	if a.Code == codeOK && s.LastToken > last {
+		for _, b := range s.Bounds(c.Request.Budget, c.Node, time.UnixMilli(s.Clock)) {
+			if b.Used > b.Most {
+				t.Fatalf("granted over %+v", b)
+			}
+		}
+		if s.Breaker.Open {
+			t.Fatal("granted with an open breaker")
+		}
+	}
+}
+
+// drawCommand prefers commands that fit the present lease.
+func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
+	nodes := []string{"db1", "db2", "db3"}
+	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnter, opRelease, opRelease,
+		opExpire, opOverdue, opPause, opResume, opAck, opAccept, "nonsense"}
+	c := command{
+		V: commandVersion, Req: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
+		Node: rapid.SampledFrom(nodes).Draw(t, "node"), TTL: time.Minute,
+	}
+	if g := s.Lease; g != nil && rapid.IntRange(0, 4).Draw(t, "fits") > 0 {
+		c.Token, c.Renewed, c.ID = g.Token, g.Renewed, g.ID
+		if c.Op != opAcquire {
+			c.Node = g.Holder
+		}
+	}
+	outcomes := []watchdog.Result{watchdog.Healed, watchdog.Healed, watchdog.Failed, watchdog.Cancelled, watchdog.RolledBack, ""}
+	switch c.Op {
+	case opAcquire:
+		c.Request = &watchdog.Request{ID: fmt.Sprint("b", i), Donor: rapid.SampledFrom(nodes).Draw(t, "donor"), Budget: budget}
+		if rapid.IntRange(0, 9).Draw(t, "override") == 0 {
+			c.Request.Override = []string{"budget-node", "budget-cluster", "cooldown", "breaker"}
+		}
+	case opRelease:
+		c.Record = &watchdog.Record{
+			Outcome:   rapid.SampledFrom(outcomes).Draw(t, "outcome"),
+			Untouched: rapid.Bool().Draw(t, "untouched"),
+		}
+	case opPause:
+		c.Pause = &watchdog.Pause{By: "x", Until: state.StampOf(time.UnixMilli(s.Clock + 60_000))}
+	}
+	return c
+}
+
+// TestGuardsAndMachineAgree: what a node's guards say of budgets and cooldown is what the
+// machine answers when it is asked, after any history.
+func TestGuardsAndMachineAgree(t *testing.T) {
+	budget := watchdog.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
+	refused := map[string]int{}
+	rapid.Check(t, func(t *rapid.T) {
+		m := newMachine(newRemembered(&removals{}))
+		s := m.state
+		s.apply(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"})
+		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+		for i := range rapid.IntRange(1, 150).Draw(t, "steps") {
+			now = now.Add(time.Duration(rapid.IntRange(-60_000, 1_200_000).Draw(t, "ms")) * time.Millisecond)
+			c := drawCommand(t, s, i, budget)
+			c.At = now.UnixMilli()
+			s.apply(uint64(i+2), c)
+			if s.Lease != nil {
+				continue
+			}
+			for _, node := range []string{"db1", "db2", "db3"} {
+				machine, guard := "", ""
+				if r := s.refusal(node, &watchdog.Request{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
+					machine = r.Guard
+				}
+				d := watchdog.Decide(watchdog.Input{View: state.View{Self: node}, Lease: m.view(now), Policy: watchdog.Policy{Policy: config.Policy{
+					Budget: config.Budget{NodePerDay: budget.NodePerDay, ClusterPerHour: budget.ClusterPerHour}, Cooldown: budget.Cooldown}}}, now)
+				for _, g := range watchdog.Failing(d.Guards) {
+					if guard == "" && slices.Contains([]string{"budget-node", "budget-cluster", "cooldown"}, g.ID) {
+						guard = g.ID
+					}
+				}
+				if refused[machine]++; machine != guard && machine != "paused" {
+					t.Fatalf("%s: the machine refuses by %q, the guards by %q", node, machine, guard)
+				}
+			}
+		}
+	})
+	for _, guard := range []string{"", "budget-node", "budget-cluster", "cooldown"} {
+		if refused[guard] == 0 {
+			t.Errorf("never seen: refused by %q", guard)
+		}
+	}
+}

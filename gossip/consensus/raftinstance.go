@@ -1,0 +1,292 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	rpcTimeout     = 1500 * time.Millisecond
+	enqueueTimeout = time.Second
+	rpcPool        = 3
+)
+
+// errUnknownOutcome marks an attempt whose command may have been committed.
+var errUnknownOutcome = errors.New("outcome unknown")
+
+// instance is one life of raft in this process. It ends with the node, or when
+// its disk fails or raft is wedged; then another one is made.
+type instance struct {
+	raft    *raft.Raft
+	trans   *raft.NetworkTransport
+	layer   *layer
+	store   *guardedStore
+	machine *machine
+	wall    func() time.Time
+	judged  func()
+	turn    chan struct{} // has room for the command that is being judged and written
+	began   time.Time     // or when an earlier instance last heard of a leader
+
+	awaited atomic.Int32 // futures that have no answer yet
+
+	// leads is the term whose barrier this node has passed as leader, else 0.
+	leads atomic.Uint64
+	// asked is the term in which this node as leader has asked the others whether it may go on.
+	asked   atomic.Uint64
+	outcast atomic.Pointer[outcast]
+	touch   touch // of join alone
+
+	failOnce sync.Once
+	failed   chan struct{} // closed when the instance must be replaced
+	closing  chan struct{} // closed when no caller should wait for raft any more
+	reason   error         // why; set before failed is closed
+	calls    sync.WaitGroup
+	config   sync.Mutex // one change of membership at a time
+}
+
+// newInstance opens the store and starts raft on it.
+func (n *Node) newInstance() (_ *instance, err error) {
+	o := &n.opts
+	if err := layBallast(o.StateDir); err != nil {
+		return nil, err
+	}
+	back, err := o.open(o.StateDir)
+	if err != nil {
+		return nil, err
+	}
+	i := &instance{
+		machine: newMachine(n.remembered), wall: o.wall, judged: o.judged, began: time.Now(),
+		turn: make(chan struct{}, 1), failed: make(chan struct{}), closing: make(chan struct{}),
+	}
+	i.store = &guardedStore{backend: back, dir: o.StateDir, fence: i.fail}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, i.abandon())
+		}
+	}()
+	if err := claim(back, o.StateDir, n.inc); err != nil {
+		return nil, err
+	}
+	n.recall(back)
+	logger := newRaftLogger(n.log)
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(o.StateDir, 2, logger)
+	if err != nil {
+		return nil, fmt.Errorf("open raft snapshots: %w", err)
+	}
+	i.layer = n.newLayer()
+	i.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: i.layer, MaxPool: rpcPool, MaxRPCsInFlight: 1, Timeout: rpcTimeout, Logger: logger,
+	})
+	i.raft, err = newRaft(raftConfig(o, n.id, n.log), i, snaps, o.StateDir)
+	if err != nil {
+		return nil, err
+	}
+	i.machine.raft.Store(i.raft)
+	n.gate.set(i.layer)
+	return i, nil
+}
+
+// newRaft starts raft in a goroutine of its own, because the store ends the
+// goroutine whose write fails; it turns a panic over a log with holes into an
+// error.
+func newRaft(c *raft.Config, i *instance, snaps raft.SnapshotStore, dir string) (r *raft.Raft, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() {
+			if p := recover(); p != nil {
+				r, err = nil, damaged(dir, fmt.Errorf("%v", p))
+			}
+		}()
+		if err = refound(c, i, snaps); err != nil {
+			return
+		}
+		if r, err = raft.NewRaft(c, i.machine, i.store, i.store, snaps, transport{i.trans}); err != nil {
+			err = damaged(dir, err)
+		}
+	}()
+	<-done
+	if r == nil && err == nil {
+		err = i.reason
+	}
+	return r, err
+}
+
+// fail fences the instance: its connections close at once, and its owner
+// replaces it.
+func (i *instance) fail(err error) {
+	i.failOnce.Do(func() {
+		i.reason = err
+		i.leads.Store(0)
+		if i.layer != nil {
+			_ = i.layer.Close()
+		}
+		close(i.failed)
+	})
+}
+
+// abandon undoes a start that did not come to its end.
+func (i *instance) abandon() error {
+	var errs []error
+	if i.trans != nil {
+		errs = append(errs, i.trans.Close())
+	}
+	return errors.Join(append(errs, i.store.Close())...)
+}
+
+// lastAnswers is how long raft's end waits for its open futures.
+const lastAnswers = 100 * time.Millisecond
+
+// close takes raft down, in the order that never closes the store under it.
+// It waits for a disk that hangs.
+func (i *instance) close() error {
+	i.leads.Store(0)
+	close(i.closing)
+	i.calls.Wait() // no new ones come: the node has let go of the instance
+	// Raft never answers for an entry that is committed and not yet applied when it ends.
+	for end := time.Now().Add(lastAnswers); i.awaited.Load() > 0 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+	stopped := i.raft.Shutdown()
+	errs := []error{i.trans.Close(), i.layer.Close()}
+	i.trans.CloseStreams()
+	errs = append(errs, stopped.Error(), i.store.Close())
+	return errors.Join(errs...)
+}
+
+// commit judges a command here, and waits until its write is committed and applied, or its outcome
+// is unknown. One command at a time is judged, by all that was before it. Where something else
+// has come into the log meanwhile the write does not count, and the command is judged anew.
+func (i *instance) commit(ctx context.Context, c command) (answer, error) {
+	select {
+	case i.turn <- struct{}{}:
+		defer func() { <-i.turn }()
+	case <-ctx.Done():
+		return answer{}, fmt.Errorf("wait for the previous command: %w", context.Cause(ctx))
+	}
+	for {
+		if c.term = i.raft.CurrentTerm(); i.leads.Load() != c.term || c.Op == opChange {
+			if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
+				return answer{}, err
+			}
+		}
+		data, a, err := i.machine.judge(c, i.wall)
+		if err != nil {
+			return answer{}, err
+		}
+		i.judged()
+		f := i.raft.Apply(data, enqueueTimeout)
+		if err := i.await(ctx, f); err != nil {
+			return answer{}, err
+		}
+		i.nudge()
+		switch result := f.Response().(type) {
+		case answer: // of every copy, before the change-over
+			a = result
+		case bool:
+			if !result {
+				continue
+			}
+		}
+		a.Index = f.Index()
+		return a, nil
+	}
+}
+
+// nudge lets the followers apply what was just committed: they learn of it with
+// the next entry, and this one does nothing else. Where it is lost, raft's commit
+// time-out tells them.
+func (i *instance) nudge() {
+	i.calls.Go(func() { _ = i.raft.Barrier(enqueueTimeout) }) // close waits for the caller first
+}
+
+// await waits for a future of raft's, which by itself has no time-out and is
+// not always answered.
+func (i *instance) await(ctx context.Context, f raft.Future) error {
+	done := make(chan error, 1)
+	i.awaited.Add(1)
+	go func() {
+		defer i.awaited.Add(-1)
+		done <- f.Error()
+	}()
+	select {
+	case err := <-done:
+		return classify(err)
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", errUnknownOutcome, context.Cause(ctx))
+	case <-i.failed:
+		return fmt.Errorf("%w: raft is being restarted", errUnknownOutcome)
+	case <-i.closing:
+		return fmt.Errorf("%w: raft is being stopped", errUnknownOutcome)
+	}
+}
+
+// classify marks what may have been committed in spite of the error.
+func classify(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
+		errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		return err
+	}
+	return fmt.Errorf("%w: %w", errUnknownOutcome, err)
+}
+
+// servers is the group's membership as this node knows it.
+func (i *instance) servers() []raft.Server {
+	f := i.raft.GetConfiguration()
+	if f.Error() != nil {
+		return nil
+	}
+	return f.Configuration().Servers
+}
+
+// lastTerm is that of the last entry in the log.
+func (i *instance) lastTerm() uint64 {
+	term, _ := strconv.ParseUint(i.raft.Stats()["last_log_term"], 10, 64)
+	return term
+}
+
+// names are those of the servers.
+func (i *instance) names() []string {
+	var out []string
+	for _, s := range i.servers() {
+		out = append(out, nameOf(s.ID))
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// empty says that this node has never been a member of a group.
+func (i *instance) empty() bool { return i.raft.LastIndex() == 0 && len(i.servers()) == 0 }
+
+// raftConfig is raft's, for a handful of nodes with a write every few seconds.
+func raftConfig(o *Options, id raft.ServerID, log *slog.Logger) *raft.Config {
+	c := raft.DefaultConfig()
+	c.LocalID = id
+	c.HeartbeatTimeout = o.Heartbeat
+	c.ElectionTimeout = o.Heartbeat
+	c.LeaderLeaseTimeout = min(time.Second, o.Heartbeat)
+	// By it followers learn within twice as long what was committed where no
+	// nudge tells them: after a change of leader or of membership. It costs an
+	// idle leader a request to each, over and over.
+	c.CommitTimeout = 2 * time.Second
+	c.SnapshotThreshold = 1024
+	c.SnapshotInterval = 10 * time.Minute
+	c.TrailingLogs = 512
+	// A leader that is removed must stay to be told so.
+	c.ShutdownOnRemove = false
+	c.NoLegacyTelemetry = true
+	c.Logger = newRaftLogger(log)
+	return c
+}

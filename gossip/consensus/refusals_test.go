@@ -1,0 +1,239 @@
+package consensus
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+func TestRefusals(t *testing.T) {
+	day := 24 * time.Hour
+	healed := watchdog.Record{Outcome: watchdog.Healed}
+	failed := watchdog.Record{Outcome: watchdog.Failed, Untouched: true}
+	for name, c := range map[string]struct {
+		before func(w *world)
+		change func(r *watchdog.Request)
+		guard  string // empty: granted
+	}{
+		"plain":             {},
+		"donor is holder":   {change: func(r *watchdog.Request) { r.Donor = "db2" }, guard: "donor"},
+		"no donor":          {change: func(r *watchdog.Request) { r.Donor = "" }, guard: "donor"},
+		"cluster paused":    {before: func(w *world) { w.pause("", 0) }, guard: "paused"},
+		"node paused":       {before: func(w *world) { w.pause("db2", 0) }, guard: "paused"},
+		"other node paused": {before: func(w *world) { w.pause("db3", 0) }},
+		"pause is over":     {before: func(w *world) { w.pause("", time.Hour); w.now = w.now.Add(time.Hour) }},
+		"pause cannot be overridden": {before: func(w *world) { w.pause("", 0) }, guard: "paused",
+			change: func(r *watchdog.Request) { r.Override = []string{"paused", "lease"} }},
+		"resumed": {before: func(w *world) {
+			w.pause("", 0)
+			w.want(codeOK, w.do(command{Op: opResume}))
+		}},
+		"breaker": {before: func(w *world) { w.s.open("x") }, guard: "breaker"},
+		"breaker overridden": {before: func(w *world) { w.s.open("x") },
+			change: func(r *watchdog.Request) { r.Override = []string{"breaker"} }},
+		"node budget": {before: func(w *world) { w.rebuild("db2", "1", true, healed) }, guard: "budget-node",
+			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+		"node budget overridden": {before: func(w *world) { w.rebuild("db2", "1", true, healed) },
+			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1; r.Override = []string{"budget-node"} }},
+		"budget of another node": {before: func(w *world) { w.rebuild("db3", "1", true, healed) },
+			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+		"budget of yesterday": {before: func(w *world) { w.rebuild("db2", "1", true, healed); w.now = w.now.Add(day) },
+			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+		"untouched gives back": {before: func(w *world) { w.rebuild("db2", "1", false, failed) },
+			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+		"expiry keeps the charge": {before: func(w *world) {
+			w.want(codeOK, w.do(command{Op: opExpire, Token: w.grant("db2", "1"), Renewed: w.index}))
+		}, guard: "budget-node", change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+		"cluster budget": {before: func(w *world) { w.rebuild("db3", "1", true, healed) }, guard: "budget-cluster",
+			change: func(r *watchdog.Request) { r.Budget.ClusterPerHour = 1 }},
+		"cluster budget an hour later": {
+			before: func(w *world) { w.rebuild("db3", "1", true, healed); w.now = w.now.Add(time.Hour) },
+			change: func(r *watchdog.Request) { r.Budget.ClusterPerHour = 1 }},
+		"no budget at all": {guard: "budget-node", change: func(r *watchdog.Request) { r.Budget.NodePerDay = 0 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			if c.before != nil {
+				c.before(w)
+			}
+			req := request("mine")
+			if c.change != nil {
+				c.change(req)
+			}
+			a := w.acquire("db2", req)
+			if c.guard == "" {
+				w.want(codeOK, a)
+			} else {
+				w.wantGuard(c.guard, a)
+			}
+		})
+	}
+}
+
+func (w *world) pause(node string, d time.Duration) {
+	p := &watchdog.Pause{By: "ann", Reason: "work", Node: node}
+	if d != 0 {
+		p.Until = state.StampOf(w.now.Add(d))
+	}
+	w.want(codeOK, w.do(command{Op: opPause, Pause: p}))
+}
+
+func TestCooldownDoubles(t *testing.T) {
+	w := newWorld(t)
+	ask := func(id string) answer {
+		r := request(id)
+		r.Budget.Cooldown = 10 * time.Minute
+		return w.acquire("db2", r)
+	}
+	end := func(a answer, o watchdog.Result) {
+		t.Helper()
+		w.want(codeOK, a)
+		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: o, Untouched: true}))
+	}
+	end(ask("1"), watchdog.Healed)
+	w.now = w.now.Add(9 * time.Minute)
+	w.wantGuard("cooldown", ask("2"))
+	w.now = w.now.Add(time.Minute)
+	end(ask("3"), watchdog.Failed)
+	w.now = w.now.Add(19 * time.Minute)
+	w.wantGuard("cooldown", ask("4"))
+	w.now = w.now.Add(time.Minute)
+	end(ask("5"), watchdog.Cancelled) // does not count
+	end(ask("6"), watchdog.Failed)
+	w.now = w.now.Add(39 * time.Minute)
+	w.wantGuard("cooldown", ask("7"))
+	w.now = w.now.Add(time.Minute)
+	end(ask("8"), watchdog.Healed)
+	w.now = w.now.Add(10 * time.Minute)
+	w.want(codeOK, ask("9"))
+}
+
+func TestInvariant10WhatOpensTheBreaker(t *testing.T) {
+	rec := func(o watchdog.Result, untouched bool) watchdog.Record {
+		return watchdog.Record{Outcome: o, Untouched: untouched}
+	}
+	for name, c := range map[string]struct {
+		do   func(w *world)
+		open bool
+	}{
+		"healed":                 {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.Healed, false)) }, false},
+		"cancelled in stop":      {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.Cancelled, true)) }, false},
+		"failed while copying":   {func(w *world) { w.rebuild("db2", "1", false, rec(watchdog.Failed, true)) }, false},
+		"failed before critical": {func(w *world) { w.rebuild("db2", "1", false, rec(watchdog.Failed, false)) }, false},
+		"rolled back":            {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.RolledBack, false)) }, true},
+		"wrong after the swap":   {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.Failed, false)) }, true},
+		"three in a row": {func(w *world) {
+			for i := range 3 {
+				w.rebuild("db2", fmt.Sprint(i), false, rec(watchdog.Failed, true))
+			}
+		}, true},
+		"three of two nodes": {func(w *world) {
+			for i, n := range []string{"db2", "db3", "db2"} {
+				w.rebuild(n, fmt.Sprint(i), false, rec(watchdog.Failed, true))
+			}
+		}, false},
+		"three with one healed": {func(w *world) {
+			w.rebuild("db2", "1", false, rec(watchdog.Failed, true))
+			w.rebuild("db2", "2", false, rec(watchdog.Failed, true))
+			w.rebuild("db2", "3", true, rec(watchdog.Healed, false))
+			w.rebuild("db2", "4", false, rec(watchdog.Failed, true))
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			c.do(w)
+			if w.s.Breaker.Open != c.open {
+				t.Errorf("breaker %+v, want open %v", w.s.Breaker, c.open)
+			}
+		})
+	}
+}
+
+func TestSameErrorAtSameTransaction(t *testing.T) {
+	w := newWorld(t)
+	ask := func(id, gtid string) answer {
+		r := request(id)
+		r.Cause.GTID = gtid
+		return w.acquire("db2", r)
+	}
+	heal := func(a answer) {
+		t.Helper()
+		w.want(codeOK, a)
+		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.Healed}))
+	}
+	heal(ask("1", ""))
+	heal(ask("2", ""))
+	heal(ask("3", "u:5"))
+	heal(ask("4", "u:6"))
+	w.wantGuard("breaker", ask("5", "u:6"))
+	if !w.s.Breaker.Open {
+		t.Fatal("breaker closed")
+	}
+	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
+	w.want(codeOK, ask("6", "u:6"))
+}
+
+// expired grants the lease and lets it run out.
+func (w *world) expired(node, id string) (token uint64) {
+	w.t.Helper()
+	token = w.grant(node, id)
+	w.want(codeOK, w.do(command{Op: opExpire, Token: token, Renewed: w.index}))
+	return token
+}
+
+// TestLostWithTheNetworkIsNotFailed: leases that expire neither open the breaker nor
+// make the node wait, and a holder that comes back has the charge given back, and
+// may go on with the same rebuild.
+func TestLostWithTheNetworkIsNotFailed(t *testing.T) {
+	w := newWorld(t)
+	for i := range failuresInRow + 1 {
+		w.expired("db2", fmt.Sprint(i))
+	}
+	if r := w.s.History[0]; w.s.Breaker.Open || w.s.Nodes["db2"].Fails != 0 || r.Outcome != watchdog.Cancelled || r.Error != lost {
+		t.Errorf("breaker %+v, node %+v, record %+v", w.s.Breaker, w.s.Nodes["db2"], r)
+	}
+	charged := len(w.s.Charges)
+	token := w.expired("db2", "copied")
+	w.want(codeStale, w.release("db2", token, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, Error: "cut off"}))
+	if r := w.s.History[0]; len(w.s.Charges) != charged || r.Error != "cut off" {
+		t.Errorf("%d charges, want %d; record %+v", len(w.s.Charges), charged, r)
+	}
+	began := w.s.History[0].Started
+	w.now = w.now.Add(time.Hour)
+	w.grant("db2", "copied")
+	if r := w.s.History[0]; r.ID != "copied" || r.Started != began {
+		t.Errorf("it began at %s, now its record is %+v", began, r)
+	}
+}
+
+// TestOverdueButHealed: the breaker that opened over a rebuild is closed by its good
+// end, and no other.
+func TestOverdueButHealed(t *testing.T) {
+	for name, c := range map[string]struct {
+		before string
+		end    watchdog.Record
+		open   bool
+	}{
+		"healed":                  {"", watchdog.Record{Outcome: watchdog.Healed}, false},
+		"given back":              {"", watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}, false},
+		"failed":                  {"", watchdog.Record{Outcome: watchdog.Failed}, true},
+		"open for another reason": {"look at it", watchdog.Record{Outcome: watchdog.Healed}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			token := w.grant("db2", "a")
+			w.want(codeOK, w.do(command{Op: opEnter, Node: "db2", Token: token}))
+			if c.before != "" {
+				w.s.open(c.before)
+			}
+			w.want(codeOK, w.do(command{Op: opOverdue, Token: token, Renewed: w.s.Lease.Renewed}))
+			w.want(codeOK, w.release("db2", token, c.end))
+			if w.s.Breaker.Open != c.open {
+				t.Errorf("breaker %+v", w.s.Breaker)
+			}
+		})
+	}
+}

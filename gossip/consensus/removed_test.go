@@ -1,0 +1,226 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+)
+
+func four() []string { return append(three(), "db4") }
+
+// knows waits until every running node but one knows of its removal.
+func (g *group) knows(removed string) {
+	g.t.Helper()
+	g.until(removed+" is out", func() bool {
+		return !slices.ContainsFunc(g.names, func(name string) bool {
+			n := g.node(name)
+			return n != nil && name != removed && (n.Refuse(removed, time.Now().Add(-time.Hour)) == nil ||
+				slices.Contains(n.State().Members, removed) || len(n.Gone()) != 1)
+		})
+	})
+}
+
+// TestRemovedNodeStaysOut: it loses its vote and its certificate, for nodes that were
+// down meanwhile, too, and comes back by a new certificate alone.
+func TestRemovedNodeStaysOut(t *testing.T) {
+	inGroup(t, four(), func(t *testing.T, g *group) {
+		g.changedOver()
+		g.stop("db4")
+		lead := g.leader()
+		away, by := g.other(lead), g.other(lead)
+		for _, n := range three() {
+			if n != lead && n != away {
+				by = n
+			}
+		}
+		g.stop(away)
+		if err := g.node(by).Remove(t.Context(), watchdog.Removal{Node: "db4", By: "root", Address: "db4:7373"}, "k2"); err != nil {
+			t.Fatal(err)
+		}
+		g.start(away)
+		g.knows("db4")
+		time.Sleep(10 * time.Second) // until it is on disk
+		for _, name := range three() {
+			n := g.node(name)
+			if err := n.Refuse("db4", time.Now().Add(time.Second)); err != nil {
+				t.Errorf("%s refuses a new certificate: %v", name, err)
+			}
+			if err := n.Refuse("db3", time.Now().Add(-time.Hour)); err != nil {
+				t.Errorf("%s refuses another node: %v", name, err)
+			}
+			if keys := n.GossipKeys(); len(keys) != 1 || keys[0].Key != "k2" || time.Since(keys[0].From) > time.Minute {
+				t.Errorf("%s has the keys %v", name, keys)
+			}
+		}
+		// Before it has heard of anybody, too.
+		g.stop(by)
+		alone, err := New(g.options(by))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := alone.Refuse("db4", time.Now().Add(-time.Hour)); !errors.Is(err, watchdog.ErrRemoved) {
+			t.Errorf("after a restart it is let in: %v", err)
+		}
+		if err := alone.Stop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		g.start(by)
+		g.start("db4") // its certificate is for the port to judge, which is not here
+		g.until("it is a member again", func() bool { return slices.Contains(g.node(by).State().Members, "db4") && len(g.node(by).Gone()) == 0 })
+		down := g.node(by)
+		g.stop(by)
+		if gone := down.Gone(); len(gone) != 0 {
+			t.Errorf("without raft %v are gone again", gone)
+		}
+	})
+}
+
+// TestRemovedWhileItLives: it may lead, and still comes out; let in again, it finds back
+// with the log that it has.
+func TestRemovedWhileItLives(t *testing.T) {
+	inGroup(t, four(), func(t *testing.T, g *group) {
+		lead := g.leader()
+		by := g.other(lead)
+		if err := g.node(by).Remove(t.Context(), watchdog.Removal{Node: lead}, ""); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range four() { // what the ports do from now on
+			if n != lead {
+				g.net.cut(lead, n)
+			}
+		}
+		g.knows(lead)
+		g.mustAcquireEventually(by, "a", g.other(lead, by))
+		time.Sleep(time.Minute)
+		g.net.mend()
+		g.until("it is back", func() bool {
+			return g.node(lead).State().Quorum && slices.Contains(g.node(by).State().Members, lead)
+		})
+	})
+}
+
+// TestRemovalBesideAnEarlierRelease: a dead member does not keep the others from newer rules once
+// it is removed, and the gossip key changes when all would notice.
+func TestRemovalBesideAnEarlierRelease(t *testing.T) {
+	bare(t, four(), func(t *testing.T, g *group) {
+		g.formedBy(secondRules)
+		g.stop("db4")
+		g.update("db2", documents)
+		g.update("db3", documents)
+		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{Node: "db4"}, "k2"); err != nil {
+			t.Fatal(err)
+		}
+		g.knows("db4")
+		time.Sleep(time.Minute)
+		if keys := g.node("db2").GossipKeys(); len(keys) != 0 {
+			t.Errorf("the key changes, which db1 would not notice: %v", keys)
+		}
+		g.update("db1", lastRules)
+		keys := func(want int) func() bool {
+			return func() bool {
+				return !slices.ContainsFunc(three(), func(n string) bool { return len(g.node(n).GossipKeys()) != want })
+			}
+		}
+		g.until("the key changes", keys(1))
+		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{}, "k3"); err != nil {
+			t.Fatal(err)
+		}
+		g.until("it changes again", keys(2))
+		g.update("db1", documents)
+		g.changedOver()
+	})
+}
+
+// TestRefusedRemovals: a node that copies or is copied from stays until that has ended.
+func TestRefusedRemovals(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		l := g.mustAcquire("db1", "a", "db2")
+		for _, node := range []string{"db1", "db2"} {
+			var no *watchdog.Refusal
+			if err := g.node("db3").Remove(t.Context(), watchdog.Removal{Node: node}, ""); !errors.As(err, &no) || no.Guard != "lease" {
+				t.Errorf("remove %s: %v", node, err)
+			}
+		}
+		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Cancelled}); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// TestDamagedRemovals: what cannot be read opens no door.
+func TestDamagedRemovals(t *testing.T) {
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, removedFile), "{")
+	if _, err := readRemovals(dir); err == nil {
+		t.Error("it is taken for empty")
+	}
+	if err := os.Remove(filepath.Join(dir, removedFile)); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := readRemovals(dir); err != nil || len(r.all()) != 0 {
+		t.Errorf("%v, %v", r, err)
+	}
+}
+
+// TestClocksOfRemovals: a leader whose clock was ahead shuts out no certificate that is
+// made later, once the clock is right, and the last removal counts whatever its time.
+func TestClocksOfRemovals(t *testing.T) {
+	now := time.Now().Truncate(time.Second)
+	s := newLedger()
+	for i, at := range []time.Time{now.AddDate(1, 0, 0), now} {
+		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, Req: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: watchdog.Removal{Node: "db4"}}}})
+		if a.Code != codeOK {
+			t.Fatal(a)
+		}
+	}
+	n := &Node{remembered: newRemembered(&removals{})}
+	n.removed.learn(s.Removed)
+	if err := n.Refuse("db4", now.Add(time.Minute)); err != nil {
+		t.Errorf("a new certificate is refused: %v", err)
+	}
+	if err := n.Refuse("db4", now.Add(-time.Minute)); !errors.Is(err, watchdog.ErrRemoved) {
+		t.Errorf("the old one counts: %v", err)
+	}
+	if got := n.Removed(); len(got) != 1 || !got[0].At.Equal(now) {
+		t.Errorf("removed: %v", got)
+	}
+}
+
+// TestKeysStayUntilReplaced: a second change of the gossip key does not bring back the
+// one before the first, and changes for years leave no removal out.
+func TestKeysStayUntilReplaced(t *testing.T) {
+	s := newLedger()
+	change := func(index int, node string) {
+		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, Req: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: watchdog.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
+	}
+	change(1, "db4")
+	change(2, "")
+	change(3, "")
+	n := &Node{remembered: newRemembered(&removals{known: s.Removed})}
+	if got := fmt.Sprint(n.GossipKeys()); !strings.Contains(got, "k1") || !strings.Contains(got, "k2") || !strings.Contains(got, "k3") {
+		t.Errorf("the keys are %s", got)
+	}
+	for i := range 1000 {
+		change(4+i, "")
+	}
+	if len(s.Removed) > keptKeys+1 || s.Removed[0].Node != "db4" {
+		t.Errorf("%d are kept, the first %v", len(s.Removed), s.Removed[0])
+	}
+}
+
+// TestRemovalAfterOneThatWasOnlyHeardOf: it comes later, though this log is shorter.
+func TestRemovalAfterOneThatWasOnlyHeardOf(t *testing.T) {
+	w := newWorld(t)
+	heard := removal{Removal: watchdog.Removal{Node: "db5"}, Index: w.index + 1, Key: "k1"}
+	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: watchdog.Removal{Node: "db4"}, Key: "k2"}}, known: records{Removed: []removal{heard}}}))
+	if r := w.s.Removed; len(r) != 2 || r[1].Key != "k2" {
+		t.Errorf("%+v", r)
+	}
+}

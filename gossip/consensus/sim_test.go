@@ -1,0 +1,254 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/watchdog"
+)
+
+var (
+	simSeeds   = flag.Int("lease.seeds", 4, "simulations to run")
+	simMinutes = flag.Int("lease.minutes", 2, "virtual minutes of each")
+)
+
+// TestOneAtATime runs three nodes through partitions, slow and lost answers,
+// restarts and changes of leader, with clocks that run apart, and leaders that die or
+// freeze between judging and writing. Every other group changes over meanwhile. It checks that no
+// two holders ever have authority at once, and that all that the nodes were
+// told could have been said by one machine that takes one question at a time.
+func TestOneAtATime(t *testing.T) {
+	var grants, struck atomic.Int64
+	t.Cleanup(func() {
+		minutes := int64(*simSeeds * *simMinutes)
+		t.Logf("%d grants, and %d leaders struck before they wrote, in %d virtual minutes", grants.Load(), struck.Load(), minutes)
+		if grants.Load() < minutes || struck.Load() < minutes/2 {
+			t.Error("the simulation shows little")
+		}
+	})
+	first := firstSeed(t)
+	for i := range *simSeeds {
+		seed := first + uint64(i)
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			t.Parallel()
+			t.Cleanup(func() {
+				if t.Failed() {
+					t.Logf("to draw from the same seed again, 20 times because goroutines take turns as they like:\n"+
+						"RESILVER_SEED=%d go test -race -count=20 -run TestOneAtATime ./gossip/consensus -lease.seeds=1 -lease.minutes=%d",
+						seed, *simMinutes)
+				}
+			})
+			h := &history{}
+			defer func() { h.check(t) }() // outside, where its time-out is of real time
+			synctest.Test(t, func(t *testing.T) { grants.Add(int64(simulate(t, seed, h, &struck))) })
+		})
+	}
+}
+
+// firstSeed is RESILVER_SEED, or 0.
+func firstSeed(t *testing.T) uint64 {
+	text := os.Getenv("RESILVER_SEED")
+	if text == "" {
+		return 0
+	}
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return seed
+}
+
+func simulate(t *testing.T, seed uint64, h *history, struck *atomic.Int64) int {
+	g := newGroup(t, seed, three()...)
+	defer g.stopAll()
+	m := &mishaps{group: g, dies: make(chan string)}
+	for i, rate := range []float64{0.991, 1, 1.009} {
+		s := g.seats[g.names[i]]
+		s.rate = rate
+		s.tune = func(o *Options) { o.CriticalMax, o.judged = 24*time.Hour, func() { m.befall(s.name) } }
+	}
+	if seed%2 == 1 {
+		g.of(lastRules, "db1")
+	}
+	g.startAll()
+	g.leader()
+	m.begun.Store(true)
+	g.net.mu.Lock()
+	g.net.delay = func() time.Duration {
+		if g.net.intn(20) == 0 {
+			return time.Duration(g.net.intn(8000)) * time.Millisecond
+		}
+		return time.Duration(g.net.intn(100)) * time.Millisecond
+	}
+	g.net.lose = func(string) bool { return g.net.intn(20) == 0 }
+	g.net.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(*simMinutes)*time.Minute)
+	defer cancel()
+	h.began = time.Now()
+	r := &referee{t: t, acting: map[string]watchdog.Lease{}}
+	var running sync.WaitGroup
+	for _, name := range g.names {
+		w := &worker{group: g, referee: r, history: h, name: name}
+		running.Go(func() { w.run(ctx) })
+	}
+	running.Go(func() {
+		for sleep(ctx, 50*time.Millisecond) {
+			r.check()
+		}
+	})
+	running.Go(func() { chaos(ctx, g) })
+	running.Go(func() { m.kill(ctx) })
+	running.Go(func() {
+		if seed%2 == 1 && sleep(ctx, 30*time.Second) {
+			g.restart("db1", documents, 0)
+		}
+	})
+	running.Wait()
+	m.begun.Store(false)
+	g.net.mend()
+	g.changedOver()
+	g.alike()
+	struck.Add(m.count.Load())
+	return r.grants
+}
+
+// mishaps befall leaders between judging and writing.
+type mishaps struct {
+	group *group
+	dies  chan string
+	begun atomic.Bool
+	count atomic.Int64
+}
+
+func (m *mishaps) befall(leader string) {
+	g := m.group
+	if !m.begun.Load() || g.net.intn(15) != 0 {
+		return
+	}
+	m.count.Add(1)
+	if g.net.intn(2) == 0 {
+		select {
+		case m.dies <- leader:
+			time.Sleep(time.Millisecond)
+		default:
+		}
+		return
+	}
+	// It freezes, and another leads. Where that one hands back, the old verdict reaches the log.
+	g.isolate(leader)
+	time.Sleep(3 * time.Second)
+	g.net.mend()
+	for range 2 {
+		time.Sleep(500 * time.Millisecond)
+		for _, name := range g.names {
+			if n := g.node(name); n != nil && name != leader && n.State().IsLeader {
+				g.handOver(name, leader)
+			}
+		}
+	}
+}
+
+func (m *mishaps) kill(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case name := <-m.dies:
+			m.group.restart(name, 0, time.Duration(m.group.net.intn(3000))*time.Millisecond)
+		}
+	}
+}
+
+// restart has a node be away for a while, one at a time, and come back as that release; 0 for the same.
+func (g *group) restart(name string, edition int, away time.Duration) {
+	g.restarting <- struct{}{}
+	defer func() { <-g.restarting }()
+	g.stop(name)
+	time.Sleep(away)
+	g.of(cmp.Or(edition, g.seats[name].edition), name)
+	g.start(name)
+}
+
+// chaos cuts, mends and restarts.
+func chaos(ctx context.Context, g *group) {
+	for sleep(ctx, time.Duration(g.net.intn(15000))*time.Millisecond) {
+		a := g.names[g.net.intn(len(g.names))]
+		switch g.net.intn(4) {
+		case 0:
+			g.isolate(a)
+		case 1:
+			g.net.cut(a, g.names[(index(g.names, a)+1)%len(g.names)])
+		case 2:
+			g.restart(a, 0, time.Duration(g.net.intn(5000))*time.Millisecond)
+			continue
+		case 3:
+			if n := g.node(a); n != nil {
+				yield, cancel := context.WithTimeout(ctx, 5*time.Second)
+				_ = n.YieldLeadership(yield)
+				cancel()
+			}
+		}
+		sleep(ctx, time.Duration(g.net.intn(20000))*time.Millisecond)
+		g.net.mend()
+	}
+}
+
+func index(list []string, name string) int {
+	for i, n := range list {
+		if n == name {
+			return i
+		}
+	}
+	return -1
+}
+
+// referee knows who believes to have authority.
+type referee struct {
+	t      *testing.T
+	mu     sync.Mutex
+	acting map[string]watchdog.Lease
+	grants int
+}
+
+func (r *referee) granted(name string, l watchdog.Lease) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.acting[name] = l
+	r.grants++
+	r.checkLocked()
+}
+
+func (r *referee) ended(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.acting, name)
+}
+
+func (r *referee) check() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.checkLocked()
+}
+
+func (r *referee) checkLocked() {
+	who := ""
+	for name, l := range r.acting {
+		if l.Context().Err() != nil {
+			continue
+		}
+		if who != "" && !r.t.Failed() { // once is enough
+			r.t.Errorf("%s and %s both hold the lease", who, name)
+		}
+		who = name
+	}
+}

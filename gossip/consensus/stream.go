@@ -1,0 +1,237 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// gate owns the stream layer that was given to the node, and hands what it
+// accepts to the layer of the raft instance that runs now. Between two
+// instances connections are refused.
+type gate struct {
+	under raft.StreamLayer
+	log   *slog.Logger
+
+	mu      sync.Mutex
+	current *layer
+	closed  bool
+	done    chan struct{}
+}
+
+func newGate(under raft.StreamLayer, log *slog.Logger) *gate {
+	g := &gate{under: under, log: log, done: make(chan struct{})}
+	go g.run()
+	return g
+}
+
+// run accepts until the stream layer is closed.
+func (g *gate) run() {
+	defer close(g.done)
+	for {
+		conn, err := g.under.Accept()
+		if err != nil {
+			g.mu.Lock()
+			closed := g.closed
+			g.mu.Unlock()
+			if closed || errors.Is(err, net.ErrClosed) {
+				return
+			}
+			g.log.Warn("raft accept failed", "err", err)
+			time.Sleep(100 * time.Millisecond) // out of descriptors: do not spin
+			continue
+		}
+		g.mu.Lock()
+		l := g.current
+		g.mu.Unlock()
+		if l == nil || !l.offer(conn) {
+			_ = conn.Close()
+		}
+	}
+}
+
+func (g *gate) set(l *layer) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.current = l
+}
+
+// Close closes the stream layer below and waits for the accept loop.
+func (g *gate) Close() error {
+	g.mu.Lock()
+	g.closed = true
+	g.mu.Unlock()
+	err := g.under.Close()
+	<-g.done
+	return err
+}
+
+// layer is the raft.StreamLayer of one raft instance. Closing it is the
+// fence: every connection is closed, and neither dial nor accept work again.
+type layer struct {
+	self    raft.ServerID
+	address raft.ServerAddress
+	under   raft.StreamLayer
+	resolve func(raft.ServerID) string // present host:port of a member, empty: unknown
+	letIn   func(node string, earlier bool) error
+
+	accepted chan net.Conn
+	life     context.Context // ends with the layer, and its connections with it
+	cancel   context.CancelFunc
+}
+
+func (n *Node) newLayer() *layer {
+	l := &layer{
+		self: n.id, address: addressOf(n.id, n.opts.PeerAddress), under: n.opts.Stream,
+		resolve: n.resolveMember, letIn: n.letIn, accepted: make(chan net.Conn),
+	}
+	l.life, l.cancel = context.WithCancel(context.Background())
+	return l
+}
+
+// offer hands over an accepted connection.
+func (l *layer) offer(conn net.Conn) bool {
+	select {
+	case l.accepted <- l.bind(conn, l.self):
+		return true
+	case <-l.life.Done():
+		return false
+	}
+}
+
+// bind has a connection end with the layer, and one with an earlier release at the change-over.
+func (l *layer) bind(conn net.Conn, want raft.ServerID) *boundConn {
+	c := &boundConn{Conn: conn, want: want, stop: context.AfterFunc(l.life, func() { _ = conn.Close() }), refusal: func() error { return nil }}
+	if other, ok := conn.(interface{ Earlier() (string, bool) }); ok {
+		c.refusal = func() error { return l.letIn(other.Earlier()) }
+	}
+	return c
+}
+
+// Accept implements net.Listener.
+func (l *layer) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.accepted:
+		return conn, nil
+	case <-l.life.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Addr implements net.Listener: the address under which the group knows this
+// incarnation.
+func (l *layer) Addr() net.Addr { return streamAddr(l.address) }
+
+// Dial implements raft.StreamLayer. The first bytes name the incarnation that
+// is meant, and another one hangs up: a wiped node never answers for its
+// former self.
+func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	if l.life.Err() != nil {
+		return nil, net.ErrClosed
+	}
+	id, hostPort := splitAddress(address)
+	if id == "" || len(id) > 255 {
+		return nil, fmt.Errorf("dial raft peer: bad address %q", address)
+	}
+	if now := l.resolve(id); now != "" {
+		hostPort = now
+	}
+	conn, err := l.under.Dial(raft.ServerAddress(hostPort), timeout)
+	if err != nil {
+		return nil, fmt.Errorf("%w %s: %w", errDial, id, err)
+	}
+	_ = conn.SetDeadline(time.Now().Add(timeout))
+	if _, err := conn.Write(append([]byte{byte(len(id))}, id...)); err != nil {
+		_ = conn.Close()
+		return nil, fmt.Errorf("handshake with raft peer %s: %w", id, err)
+	}
+	_ = conn.SetDeadline(time.Time{})
+	return l.bind(conn, ""), nil
+}
+
+// Close implements net.Listener. It may be called more than once.
+func (l *layer) Close() error {
+	l.cancel()
+	return nil
+}
+
+var errDial = errors.New("dial raft peer")
+
+// transport sends entries and heartbeats again where a connection that it has kept turns out dead,
+// as after a change of certificates. Raft would wait for the next heartbeat, and a leader with a
+// single follower left has stepped down by then.
+type transport struct{ *raft.NetworkTransport }
+
+// AppendEntries implements raft.Transport. A follower may be sent the same ones twice.
+func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
+	began := time.Now()
+	for range rpcPool + 1 {
+		*resp = raft.AppendEntriesResponse{}
+		err = t.NetworkTransport.AppendEntries(id, to, args, resp)
+		if err == nil || errors.Is(err, errDial) || time.Since(began) > rpcTimeout/10 {
+			break
+		}
+	}
+	return err
+}
+
+// boundConn is a connection that ends with its layer. An accepted one checks the
+// greeting at its first read.
+type boundConn struct {
+	net.Conn
+	stop    func() bool
+	refusal func() error
+	want    raft.ServerID // empty: dialled by us, or greeted
+}
+
+func (c *boundConn) Read(b []byte) (int, error) {
+	if c.want != "" {
+		if err := c.greet(); err != nil {
+			return 0, err
+		}
+		c.want = ""
+	}
+	n, err := c.Conn.Read(b)
+	if c.refusal() != nil {
+		return 0, io.EOF // it was said once
+	}
+	return n, err
+}
+
+func (c *boundConn) Write(b []byte) (int, error) {
+	if err := c.refusal(); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
+}
+
+// greet reads whom the dialler meant. io.EOF ends the connection without
+// noise: the dialler will learn of this node's new incarnation by gossip.
+func (c *boundConn) greet() error {
+	var size [1]byte
+	if _, err := io.ReadFull(c.Conn, size[:]); err != nil {
+		return io.EOF
+	}
+	id := make([]byte, size[0])
+	if _, err := io.ReadFull(c.Conn, id); err != nil || raft.ServerID(id) != c.want {
+		return io.EOF
+	}
+	return nil
+}
+
+func (c *boundConn) Close() error {
+	c.stop()
+	return c.Conn.Close()
+}
+
+type streamAddr string
+
+func (a streamAddr) Network() string { return "raft" }
+func (a streamAddr) String() string  { return string(a) }

@@ -1,0 +1,322 @@
+package donor
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"resilver/healing/clone/tool"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog"
+)
+
+// scripted is a donor whose tool is a script.
+type scripted struct {
+	*Donor
+	server *server
+	result chan error // of each stream served
+}
+
+// aLive is a server that the test's own user runs.
+func aLive() Live {
+	return Live{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Replica: true, Applying: true}
+}
+
+// toolIn writes the script, which may stop the applier, and returns where the
+// tools are then.
+func toolIn(t *testing.T, script string) []string {
+	t.Helper()
+	dir := t.TempDir()
+	write(t, dir+"/mariadb-backup", "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'based on MariaDB server 10.11.18' >&2; exit 0; fi\n"+script+"\n")
+	write(t, dir+"/mbstream", "#!/bin/sh\n")
+	return []string{dir, filepath.Dir(program(t, "mariadb", "my_print_defaults"))}
+}
+
+func scriptedDonor(t *testing.T, script string, change func(*Options)) *scripted {
+	t.Helper()
+	d := &scripted{server: &server{live: aLive()}, result: make(chan error, 10)}
+	d.Donor = gives(t, d.server, func(o *Options) {
+		o.Tools.Dirs = toolIn(t, script)
+		o.Backups = map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}}
+		if change != nil {
+			change(o)
+		}
+	})
+	return d
+}
+
+// open is what a recipient has: an admitted stream over a line of its own.
+func (d *scripted) open(ctx context.Context, t *testing.T) (net.Conn, error) {
+	t.Helper()
+	serve, err := d.Backup(ctx, Lease{}, tool.Mariabackup, 0)
+	if err != nil {
+		return nil, err
+	}
+	near, far := tcpPair(t)
+	go func() { d.result <- serve(ctx, near) }()
+	return far, nil
+}
+
+// endless writes for ever and ignores what the real tool ignores (R23).
+const endless = "trap '' TERM HUP QUIT\ncat /dev/zero"
+
+func alive(pid int) bool {
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	return err == nil && !strings.Contains(string(b), ") Z ")
+}
+
+// recordedPID is the number of the tool that runs.
+func recordedPID(state string) (int, error) {
+	text, err := os.ReadFile(RecordPath(state))
+	if err != nil {
+		return 0, err
+	}
+	var r record
+	if err := json.Unmarshal(text, &r); err != nil {
+		return 0, err
+	}
+	if r.Process.PID == 0 {
+		return 0, errors.New("no tool runs")
+	}
+	return r.Process.PID, nil
+}
+
+// eventually polls a condition until it holds, with a deadline.
+func eventually(t *testing.T, check func() error) {
+	t.Helper()
+	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+		if err := check(); err == nil {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A backup ends with its token, with its recipient, with the sidecar, and when
+// nothing is taken: the tool is gone, and the applier restored.
+func TestTrapR23BackupEndsTheTool(t *testing.T) {
+	var stale atomic.Bool
+	for name, c := range map[string]struct {
+		end  func(conn net.Conn, cancel func())
+		says string
+	}{
+		"stale token":         {func(net.Conn, func()) { stale.Store(true) }, watchdog.ErrTokenStale.Error()},
+		"recipient gone":      {func(conn net.Conn, _ func()) { _ = conn.Close() }, "the recipient closed the stream"},
+		"sidecar stops":       {func(_ net.Conn, cancel func()) { cancel() }, "canceled"},
+		"recipient is frozen": {func(net.Conn, func()) {}, "timeout"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			stale.Store(false)
+			d := scriptedDonor(t, endless, func(o *Options) {
+				o.Limit = rate.NewLimiter(1<<20, 64<<10)
+				if name == "recipient is frozen" {
+					o.Stall, o.Limit = 200*time.Millisecond, nil
+				}
+				o.Check = func(string, uint64, string) error {
+					if stale.Load() {
+						return watchdog.ErrTokenStale
+					}
+					return nil
+				}
+			})
+			d.every = 100 * time.Millisecond
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			conn, err := d.open(ctx, t)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.CopyN(io.Discard, conn, 100<<10); err != nil {
+				t.Fatal(err)
+			}
+			pid, err := recordedPID(d.o.StateDir)
+			if err != nil || !alive(pid) {
+				t.Fatalf("the tool: %d, %v", pid, err)
+			}
+			c.end(conn, cancel)
+			if name == "stale token" {
+				go func() { _, _ = io.Copy(io.Discard, conn) }()
+			}
+			if err := <-d.result; err == nil || !strings.Contains(err.Error(), c.says) {
+				t.Errorf("the donor: %v", err)
+			}
+			if alive(pid) {
+				t.Error("the tool lives")
+			}
+			if entries, _ := os.ReadDir(d.o.StateDir); len(entries) != 0 || d.server.restored != 1 {
+				t.Errorf("left in the state directory: %v; restored %d times", entries, d.server.restored)
+			}
+		})
+	}
+}
+
+// One backup at a time; what is refused is refused before anything runs.
+func TestBackupAdmits(t *testing.T) {
+	d := scriptedDonor(t, endless, nil)
+	for _, name := range []tool.Name{"sh", "", tool.Xtrabackup} {
+		if _, err := d.Backup(t.Context(), Lease{}, name, 0); err == nil || !strings.Contains(err.Error(), "is not enabled on the donor") {
+			t.Errorf("tool %q: %v", name, err)
+		}
+	}
+	conn, err := d.open(t.Context(), t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, errors.New("busy"))
+	defer cancel()
+	if _, err := d.open(ctx, t); err == nil || !strings.Contains(err.Error(), "busy") {
+		t.Errorf("a second one: %v", err)
+	}
+	_ = conn.Close()
+	t.Logf("it ended: %v", <-d.result)
+	for says, change := range map[string]func(*Options, *server){
+		"mariabackup requires MariaDB, but the server is mysql": func(_ *Options, s *server) { s.live.Flavor = "mysql" },
+		"is version 10.11, but the server is version 11.4":      func(_ *Options, s *server) { s.live.VersionNumber = 110402 },
+		"mariadb-backup not found in":                           func(o *Options, _ *server) { o.Tools.Dirs = []string{t.TempDir()} },
+		"no grants":                                             func(_ *Options, s *server) { s.err = errors.New("no grants") },
+		watchdog.ErrTokenStale.Error(): func(o *Options, _ *server) {
+			o.Check = func(string, uint64, string) error { return watchdog.ErrTokenStale }
+		},
+	} {
+		d := scriptedDonor(t, endless, nil)
+		change(&d.o, d.server)
+		if _, err := d.open(t.Context(), t); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%s: %v", says, err)
+		}
+	}
+}
+
+// donateCommand makes the test binary a donor's sidecar that is to be killed.
+const donateCommand = "donate-until-killed"
+
+// donateUntilKilled serves one backup of the tool in dirs.
+func donateUntilKilled(state string, dirs []string) int {
+	d, err := New(Options{
+		Check: func(string, uint64, string) error { return nil }, Server: &server{live: aLive()}, Tools: &tool.Finder{Dirs: dirs},
+		Backups:  map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
+		StateDir: state, Stall: time.Hour, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err == nil {
+		var serve func(context.Context, net.Conn) error
+		if serve, err = d.Backup(context.Background(), Lease{}, tool.Mariabackup, 0); err == nil {
+			near, far := net.Pipe()
+			defer func() { _ = far.Close() }()
+			fmt.Println("serving")
+			err = serve(context.Background(), near)
+		}
+	}
+	fmt.Println(err)
+	return 1
+}
+
+// TestTrapP1DonorSidecarKilled: the tool dies with the sidecar, which has
+// written down what it owes the server; the next one pays.
+func TestTrapP1DonorSidecarKilled(t *testing.T) {
+	state := t.TempDir()
+	cmd := exec.Command(os.Args[0], donateCommand, state, strings.Join(toolIn(t, endless), ":"))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	if line, err := bufio.NewReader(out).ReadString('\n'); line != "serving\n" {
+		t.Fatalf("the donor says %q, %v", line, err)
+	}
+	var pid int
+	eventually(t, func() (err error) { pid, err = recordedPID(state); return err })
+	if err := cmd.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() error {
+		if alive(pid) {
+			return errors.New("the tool outlives its sidecar")
+		}
+		return nil
+	})
+	d := scriptedDonor(t, endless, func(o *Options) { o.StateDir = state })
+	for range 2 {
+		if err := d.RestoreApplier(t.Context()); err != nil || d.server.restored != 1 {
+			t.Errorf("restored %d times, %v", d.server.restored, err)
+		}
+	}
+}
+
+// The record of a tool that lives on leads to its end, one whose number is
+// another process's does not; a restoring that fails is owed until it succeeds.
+func TestRestoreAfterCrash(t *testing.T) {
+	sleeper := exec.Command("sleep", "1000")
+	if err := sleeper.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = sleeper.Process.Kill() }()
+	born, err := sandbox.UniquePIDOf(sleeper.Process.Pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	no := errors.New("not now")
+	d := scriptedDonor(t, endless, nil)
+	record := func(p sandbox.UniquePID) {
+		text, err := json.Marshal(map[string]any{"tool": "mariabackup", "process": p, "restore": true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		write(t, d.o.StateDir+"/backup.json", string(text))
+	}
+	other := born
+	other.Start += "0"
+	record(other)
+	d.server.err = no
+	if err := d.restoreOnce(t.Context()); !errors.Is(err, no) || !alive(born.PID) {
+		t.Errorf("another process: %v, lives %v", err, alive(born.PID))
+	}
+	record(born)
+	if err := d.restoreOnce(t.Context()); !errors.Is(err, no) {
+		t.Errorf("restored by a failure: %v", err)
+	}
+	if err := sleeper.Wait(); err == nil {
+		t.Error("the tool was not killed")
+	}
+	// The debt keeps the next backup from beginning.
+	d.server.err = nil
+	serve, err := d.Backup(t.Context(), Lease{}, tool.Mariabackup, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.server.err = no
+	near, _ := tcpPair(t)
+	if err := serve(t.Context(), near); !errors.Is(err, no) {
+		t.Errorf("a backup on top of a debt: %v", err)
+	}
+	write(t, d.o.StateDir+"/backup.json", "{half")
+	if err := d.restoreOnce(t.Context()); !errors.Is(err, no) {
+		t.Errorf("a record cut by the crash: %v", err)
+	}
+}

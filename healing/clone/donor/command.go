@@ -1,0 +1,154 @@
+package donor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"resilver/healing/clone/tool"
+)
+
+// command is what a tool's backup needs on its command line.
+type command struct {
+	stream string   // what it calls the stream's format
+	always []string // options of every backup
+	target bool     // it wants a directory for temporary files, also where it streams
+}
+
+var commands = map[tool.Name]command{
+	// The default interval of 1000 ms is how long every commit stands still at
+	// the end: with 50 it was 60 ms (10.11; R24).
+	tool.Mariabackup: {stream: "mbstream", always: []string{"--log-copy-interval=50"}},
+	tool.Xtrabackup:  {stream: "xbstream", target: true},
+}
+
+// argvOf is the tool's command line; later options win over earlier ones. Of a
+// request only the number of threads goes in, where it is less than the donor's.
+func argvOf(name tool.Name, program string, s Settings, live Live, threads int) []string {
+	c := commands[name]
+	argv := append([]string{program}, optionFiles(live.Args)...)
+	argv = append(argv, "--backup", "--stream="+c.stream, "--host=localhost", "--socket="+live.Socket, tool.OpenFiles())
+	argv = append(argv, c.always...)
+	// By unix_socket the account must be named like the system user (MariaDB
+	// 10.11: another name is accepted by the grant, and refused at the login).
+	if name := userName(live.UID); name != "" {
+		argv = append(argv, "--user="+name)
+	}
+	if threads == 0 || threads > s.Parallel {
+		threads = s.Parallel
+	}
+	if threads > 0 {
+		argv = append(argv, "--parallel="+strconv.Itoa(threads))
+	}
+	if live.Replica {
+		argv = append(argv, "--slave-info")
+	}
+	return append(argv, s.Args...)
+}
+
+// optionFiles are those words of a server's command line that name option
+// files; they must come first on the command line of a tool too.
+func optionFiles(args []string) []string {
+	return slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return !optionFile.MatchString(arg) })
+}
+
+var optionFile = regexp.MustCompile(`^--(no-defaults$|defaults-(file|extra-file|group-suffix)=)`)
+
+// refusedArgs are options that would make a stream that is no whole backup of
+// this server, or no stream, or one that costs the server more than it must, or
+// say a secret where every user can read it. The tools take any beginning of an
+// option's name that is only one option's.
+var refusedArgs = []string{
+	"apply-log-only", "backup", "compress", "copy-back", "databases", "databases-exclude", "databases-file", "datadir", "decompress",
+	"decrypt", "defaults-extra-file", "defaults-file", "defaults-group", "defaults-group-suffix", "encrypt", "encrypt-key",
+	"encrypt-key-file", "export", "extra-lsndir", "force-non-empty-directories", "help", "history", "host", "incremental", "incremental-basedir",
+	"incremental-dir", "incremental-lsn", "incremental-history-name", "incremental-history-uuid", "log-copy-interval", "login-path", "move-back",
+	"mysqld-args", "no-defaults", "no-lock", "password", "prepare", "print-defaults", "remove-original", "stats", "stream",
+	"tables", "tables-exclude", "tables-file", "target-dir", "version",
+}
+
+// overruled are those of them that may stand in an option file: the command
+// line, which is read later, says otherwise, or, as of a password, a file is
+// the place for it.
+var overruled = []string{"backup", "host", "log-copy-interval", "password", "stream", "target-dir"}
+
+// longOption is one word: no value may hide behind a blank.
+var longOption = regexp.MustCompile(`^--[A-Za-z0-9][A-Za-z0-9_-]*(=.*)?$`)
+
+// CheckArgs says whether options may be added to a tool's command line. The
+// error does not show what may be a secret.
+func CheckArgs(args []string) error {
+	for _, arg := range args {
+		if !longOption.MatchString(arg) {
+			return errors.New("arguments must be long options (--name=value)")
+		}
+		if refused(arg) != "" {
+			return fmt.Errorf("--%s is not allowed: it changes the backup's content or cost, or exposes a secret", optionName(arg))
+		}
+	}
+	return nil
+}
+
+// refused is the forbidden option that an argument may mean; empty: none.
+func refused(arg string) string {
+	name := bareName(arg)
+	if i := slices.IndexFunc(refusedArgs, func(r string) bool { return strings.HasPrefix(r, name) }); i >= 0 {
+		return refusedArgs[i]
+	}
+	return ""
+}
+
+// optionName is the name of the option in an argument, as it is written there.
+func optionName(arg string) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+	return strings.ReplaceAll(name, "_", "-")
+}
+
+// bareName is the name without what turns an option on or off.
+func bareName(arg string) string {
+	name := optionName(arg)
+	for _, prefix := range []string{"loose-", "skip-", "enable-", "disable-"} {
+		name = strings.TrimPrefix(name, prefix)
+	}
+	return name
+}
+
+// stopsApplier says that the tool may stop the server's applier while it runs,
+// and leave it stopped when it is killed (R23, P1).
+func stopsApplier(argv []string) bool {
+	return slices.ContainsFunc(argv, func(arg string) bool { return bareName(arg) == "safe-slave-backup" })
+}
+
+// toolGroups are the groups of option files that tools take options of their
+// own from, beside the server's (tried with mariadb-backup 10.11 for each).
+var toolGroups = []string{"client", "client-server", "client-mariadb", "xtrabackup", "mariabackup", "mariadb-backup"}
+
+const fileArgsTimeout = 10 * time.Second
+
+// fileArgs are the options that the server's option files give to a tool. A
+// section for nightly backups may leave out databases, or compress: a copy made
+// with it would come to its end and be none, so it is an error. Servers bring
+// the program that reads the files, for scripts of their own.
+func fileArgs(ctx context.Context, tools *tool.Finder, live Live) ([]string, error) {
+	program, err := tools.Program("my_print_defaults")
+	if err != nil {
+		return nil, fmt.Errorf("cannot determine the backup tool's settings in the option files: %w", err)
+	}
+	argv := slices.Concat([]string{program}, optionFiles(live.Args), toolGroups)
+	said, err := tool.Command{Argv: argv, UID: live.UID, GID: live.GID}.Output(ctx, fileArgsTimeout)
+	if err != nil {
+		return nil, fmt.Errorf("read the backup tool's settings from the option files: %w", err)
+	}
+	args := strings.Split(strings.TrimSuffix(said, "\n"), "\n")
+	for _, arg := range args {
+		if name := refused(arg); strings.HasPrefix(arg, "--") && name != "" && !slices.Contains(overruled, name) {
+			return nil, fmt.Errorf("an option file sets --%s for backup tools (groups %s), which would make the clone incomplete: move it to the command line of your own backups", optionName(arg), strings.Join(toolGroups, ", "))
+		}
+	}
+	return args, nil
+}

@@ -1,0 +1,143 @@
+package donor
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/healing/clone/tool"
+)
+
+// An option file of the donor's server that tells the tool to leave something
+// out, or to change the stream, refuses the backup before anything runs.
+func TestOptionFilesThatSpoilABackup(t *testing.T) {
+	dir := t.TempDir()
+	file, live := filepath.Join(dir, "my.cnf"), aLive()
+	live.Args = []string{"--defaults-file=" + file}
+	lacks := func(dirs []string) string {
+		return fmt.Sprint(toolFor(t.Context(), &tool.Finder{Dirs: dirs}, live))
+	}
+	dirs := toolIn(t, endless)
+	const none = "<nil>"
+	for text, says := range map[string]string{
+		"":                                  none,
+		"[mysqld]\ndatadir=/x\nserver_id=3": none,
+		"[mysqldump]\ncompress":             none,
+		"[mariabackup]\nuser=backup\npassword=x\ntarget_dir=/backup\nstream=xbstream\nparallel=4\n[client]\nhost=db9": none,
+		"[mariabackup]\ndatabases-exclude=mine":    "--databases-exclude",
+		"[mariadb-backup]\ntables_exclude=^a[.]b$": "--tables-exclude",
+		"[xtrabackup]\nloose-no-lock":              "--loose-no-lock",
+		"[client]\ncompress":                       "--compress",
+		"[client-server]\nincremental-basedir=/x":  "--incremental-basedir",
+		"[client-mariadb]\ndatabases=a b":          "--databases",
+		"[mariabackup]\n!includedir " + dir + "/d": "--no-lock",
+	} {
+		write(t, file, text+"\n")
+		if strings.Contains(text, "!includedir") {
+			if err := os.Mkdir(dir+"/d", 0o755); err != nil {
+				t.Fatal(err)
+			}
+			write(t, dir+"/d/b.cnf", "[mariabackup]\nno_lock\n")
+		}
+		if why := lacks(dirs); !strings.Contains(why, says) {
+			t.Errorf("%q: %q, want %q", text, why, says)
+		}
+	}
+	write(t, file, "[mariabackup]\ndatabases=a\n")
+	spoilt := scriptedDonor(t, endless, nil)
+	spoilt.server.live = live
+	if _, err := spoilt.open(t.Context(), t); err == nil || !strings.Contains(err.Error(), "--databases ") {
+		t.Errorf("a backup of some databases: %v", err)
+	}
+	live.Args = []string{"--defaults-file=" + dir + "/none"}
+	if why := lacks(dirs); !strings.Contains(why, "read the backup tool's settings") {
+		t.Errorf("no such file: %q", why)
+	}
+	if why := lacks(dirs[:1]); !strings.Contains(why, "my_print_defaults not found in") {
+		t.Errorf("no program that reads the files: %q", why)
+	}
+	if why := lacks(nil); !strings.Contains(why, "mariadb-backup not found in") || !strings.Contains(why, "install it") {
+		t.Errorf("no tool here: %q", why)
+	}
+}
+
+// The applier is restored wherever the tool was told to stop it.
+func TestOptionFileStopsTheApplier(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "my.cnf")
+	for _, c := range []struct {
+		file     string
+		args     []string
+		restored int
+	}{
+		{"[mariabackup]\nsafe-slave-backup\n", nil, 1},
+		{"[xtrabackup]\nloose_safe_slave_backup=1\n", nil, 1},
+		{"", []string{"--loose-safe-slave-backup"}, 1},
+		{"", []string{"--enable-safe-slave-backup"}, 1},
+		{"[mysqld]\nserver_id=1\n", nil, 0},
+	} {
+		write(t, file, c.file)
+		d := scriptedDonor(t, endless, func(o *Options) { o.Backups[tool.Mariabackup] = Settings{Args: c.args} })
+		d.server.live.Args = []string{"--defaults-file=" + file}
+		conn, err := d.open(t.Context(), t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.CopyN(io.Discard, conn, 100<<10); err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.Close()
+		t.Logf("it ended: %v", <-d.result)
+		if d.server.restored != c.restored {
+			t.Errorf("%q %v: restored %d times, want %d", c.file, c.args, d.server.restored, c.restored)
+		}
+	}
+}
+
+// Trap R24, and: the donor's command line comes from its own configuration; of a request only
+// a number goes in, and only downwards.
+func TestTrapR24BackupCommandLine(t *testing.T) {
+	live := Live{Flavor: "mariadb", Socket: "/run/s", Args: []string{"--defaults-file=/etc/my.cnf", "--port=1"}, Replica: true}
+	own := Settings{Parallel: 4, Args: []string{"--throttle=50"}}
+	got := argvOf(tool.Mariabackup, "/b", own, live, 9)
+	want := []string{"/b", "--defaults-file=/etc/my.cnf", "--backup", "--stream=mbstream", "--host=localhost", "--socket=/run/s", tool.OpenFiles(),
+		"--log-copy-interval=50", "--user=root", "--parallel=4", "--slave-info", "--throttle=50"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	live.Replica, live.Args = false, nil
+	got = argvOf(tool.Xtrabackup, "/x", own, live, 2)
+	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFiles(), "--user=root", "--parallel=2", "--throttle=50"}; !slices.Equal(got, want) {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	own = Settings{Parallel: 64}
+	got = argvOf(tool.Xtrabackup, "/x", own, live, 500)
+	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFiles(), "--user=root", "--parallel=64"}; !slices.Equal(got, want) {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	files := optionFiles([]string{"--defaults-file=/a", "--user=root", "--no-defaults", "--defaults-extra-file=/b", "--no-defaults-x", "--defaults-group-suffix=_1"})
+	if want := []string{"--defaults-file=/a", "--no-defaults", "--defaults-extra-file=/b", "--defaults-group-suffix=_1"}; !slices.Equal(files, want) {
+		t.Errorf("option files %v", files)
+	}
+}
+
+func TestCheckArgs(t *testing.T) {
+	if err := CheckArgs([]string{"--throttle=50", "--ftwrl-wait-timeout=60", "--safe_slave_backup", "--kill-long-queries-timeout=20", "--skip-ssl"}); err != nil {
+		t.Error(err)
+	}
+	for _, bad := range []string{"", "-p", "-psecret", "--password secret", "--loose-password secret", "x", "--", "--password=x", "--pass=x", "--stream=tar", "--str=tar", "--backup", "--prepare",
+		"--tables=t.*", "--tables_exclude=x", "--databases", "--incremental", "--inc", "--compress", "--skip-backup", "--no-lock", "--target-dir=/", "--mysqld-args",
+		"--defaults-file=/x", "--host=db9", "--datadir=/x", "--history", "--log-copy-interval=1000", "--loose-stream=tar", "--encrypt=AES256", "--copy-back"} {
+		if err := CheckArgs([]string{bad}); err == nil {
+			t.Errorf("%q can be added", bad)
+		}
+	}
+	for arg, want := range map[string]bool{"--safe-slave-backup": true, "--safe_slave_backup=1": true, "--throttle=1": false} {
+		if stopsApplier([]string{arg}) != want {
+			t.Error(arg)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+// Package donor is all that a donor does for a recipient: it checks the lease's
+// token for as long as bytes flow, opens a tunnel to its mysqld for CLONE, or
+// runs a backup tool and streams what that writes, and gives the server back
+// what a killed tool had changed.
+//
+// It neither chooses donors nor knows the network: it is given connections.
+package donor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"resilver/healing/clone/tool"
+	"resilver/watchdog"
+)
+
+// Options are what this node gives copies by.
+type Options struct {
+	Off bool // node.donor is false: it gives none
+	// Check says whether a token is the one in force, caller its holder and
+	// this node its donor: nil is yes. Every error ends the stream, but at its
+	// start watchdog.ErrTokenAhead is waited out. It must not block.
+	Check  func(clusterID string, token uint64, caller string) error
+	Server Server
+	// Limit is shared by all streams; nil: as fast as they go.
+	Limit *rate.Limiter
+	// Count is told of the bytes sent to recipients; nil: they are not counted.
+	Count func(n int64)
+	Tools *tool.Finder
+	// Backups are the tools that this node may run.
+	Backups map[tool.Name]Settings
+	// StateDir keeps the record of a backup under way.
+	StateDir string
+	// Stall is how long the recipient of a backup may take nothing.
+	Stall  time.Duration
+	Logger *slog.Logger
+}
+
+// Settings are a backup tool's.
+type Settings struct {
+	Parallel int      // threads at most; 0: the tool's own default
+	Args     []string // options added last
+}
+
+// Server is this node's mysqld, which Mysqld knows.
+type Server interface {
+	// Dial connects to it as a user without rights.
+	Dial(ctx context.Context) (net.Conn, error)
+	// Live reads what a backup depends on. Its error refuses the backup.
+	Live(ctx context.Context) (Live, error)
+	// StartApplier starts an applier that stands still without an error.
+	StartApplier(ctx context.Context) error
+}
+
+// Lease is who asks for a copy, and under which lease.
+type Lease struct {
+	Caller    string // name of the node
+	ClusterID string
+	Token     uint64
+}
+
+// Donor gives copies of this node's server.
+type Donor struct {
+	o     Options
+	every time.Duration // between two checks of a token
+	slot  chan struct{} // one backup at a time
+}
+
+// New checks the options.
+func New(o Options) (*Donor, error) {
+	switch {
+	case o.Check == nil || o.Server == nil || o.Tools == nil || o.Logger == nil:
+		return nil, errors.New("donor: Check, Server, Tools and a logger are required")
+	case !filepath.IsAbs(o.StateDir):
+		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", o.StateDir)
+	case o.Stall <= 0:
+		return nil, errors.New("donor: the stall timeout must be positive")
+	}
+	for name, s := range o.Backups {
+		if _, known := commands[name]; !known || s.Parallel < 0 {
+			return nil, fmt.Errorf("donor: invalid tool %q or thread count %d", name, s.Parallel)
+		}
+		if err := CheckArgs(s.Args); err != nil {
+			return nil, fmt.Errorf("donor: %s: %w", name, err)
+		}
+	}
+	return &Donor{o: o, every: checkEvery, slot: make(chan struct{}, 1)}, nil
+}
+
+// admit checks the token of a request.
+func (d *Donor) admit(ctx context.Context, l Lease) (*fence, error) {
+	if d.o.Off {
+		return nil, fmt.Errorf("%w: node.donor is false", watchdog.ErrNoDonor)
+	}
+	check := func() error { return d.o.Check(l.ClusterID, l.Token, l.Caller) }
+	return &fence{check: check, limit: d.o.Limit, every: d.every}, AwaitToken(ctx, check)
+}

@@ -1,0 +1,143 @@
+package donor
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"resilver/healing/clone/tool"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestMain also is a donor that is to be killed.
+func TestMain(m *testing.M) {
+	if len(os.Args) == 4 && os.Args[1] == donateCommand {
+		os.Exit(donateUntilKilled(os.Args[2], filepath.SplitList(os.Args[3])))
+	}
+	goleak.VerifyTestMain(m)
+}
+
+// server stands for mysqld.
+type server struct {
+	live     Live
+	dial     func(context.Context) (net.Conn, error)
+	err      error // of Live and StartApplier
+	restored int
+}
+
+func (s *server) Dial(ctx context.Context) (net.Conn, error) { return s.dial(ctx) }
+func (s *server) Live(context.Context) (Live, error)         { return s.live, s.err }
+func (s *server) StartApplier(context.Context) error         { s.restored++; return s.err }
+
+// gives makes a donor of a server.
+func gives(t *testing.T, s *server, change func(*Options)) *Donor {
+	t.Helper()
+	o := Options{Check: func(string, uint64, string) error { return nil }, Server: s, Tools: &tool.Finder{}, StateDir: t.TempDir(), Stall: time.Minute,
+		Logger: slog.New(slog.DiscardHandler)}
+	if change != nil {
+		change(&o)
+	}
+	d, err := New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// program finds one of a server's programs, among those that the project
+// fetches or on PATH. There is no test without them.
+func program(t *testing.T, engine, name string) string {
+	t.Helper()
+	if path := filepath.Join(testtier.ServerDir(t, engine), "bin", name); exists(path) {
+		return path
+	}
+	path, err := exec.LookPath(name)
+	if err != nil {
+		t.Fatalf("no %s on PATH and none fetched: run make lab", name)
+	}
+	return path
+}
+
+// tcpPair is two ends of one connection over loopback.
+func tcpPair(t *testing.T) (near, far net.Conn) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	near, err = net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	far, err = l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = near.Close(); _ = far.Close() })
+	return near, far
+}
+
+func wait(t *testing.T, result chan error) error {
+	t.Helper()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(10 * time.Second):
+		t.Fatal("the stream did not end")
+		return nil
+	}
+}
+
+// openDir is a directory that all users may enter.
+func openDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "donor-test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// serveUnix answers each connection to a unix socket with f.
+func serveUnix(t *testing.T, f func(*net.UnixConn)) string {
+	t.Helper()
+	path := filepath.Join(openDir(t), "s.sock")
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chmod(path, 0o777); err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan struct{})
+	t.Cleanup(func() { _ = l.Close(); <-done })
+	go func() {
+		defer close(done)
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			f(c.(*net.UnixConn))
+			_ = c.Close()
+		}
+	}()
+	return path
+}

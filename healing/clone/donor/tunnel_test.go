@@ -1,0 +1,223 @@
+package donor
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"resilver/healing/clone/transfer"
+	"resilver/watchdog"
+)
+
+// serveTunnel serves one: mysqld is its server's end, tunnel the recipient's end.
+func serveTunnel(t *testing.T, change func(*Options)) (mysqld, tunnel net.Conn, result chan error) {
+	t.Helper()
+	near, mysqld := tcpPair(t)
+	d := gives(t, &server{dial: func(context.Context) (net.Conn, error) { return near, nil }}, change)
+	d.every = 30 * time.Millisecond
+	serve, err := d.Tunnel(t.Context(), Lease{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, tunnel := tcpPair(t)
+	result = make(chan error, 1)
+	go func() { result <- serve(t.Context(), conn) }()
+	return mysqld, tunnel, result
+}
+
+// Both directions flow, and the end of one leaves the other open.
+func TestDonorHalfClose(t *testing.T) {
+	var counted atomic.Int64
+	mysqld, tunnel, result := serveTunnel(t, func(o *Options) { o.Count = func(n int64) { counted.Add(n) } })
+	data := make([]byte, 3<<20+17)
+	rng := rand.NewChaCha8([32]byte{})
+	_, _ = rng.Read(data)
+	go func() {
+		_, _ = mysqld.Write(data)
+		_ = mysqld.(*net.TCPConn).CloseWrite()
+	}()
+	got, err := io.ReadAll(tunnel)
+	if err != nil || sha256.Sum256(got) != sha256.Sum256(data) {
+		t.Fatalf("%d bytes of %d, %v", len(got), len(data), err)
+	}
+	if _, err := io.WriteString(tunnel, "still here"); err != nil {
+		t.Fatal(err)
+	}
+	if err := tunnel.(*net.TCPConn).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(mysqld); err != nil || string(got) != "still here" {
+		t.Errorf("the other way: %q, %v", got, err)
+	}
+	if err := wait(t, result); err != nil {
+		t.Errorf("ended with %v", err)
+	}
+	if counted.Load() != int64(len(data)) {
+		t.Errorf("counted %d of %d bytes", counted.Load(), len(data))
+	}
+}
+
+// Invariant 3: a stale holder is cut off in mid-stream, busy or idle.
+func TestInvariant3StaleTokenCutsStream(t *testing.T) {
+	for name, busy := range map[string]bool{"busy": true, "idle": false} {
+		t.Run(name, func(t *testing.T) {
+			var stale atomic.Bool
+			mysqld, tunnel, result := serveTunnel(t, func(o *Options) {
+				o.Check = func(string, uint64, string) error {
+					if stale.Load() {
+						return watchdog.ErrTokenStale
+					}
+					return nil
+				}
+			})
+			if busy {
+				go func() {
+					for {
+						if _, err := mysqld.Write(make([]byte, 64<<10)); err != nil {
+							return
+						}
+					}
+				}()
+				if _, err := io.CopyN(io.Discard, tunnel, 4<<20); err != nil {
+					t.Fatal(err)
+				}
+			}
+			stale.Store(true)
+			if _, err := io.Copy(io.Discard, tunnel); err != nil && !errors.Is(err, syscall.ECONNRESET) {
+				t.Errorf("the recipient's end: %v", err)
+			}
+			if err := wait(t, result); !errors.Is(err, watchdog.ErrTokenStale) {
+				t.Errorf("ended with %v", err)
+			}
+		})
+	}
+}
+
+// A frozen donor sends nothing on an old answer: the token is checked before
+// the write, not only by the ticker.
+func TestDonorChecksBeforeWriteWhenOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		d := &fence{check: func() error { calls++; return nil }, every: 5 * time.Second}
+		for range 3 {
+			if err := d.pace(t.Context(), 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(6 * time.Second)
+		if err := d.pace(t.Context(), 1); err != nil || calls != 2 {
+			t.Errorf("%d checks, %v", calls, err)
+		}
+	})
+}
+
+// A donor waits for its raft to apply the token, but not for ever.
+func TestDonorWaitsForToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, after := time.Now(), watchdog.ErrTokenAhead
+		check := func() error {
+			if time.Since(began) < 3*time.Second {
+				return watchdog.ErrTokenAhead
+			}
+			return after
+		}
+		after = nil
+		if err := AwaitToken(t.Context(), check); err != nil {
+			t.Errorf("after 3 s: %v", err)
+		}
+		began, after = time.Now(), watchdog.ErrTokenAhead
+		if err := AwaitToken(t.Context(), check); !errors.Is(err, watchdog.ErrTokenAhead) {
+			t.Errorf("never applied: %v", err)
+		}
+		if d := time.Since(began); d < aheadWait || d > aheadWait+time.Second {
+			t.Errorf("waited %s", d)
+		}
+		began = time.Now()
+		if err := AwaitToken(t.Context(), func() error { return watchdog.ErrTokenStale }); !errors.Is(err, watchdog.ErrTokenStale) || time.Since(began) > 0 {
+			t.Errorf("stale: %v after %s", err, time.Since(began))
+		}
+	})
+}
+
+// Without a good token nothing is dialled, nor by a node that gives no copies.
+func TestTunnelIsRefused(t *testing.T) {
+	dialled := &server{dial: func(context.Context) (net.Conn, error) { t.Error("dialled"); return nil, errors.New("no") }}
+	stale := gives(t, dialled, func(o *Options) { o.Check = func(string, uint64, string) error { return watchdog.ErrTokenStale } })
+	if _, err := stale.Tunnel(t.Context(), Lease{}); !errors.Is(err, watchdog.ErrTokenStale) {
+		t.Errorf("stale: %v", err)
+	}
+	off := gives(t, dialled, func(o *Options) { o.Off = true })
+	if _, err := off.Tunnel(t.Context(), Lease{}); err == nil || !strings.Contains(err.Error(), "node.donor is false") {
+		t.Errorf("no donor: %v", err)
+	}
+}
+
+// Throttled by slow flow, never by silence.
+func TestDonorThrottle(t *testing.T) {
+	limit := rate.NewLimiter(4<<20, 64<<10)
+	mysqld, tunnel, result := serveTunnel(t, func(o *Options) { o.Limit = limit })
+	data := bytes.Repeat([]byte("x"), 2<<20)
+	began := time.Now()
+	go func() {
+		_, _ = mysqld.Write(data)
+		_ = mysqld.Close()
+	}()
+	n, err := io.Copy(io.Discard, tunnel)
+	took := time.Since(began)
+	if err != nil || n != int64(len(data)) || took < 400*time.Millisecond {
+		t.Errorf("%d bytes in %s, %v", n, took, err)
+	}
+	_ = tunnel.Close()
+	if err := wait(t, result); err != nil {
+		t.Errorf("ended with %v", err)
+	}
+	for bytesPerSecond, want := range map[rate.Limit]int{10: 4 << 10, 1 << 20: 104857, 1 << 30: 107374182, rate.Inf: 0} {
+		if got := chunkOf(rate.NewLimiter(bytesPerSecond, 1)); got != want {
+			t.Errorf("%v bytes a second: chunks of %d, want %d", bytesPerSecond, got, want)
+		}
+	}
+}
+
+// Invariant 3: a token that is no longer in force ends the stream at the next
+// write that is overdue for a look.
+func TestInvariant3FenceEndsAStream(t *testing.T) {
+	var stale atomic.Bool
+	fence := &fence{every: time.Nanosecond, check: func() error {
+		if stale.Load() {
+			return watchdog.ErrTokenStale
+		}
+		return nil
+	}}
+	var out bytes.Buffer
+	zeros, err := os.Open("/dev/zero")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = zeros.Close() }()
+	sentBytes := 0
+	err = transfer.Send(t.Context(), &out, transfer.SendOptions{From: zeros, Finish: func() error { return nil }, Pace: fence.pace, Count: func(n int64) {
+		if sentBytes += int(n); sentBytes > 1<<20 {
+			stale.Store(true)
+		}
+	}})
+	if !errors.Is(err, watchdog.ErrTokenStale) {
+		t.Errorf("send: %v", err)
+	}
+	var donor *transfer.DonorError
+	if _, err := transfer.Receive(t.Context(), &out, transfer.ReceiveOptions{To: io.Discard}); !errors.As(err, &donor) {
+		t.Errorf("receive: %v", err)
+	}
+}

@@ -1,0 +1,71 @@
+package method
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/healing/clone/tool"
+)
+
+// program writes a script that stands for a tool.
+func program(t *testing.T, dir, name, script string) string {
+	t.Helper()
+	path := filepath.Join(dir, name)
+	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func physical(t *testing.T, name tool.Name, dirs ...string) *Physical {
+	t.Helper()
+	p, err := newPhysical(name, PhysicalOptions{Dirs: dirs, StallTimeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// Each method says whether it fits, and why not.
+func TestPhysicalFit(t *testing.T) {
+	dir, none := t.TempDir(), t.TempDir()
+	program(t, dir, "mariadb-backup", `echo "$0 based on MariaDB server 10.11.18-MariaDB debian-linux-gnu (x86_64)" >&2`)
+	program(t, dir, "mbstream", "exit 0")
+	program(t, dir, "xtrabackup", `echo "xtrabackup version 8.4.0-3 based on MySQL server 8.4.0 Linux (x86_64) (revision id: b7a39a1f)"`)
+	program(t, dir, "xbstream", "exit 0")
+	odd := t.TempDir()
+	program(t, odd, "mariabackup", "echo hello")
+	program(t, odd, "mbstream", "exit 0")
+	program(t, odd, "xtrabackup", "echo no such option >&2; exit 3")
+	program(t, odd, "xbstream", "exit 0")
+	bare := t.TempDir()
+	program(t, bare, "xtrabackup", "exit 0")
+	for name, c := range map[string]struct {
+		p    *Physical
+		f    Facts
+		says string // empty: it fits
+	}{
+		"mariabackup":     {physical(t, tool.Mariabackup, none, dir), Facts{Flavor: "mariadb", VersionNumber: 101106}, ""},
+		"xtrabackup":      {physical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 80405}, ""},
+		"other flavour":   {physical(t, tool.Mariabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "requires MariaDB, but the server is mysql"},
+		"no flavour":      {physical(t, tool.Xtrabackup, dir), Facts{}, "requires MySQL, but the server is unknown"},
+		"too old":         {physical(t, tool.Mariabackup, dir), Facts{Flavor: "mariadb", VersionNumber: 100525}, "the oldest supported version is MariaDB 10.6"},
+		"missing":         {physical(t, tool.Mariabackup, none), Facts{Flavor: "mariadb", VersionNumber: 101106}, "mariadb-backup not found in"},
+		"no unpacker":     {physical(t, tool.Xtrabackup, bare), Facts{Flavor: "mysql", VersionNumber: 80405}, "xbstream not found in"},
+		"another version": {physical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "is version 8.4, but the server is version 9.7"},
+		"says nonsense":   {physical(t, tool.Mariabackup, odd), Facts{Flavor: "mariadb", VersionNumber: 101106}, "unexpected output"},
+		"does not run":    {physical(t, tool.Xtrabackup, odd), Facts{Flavor: "mysql", VersionNumber: 80405}, "no such option"},
+	} {
+		fits, why := c.p.Fit(t.Context(), c.f)
+		if fits != (c.says == "") || !strings.Contains(why, c.says) {
+			t.Errorf("%s: %v, %q", name, fits, why)
+		}
+	}
+	if p := physical(t, tool.Xtrabackup, dir); p.Name() != "xtrabackup" {
+		t.Error(p.Name())
+	}
+}

@@ -1,0 +1,103 @@
+package method
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"syscall"
+	"time"
+
+	"resilver/healing/clone/tool"
+	"resilver/healing/clone/transfer"
+)
+
+// lastWords is how long a program that closed its input gets to say why.
+const lastWords = 2 * time.Second
+
+var errUnpackEnded = errors.New("exited before the end of its input")
+
+// unpack feeds the stream to the unpacking program. Its input is closed, which
+// it takes for the end of a good stream whatever came (R22), only once the
+// stream was proved whole.
+func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, job Job, report func(done, total int64)) (int64, error) {
+	r, w, err := tool.Pipe()
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = w.Close() }()
+	argv := []string{program, "-x", "-C", job.Staging}
+	if p.o.Parallel > 1 {
+		argv = append(argv, "-p", strconv.Itoa(p.o.Parallel))
+	}
+	c, err := tool.Command{Argv: argv, UID: job.Program.UID, GID: job.Program.GID, Stdin: r}.Start()
+	_ = r.Close()
+	if err != nil {
+		return 0, err
+	}
+	n, err := p.feed(ctx, conn, w, c, report)
+	if err != nil {
+		return 0, p.failed(c, err)
+	}
+	if err := w.Close(); err != nil {
+		return 0, errors.Join(fmt.Errorf("unpack: %w", err), c.End())
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", program, tool.EndTimeout))
+	defer cancel()
+	if err := c.Wait(ctx); err != nil {
+		return 0, err
+	}
+	// It has nothing to say where all is well, and ends with status 0 also
+	// where it stopped at a file's name that it did not like.
+	if c.Complaint() != "" {
+		return 0, c.Failed(errors.New("exited with status 0 but reported errors"))
+	}
+	return n, nil
+}
+
+// feed receives into the program for as long as it lives.
+func (p *Physical) feed(ctx context.Context, conn net.Conn, w *os.File, c *tool.Process, report func(done, total int64)) (int64, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watched := make(chan struct{})
+	go func() {
+		defer close(watched)
+		select {
+		case <-c.Done():
+			cancel(errUnpackEnded)
+		case <-ctx.Done():
+		}
+	}()
+	n, err := transfer.Receive(ctx, conn, transfer.ReceiveOptions{To: w, Progress: report, Stall: p.o.StallTimeout})
+	cancel(nil)
+	<-watched
+	return n, err
+}
+
+// failed ends the program. One that went first says why; what came of that to
+// the stream says nothing.
+func (p *Physical) failed(c *tool.Process, err error) error {
+	first := errors.Is(err, errUnpackEnded) || errors.Is(err, syscall.EPIPE)
+	if first {
+		select {
+		case <-c.Done():
+		case <-time.After(lastWords):
+		}
+	}
+	gone := c.End()
+	var stall *transfer.StallError
+	switch {
+	case first:
+		err = nil
+		if gone == nil {
+			err = c.Wait(context.Background())
+		}
+		if err == nil {
+			err = c.Failed(errUnpackEnded)
+		}
+	case errors.As(err, &stall):
+		err = &StallError{After: stall.After}
+	}
+	return errors.Join(err, gone)
+}

@@ -1,0 +1,192 @@
+package tool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/healing/node/sandbox"
+)
+
+const (
+	// EndTimeout is how long a tool may take to end after its last byte.
+	EndTimeout = 2 * time.Minute
+	// pipeSize lets a program and its stream run apart a little: the system's
+	// 64 KiB are slower than the line.
+	pipeSize = 1 << 20
+	// openFiles is how many files a tool may have open: it holds every table of a
+	// server open at once, in a backup and when it prepares one.
+	openFiles = 100_000
+)
+
+// Pipe is a large pipe between a program and its stream.
+func Pipe() (r, w *os.File, err error) {
+	if r, w, err = os.Pipe(); err != nil {
+		return nil, nil, fmt.Errorf("create a pipe: %w", err)
+	}
+	if raw, err := w.SyscallConn(); err == nil { // not every system allows it
+		_ = raw.Control(func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeSize) })
+	}
+	return r, w, nil
+}
+
+// OpenFiles is the option that asks for as many open files as the system
+// allows: told to have more than that, the tool stays at what it began with,
+// which is 1024 on most machines (10.11).
+func OpenFiles() string {
+	var limit unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+		limit.Max = openFiles
+	}
+	return "--open-files-limit=" + strconv.FormatUint(min(openFiles, limit.Max), 10)
+}
+
+// Command is a program to be run without a shell.
+type Command struct {
+	Argv     []string
+	UID, GID uint32
+	Stdin    *os.File  // nil: /dev/null
+	Stdout   io.Writer // nil: /dev/null
+}
+
+// Process is a running program. It has a process group of its own, and dies
+// with this process.
+type Process struct {
+	UniquePID sandbox.UniquePID
+	name      string
+	log       *complaints
+	child     *sandbox.Child
+	err       error // how it ended; read after it is gone
+}
+
+// Start returns once the process exists. The caller waits for it.
+func (o Command) Start() (*Process, error) {
+	p := &Process{name: o.Argv[0], log: &complaints{}, child: &sandbox.Child{Done: make(chan struct{})}}
+	cmd := exec.Command(o.Argv[0], o.Argv[1:]...)
+	cmd.Dir = "/"
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
+	if o.Stdin != nil {
+		cmd.Stdin = o.Stdin
+	}
+	cmd.Stdout, cmd.Stderr = o.Stdout, p.log
+	cmd.WaitDelay = sandbox.PipeGrace
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	if os.Geteuid() == 0 {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: o.UID, Gid: o.GID}
+	} else if uint32(os.Geteuid()) != o.UID {
+		return nil, fmt.Errorf("start %s: only root can run it as uid %d", p.name, o.UID)
+	}
+	started := make(chan error, 1)
+	go p.own(cmd, started)
+	if err := <-started; err != nil {
+		return nil, fmt.Errorf("start %s: %w", p.name, err)
+	}
+	return p, nil
+}
+
+// Output runs a program that answers soon, and returns its standard output.
+func (o Command) Output(ctx context.Context, limit time.Duration) (string, error) {
+	var out strings.Builder
+	o.Stdout = &out
+	_, err := o.run(ctx, limit)
+	return out.String(), err
+}
+
+func (o Command) run(ctx context.Context, limit time.Duration) (*Process, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+	defer cancel()
+	p, err := o.Start()
+	if err != nil {
+		return nil, err
+	}
+	return p, p.Wait(ctx)
+}
+
+// own starts the process and reaps it. The kernel sends the parent-death
+// signal when the thread that forked ends, so that thread stays until then.
+func (p *Process) own(cmd *exec.Cmd, started chan<- error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := cmd.Start(); err != nil {
+		started <- err
+		return
+	}
+	p.child.PID = cmd.Process.Pid
+	// Until it is reaped, the kernel knows also one that has ended already.
+	born, err := sandbox.UniquePIDOf(p.child.PID)
+	if err != nil {
+		p.Kill()
+		started <- errors.Join(err, cmd.Wait())
+		return
+	}
+	p.UniquePID = born
+	started <- nil
+	p.err = p.child.Reap(cmd)
+	close(p.child.Done)
+}
+
+// Done is closed once the process is gone.
+func (p *Process) Done() <-chan struct{} { return p.child.Done }
+
+// Kill ends the program and its group at once: the tools ignore everything
+// else (R23). It may be called at any time.
+func (p *Process) Kill() { p.child.Signal(syscall.SIGKILL) }
+
+// End kills the program and returns when it is gone.
+func (p *Process) End() error {
+	if err := p.child.Kill(); err != nil {
+		return fmt.Errorf("%s: %w", p.name, err)
+	}
+	return nil
+}
+
+// Wait waits for the end and says how it was; when ctx ends first, the program
+// is killed, and that is the error.
+func (p *Process) Wait(ctx context.Context) error {
+	select {
+	case <-p.child.Done:
+	case <-ctx.Done():
+		return errors.Join(context.Cause(ctx), p.End())
+	}
+	if p.err == nil {
+		return nil
+	}
+	return p.Failed(p.err)
+}
+
+// success is the last line that both tools write to standard error when, as
+// they think, all went well.
+const success = "completed OK!"
+
+// Succeeded waits, and wants the tool's own word beside its exit status.
+func (p *Process) Succeeded(ctx context.Context) error {
+	if err := p.Wait(ctx); err != nil {
+		return err
+	}
+	if last := p.log.last(); !strings.HasSuffix(last, success) {
+		return p.Failed(fmt.Errorf("exited with status 0 but did not print %q", success))
+	}
+	return nil
+}
+
+// Complaint is why the program failed, in its own words and one line; empty
+// where it said nothing.
+func (p *Process) Complaint() string { return p.log.reason() }
+
+// Failed adds the program's name and complaint to an error.
+func (p *Process) Failed(err error) error {
+	if said := p.Complaint(); said != "" {
+		return fmt.Errorf("%s: %w: %s", p.name, err, said)
+	}
+	return fmt.Errorf("%s: %w", p.name, err)
+}

@@ -1,0 +1,159 @@
+// Package tool finds and runs the physical backup tools, at both ends of a
+// copy: the donor makes a backup with them, the recipient unpacks and prepares
+// it.
+//
+// Another tool is a row in kinds here, a command line in healing/clone/donor/command.go,
+// a method in healing/clone/method that reads its position, a key in config, and a line in
+// cmd/internal/sidecar/healer.go. What a backup is
+// made with the package does not know, nor does it judge what comes of it.
+package tool
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"resilver/watchdog/series"
+)
+
+// Name is what configuration, requests and history call a backup tool.
+type Name string
+
+// The tools. Percona's was not run: its part was proved with a stand-in that
+// has its command line (see the tests of healing/clone/method).
+const (
+	Mariabackup Name = "mariabackup"
+	Xtrabackup  Name = "xtrabackup"
+)
+
+type kind struct {
+	flavor          string   // of the servers that it copies
+	backup, extract []string // names of the programs
+}
+
+var kinds = map[Name]kind{
+	Mariabackup: {"mariadb", []string{"mariadb-backup", "mariabackup"}, []string{"mbstream"}},
+	Xtrabackup:  {"mysql", []string{"xtrabackup"}, []string{"xbstream"}},
+}
+
+// Programs are a tool's on this machine: one makes and prepares backups, the
+// other unpacks their stream.
+type Programs struct{ Backup, Extract string }
+
+// Finder looks for programs in Dirs, in order.
+type Finder struct {
+	Dirs []string
+
+	mu   sync.Mutex
+	seen map[string]version
+}
+
+// Find looks for a tool's programs.
+func (f *Finder) Find(name Name) (Programs, error) {
+	k := kinds[name]
+	backup, err := f.Program(k.backup...)
+	if err != nil {
+		return Programs{}, err
+	}
+	extract, err := f.Program(k.extract...)
+	return Programs{backup, extract}, err
+}
+
+// Program looks for a program by any of its names.
+func (f *Finder) Program(names ...string) (string, error) {
+	for _, name := range names {
+		for _, dir := range f.Dirs {
+			path := filepath.Join(dir, name)
+			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o111 != 0 {
+				return path, nil
+			}
+		}
+	}
+	return "", fmt.Errorf("%s not found in %v: install it, or add its directory to the sidecar's PATH", names[0], f.Dirs)
+}
+
+// Fit finds a tool that may copy a server of this flavour and version: it must
+// be of the same release series, as files of another may mean something else.
+func (f *Finder) Fit(ctx context.Context, name Name, flavor string, server int) (Programs, error) {
+	k := kinds[name]
+	switch {
+	case flavor != k.flavor:
+		return Programs{}, fmt.Errorf("%s requires %s, but the server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
+	case series.Refusal(flavor, server) != "":
+		return Programs{}, errors.New(series.Refusal(flavor, server))
+	}
+	found, err := f.Find(name)
+	if err != nil {
+		return Programs{}, err
+	}
+	is, err := f.versionOf(ctx, found.Backup)
+	if err == nil && is/100 != server/100 {
+		err = fmt.Errorf("the installed %s is version %s, but the server is version %s", name, series.Number(is/100), series.Number(server/100))
+	}
+	return found, err
+}
+
+// version is what a program said of itself when it was this file.
+type version struct {
+	size    int64
+	changed time.Time
+	number  int
+}
+
+// versionOf is a program's version as one number, 101118 for 10.11.18. Each
+// file is asked once.
+func (f *Finder) versionOf(ctx context.Context, program string) (int, error) {
+	info, err := os.Stat(program)
+	if err != nil {
+		return 0, fmt.Errorf("get the backup tool's version: %w", err)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if v := f.seen[program]; v.number > 0 && v.size == info.Size() && v.changed.Equal(info.ModTime()) {
+		return v.number, nil
+	}
+	n, err := askVersion(ctx, program)
+	if err != nil {
+		return 0, fmt.Errorf("ask %s for its version: %w", program, err)
+	}
+	if f.seen == nil {
+		f.seen = map[string]version{}
+	}
+	f.seen[program] = version{info.Size(), info.ModTime(), n}
+	return n, nil
+}
+
+const versionTimeout = 20 * time.Second
+
+// versionText is in what both tools say of themselves: "… based on MariaDB
+// server 10.11.18-MariaDB …", "… version 8.4.0-3 based on MySQL server 8.4.0 …".
+var versionText = regexp.MustCompile(`based on (?:MariaDB|MySQL) server (\d{1,2})\.(\d{1,2})(?:\.(\d{1,2}))?\b`)
+
+func askVersion(ctx context.Context, program string) (int, error) {
+	// xtrabackup says it on standard output, mariadb-backup on standard error.
+	out := &complaints{}
+	c := Command{Argv: []string{program, "--version"}, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Stdout: out}
+	p, err := c.run(ctx, versionTimeout)
+	if err != nil {
+		return 0, err
+	}
+	said := out.text() + "\n" + p.log.text()
+	m := versionText.FindStringSubmatch(said)
+	if m == nil {
+		return 0, fmt.Errorf("unexpected output: %.80q", strings.TrimSpace(said))
+	}
+	number := 0
+	for _, part := range m[1:] {
+		n, _ := strconv.Atoi("0" + part)
+		number = number*100 + n
+	}
+	return number, nil
+}

@@ -1,0 +1,140 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/testtier"
+)
+
+// mountVariable says to a test that it runs in a mount namespace of its own,
+// and whether it is "root" there or a "user" that was made it.
+const mountVariable = "RESILVER_TEST_MOUNTS"
+
+// mounting runs the test that calls it once more, in a process that may mount
+// what it likes, and says in which of the two it is.
+func mounting(t *testing.T) bool {
+	t.Helper()
+	testtier.Integration(t)
+	if os.Getenv(mountVariable) != "" {
+		return true
+	}
+	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v", "-test.count=1")
+	cmd.Env = append(os.Environ(), atOnce, mountVariable+"=root", "TMPDIR="+t.TempDir())
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
+	if uid, gid := os.Geteuid(), os.Getegid(); uid != 0 {
+		cmd.Env = append(cmd.Env, mountVariable+"=user")
+		cmd.SysProcAttr.Cloneflags = unix.CLONE_NEWUSER
+		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: uid, Size: 1}}
+		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: gid, Size: 1}}
+	}
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	if err != nil {
+		t.Fatalf("in a mount namespace of its own (run as root where users may have none): %v", err)
+	}
+	return false
+}
+
+// baseForMounts is a directory that is removed once this process is gone, and
+// what it has mounted with it.
+func baseForMounts(t *testing.T) string {
+	t.Helper()
+	base, err := os.MkdirTemp("", "")
+	must(t, err)
+	base, err = filepath.EvalSymlinks(base)
+	must(t, err)
+	must(t, os.Chmod(base, 0o755))
+	return base
+}
+
+// mount puts a new file system at a path until the test ends.
+func mount(t tb, path string) {
+	t.Helper()
+	must(t, os.MkdirAll(path, 0o755))
+	must(t, unix.Mount("tmpfs", path, "tmpfs", 0, "mode=0750,size=64m"))
+}
+
+// onMount makes a datadir that is a mount point, with a copy in its area.
+func onMount(t tb, d string) Place {
+	t.Helper()
+	mount(t, d)
+	newDatadir(t, d, "old")
+	must(t, os.Mkdir(filepath.Join(d, "lost+found"), 0o700))
+	write(t, filepath.Join(d, ".snapshot", "daily"), "not the server's")
+	p, err := PlaceFor(d, "")
+	must(t, err)
+	if !p.Live.MountPoint || !p.Inside() {
+		t.Fatalf("the place of a mount point is %+v", p)
+	}
+	must(t, p.Prepare())
+	newDatadir(t, p.Path(NameNew), "new")
+	return p
+}
+
+// TestP32MountPointsAreTold: what is a mount point, and what is refused, on
+// real mounts.
+func TestP32MountPointsAreTold(t *testing.T) {
+	if !mounting(t) {
+		return
+	}
+	base := baseForMounts(t)
+	at := func(name string) string { return filepath.Join(base, name) }
+	onMount(t, at("mysql"))
+	newDatadir(t, at("volume"), "old")
+	must(t, os.Mkdir(at("bound"), 0o755))
+	must(t, unix.Mount(at("volume"), at("bound"), "", unix.MS_BIND, ""))
+	newDatadir(t, at("redo"), "old")
+	mount(t, at("redo/#innodb_redo"))
+	onMount(t, at("schema"))
+	mount(t, at("schema/db"))
+	onMount(t, at("area"))
+	mount(t, at("area/.resilver"))
+	onMount(t, at("linked"))
+	must(t, os.Symlink(base, at("linked/far")))
+	onMount(t, at("open"))
+	must(t, os.Chmod(at("open"), 0o777))
+
+	for _, name := range []string{"mysql", "bound"} {
+		p, err := PlaceFor(at(name), "")
+		must(t, err)
+		if !p.Inside() || p.Root != at(name+"/.resilver") {
+			t.Errorf("%s: %+v", name, p)
+		}
+		before := snapshot(t, at(name))
+		must(t, errors.Join(p.ProveExchange(), p.ProveMode()))
+		if after := snapshot(t, at(name)); after != before {
+			t.Errorf("%s: the proof has left\n%s", name, after)
+		}
+		if _, err := PlaceFor(at(name), at(name+"/.resilver")); err != nil {
+			t.Errorf("%s: its own area by name: %v", name, err)
+		}
+	}
+	// A bound directory is on the device of its neighbours, and yet nothing
+	// goes from one to the other.
+	must(t, os.Mkdir(at("beside"), 0o755))
+	if err := ProveMove(at("bound"), at("beside")); err == nil {
+		t.Error("something was moved across a mount")
+	}
+	for _, c := range []struct{ datadir, staging, text string }{
+		{"mysql", at("elsewhere"), "leave rebuild.staging_dir empty"},
+		{"redo", "", "mounted inside"},
+		{"schema", "", "mounted inside"},
+		{"area", "", "mounted inside"},
+		{"linked", "", "far in the datadir"},
+		{"open", "", "world-writable"},
+	} {
+		_, err := PlaceFor(at(c.datadir), c.staging)
+		wantError(t, err, c.text)
+		var place *PlaceError
+		if !errors.As(err, &place) {
+			t.Errorf("%s: %v is not a *PlaceError", c.datadir, err)
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package datadir
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/safefile"
+)
+
+// Own makes a staged tree look as the live datadir does: owner, group and
+// SELinux label everywhere, the top directory included, and the top
+// directory's mode. Then it copies what preserve means from the live datadir; each keeps its
+// own owner and mode. These are small files at its top, by names or patterns (path.Match), such
+// as auto.cnf or *.pem. With a slash it is a path: dir/name and dir/* are files of that
+// directory, and dir/ is the directory alone, which a server wants to write to. What is not
+// there is fine.
+//
+// It refuses a staged tree with symbolic links, hard links, special files or
+// another file system in it, and a preserved name that is not a small regular
+// file. It ends with ctx; a second call does the rest.
+func Own(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
+	defer explain(&err, "set ownership of the staged clone")
+	if staged.Same(live.Ref) {
+		return errors.New("it is the live datadir")
+	}
+	if live.MountPoint {
+		live.Mode &= 0o777 // of the copy only the entries are taken, and more may not be allowed
+	}
+	return staged.With(func(dir *asuser.Dir) error {
+		names, err := dir.Names()
+		if err == nil {
+			err = dir.Give(ctx, live.Owner, names...)
+		}
+		if err == nil {
+			err = dir.Dress(live.Owner, live.Mode)
+		}
+		if err != nil {
+			return err
+		}
+		return errors.Join(live.With(func(from *asuser.Dir) error { return bring(from, dir, preserve, live.Label) }), dir.Sync())
+	})
+}
+
+// bring copies what preserve means from one directory to another.
+func bring(from, to *asuser.Dir, preserve []string, label string) error {
+	like := func(i asuser.Info) asuser.Owner { return asuser.Owner{UID: i.Uid, GID: i.Gid, Label: label} }
+	return preserved(from, preserve, func(name string) error {
+		data, info, err := readAny(from, name)
+		if err == nil {
+			err = to.WriteFor(like(info), name, data, info.Mode)
+		}
+		explain(&err, "preserve %s", name)
+		return err
+	}, func(sub *asuser.Dir, rest []string) error {
+		name := path.Base(sub.Path)
+		into, err := asuser.Open(to.Join(name))
+		if errors.Is(err, fs.ErrNotExist) {
+			into, err = to.Mkdir(name, sub.Mode&0o777, like(sub.Info))
+		}
+		if err != nil {
+			return err
+		}
+		defer into.Close()
+		return bring(sub, into, rest, label)
+	})
+}
+
+// CanPreserve looks for what Own would refuse of the files that preserve names,
+// and changes nothing: a copy of hours must not end there. A failure is a
+// *PlaceError that says how to mend it.
+func CanPreserve(live Dir, preserve []string) error {
+	return live.With(func(dir *asuser.Dir) error { return canPreserve(dir, preserve) })
+}
+
+func canPreserve(dir *asuser.Dir, preserve []string) error {
+	return preserved(dir, preserve, func(name string) error {
+		if _, _, err := readAny(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
+			return &PlaceError{Reason: fmt.Sprintf("%v, so it cannot be copied into the clone: replace it with a regular file that the sidecar can read, or remove it from rebuild.preserve and the mysqld options", err)}
+		}
+		return nil
+	}, canPreserve)
+}
+
+// SumPreserved is a checksum of the files that preserve means.
+func SumPreserved(live Ref, preserve []string) (string, error) {
+	sum := sha256.New()
+	var add func(dir *asuser.Dir, preserve []string) error
+	add = func(dir *asuser.Dir, preserve []string) error {
+		return preserved(dir, preserve, func(name string) error {
+			data, _, err := readAny(dir, name)
+			fmt.Fprintf(sum, "%s %x\n", dir.Join(name), sha256.Sum256(data))
+			return err
+		}, add)
+	}
+	err := live.With(func(dir *asuser.Dir) error { return add(dir, preserve) })
+	return hex.EncodeToString(sum.Sum(nil)), err
+}
+
+// leave removes the files that preserve means; directories stay.
+func leave(dir *asuser.Dir, preserve []string) error {
+	err := preserved(dir, preserve, func(name string) error {
+		if info, _ := dir.Stat(name); info.IsDir() { // a schema of that name is data
+			return nil
+		}
+		return dir.Remove(name)
+	}, leave)
+	return errors.Join(err, dir.Sync())
+}
+
+// preserved calls file for each name in dir that preserve means, and below for each of its paths
+// whose first directory is there, with the rest of the path, if any.
+func preserved(dir *asuser.Dir, preserve []string, file func(name string) error, below func(sub *asuser.Dir, rest []string) error) error {
+	for _, pattern := range preserve {
+		if _, err := path.Match(pattern, ""); err != nil || path.Clean("/"+pattern) != "/"+strings.TrimSuffix(pattern, "/") {
+			return fmt.Errorf("preserve %q: invalid file name pattern", pattern)
+		}
+	}
+	names, err := dir.Names()
+	for _, name := range names {
+		meant := slices.ContainsFunc(preserve, func(pattern string) bool { is, _ := path.Match(pattern, name); return is })
+		if err == nil && meant && name != MarkerName {
+			err = file(name)
+		}
+	}
+	for _, pattern := range preserve {
+		first, rest, deeper := strings.Cut(pattern, "/")
+		if err != nil || !deeper {
+			continue
+		}
+		sub, unopened := asuser.Open(dir.Join(first))
+		if errors.Is(unopened, fs.ErrNotExist) {
+			continue
+		}
+		if unopened != nil {
+			return Unfit(unopened)
+		}
+		err = below(sub, slices.DeleteFunc([]string{rest}, func(s string) bool { return s == "" }))
+		sub.Close()
+	}
+	return err
+}
+
+// readAny reads a small file, whoever's it is.
+func readAny(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
+	f, info, err := dir.OpenAny(name, os.O_RDONLY)
+	if err != nil {
+		return nil, info, err
+	}
+	data, err := safefile.ReadAll(f, MaxSmall)
+	return data, info, err
+}

@@ -1,0 +1,194 @@
+package mysqld
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// CrashFile is the file of state_dir in which a CrashDetector keeps its findings.
+const CrashFile = "crash.json"
+
+// Crash is a crash that the server's durability settings may have made lose committed rows. Its
+// GTIDs do not show that: the binary log can name transactions that the tables lack, and vice versa.
+type Crash struct {
+	Data    string      `json:"data"`    // see Last.Data: a rebuild ends the matter, a rollback brings it back
+	Noticed state.Stamp `json:"noticed"` // only a comparison that began later verifies the data
+	Setting string      `json:"setting"` // as sync_binlog=0
+	Host    bool        `json:"host"`    // the host went down too, so the binary log may be short
+	// Verified says that the rows equal those of a sound node, or that there is none to compare with.
+	Verified bool `json:"verified"`
+	// PossibleLoss says that the server has taken writes since, and that no operator has acknowledged it.
+	PossibleLoss bool `json:"possible_loss"`
+}
+
+// checkedRun is the run of the server that was checked last.
+type checkedRun struct {
+	Data    string      `json:"data"`
+	Started state.Stamp `json:"started"`
+	Boot    string      `json:"boot"` // the kernel's boot id
+	Log     string      `json:"log"`  // the newest binary log then, see binlog.Logs.Newest
+	Flushes Flushes     `json:"flushes"`
+}
+
+type crashRecord struct {
+	Run   checkedRun `json:"run"`
+	Crash Crash      `json:"crash,omitzero"`
+	// Intact says that the server was seen writable, and has since had neither another datadir nor a Crash.
+	Intact bool `json:"intact,omitempty"`
+}
+
+// CrashDetector checks each start of the server for a crash before it that may have cost rows.
+type CrashDetector struct {
+	path   string
+	server Server
+	known  Memory
+	log    *slog.Logger
+
+	checking sync.Mutex // held across questions to the server; mu is not
+	mu       sync.Mutex
+	record   crashRecord
+}
+
+// NewCrashDetector goes on from what an earlier process has stored.
+func NewCrashDetector(stateDir string, server Server, known Memory, log *slog.Logger) *CrashDetector {
+	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, known: known, log: log}
+	if _, err := statedir.Load(d.path, &d.record); err != nil {
+		log.Warn("cannot read the record of earlier mysqld crashes; ignoring it", "error", err)
+		d.record = crashRecord{}
+	}
+	return d
+}
+
+// Check examines the run in which the server was observed, unless that was done before. An error
+// means that the server did not answer: nothing is known about this run yet.
+func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error {
+	if !obs.Reachable {
+		return nil
+	}
+	d.checking.Lock()
+	defer d.checking.Unlock()
+
+	d.mu.Lock()
+	previous := d.record.Run
+	d.mu.Unlock()
+	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.Boot == service.Boot() {
+		d.followSettings(obs)
+		if obs.Writable() {
+			d.update(func(r *crashRecord) { r.Intact = true })
+		}
+		return nil
+	}
+
+	paths, err := d.server.Paths(ctx)
+	if err != nil {
+		return err
+	}
+	flushes, err := flushesOf(ctx, d.server)
+	if err != nil {
+		return err
+	}
+	logs := binlog.LogsOf(obs.Datadir, paths, "log_bin", false)
+	run := checkedRun{Started: state.StampOf(obs.StartedAt), Boot: service.Boot(), Flushes: *flushes}
+	run.Data = (&Last{Datadir: obs.Datadir, Paths: paths}).Data()
+	run.Log, _ = logs.Newest() // without binary logs there is none
+
+	setting := unsafeSetting(previous, run, obs.LogBin)
+	crashed := setting != "" && d.crashedSince(ctx, logs, previous, obs)
+	d.update(func(r *crashRecord) {
+		r.Run = run
+		r.Intact = r.Intact && !crashed && run.Data != "" && run.Data == previous.Data
+		if crashed {
+			unacknowledged := r.Crash.Data == run.Data && r.Crash.PossibleLoss
+			r.Crash = Crash{Data: run.Data, Noticed: state.StampOf(time.Now()), Setting: setting, Host: previous.Boot != run.Boot, PossibleLoss: unacknowledged}
+		}
+	})
+	if crashed {
+		d.log.Warn("mysqld crashed and may have lost committed rows; its data is not trusted until verified", "setting", setting)
+	}
+	return nil
+}
+
+// unsafeSetting is the setting by which a crash between two runs could have lost rows; empty if
+// there is none. Runs in between that nobody observed were configured like the later one.
+func unsafeSetting(previous, run checkedRun, logBin bool) string {
+	if previous.Data == "" || previous.Data != run.Data {
+		return ""
+	}
+	for _, flushes := range []Flushes{previous.Flushes, run.Flushes} {
+		if !logBin {
+			flushes.Binlog = 1
+		}
+		if setting := flushes.loses(previous.Boot != run.Boot); setting != "" {
+			return setting
+		}
+	}
+	return ""
+}
+
+// crashedSince assumes a crash unless the binary logs show a clean shutdown.
+func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, previous checkedRun, obs state.Observation) bool {
+	if !obs.LogBin {
+		return true
+	}
+	crashed, err := logs.CrashedSince(ctx, previous.Log, d.server.ClosedLog)
+	if err != nil {
+		d.log.Warn("cannot tell whether mysqld was shut down cleanly", "error", err)
+	}
+	return crashed || err != nil
+}
+
+// followSettings takes up a SET GLOBAL, which the Keeper reads periodically.
+func (d *CrashDetector) followSettings(obs state.Observation) {
+	last, err := d.known.Last()
+	if err == nil && last.Flushes != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
+		d.update(func(r *crashRecord) { r.Run.Flushes = *last.Flushes })
+	}
+}
+
+// Crash returns the last such crash of the live data; false if they had none.
+func (d *CrashDetector) Crash() (Crash, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if crash := d.record.Crash; crash.Data != "" && crash.Data == d.record.Run.Data {
+		return crash, true
+	}
+	return Crash{}, false
+}
+
+// Intact says that the server is known to have everything that it had when it was last writable.
+func (d *CrashDetector) Intact() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.record.Intact
+}
+
+// Resolve stores what has become of a crash, unless a later one has replaced it.
+func (d *CrashDetector) Resolve(crash Crash) {
+	d.update(func(r *crashRecord) {
+		if r.Crash.Noticed.Equal(crash.Noticed.Time) {
+			r.Crash = crash
+		}
+	})
+}
+
+// update changes the record. It counts for this process even if the disk is full.
+func (d *CrashDetector) update(change func(*crashRecord)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	before := d.record
+	change(&d.record)
+	if d.record == before {
+		return
+	}
+	if err := statedir.Store(d.path, d.record); err != nil {
+		d.log.Warn("cannot save the result of the mysqld crash check", "error", err)
+	}
+}

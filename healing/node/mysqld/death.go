@@ -1,0 +1,57 @@
+package mysqld
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/watchdog/sys/retry"
+)
+
+// DeathPatience is how long a mysqld that its manager has just started again
+// may take to die, once nothing starts it any more.
+const DeathPatience = 30 * time.Second
+
+const deathPause = 200 * time.Millisecond
+
+// AwaitDeath returns nil once it is proven that no server runs on the
+// datadir: its manager says so, and neither lock nor socket nor pid file knows
+// of one. A server that answers is an error, and so is one that goes on running
+// without.
+func (m *Instance) AwaitDeath(ctx context.Context, last *Last, patience time.Duration) error {
+	return retry.Until(ctx, patience, deathPause, func() (bool, error) {
+		err := m.dead(ctx, last)
+		return err == nil || errors.Is(err, errAlive), err
+	})
+}
+
+// errAlive is a server that was dead and answers again.
+var errAlive = errors.New("mysqld is reachable again")
+
+func (m *Instance) dead(ctx context.Context, last *Last) error {
+	status, err := m.Service.Status(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot tell whether mysqld is running: the service manager is unreachable: %w", err)
+	}
+	if status.Running {
+		if obs := m.Server.Observe(ctx); obs.Reachable {
+			return errAlive
+		}
+		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Deaths)
+	}
+	id := service.Identify{Datadir: last.Datadir, Home: service.HomeOf(last.Datadir, last.Paths), Socket: m.Socket, PIDFile: last.Paths["pid_file"]}
+	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrAsleep) {
+		id.Socket = "" // the manager listens there, and no server
+	}
+	p, err := m.Machine.Find(ctx, id)
+	if err == nil {
+		pid := p.PID
+		return errors.Join(fmt.Errorf("mysqld is running as process %d, outside the service manager", pid), p.Close())
+	}
+	if !errors.Is(err, service.ErrNotRunning) {
+		return err
+	}
+	return nil
+}

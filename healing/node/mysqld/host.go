@@ -1,0 +1,52 @@
+package mysqld
+
+import (
+	"context"
+
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+)
+
+// Machine has the processes of the live server, and those that a rebuild runs
+// beside it.
+type Machine interface {
+	// Find identifies the live server's process.
+	Find(ctx context.Context, id service.Identify) (*service.Process, error)
+	// Booting identifies one that its manager has started and that does not
+	// answer yet.
+	Booting(pid int, datadir, home string) (*service.Process, error)
+	OptionFiles(ctx context.Context, p sandbox.Program) ([]string, error)
+	// TryWrite has the server's program write in the staging area.
+	TryWrite(ctx context.Context, o sandbox.Options) error
+	Rehearse(ctx context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error)
+}
+
+// Host is the machine that this process runs on. Listener is service.Identify's,
+// of the live server.
+type Host struct {
+	Listener func(context.Context) (int, error)
+}
+
+// Find is service.FindProcess.
+func (h Host) Find(ctx context.Context, id service.Identify) (*service.Process, error) {
+	id.Listener = h.Listener
+	return service.FindProcess(ctx, id)
+}
+
+// Booting is service.FindBooting.
+func (Host) Booting(pid int, datadir, home string) (*service.Process, error) {
+	return service.FindBooting(pid, datadir, home)
+}
+
+// OptionFiles is private.OptionFiles.
+func (Host) OptionFiles(ctx context.Context, p sandbox.Program) ([]string, error) {
+	return sandbox.OptionFiles(ctx, p)
+}
+
+// TryWrite is private.TryWrite.
+func (Host) TryWrite(ctx context.Context, o sandbox.Options) error { return sandbox.TryWrite(ctx, o) }
+
+// Rehearse is private.Rehearse.
+func (Host) Rehearse(ctx context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error) {
+	return sandbox.Rehearse(ctx, o)
+}

@@ -1,0 +1,173 @@
+package mysqld
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/config/secret"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+)
+
+var looked = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
+
+func replicaSeen(at time.Time) state.Observation {
+	return state.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: looked.Add(-time.Hour),
+		ReadOnly: true, LogBin: true, LogUpdates: true, Executed: "u:1",
+		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: "s:1"}}}
+}
+
+func TestReadOnlyWithoutInterruption(t *testing.T) {
+	const pause = 8 * time.Second
+	var l Last
+	at := looked
+	see := func(after time.Duration, writable bool) {
+		at = at.Add(after)
+		obs := replicaSeen(at)
+		obs.ReadOnly = !writable
+		l.seen(obs, state.RoleReplica, 1, pause)
+	}
+	since := func(want time.Time) {
+		t.Helper()
+		if !l.ReadOnlySince.Equal(want) {
+			t.Errorf("at %s it is read-only since %s, want %s", at, l.ReadOnlySince, want)
+		}
+	}
+	see(0, false)
+	since(looked)
+	for range 9 {
+		see(7*time.Second, false)
+	}
+	since(looked)
+	if !l.longReadOnly() {
+		t.Error("a minute is not long")
+	}
+	see(9*time.Second, false) // nobody looked for too long
+	since(at)
+	if l.longReadOnly() {
+		t.Error("it was interrupted")
+	}
+	see(time.Second, true)
+	since(time.Time{})
+	see(time.Second, false)
+	since(at)
+}
+
+// TestWhatIsWrittenDown: the sets alone move with each transaction; everything
+// else that a rebuild rests on is written as soon as it changes.
+func TestWhatIsWrittenDown(t *testing.T) {
+	var was Last
+	was.seen(replicaSeen(looked), state.RoleReplica, 1, time.Minute)
+	for name, c := range map[string]struct {
+		change       func(*state.Observation)
+		steady, sets bool // it is another
+	}{
+		"time":       {func(*state.Observation) {}, false, false},
+		"executed":   {func(o *state.Observation) { o.Executed = "u:1-2" }, false, true},
+		"received":   {func(o *state.Observation) { o.Sources[0].Retrieved = "s:1-2" }, false, true},
+		"start read": {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Second) }, false, false},
+		"started":    {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Minute) }, true, false},
+		"promoted":   {func(o *state.Observation) { o.Sources = nil }, true, true},
+		"opened":     {func(o *state.Observation) { o.ReadOnly = false }, true, false},
+		"repointed":  {func(o *state.Observation) { o.Sources[0].Host = "10.0.0.2" }, true, false},
+		"delayed":    {func(o *state.Observation) { o.Sources[0].Delay = time.Hour }, true, false},
+		"filtered":   {func(o *state.Observation) { o.Sources[0].Filters = "db=a" }, true, false},
+		"grouped":    {func(o *state.Observation) { o.GroupMember = true }, true, false},
+	} {
+		now, obs := was, replicaSeen(looked.Add(time.Second))
+		c.change(&obs)
+		now.seen(obs, state.RoleReplica, 1, time.Minute)
+		if (now.steady() != was.steady()) != c.steady || (now.sets() != was.sets()) != c.sets {
+			t.Errorf("%s: steady %t, sets %t", name, now.steady() != was.steady(), now.sets() != was.sets())
+		}
+	}
+}
+
+func TestInvariant13LastHoldsNoSecret(t *testing.T) {
+	dir := t.TempDir()
+	l := Last{Datadir: "/d", Source: &mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: state.StampOf(looked)}
+	l.seen(replicaSeen(looked), state.RoleReplica, 7, time.Minute)
+	if err := l.Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	b, err := os.ReadFile(lastPath(dir))
+	if err != nil || strings.Contains(string(b), "hunter2") {
+		t.Errorf("%v: %s", err, b)
+	}
+	back, err := LoadLast(dir)
+	if err != nil || back.steady() != func() string { l.Source.Password = secret.Secret{}; return l.steady() }() || back.sets() != l.sets() {
+		t.Errorf("it comes back as %+v, %v", back, err)
+	}
+	if err := os.WriteFile(lastPath(dir), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if l, err := LoadLast(dir); err == nil || l.Datadir != "" {
+		t.Errorf("a damaged file is %+v, %v", l, err)
+	}
+}
+
+// joined is arithmetic that only writes down what it was given.
+type joined struct{ gtids.Sets }
+
+func (joined) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	return strings.Trim(a+","+b, ","), nil
+}
+
+// TestAtRest: what is in no log was not written only where nobody could write.
+func TestAtRest(t *testing.T) {
+	received := "7583e806-e72e-11f1-8eee-02fc00000001:17-20" // in the relay logs
+	for name, c := range map[string]struct {
+		spoil func(t *testing.T, l *Last)
+		err   string
+	}{
+		"all is in its logs": {func(*testing.T, *Last) {}, ""},
+		"no binary log, never opened": {func(_ *testing.T, l *Last) {
+			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Hour))
+		}, ""},
+		"no binary log": {func(_ *testing.T, l *Last) { l.Observation.LogBin = false }, "does not write all transactions to a binary log"},
+		"no binary log, opened lately": {func(_ *testing.T, l *Last) {
+			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Second))
+		}, "does not write all transactions to a binary log"},
+		"only its own writes are logged": {func(_ *testing.T, l *Last) { l.Observation.LogUpdates = false }, "does not write all transactions to a binary log"},
+		"binary log lost": {func(t *testing.T, l *Last) {
+			t.Helper()
+			l.ReadOnlySince = state.StampOf(looked.Add(-time.Hour))
+			if err := os.Remove(filepath.Join(l.Datadir, "binlog.000002")); err != nil {
+				t.Fatal(err)
+			}
+		}, "binlog.000002"},
+		"relay logs lost": {func(t *testing.T, l *Last) {
+			t.Helper()
+			if err := os.Remove(filepath.Join(l.Datadir, "relay.index")); err != nil {
+				t.Fatal(err)
+			}
+		}, "relay logs"},
+	} {
+		dir := t.TempDir()
+		if err := os.CopyFS(dir, os.DirFS("../../../watchdog/mysql/binlog/testdata/mysql")); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"ibdata1", "mysql.ibd"} {
+			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l := Last{Datadir: dir, Observation: replicaSeen(looked), Paths: map[string]string{
+			"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index"),
+			"relay_log_basename": filepath.Join(dir, "relay"), "relay_log_index": "./relay.index",
+		}}
+		c.spoil(t, &l)
+		executed, held, err := (&Instance{}).AtRest(t.Context(), &l, joined{})
+		if c.err == "" && (err != nil || !strings.Contains(executed, "u:1") || !strings.Contains(held, "s:1") || !strings.Contains(held, received)) {
+			t.Errorf("%s: executed %q, held %q, %v", name, executed, held, err)
+		}
+		if c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {
+			t.Errorf("%s: executed %q, held %q, %v, want an error with %q", name, executed, held, err, c.err)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package mysqld
+
+import (
+	"context"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+)
+
+// LastWords is why a server that was started since then did not come up, in its own
+// words: the errors that it logged after its last start. They are in the file of
+// log_error, or where its manager has put its standard error; empty where neither
+// can be read. Of a server that has ended the last line counts where none is an error;
+// one that is still starting has only come that far.
+func (m *Instance) LastWords(ctx context.Context, datadir, logError string, since time.Time, ended bool) string {
+	log := m.logged(ctx, datadir, logError, since)
+	if ended {
+		return sandbox.Reasons(log)
+	}
+	return sandbox.Errors(log)
+}
+
+// logged is what it has logged since its last start, as far as that is at hand.
+func (m *Instance) logged(ctx context.Context, datadir, logError string, since time.Time) string {
+	if logError != "" && logError != "stderr" && logError != "/dev/stderr" { // which here is ours
+		if !filepath.IsAbs(logError) {
+			logError = filepath.Join(datadir, logError)
+		}
+		return lastRun(service.Tail(logError))
+	}
+	if manager, ok := m.Service.(interface {
+		Logged(ctx context.Context, since time.Time) string
+	}); ok {
+		return lastRun(manager.Logged(ctx, since))
+	}
+	return ""
+}
+
+// starting is the line that each start of a server begins with.
+var starting = regexp.MustCompile(`(?i)start(?:ing|ed)\b.* as process \d+`)
+
+// lastRun is what of a log comes after its last start.
+func lastRun(log string) string {
+	if all := starting.FindAllStringIndex(log, -1); len(all) > 0 {
+		log = log[all[len(all)-1][1]:]
+	}
+	return log
+}

@@ -1,0 +1,82 @@
+package mysqld
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog/state"
+)
+
+// ReadOnlyAtStart says what has the live server come up read-only the next time: lines of
+// option files, as FILE:LINE, or other places that hold options; empty for nothing.
+func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
+	return m.readOnlyWith(ctx, obs)
+}
+
+// MayStartClosed says that it comes up read-only after StartClosed, by that or in any case.
+func (m *Instance) MayStartClosed(ctx context.Context, obs state.Observation) (bool, error) {
+	var added []string
+	if status, err := m.Service.Status(ctx); err == nil && status.Closes {
+		added = []string{"--read_only=ON"}
+	}
+	by, err := m.readOnlyWith(ctx, obs, added...)
+	return len(by) > 0, err
+}
+
+// readOnlyWith is ReadOnlyAtStart with more options on the command line.
+func (m *Instance) readOnlyWith(ctx context.Context, obs state.Observation, added ...string) ([]string, error) {
+	p, err := m.Find(ctx, obs)
+	if err != nil {
+		return nil, err
+	}
+	defer p.Close()
+	program, err := p.Program()
+	if err != nil {
+		return nil, err
+	}
+	dir, err := datadir.Inspect(obs.Datadir)
+	if err != nil {
+		return nil, err
+	}
+	persisted, err := datadir.Persisted(dir.Ref)
+	if err != nil {
+		return nil, err
+	}
+	options, err := m.Machine.OptionFiles(ctx, sandbox.Program{Prefix: program.Prefix, Args: program.Args, UID: dir.UID, GID: dir.GID})
+	if err != nil {
+		return nil, err
+	}
+	return readOnlyAtStart(options, slices.Concat(program.Args, added), persisted), nil
+}
+
+func readOnlyAtStart(files, args []string, persisted map[string]string) (out []string) {
+	kept := []string{}
+	for name, value := range persisted {
+		kept = append(kept, "--"+name+"="+value)
+	}
+	if !sandbox.ReadOnly(slices.Concat(files, args, kept)) {
+		return nil
+	}
+	if sandbox.ReadOnly(kept) {
+		out = append(out, "mysqld-auto.cnf (SET PERSIST)")
+	}
+	if sandbox.ReadOnly(args) {
+		out = append(out, "mysqld's command line")
+	}
+	if sandbox.ReadOnly(files) {
+		out = append(out, sandbox.ReadOnlyLines(args)...)
+	}
+	if len(out) == 0 {
+		out = []string{"an option file"}
+	}
+	return out
+}
+
+// MayLack says that the server which was started then may lack rows, if it had crashed before.
+func (m *Instance) MayLack(started time.Time) bool {
+	last, err := m.Known.Last()
+	return err != nil || last.MayLack(started) != ""
+}

@@ -1,0 +1,95 @@
+package mysqld
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog/state"
+)
+
+const (
+	// managerEvery is how often the manager of a dead server is asked, and its log read.
+	managerEvery = 5 * time.Second
+	managerLimit = 10 * time.Second
+	// primaryEvery is how often the disks of a primary are looked at.
+	primaryEvery = 10 * time.Second
+)
+
+// Prober looks at the server, and where that tells too little, at what surrounds it. A
+// replica that is well costs nothing more.
+type Prober struct {
+	of      Instance
+	disks   disks
+	manager glance[*state.Managed]
+
+	mu   sync.Mutex
+	well time.Time // when the server last answered
+	// Around is what was last seen of a primary's disks, and looked when.
+	around *state.Surroundings
+	looked time.Time
+}
+
+// NewProber makes the one prober of an instance.
+func NewProber(of Instance) *Prober { return &Prober{of: of} }
+
+// Observe is the server's own, with its surroundings where these may tell more.
+func (p *Prober) Observe(ctx context.Context) state.Observation {
+	obs := p.of.Server.Observe(ctx)
+	p.mu.Lock()
+	if obs.Reachable {
+		p.well = obs.At
+	}
+	well := p.well
+	p.mu.Unlock()
+	if !obs.Puzzling() {
+		return obs
+	}
+	if obs.Reachable && obs.Source() == nil {
+		obs.Around = p.primary()
+		return obs
+	}
+	last, _ := p.of.Known.Last() // nothing known: no place to look at
+	obs.Around = &state.Surroundings{Disks: p.disks.unfit(placesOf(&last))}
+	if obs.Trouble == state.TroubleDown {
+		// The probe's own time may be over, and a manager that hangs must not take the loop's.
+		ctx := context.WithoutCancel(ctx)
+		obs.Around.Manager, _ = p.manager.ask(well, managerEvery, func() *state.Managed { return p.managed(ctx, &last) })
+	}
+	return obs
+}
+
+// primary looks at the disks of a primary now and then: nothing else shows that they are full.
+func (p *Prober) primary() *state.Surroundings {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.looked) >= primaryEvery {
+		last, _ := p.of.Known.Last()
+		p.around, p.looked = &state.Surroundings{Disks: p.disks.unfit(placesOf(&last))}, time.Now()
+	}
+	return p.around
+}
+
+// managed asks the manager of a dead server; nil where it does not answer.
+func (p *Prober) managed(ctx context.Context, last *Last) *state.Managed {
+	ctx, cancel := context.WithTimeout(ctx, managerLimit)
+	defer cancel()
+	st, err := p.of.Service.Status(ctx)
+	if err != nil {
+		return nil
+	}
+	m := &state.Managed{PID: st.PID, Held: st.Held, Refused: st.Refused, OutOfMemory: st.OutOfMemory, Deaths: st.Deaths, LastExit: st.LastExit}
+	if tells, ok := p.of.Service.(tellsWork); ok && !st.Running {
+		if at, why, err := tells.Person(ctx); err == nil && at {
+			m.Left = why
+		}
+	}
+	if m.Left == "" && !m.Held && last.Datadir != "" {
+		log := p.of.logged(ctx, last.Datadir, last.Paths["log_error"], last.Observation.At)
+		if m.Said = sandbox.Errors(log); m.Deaths <= 1 { // it may have run for months, with errors of their own
+			m.Said = sandbox.LastError(log)
+		}
+	}
+	return m
+}

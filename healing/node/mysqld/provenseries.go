@@ -1,0 +1,42 @@
+package mysqld
+
+import (
+	"path/filepath"
+
+	"resilver/watchdog"
+	"resilver/watchdog/series"
+	"resilver/watchdog/sys/statedir"
+)
+
+func provenPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
+
+// Proven are the series of servers on which a copy was rehearsed on this node.
+func (m *Instance) Proven() watchdog.Proven {
+	var p watchdog.Proven
+	if _, err := statedir.Load(provenPath(m.StateDir), &p); err != nil {
+		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
+	}
+	return p
+}
+
+// Prove notes that the rebuild of that id has shown it for the server that runs. What the
+// tests run on needs no proof.
+func (m *Instance) Prove(id string) {
+	last, err := m.Known.Last()
+	if err != nil || last.Observation.Flavor == "" {
+		m.Logger.Warn("cannot record the successful test-start: the server's release series is unknown", "error", err)
+		return
+	}
+	flavor, version := last.Observation.Flavor, last.Observation.VersionNumber
+	name, p := series.Name(flavor, version), m.Proven()
+	if known, _ := series.Of(flavor, version); known == series.Run || p[name] != "" {
+		return
+	}
+	if p == nil {
+		p = watchdog.Proven{}
+	}
+	p[name] = id
+	if err := statedir.Store(provenPath(m.StateDir), p); err != nil {
+		m.Logger.Warn("cannot save the drill result; the drill must be repeated", "error", err)
+	}
+}

@@ -1,0 +1,124 @@
+package sandbox
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func self() Program { return Program{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())} }
+
+// inTime fails where something waits for what mysqld's user has put there.
+func inTime(t *testing.T, do func() error) error {
+	t.Helper()
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(20 * time.Second):
+		t.Fatal("it waits")
+		return nil
+	}
+}
+
+// TestAreaBehindALink: where mysqld's user has put a link in the place of the
+// staging area, or of what it lies in, nothing is made, given away or removed
+// where that leads.
+func TestAreaBehindALink(t *testing.T) {
+	base := t.TempDir()
+	canary := filepath.Join(base, "canary")
+	for _, name := range []string{nameScratch, nameTemplate + "1.0", filepath.Join(nameWork, roleScratch, "tmp")} {
+		check(t, os.MkdirAll(filepath.Join(canary, "area", name), 0o700))
+	}
+	check(t, os.Symlink("canary/area", filepath.Join(base, "last")))
+	check(t, os.Symlink("canary", filepath.Join(base, "first")))
+	for _, area := range []string{filepath.Join(base, "last"), filepath.Join(base, "first", "area")} {
+		if w, err := openWork(area, roleScratch, "", self()); err == nil {
+			w.close()
+			t.Errorf("%s was worked in", area)
+		}
+		if err := Sweep(area); err == nil {
+			t.Errorf("%s was swept", area)
+		}
+		if _, err := EndOrphans(area); err == nil {
+			t.Errorf("%s was looked into", area)
+		}
+	}
+	if _, err := os.Stat(filepath.Join(canary, "area", nameWork, roleScratch, "tmp")); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestFIFOsHoldNothingUp: one in the place of the staging area, of a directory or a
+// file in it, or of an option file, is not waited for.
+func TestFIFOsHoldNothingUp(t *testing.T) {
+	work := filepath.Join("area", nameWork, roleScratch)
+	for _, name := range []string{"area", filepath.Dir(work), work, filepath.Join(work, recordName)} {
+		base := t.TempDir()
+		area, fifo := filepath.Join(base, "area"), filepath.Join(base, name)
+		check(t, os.MkdirAll(filepath.Dir(fifo), 0o700))
+		check(t, unix.Mkfifo(fifo, 0o600))
+		for what, do := range map[string]func() error{
+			"swept":       func() error { return Sweep(area) },
+			"looked into": func() error { _, err := EndOrphans(area); return err },
+		} {
+			if inTime(t, do) == nil {
+				t.Errorf("with a FIFO at %s it was %s", name, what)
+			}
+		}
+	}
+	dir := t.TempDir()
+	file := filepath.Join(dir, "my.cnf")
+	check(t, os.WriteFile(file, []byte("!include fifo\n!include /dev/zero\n[mysqld]\nread_only\n"), 0o600))
+	check(t, unix.Mkfifo(filepath.Join(dir, "fifo"), 0o600))
+	var lines []string
+	check(t, inTime(t, func() error { lines = ReadOnlyLines([]string{"--defaults-file=" + file}); return nil }))
+	if len(lines) != 1 || lines[0] != file+":4" {
+		t.Errorf("the option files say %q", lines)
+	}
+}
+
+// TestEndOrphansKillsNobodyElse: the record is mysqld's user's to write. It may
+// name any process, and a link to where that works for the server's datadir.
+func TestEndOrphansKillsNobodyElse(t *testing.T) {
+	area, elsewhere := t.TempDir(), t.TempDir()
+	cmd := exec.Command("sleep", "1000")
+	cmd.Dir = elsewhere
+	check(t, cmd.Start())
+	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
+	born, err := UniquePIDOf(cmd.Process.Pid)
+	check(t, err)
+	check(t, os.Symlink(elsewhere, filepath.Join(area, "x")))
+	check(t, os.MkdirAll(filepath.Join(area, nameWork, roleScratch), 0o700))
+	record := filepath.Join(area, nameWork, roleScratch, recordName)
+	for _, datadir := range []string{filepath.Join(area, "x"), elsewhere, area + "/../" + filepath.Base(elsewhere)} {
+		b, err := json.Marshal(birth{UniquePID: born, Datadir: datadir})
+		check(t, err)
+		check(t, os.WriteFile(record, b, 0o600))
+		if n, err := EndOrphans(area); n != 0 || err == nil {
+			t.Errorf("%s: %d ended, %v", datadir, n, err)
+		}
+	}
+	if err := cmd.Process.Signal(syscall.Signal(0)); err != nil {
+		t.Errorf("it is gone: %v", err)
+	}
+	check(t, os.Remove(record))
+	check(t, unix.Mkfifo(record, 0o600))
+	if err := inTime(t, func() error { _, err := EndOrphans(area); return err }); err == nil {
+		t.Error("a pipe was read as a record")
+	}
+}

@@ -1,0 +1,191 @@
+package sandbox
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/go-sql-driver/mysql"
+
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestInvariant16Confined: a confined process changes what lies in its own
+// directories, and nothing else on disk, though it may read it.
+func TestInvariant16Confined(t *testing.T) {
+	testtier.Integration(t)
+	if err := CheckConfined(); err != nil {
+		t.Fatal(err) // the kernels that this is tested on have it
+	}
+	base := t.TempDir()
+	for _, dir := range []string{"area/a", "area/b", "live"} {
+		if err := os.MkdirAll(filepath.Join(base, dir), 0o777); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile(filepath.Join(base, "live", "precious"), []byte("live"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	before := listing(t, filepath.Join(base, "live"))
+	var out []byte
+	err := OnThread(func() error {
+		if err := confine([]string{filepath.Join(base, "area")}); err != nil {
+			return err
+		}
+		out, _ = exec.Command("sh", "-c", "cd "+base+`
+			echo x > area/a/f && mv area/a/f area/b/g && cat live/precious > /dev/null && echo fine
+			echo bad > live/precious; : > live/precious; rm live/precious; mv live/precious area/a/; mv area/b/g live/
+			mkdir live/d; ln -s x live/l; ln live/precious area/a/second; mkfifo live/p; echo bad > /tmp/resilver-stray`).CombinedOutput()
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(string(out), "fine\n") {
+		t.Errorf("it cannot work in its own directory: %s", out)
+	}
+	if now := listing(t, filepath.Join(base, "live")); !slices.Equal(now, before) {
+		t.Errorf("it changed %v into %v", before, now)
+	}
+	if text, err := os.ReadFile(filepath.Join(base, "live", "precious")); err != nil || string(text) != "live" {
+		t.Errorf("the file says %q, %v", text, err)
+	}
+	if _, err := os.Lstat("/tmp/resilver-stray"); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("it wrote to /tmp: %v", err)
+	}
+	if err := os.WriteFile(filepath.Join(base, "live", "ours"), nil, 0o666); err != nil {
+		t.Errorf("this process is confined, too: %v", err)
+	}
+}
+
+// TestInvariant16UnheardOfOption: an option that no list here has, and that names
+// a path of the live server, refuses nothing. A server that writes there is
+// stopped by the kernel, and says so.
+func TestInvariant16UnheardOfOption(t *testing.T) {
+	o, live := staged(t)
+	o.Paths = maps.Clone(o.Paths)
+	o.Paths["keyring_of_tomorrow_file"] = live + "/keyring"
+	known := mySQL.writes
+	defer func() { mySQL.writes = known }()
+	for _, c := range []struct{ variable, says string }{{"", ""}, {"pid_file", "mysqld.pid"}, {"innodb_undo_directory", "Filename"}} {
+		mySQL.writes = maps.Clone(known)
+		delete(mySQL.writes, c.variable) // its line in the option files names a live path
+		before := listing(t, live)
+		s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
+		if err == nil {
+			err = s.Shutdown(t.Context())
+		}
+		if c.says == "" && err != nil || c.says != "" && (err == nil || !strings.Contains(err.Error(), c.says)) {
+			t.Errorf("without %q in the list: %v", c.variable, err)
+		}
+		if now := listing(t, live); !slices.Equal(now, before) {
+			t.Errorf("without %q in the list live files changed:\n%v\n%v", c.variable, before, now)
+		}
+	}
+}
+
+// triesOutside has a scratch server write where its user may, beside the staging area: by
+// CLONE itself, which makes directories and tablespaces there, and into a file that is there.
+func triesOutside(t *testing.T, o Options) {
+	t.Helper()
+	live := filepath.Dir(o.Area)
+	precious := filepath.Join(live, "precious.log")
+	if err := errors.Join(os.WriteFile(precious, []byte("live"), 0o600), os.Chown(precious, int(o.Program.UID), int(o.Program.GID))); err != nil {
+		t.Fatal(err)
+	}
+	db, err := sql.Open("mysql", "root@unix("+filepath.Join(o.Area, nameWork, roleScratch, "mysqld.sock")+")/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = db.Close() }()
+	for _, text := range []string{"SET GLOBAL general_log_file = '" + o.Area + "/own.log'", "SET GLOBAL general_log = ON"} {
+		if _, err := db.Exec(text); err != nil {
+			t.Fatalf("it cannot write in the staging area: %v", err)
+		}
+	}
+	for _, text := range []string{"CLONE LOCAL DATA DIRECTORY = '" + live + "/copy'", "SET GLOBAL general_log_file = '" + precious + "'"} {
+		_, err := db.Exec(text)
+		if _, refused := errors.AsType[*mysql.MySQLError](err); !refused {
+			t.Errorf("%s: %v", text, err)
+		}
+		t.Log(err)
+	}
+	if _, err := os.Lstat(live + "/copy"); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("it has cloned beside the staging area: %v", err)
+	}
+	if text, err := os.ReadFile(precious); err != nil || string(text) != "live" {
+		t.Errorf("the live file says %q, %v", text, err)
+	}
+}
+
+// TestInvariant16ScratchOfAnOrdinaryUser: a sidecar that runs as mysqld's own user, who owns
+// the live files, confines its scratch server as root does; in a user namespace, too.
+func TestInvariant16ScratchOfAnOrdinaryUser(t *testing.T) {
+	for _, name := range []string{"plain", "in a user namespace"} {
+		t.Run(name, func(t *testing.T) {
+			o := withTemplate(t, newArea(t, "area"))
+			as := syscall.SysProcAttr{Credential: o.Program.credential()}
+			if name != "plain" {
+				as.Cloneflags = syscall.CLONE_NEWUSER
+				as.UidMappings = []syscall.SysProcIDMap{{ContainerID: int(o.Program.UID), HostID: int(o.Program.UID), Size: 1}}
+				as.GidMappings = []syscall.SysProcIDMap{{ContainerID: int(o.Program.GID), HostID: int(o.Program.GID), Size: 1}}
+				try := exec.Command("true")
+				try.SysProcAttr = &as
+				if err := try.Run(); err != nil {
+					t.Fatalf("the tests need user namespaces: %v", err)
+				}
+			}
+			holder, _ := heldScratchAs(t, o, as)
+			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", holder.Process.Pid))
+			if err != nil || !strings.Contains(string(status), "CapEff:\t0000000000000000") {
+				t.Fatalf("the sidecar is no ordinary user: %v\n%s", err, status)
+			}
+			triesOutside(t, o)
+		})
+	}
+}
+
+// TestInvariant16ScratchWithoutLandlock: a mount namespace serves in its place. Without
+// either, no scratch server is started whose CLONE may write anywhere.
+func TestInvariant16ScratchWithoutLandlock(t *testing.T) {
+	o := withTemplate(t, newArea(t, "area"))
+	confined, covered := CheckConfined(), CheckCover()
+	defer func() { checkConfinedErr, checkCoverErr = confined, covered }()
+	checkConfinedErr = ErrNoConfinement
+	if covered == nil {
+		if err := CheckScratch(80043); err != nil {
+			t.Error(err)
+		}
+		s := scratch(t, o)
+		triesOutside(t, o)
+		if err := s.Kill(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkCoverErr = syscall.EPERM
+	if err := CheckScratch(90704); err != nil {
+		t.Error(err)
+	}
+	for _, version := range []string{"8.0.43", "8.4.6-6", "9.6.0", "next"} {
+		program := filepath.Join(filepath.Dir(o.Area), "mysqld-"+version)
+		script := "#!/bin/sh\n[ \"$2\" = --version ] || touch " + program + ".ran\necho mysqld Ver " + version + " for Linux\n"
+		if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		o.Program.Prefix = []string{program}
+		if _, err := Scratch(t.Context(), o, nil); !errors.Is(err, ErrUnconfined) {
+			t.Errorf("%s: %v", version, err)
+		}
+		if _, err := os.Stat(program + ".ran"); err == nil {
+			t.Errorf("%s was started", version)
+		}
+	}
+}

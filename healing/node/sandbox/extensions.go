@@ -1,0 +1,44 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"resilver/watchdog/mysql"
+)
+
+// nameOwn is the init_file of a rehearsal that gets tables of its own.
+const nameOwn = "own.sql"
+
+// owning are the options by which a rehearsal gets what schema mysql says of the
+// live server alone (Options.Extensions). The server itself writes it, right after it
+// has come up: no account needs a right for that. Plugins are loaded before,
+// as a server without them ends at option files that set their variables.
+func (o *Options) owning(w *work) ([]string, error) {
+	if len(o.Extensions) == 0 {
+		return nil, nil
+	}
+	f, err := w.root.Create(nameOwn, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("test-start: %w", err)
+	}
+	_, err = f.WriteString(o.Extensions.Script())
+	if err = errors.Join(err, f.Close()); err != nil {
+		return nil, fmt.Errorf("test-start: %w", err)
+	}
+	return append(o.Extensions.Loads(), "--init-file="+w.place.Work+"/"+nameOwn), nil
+}
+
+// owned says what of it the copy has. Where that cannot be read it has nothing,
+// which is no reason to do without the copy.
+func (o *Options) owned(ctx context.Context, db *mysql.Server) (kept, foreign []string) {
+	if len(o.Extensions) == 0 {
+		return nil, nil
+	}
+	now, err := db.Extensions(ctx)
+	if err != nil {
+		o.Logger.Warn("cannot read the clone's plugins", "error", err)
+	}
+	return o.Extensions.In(now)
+}

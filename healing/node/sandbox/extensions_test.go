@@ -1,0 +1,138 @@
+package sandbox
+
+import (
+	"database/sql"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"resilver/watchdog/mysql"
+)
+
+// instance is what belongs to one server: how it is made there, and how a copy is
+// made that has it not, and others in its place.
+type instance struct {
+	user        string
+	options     string // that a server without the plugin does not boot with
+	here, there []string
+	kept        []string // in words
+	functions   int      // of libraries, with those that are the donor's alone
+}
+
+// statements boots the copy as it is, and runs them in it.
+func statements(t *testing.T, o RehearseOptions, user string, list ...string) mysql.Extensions {
+	t.Helper()
+	o.Extensions = nil
+	s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Kill() })
+	db, err := sql.Open("mysql", user+"@unix("+s.Socket()+")/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = db.Close() }()
+	db.SetMaxOpenConns(1) // one session for all
+	list = append([]string{"SET SESSION sql_log_bin = 0"}, list...)
+	for _, text := range list {
+		if _, err := db.ExecContext(t.Context(), text); err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+	}
+	asked, err := o.Connect(s.Socket())
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, err := asked.Extensions(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := asked.Disconnect(); err != nil {
+		t.Error(err)
+	}
+	if err := s.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return own
+}
+
+// keepsItsOwn has a copy with a donor's plugins become one with this node's.
+func keepsItsOwn(t *testing.T, o RehearseOptions, live string, x instance) {
+	t.Helper()
+	own := statements(t, o, x.user, x.here...)
+	statements(t, o, x.user, x.there...)
+	f, err := os.OpenFile(filepath.Join(live, "my.cnf"), os.O_APPEND|os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.WriteString(x.options); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
+	o.Extensions = own
+	got, err := Rehearse(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Equal(got.Kept, x.kept) || len(got.Foreign) > 0 {
+		t.Errorf("kept %q, not %q", got.Kept, got.Foreign)
+	}
+	if left, err := filepath.Glob(filepath.Join(o.Area, nameWork, "*", nameOwn)); err != nil || len(left) > 0 {
+		t.Errorf("left: %v, %v", left, err)
+	}
+	// The next boot is the live server's.
+	now := statements(t, o, x.user, "SELECT 1")
+	if _, foreign := own.In(now); len(foreign) > 0 || len(now["func"]) != x.functions {
+		t.Errorf("%v differ: %v, want %v and %d functions", foreign, now, own, x.functions)
+	}
+}
+
+func TestRehearseKeepsItsOwn(t *testing.T) {
+	o, live := staged(t)
+	o.Reported = uuidA + ":1-4"
+	keepsItsOwn(t, o, live, instance{
+		user:    "root",
+		options: "rpl-semi-sync-replica-enabled=ON\nloose-validate_password.policy=LOW\n",
+		here: []string{
+			"INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'",
+			"INSTALL PLUGIN auth_socket SONAME 'auth_socket.so'",
+			"INSTALL COMPONENT 'file://component_validate_password'",
+			"CREATE FUNCTION service_get_read_locks RETURNS INTEGER SONAME 'locking_service.so'",
+			"INSERT INTO mysql.plugin VALUES ('gone', 'no_such_library.so')",
+			"DO asynchronous_connection_failover_add_source('', '127.0.1.9', 3306, '', 50)",
+			`CREATE SERVER far FOREIGN DATA WRAPPER mysql OPTIONS (USER 'u', PASSWORD 'it''s \\ a "secret"', HOST '127.0.0.1')`,
+		},
+		there: []string{
+			"DROP FUNCTION service_get_read_locks", "CREATE FUNCTION service_release_locks RETURNS INTEGER SONAME 'locking_service.so'",
+			"UNINSTALL PLUGIN rpl_semi_sync_replica", "UNINSTALL COMPONENT 'file://component_validate_password'",
+			"DELETE FROM mysql.plugin WHERE name = 'gone'", "DROP SERVER far",
+			"DO asynchronous_connection_failover_delete_source('', '127.0.1.9', 3306, '')",
+			"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
+			"INSTALL COMPONENT 'file://component_log_sink_json'",
+		},
+		kept: []string{"component file://component_validate_password", "failover source 127.0.1.9", "foreign server far", "function service_get_read_locks",
+			"plugin auth_socket", "plugin gone", "plugin rpl_semi_sync_replica"},
+		functions: 2,
+	})
+}
+
+func TestRehearseMariaDBKeepsItsOwn(t *testing.T) {
+	o, live := stagedMaria(t)
+	o.Reported, o.DonorExecuted = "0-1-1", "0-1-1"
+	keepsItsOwn(t, o, live, instance{
+		user:    whoami(t),
+		options: "simple_password_check_minimal_length=9\n",
+		here: []string{
+			"INSTALL SONAME 'simple_password_check'", "INSTALL SONAME 'locales'", "CREATE FUNCTION ed25519_password RETURNS STRING SONAME 'auth_ed25519.so'",
+			"INSERT INTO mysql.plugin VALUES ('gone', 'no_such_library.so')",
+			`CREATE SERVER far FOREIGN DATA WRAPPER mysql OPTIONS (USER 'u', PASSWORD 'it''s \\ a "secret"', HOST '127.0.0.1')`,
+		},
+		there:     []string{"DROP FUNCTION ed25519_password", "UNINSTALL SONAME 'simple_password_check'", "DELETE FROM mysql.plugin WHERE name = 'gone'", "DROP SERVER far", "INSTALL SONAME 'query_response_time'"},
+		kept:      []string{"foreign server far", "function ed25519_password", "plugin LOCALES", "plugin gone", "plugin simple_password_check"},
+		functions: 1,
+	})
+}

@@ -1,0 +1,245 @@
+package sandbox
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/testtier"
+)
+
+// holdCommand makes the test binary boot a scratch server and wait to be
+// killed: a sidecar that dies.
+const holdCommand = "hold-scratch"
+
+func TestMain(m *testing.M) {
+	if len(os.Args) == 4 && os.Args[1] == holdCommand {
+		os.Exit(hold(os.Args[2], os.Args[3]))
+	}
+	code := m.Run()
+	if sharedTemplate != "" {
+		_ = os.RemoveAll(sharedTemplate)
+	}
+	if mariaInitialised != "" {
+		_ = os.RemoveAll(mariaInitialised)
+	}
+	if err := goleak.Find(); code == 0 && err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+// sharedTemplate is the area whose template the tests share.
+var sharedTemplate string
+
+func hold(area, bin string) int {
+	o, err := optionsFor(area, bin)
+	if err == nil {
+		var s *Server
+		if s, err = Scratch(background(), o, nil); err == nil {
+			fmt.Println(s.child.PID)
+			<-s.Done()
+		}
+	}
+	fmt.Println(err)
+	return 1
+}
+
+// mysqld finds a real server on PATH or among those that the project fetches.
+// There is no test without one.
+func mysqld(t *testing.T) string {
+	t.Helper()
+	root := testtier.ServerDir(t, "mysql")
+	fetched := filepath.Join(root, "bin", "mysqld")
+	if _, err := os.Stat(fetched); err == nil {
+		return fetched
+	}
+	found, err := exec.LookPath("mysqld")
+	if err != nil {
+		t.Fatal("no mysqld on PATH and none fetched: run make lab")
+	}
+	return found
+}
+
+// optionsFor are the options of private servers in area; they run as daemon
+// where we are root.
+func optionsFor(area, bin string) (Options, error) {
+	p := Program{Prefix: []string{bin}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+	if os.Geteuid() == 0 {
+		u, err := user.Lookup("daemon")
+		if err != nil {
+			return Options{}, err
+		}
+		uid, _ := strconv.Atoi(u.Uid)
+		gid, _ := strconv.Atoi(u.Gid)
+		p.UID, p.GID = uint32(uid), uint32(gid)
+	}
+	paths := livePaths()
+	for name, value := range libraryPaths(bin) {
+		paths[name] = value
+	}
+	return Options{Program: p, Paths: paths, Area: area, BootTimeout: time.Minute,
+		Logger: slog.New(slog.DiscardHandler)}, nil
+}
+
+// libraryPaths are where a fetched server finds its files; an installed one
+// knows.
+func libraryPaths(bin string) map[string]string {
+	root := filepath.Join(filepath.Dir(bin), "..", "root", "usr")
+	out := map[string]string{"basedir": "", "lc_messages_dir": "", "character_sets_dir": "", "plugin_dir": ""}
+	if _, err := os.Stat(root); err == nil {
+		out["lc_messages_dir"] = filepath.Join(root, "share", "mysql")
+		out["character_sets_dir"] = filepath.Join(root, "share", "mysql", "charsets")
+		out["plugin_dir"] = filepath.Join(root, "lib", "mysql", "plugin")
+	}
+	return out
+}
+
+// newArea makes a staging area that the servers' user owns.
+func newArea(t *testing.T, under string) Options {
+	t.Helper()
+	bin := mysqld(t)
+	dir, err := os.MkdirTemp("/tmp", "private-test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	o, err := optionsFor(filepath.Join(dir, under), bin)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
+	if err := os.MkdirAll(o.Area, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	err = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Chmod(path, 0o755), os.Chown(path, int(o.Program.UID), int(o.Program.GID)))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return o
+}
+
+// withTemplate gives an area the template that an earlier test made.
+func withTemplate(t *testing.T, o Options) Options {
+	t.Helper()
+	if sharedTemplate != "" {
+		if out, err := exec.Command("cp", "-a", sharedTemplate+"/.", o.Area).CombinedOutput(); err != nil {
+			t.Fatalf("copy: %v\n%s", err, out)
+		}
+		return o
+	}
+	area, err := asuser.Open(o.Area)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer area.Close()
+	version, err := VersionOf(t.Context(), o.Program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name, err := template(t.Context(), area, o, version, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	shared, err := os.MkdirTemp("/tmp", "private-template-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.Chmod(shared, 0o755), os.Chown(shared, int(o.Program.UID), int(o.Program.GID))); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("cp", "-a", filepath.Join(o.Area, name), shared).CombinedOutput(); err != nil {
+		t.Fatalf("copy: %v\n%s", err, out)
+	}
+	sharedTemplate = shared
+	return o
+}
+
+func scratch(t *testing.T, o Options) *Server {
+	t.Helper()
+	s, err := Scratch(t.Context(), o, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Kill(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+// asRoot opens root's account, which has no password in a new datadir.
+func asRoot(t *testing.T) func(socket string) (*mysql.Server, error) {
+	return func(socket string) (*mysql.Server, error) {
+		return mysql.Open(mysql.Options{Socket: socket, User: "root", Timeout: 10 * time.Second,
+			Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	}
+}
+
+// alive says whether a process exists and is no zombie.
+func alive(pid int) bool {
+	_, dying, err := startTicks(pid)
+	return err == nil && !dying
+}
+
+func eventually(t *testing.T, limit time.Duration, what string, check func() bool) {
+	t.Helper()
+	deadline := time.Now().Add(limit)
+	for !check() {
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: not within %s", what, limit)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// heldScratch starts another process that holds a scratch server in area, and
+// returns it with the server's number.
+func heldScratch(t *testing.T, o Options) (*exec.Cmd, int) {
+	t.Helper()
+	return heldScratchAs(t, o, syscall.SysProcAttr{})
+}
+
+// heldScratchAs starts that process as another user, or in other namespaces.
+func heldScratchAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
+	t.Helper()
+	cmd := exec.Command("/proc/self/exe", holdCommand, o.Area, o.Program.Prefix[0]) // its directory is ours alone
+	as.Setpgid, as.Pdeathsig = true, syscall.SIGKILL
+	cmd.SysProcAttr = &as
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		t.Fatal(err)
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(line))
+	if err != nil {
+		t.Fatalf("the holder says %q", line)
+	}
+	return cmd, pid
+}

@@ -1,0 +1,90 @@
+package sandbox
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"resilver/watchdog/sys/safefile"
+)
+
+// FirstFiles are the option files that a server with these options begins with, and the
+// suffix of its own groups in them.
+func FirstFiles(args []string) (files []string, suffix string) {
+	files = []string{"/etc/my.cnf", "/etc/mysql/my.cnf", "/usr/etc/my.cnf"}
+	for _, arg := range args {
+		name, value, _ := strings.Cut(arg, "=")
+		switch name {
+		case "--defaults-file":
+			files = []string{value}
+		case "--defaults-extra-file":
+			files = append(slices.Clone(files), value)
+		case "--defaults-group-suffix":
+			suffix = value
+		}
+	}
+	return files, suffix
+}
+
+// group is that of a server in an option file, without its suffix.
+var group = regexp.MustCompile(`^\[(server|mysqld|mariadbd?)(-[0-9.]+)?\]$`)
+
+// deepest is how many option files may include each other.
+const deepest = 8
+
+// ReadOnlyLines are the lines of option files, as FILE:LINE, by which a server with these
+// options comes up read-only. A file that may not be read has none.
+func ReadOnlyLines(args []string) (out []string) {
+	files, suffix := FirstFiles(args)
+	for _, file := range files {
+		out = append(out, readOnlyLines(file, suffix, 0)...)
+	}
+	return out
+}
+
+func readOnlyLines(file, suffix string, depth int) (out []string) {
+	text, err := safefile.ReadSetting(file)
+	if err != nil || depth > deepest {
+		return nil
+	}
+	ours := false
+	for i, line := range strings.Split(string(text), "\n") {
+		line = strings.TrimSpace(line)
+		switch word := strings.Fields(line); {
+		case strings.HasPrefix(line, "["):
+			own, suffixed := strings.CutSuffix(line, suffix+"]")
+			ours = group.MatchString(line) || suffixed && group.MatchString(own+"]")
+		case len(word) == 2 && strings.HasPrefix(line, "!include"):
+			for _, other := range included(file, word[0], word[1]) {
+				out = append(out, readOnlyLines(other, suffix, depth+1)...)
+			}
+		case ours && ReadOnly([]string{asOption(line)}):
+			out = append(out, fmt.Sprintf("%s:%d", file, i+1))
+		}
+	}
+	return out
+}
+
+// included are the files that a line of an option file includes.
+func included(file, how, path string) []string {
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(file), path)
+	}
+	if how != "!includedir" {
+		return []string{path}
+	}
+	files, _ := filepath.Glob(filepath.Join(path, "*.cnf")) // sorted, as servers read them
+	return files
+}
+
+// asOption is a line of an option file as on a command line.
+func asOption(line string) string {
+	line, _, _ = strings.Cut(line, "#")
+	name, value, given := strings.Cut(line, "=")
+	if name = "--" + strings.TrimSpace(name); !given {
+		return name
+	}
+	return name + "=" + strings.Trim(strings.TrimSpace(value), `'"`)
+}

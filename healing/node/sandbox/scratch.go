@@ -1,0 +1,125 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/asuser"
+)
+
+// Options of every private server.
+type Options struct {
+	// Program is how the live server is run.
+	Program Program
+	// Paths are the variables of the live server that name places on disk
+	// (replica.Paths).
+	Paths map[string]string
+	// Area is the staging area beside the live datadir.
+	Area string
+	// Covers are in the place of live directories for the server.
+	Covers []Cover
+	// Outward, where it is not 0, lets a rehearsal replicate from elsewhere, as
+	// the server of that id, which no other server has.
+	Outward uint32
+	// Extensions, where it is set, is what a rehearsal writes into schema mysql of the copy.
+	Extensions mysql.Extensions
+	// BootTimeout is how long a server gets until it answers.
+	BootTimeout time.Duration
+	Logger      *slog.Logger
+}
+
+func (o *Options) check() error {
+	switch {
+	case !filepath.IsAbs(o.Area):
+		return fmt.Errorf("staging area %q is not an absolute path", o.Area)
+	case o.BootTimeout <= 0:
+		return errors.New("boot timeout must be positive")
+	case o.Logger == nil:
+		return errors.New("no logger")
+	}
+	return o.Program.check()
+}
+
+// libraries are the paths that a server without option files must be told to
+// find its messages, character sets and plugins.
+var libraries = []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"}
+
+// pageSize is the one setting of a scratch server that its datadir is made
+// with; 16384 is the server's default.
+const pageSize = "innodb_page_size"
+
+// Scratch boots an empty server with the clone plugin, as root@localhost
+// without a password on its socket. It reads no option file, and its datadir
+// is gone when it is. Settings are variables that it must share with the
+// donor. None is started that CheckScratch refuses. The server is ended by the
+// caller, not by ctx.
+func Scratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
+	if err := o.check(); err != nil {
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
+	}
+	version, err := VersionOf(ctx, o.Program)
+	if err == nil {
+		err = CheckScratch(numberOf(version))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
+	}
+	area, err := asuser.Open(o.Area)
+	if err != nil {
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
+	}
+	from, err := template(ctx, area, o, version, settings[pageSize])
+	if err == nil {
+		err = area.Remove(nameScratch)
+	}
+	if err == nil {
+		err = area.Copy(ctx, from, asuser.Copying{To: area, As: nameScratch})
+	}
+	if err != nil {
+		defer area.Close()
+		return nil, errors.Join(fmt.Errorf("temporary mysqld for CLONE: %w", err), area.Remove(nameScratch))
+	}
+	remove := func() {
+		defer area.Close()
+		if err := area.Remove(nameScratch); err != nil {
+			o.Logger.Warn("cannot remove the temporary mysqld's datadir", "error", err)
+		}
+	}
+	w, err := openWork(o.Area, roleScratch, filepath.Join(o.Area, nameScratch), o.Program)
+	if err != nil {
+		remove()
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
+	}
+	argv := o.Program.argv(o.bare(w.place), scratchOptions(), directories(o.Covers), asOptions(settings))
+	return boot(ctx, launch{role: roleScratch, work: w, argv: argv, boot: o.BootTimeout,
+		logger: o.Logger, after: remove, covers: o.Covers})
+}
+
+// bare are the options of a server without option files.
+func (o *Options) bare(p Place) []string {
+	out := []string{"--no-defaults"}
+	for _, name := range libraries {
+		if v := o.Paths[name]; v != "" {
+			out = append(out, option(name, v))
+		}
+	}
+	for _, name := range []string{"datadir", "socket", "pid_file", "log_error", "tmpdir"} {
+		out = append(out, option(name, p.resolve(mySQL.writes[name])))
+	}
+	return append(append(out, "--persisted-globals-load=OFF"), sealedOptions()...)
+}
+
+func asOptions(settings map[string]string) []string {
+	var out []string
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		out = append(out, option(name, settings[name]))
+	}
+	return out
+}

@@ -1,0 +1,116 @@
+package sandbox
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Place is where a sealed server may write, and nowhere else.
+type Place struct {
+	Datadir string // its data
+	Work    string // its log, pid file and temporary files
+	Socket  string // its socket, in Work unless that path would be too long
+}
+
+// tmp is where its temporary files go.
+func (p Place) tmp() string { return filepath.Join(p.Work, "tmp") }
+
+func (p Place) log() string { return filepath.Join(p.Work, "mysqld.err") }
+
+// PathError is a path of the live server that a private one might write to;
+// it is what guard staging-place shows.
+type PathError struct{ Variable, Value string }
+
+func (e *PathError) Error() string {
+	return fmt.Sprintf("option %s is %s: the test-start of a clone could write to this path of the live mysqld, because no kernel sandbox is available (Landlock, Linux 5.19); set the option to a relative path inside the datadir and restart mysqld", e.Variable, e.Value)
+}
+
+// placeWords are in the names of options that are places on disk. Others may
+// hold what looks like a path, and is text: version_comment, or the subject of
+// a certificate.
+var placeWords = []string{"basename", "datadir", "dir", "directories", "directory", "dirs", "file", "filename", "files", "home", "path", "paths", "socket", "tmpdir"}
+
+// namesPlace says that a variable is a place on disk, by its name.
+func namesPlace(variable string) bool {
+	words := strings.FieldsFunc(variable, func(r rune) bool { return r == '_' || r == '.' })
+	return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(placeWords, w) })
+}
+
+// required must be known: a list of variables without them is not a server's.
+var required = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
+
+// Seal returns the options that point every path mysqld writes to into p. Paths
+// are the live server's own variables that name places on disk (replica.Paths).
+func Seal(paths map[string]string, p Place) ([]string, error) {
+	e := engineOf(paths)
+	for _, name := range required {
+		if _, ok := paths[name]; !ok {
+			return nil, fmt.Errorf("isolate the temporary mysqld: variable %s of the live server is unknown", name)
+		}
+	}
+	var out []string
+	for _, name := range slices.Sorted(maps.Keys(e.writes)) {
+		out = append(out, option(name, p.resolve(e.writes[name])))
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.plugins)) {
+		if _, there := paths[name]; there {
+			out = append(out, option("loose_"+name, p.resolve(e.plugins[name])))
+		}
+	}
+	return append(out, e.logs(paths, p)...), nil
+}
+
+// CheckSeal says whether a private server could be kept from writing to the live
+// server's paths. The kernel does that, whatever they are; where it cannot, each
+// of them must be one that Seal moves.
+func CheckSeal(paths map[string]string) error {
+	if _, err := Seal(paths, Place{Datadir: "/datadir", Work: "/rehearse", Socket: "/rehearse/mysqld.sock"}); err != nil {
+		return err
+	}
+	if CheckConfined() == nil {
+		return nil
+	}
+	return unmoved(paths)
+}
+
+// unmoved is a *PathError of a variable that is not known here, is a place by its
+// name, and holds an absolute path.
+func unmoved(paths map[string]string) error {
+	e := engineOf(paths)
+	for _, name := range slices.Sorted(maps.Keys(paths)) {
+		if value := paths[name]; namesPlace(name) && absolute(value) && !e.known(name) {
+			return fmt.Errorf("isolate the temporary mysqld: %w", &PathError{name, value})
+		}
+	}
+	return nil
+}
+
+func (p Place) resolve(place string) string {
+	switch head, rest, _ := strings.Cut(place, "/"); head {
+	case "D":
+		return p.Datadir
+	case "S":
+		return p.Socket
+	case "T":
+		return p.tmp()
+	case "W":
+		return filepath.Join(p.Work, rest)
+	}
+	return place
+}
+
+// option writes a variable as an option.
+func option(name, value string) string {
+	return "--" + strings.ReplaceAll(name, "_", "-") + "=" + value
+}
+
+// absolute says that a value is an absolute path, or a list that holds one:
+// tmpdir is separated by colons, innodb_directories by semicolons,
+// innodb_redo_log_archive_dirs labels its directories.
+func absolute(value string) bool {
+	parts := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(":;, ", r) })
+	return slices.ContainsFunc(parts, filepath.IsAbs)
+}

@@ -1,0 +1,252 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os/exec"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const readyInterval = 50 * time.Millisecond
+
+// Server is a running private mysqld. It dies with this process.
+type Server struct {
+	launch
+	child *Child
+	out   *tail
+
+	err  error  // how it ended; read after it is gone
+	last string // the end of its log; read after it is gone
+}
+
+// launch is what a private server is started with.
+type launch struct {
+	role   string
+	work   *work
+	argv   []string
+	boot   time.Duration // to be ready
+	logger *slog.Logger
+	after  func() // what is to be cleaned up once it is gone, may be nil
+	covers []Cover
+}
+
+// run starts a private mysqld and returns once the process exists. The caller
+// ends it.
+func run(l launch) (*Server, error) {
+	s := &Server{launch: l, out: &tail{}, child: &Child{Done: make(chan struct{})}}
+	cmd := exec.Command(l.argv[0], l.argv[1:]...)
+	cmd.Dir = "/"
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "TMPDIR=" + l.work.place.tmp()}
+	cmd.Stdout, cmd.Stderr = s.out, s.out
+	cmd.WaitDelay = PipeGrace
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: l.work.prog.credential()}
+	started := make(chan error, 1)
+	go s.own(cmd, started)
+	if err := <-started; err != nil {
+		err = fmt.Errorf("start the temporary mysqld (%s): %w", l.role, err)
+		if s.child.PID != 0 {
+			err = errors.Join(err, s.Kill())
+		}
+		return nil, err
+	}
+	l.logger.Info("temporary mysqld started", "server", l.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
+	if err := CheckConfined(); err != nil {
+		l.logger.Warn("the temporary mysqld runs without a kernel sandbox", "error", err)
+	}
+	return s, nil
+}
+
+// own starts the process and reaps it.
+func (s *Server) own(cmd *exec.Cmd, started chan<- error) {
+	ended := make(chan struct{})
+	if err := s.fork(cmd, ended); err != nil {
+		s.cleanUp()
+		started <- err
+		return
+	}
+	s.child.PID = cmd.Process.Pid
+	started <- s.work.record(s.child.PID) // as long as it is there, be it as a zombie
+	<-ended
+	s.err = s.child.Reap(cmd)
+	s.last = s.readLog()
+	s.work.forget()
+	s.cleanUp()
+	close(s.child.Done)
+}
+
+func (s *Server) cleanUp() {
+	s.work.close()
+	if s.after != nil {
+		s.after()
+	}
+}
+
+// fork starts the process on a thread that is sealed with it, and closes ended
+// once it has ended. The kernel sends the parent-death signal when the thread
+// that forked ends, so that thread stays until then.
+func (s *Server) fork(cmd *exec.Cmd, ended chan<- struct{}) error {
+	started := make(chan error, 1)
+	start := func() error {
+		err := cmd.Start()
+		started <- err
+		if err == nil {
+			awaitExit(cmd.Process.Pid)
+			close(ended)
+		}
+		return err
+	}
+	go func() {
+		_ = OnThread(func() error {
+			if err := s.seal(); err != nil {
+				started <- err
+				return err
+			}
+			return start()
+		})
+	}()
+	return <-started
+}
+
+// seal keeps the calling thread, and the server that it starts, from writing
+// elsewhere than to covers and the writable directories.
+func (s *Server) seal() error {
+	writable := s.work.writable()
+	// What a scratch server writes where is up to the donor, and to none of its options.
+	if len(s.covers) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckCover() == nil {
+		if err := enclose(s.covers, writable); err != nil {
+			return err
+		}
+	}
+	if CheckConfined() != nil {
+		return nil // Seal and CheckScratch have refused what options cannot keep away
+	}
+	for _, c := range s.covers {
+		writable = append(writable, c.Over)
+	}
+	return confine(writable)
+}
+
+// ready waits until the server greets on its socket.
+func (s *Server) ready(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not ready within %s", limit))
+	defer cancel()
+	tick := time.NewTicker(readyInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.child.Done:
+			return s.fault("boot")
+		case <-ctx.Done():
+			err := s.faultOf("boot", context.Cause(ctx))
+			return errors.Join(err, s.Kill())
+		case <-tick.C:
+			if Greets(ctx, s.work.place.Socket) {
+				return nil
+			}
+		}
+	}
+}
+
+// Socket is the path of its unix socket.
+func (s *Server) Socket() string { return s.work.place.Socket }
+
+// Done is closed once the process is gone.
+func (s *Server) Done() <-chan struct{} { return s.child.Done }
+
+// Wait waits until the process is gone and says how it ended: nil for exit
+// status 0.
+func (s *Server) Wait() error {
+	<-s.child.Done
+	if s.err != nil {
+		return s.fault("run")
+	}
+	return nil
+}
+
+// during runs do for as long as the server runs. Where it ended that is the
+// error, whatever do makes of it.
+func (s *Server) during(ctx context.Context, do func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer cancel(nil)
+	watch.Go(func() {
+		select {
+		case <-ctx.Done():
+		case <-s.child.Done:
+			cancel(s.fault("run"))
+		}
+	})
+	err := do(ctx)
+	select {
+	case <-s.child.Done:
+		return s.fault("run")
+	default:
+		return err
+	}
+}
+
+// Shutdown ends the server cleanly. If it has not ended when ctx does, or
+// ends with a status other than 0, that is an error, and the process is gone
+// all the same.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.child.Signal(syscall.SIGTERM)
+	select {
+	case <-s.child.Done:
+	case <-ctx.Done():
+		return errors.Join(s.faultOf("shut down", context.Cause(ctx)), s.Kill())
+	}
+	if s.err != nil {
+		return s.fault("shut down")
+	}
+	return nil
+}
+
+// Kill ends the server at once, and returns when it is gone. It may be called
+// at any time, and more than once.
+func (s *Server) Kill() error {
+	if err := s.child.Kill(); err != nil {
+		return fmt.Errorf("kill the temporary mysqld (%s): %w", s.role, err)
+	}
+	return nil
+}
+
+// credential is whom the process runs as; without supplementary groups.
+func (p Program) credential() *syscall.Credential {
+	if syscall.Geteuid() != 0 {
+		return nil // check has seen that we are that user
+	}
+	return &syscall.Credential{Uid: p.UID, Gid: p.GID}
+}
+
+// boot starts a server and waits until it answers.
+func boot(ctx context.Context, l launch) (*Server, error) {
+	s, err := run(l)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.ready(ctx, l.boot); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// once starts a server that ends by itself, and waits until it has.
+func once(ctx context.Context, l launch, action string) (*Server, error) {
+	s, err := run(l)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, l.boot, fmt.Errorf("timed out after %s", l.boot))
+	defer cancel()
+	select {
+	case <-s.Done():
+		return s, nil
+	case <-ctx.Done():
+		return nil, errors.Join(s.faultOf(action, context.Cause(ctx)), s.Kill())
+	}
+}

@@ -1,0 +1,107 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"resilver/watchdog/sys/asuser"
+)
+
+const versionTimeout = 20 * time.Second
+
+// versionText is what mysqld --version says: "… Ver 9.7.4-2 for Linux on …".
+var versionText = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
+
+// template returns the name of the initialised datadir that scratch servers
+// begin with, and makes it where it is missing: under another name first, so
+// that a crash leaves no half template.
+func template(ctx context.Context, area *asuser.Dir, o Options, version, page string) (string, error) {
+	name := nameTemplate + version
+	if page != "" {
+		name += "-" + page
+	}
+	info, err := area.Stat(name)
+	if err == nil && info.IsDir() {
+		return name, nil
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("create a template datadir: %w", err)
+	}
+	half := name + ".half"
+	if err := area.Remove(half); err != nil {
+		return "", fmt.Errorf("create a template datadir: %w", err)
+	}
+	if err := initialize(ctx, half, o, page); err != nil {
+		return "", errors.Join(err, area.Remove(half))
+	}
+	if err := area.Rename(half, area, name); err != nil {
+		return "", fmt.Errorf("create a template datadir: %w", err)
+	}
+	if err := dropTemplates(area, version); err != nil {
+		o.Logger.Warn("cannot remove template datadirs of other versions", "error", err)
+	}
+	return name, nil
+}
+
+// dropTemplates removes the templates of all versions but this one: the server
+// was upgraded, and nothing begins with them any more.
+func dropTemplates(area *asuser.Dir, version string) error {
+	ours := regexp.MustCompile("^" + regexp.QuoteMeta(nameTemplate+version) + "(-(4096|8192|16384|32768|65536))?$")
+	names, err := area.Names()
+	for _, name := range names {
+		if strings.HasPrefix(name, nameTemplate) && !ours.MatchString(name) {
+			err = errors.Join(err, area.Remove(name))
+		}
+	}
+	return err
+}
+
+// initialize makes a new datadir; root@localhost has no password in it.
+func initialize(ctx context.Context, name string, o Options, page string) error {
+	w, err := openWork(o.Area, roleTemplate, filepath.Join(o.Area, name), o.Program)
+	if err != nil {
+		return fmt.Errorf("create a template datadir: %w", err)
+	}
+	// The redo log is most of a new datadir, and is copied each time.
+	options := []string{"--initialize-insecure", "--performance-schema=OFF", "--innodb-redo-log-capacity=8M"}
+	if page != "" {
+		options = append(options, option(pageSize, page))
+	}
+	s, err := once(ctx, launch{role: roleTemplate, work: w, argv: o.Program.argv(o.bare(w.place), options), boot: o.BootTimeout, logger: o.Logger}, "initialise")
+	if err != nil {
+		return err
+	}
+	return s.Wait()
+}
+
+// VersionOf asks the program itself: what is on disk now is what will run.
+func VersionOf(ctx context.Context, p Program) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
+	cmd := p.command(ctx, []string{"--no-defaults", "--version"})
+	out := &tail{}
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := cmd.Run(); err != nil {
+		return "", fmt.Errorf("ask %s for its version: %w: %s", p.Prefix[len(p.Prefix)-1], err, Reasons(out.String()))
+	}
+	m := versionText.FindStringSubmatch(out.String())
+	if m == nil {
+		return "", fmt.Errorf("ask %s for its version: unexpected output %q", p.Prefix[len(p.Prefix)-1], Reasons(out.String()))
+	}
+	return m[1], nil
+}
+
+// numberOf reads 8.0.43-1 as 80043, and what it does not understand as older than all.
+func numberOf(version string) int {
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		return 0
+	}
+	return major*10000 + minor*100 + patch
+}

@@ -1,0 +1,98 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/sys/asuser"
+)
+
+// roleProbe is a server that is started to end at once.
+const roleProbe = "probe"
+
+// probeTimeout is how long that may take; it takes a second or less.
+const probeTimeout = 30 * time.Second
+
+// TryWrite has the server's own program write a log in the staging area. A
+// profile of AppArmor or SELinux that knows the datadir alone keeps it from
+// that, whatever owner and mode say, and so would it the copy. The program ends
+// before it looks at any data: it is told of directories that are not there.
+func TryWrite(ctx context.Context, o Options) error {
+	if err := o.check(); err != nil {
+		return fmt.Errorf("test mysqld's write access: %w", err)
+	}
+	w, err := openWork(o.Area, roleProbe, "", o.Program)
+	if err != nil {
+		return fmt.Errorf("test mysqld's write access: %w", err)
+	}
+	defer func() {
+		w.close()
+		_ = asuser.With(filepath.Join(o.Area, nameWork), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
+	}()
+	dir := w.place.Work
+	args := []string{"--no-defaults"}
+	for _, name := range libraries {
+		if v := o.Paths[name]; v != "" {
+			args = append(args, option(name, v))
+		}
+	}
+	none := filepath.Join(dir, "none")
+	args = append(args, option("datadir", dir), option("log_error", w.place.log()), option("tmpdir", none), "--performance-schema=OFF", "--skip-networking")
+	if engineOf(o.Paths) == &mariaDB {
+		args = append(args, "--skip-innodb")
+	} else {
+		args = append(args, option("secure_file_priv", none)) // looked at before InnoDB is
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	out, err := o.Program.command(ctx, args).CombinedOutput()
+	var status *exec.ExitError
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("test mysqld's write access: %w", context.Cause(ctx))
+	case err != nil && !errors.As(err, &status):
+		return fmt.Errorf("test mysqld's write access: %w", err)
+	}
+	if _, err := w.root.Stat(filepath.Base(w.place.log())); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for line := range strings.Lines(string(out)) {
+		if strings.Contains(line, dir) && strings.Contains(line, "Permission denied") {
+			return &DeniedError{Area: o.Area, Program: o.Program.Prefix[len(o.Program.Prefix)-1], Said: strings.TrimSpace(line)}
+		}
+	}
+	// It ended for something else, as a server would that lacks one of these
+	// options. Nothing is known then, and the rehearsal will tell.
+	o.Logger.Warn("cannot determine whether mysqld can write to the staging area", "said", lastLine(out))
+	return nil
+}
+
+func lastLine(out []byte) string {
+	text := strings.TrimSpace(string(out))
+	return text[strings.LastIndexByte(text, '\n')+1:]
+}
+
+// DeniedError is a staging area that mysqld may not write to.
+type DeniedError struct{ Area, Program, Said string }
+
+func (e *DeniedError) Error() string {
+	return fmt.Sprintf("%s cannot write to %s (%s); if AppArmor confines it, add the following rule to /etc/apparmor.d/local/%s and run `systemctl reload apparmor`: %s rwk,",
+		e.Program, e.Area, e.Said, profileOf(e.Program), quote.AppArmor(e.Area))
+}
+
+// profileOf is the name of a program's AppArmor profile: that of the program, or
+// of its whole path.
+func profileOf(program string) string {
+	if _, err := os.Stat(filepath.Join("/etc/apparmor.d", filepath.Base(program))); err == nil {
+		return filepath.Base(program)
+	}
+	return strings.ReplaceAll(strings.TrimPrefix(program, "/"), "/", ".")
+}

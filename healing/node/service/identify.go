@@ -1,0 +1,275 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/safefile"
+	"resilver/watchdog/sys/unixhttp"
+)
+
+// dialTimeout bounds the question who listens on a socket.
+const dialTimeout = 2 * time.Second
+
+// Identify says where a server leaves its traces. Datadir must be given, and
+// at least one of the others.
+type Identify struct {
+	Datadir string
+	Home    string // where the system tablespace lies, innodb_data_home_dir; empty: in Datadir
+	Socket  string
+	PIDFile string
+	// Listener says which process listens on the socket. Without one the socket is
+	// connected to, which a server writes into its error log, and which starts one
+	// that its manager listens for.
+	Listener func(context.Context) (int, error)
+}
+
+// HomeOf is the Home of a server on that datadir with these variables.
+func HomeOf(datadir string, variables map[string]string) string {
+	home := variables["innodb_data_home_dir"]
+	if !filepath.IsAbs(home) {
+		home = filepath.Join(datadir, home)
+	}
+	return filepath.Clean(home)
+}
+
+// witness is one trace: the process it names, none, or why it cannot tell.
+type witness struct {
+	name    witnessName
+	pid     int // 0: none
+	unknown error
+}
+
+// FindProcess identifies the running server. At least two of pid file, socket
+// and lock on the datadir must name the same process and none another one;
+// ErrNotRunning means that all say that there is no server, everything else is
+// ErrUnsure with the reason.
+func FindProcess(ctx context.Context, id Identify) (*Process, error) {
+	if id.Datadir == "" || id.Socket == "" && id.PIDFile == "" {
+		return nil, errors.New("find mysqld: the datadir and either the socket or the pid file are required")
+	}
+	pid, err := identify(ctx, id)
+	if err != nil {
+		return nil, fmt.Errorf("find mysqld: %w", err)
+	}
+	p, err := openProcess(pid)
+	if err != nil {
+		return nil, fmt.Errorf("find mysqld: %w: %w", ErrUnsure, err)
+	}
+	// Once more, now that the pidfd holds the process and not just its number.
+	if again, err := identify(ctx, id); err != nil || again != pid {
+		_ = p.Close()
+		return nil, fmt.Errorf("find mysqld: %w: the process changed during the check", ErrUnsure)
+	}
+	if id.Socket != "" {
+		p.Sockets = []string{id.Socket}
+	}
+	return p, nil
+}
+
+func identify(ctx context.Context, id Identify) (int, error) {
+	pid, err := lockHolder(cmp.Or(id.Home, id.Datadir))
+	all := []witness{{"lock on the datadir", pid, err}}
+	if id.Socket != "" {
+		pid, err := listener(ctx, id)
+		all = append(all, witness{"socket", pid, err})
+	}
+	if id.PIDFile != "" {
+		pid, err := readPIDFile(id.PIDFile)
+		all = append(all, witness{pidFileName, pid, err})
+	}
+	return agree(all, func(pid int) bool { return worksIn(pid, id.Datadir) })
+}
+
+// agree is the verdict over the witnesses. A pid file that outlived its server
+// may name an unrelated process: when no other trace shows a server, it is
+// believed only if that process works in the datadir.
+func agree(all []witness, worksIn func(pid int) bool) (int, error) {
+	var named, unknown []witness
+	for _, w := range all {
+		switch {
+		case w.unknown != nil:
+			unknown = append(unknown, w)
+		case w.pid != 0:
+			named = append(named, w)
+		}
+	}
+	for i := 1; i < len(named); i++ {
+		if named[i].pid != named[0].pid {
+			return 0, fmt.Errorf("%w: the %s points to process %d, but the %s points to process %d", ErrUnsure,
+				named[0].name, named[0].pid, named[i].name, named[i].pid)
+		}
+	}
+	if len(named) >= 2 {
+		return named[0].pid, nil
+	}
+	if len(unknown) > 0 {
+		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrUnsure, unknown[0].name, unknown[0].unknown)
+	}
+	if len(named) == 1 && (named[0].name != pidFileName || worksIn(named[0].pid)) {
+		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrUnsure, named[0].name, named[0].pid)
+	}
+	return 0, ErrNotRunning
+}
+
+// witnessName says which of them it is.
+type witnessName string
+
+const pidFileName witnessName = "pid file"
+
+// readPIDFile is the process that a pid file names, if it lives.
+func readPIDFile(path string) (int, error) {
+	data, err := safefile.ReadFile(path, maxPID)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
+	if err != nil || pid <= 1 {
+		return 0, fmt.Errorf("%s contains no process id", path)
+	}
+	if _, err := readStat(pid); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	return pid, nil
+}
+
+// maxPID bounds a file that holds a process id, in bytes.
+const maxPID = 32
+
+// listener is who called listen(2) on the socket. One that must not be
+// connected to has no server behind it.
+func listener(ctx context.Context, id Identify) (int, error) {
+	ask := id.Listener
+	if ask == nil {
+		ask = func(ctx context.Context) (int, error) { return accepts(ctx, id.Socket) }
+	}
+	pid, err := ask(ctx)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, ErrAsleep) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	return visible(pid)
+}
+
+// accepts connects to a socket only to ask who listens.
+func accepts(ctx context.Context, socket string) (int, error) {
+	conn, err := dialSocket(ctx, socket)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	server, err := unixhttp.Peer(conn)
+	if err != nil {
+		return 0, err
+	}
+	return int(server.Pid), nil
+}
+
+// visible refuses what the kernel says of a process of another namespace, and of
+// a socket that was not opened by its server.
+func visible(pid int) (int, error) {
+	switch {
+	case pid <= 0:
+		return 0, errors.New("its process is not visible to the sidecar")
+	case pid == 1 && !isServer(1):
+		return 0, errors.New("the service manager opened it for the server (socket activation)")
+	}
+	return pid, nil
+}
+
+// isServer says whether process pid is a mysqld by its command line, as process
+// 1 of a container may be.
+func isServer(pid int) bool {
+	args, err := argsOf(pid)
+	if err == nil {
+		_, err = SplitProgram(args)
+	}
+	return err == nil
+}
+
+func dialSocket(ctx context.Context, path string) (*net.UnixConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", path)
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.UnixConn), nil
+}
+
+// lockHolder asks who holds InnoDB's lock on the system tablespace.
+func lockHolder(home string) (int, error) {
+	path := filepath.Join(home, "ibdata1")
+	pid, held, err := lockOn(path)
+	if held && pid <= 0 {
+		err = fmt.Errorf("the process that locks %s is not visible to the sidecar", path)
+	}
+	return pid, err
+}
+
+// lockOn asks who holds a lock on a file, which may be missing; pid is 0 where
+// that process cannot be seen from here.
+func lockOn(path string) (pid int, held bool, err error) {
+	f, err := safefile.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, false, nil
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	defer f.Close()
+	lock := unix.Flock_t{Type: unix.F_WRLCK}
+	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil {
+		return 0, false, fmt.Errorf("read the lock on %s: %w", path, err)
+	}
+	return max(0, int(lock.Pid)), lock.Type != unix.F_UNLCK, nil
+}
+
+// worksIn says whether the working directory of process pid is the datadir,
+// which mysqld makes it. Where that cannot be read, it says yes.
+func worksIn(pid int, datadir string) bool {
+	cwd, err := os.Stat(procFile(pid, "cwd"))
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	dir, err := os.Stat(datadir)
+	return err != nil || os.SameFile(cwd, dir)
+}
+
+// FindBooting takes the manager's word for which process is the server where
+// it has neither socket nor pid file yet: its child must hold the lock on the
+// datadir, or work in it, and no other process may hold the lock. Home is as
+// Identify has it.
+func FindBooting(pid int, datadir, home string) (*Process, error) {
+	switch holder, err := lockHolder(home); {
+	case err != nil:
+		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w", ErrUnsure, err)
+	case holder != 0 && holder != pid:
+		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d", ErrUnsure, holder, pid)
+	case holder == 0 && !worksIn(pid, datadir):
+		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s", ErrUnsure, pid, datadir)
+	}
+	p, err := openProcess(pid)
+	if err != nil {
+		return nil, fmt.Errorf("find mysqld: %w: %w", ErrUnsure, err)
+	}
+	return p, nil
+}

@@ -1,0 +1,128 @@
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"resilver/watchdog/sys/unixhttp"
+)
+
+// Supervised is the mysqld of a Supervisor, reached through its socket.
+type Supervised struct{ Socket string }
+
+// The longest that each call takes, whatever the caller's deadline.
+const (
+	askTimeout = 30 * time.Second
+	endTimeout = 30 * time.Minute // a clean shutdown of a large server
+)
+
+// Status asks the supervisor.
+func (s Supervised) Status(ctx context.Context) (Status, error) {
+	return s.call(ctx, askTimeout, "query the supervisor", http.MethodGet, "status", nil)
+}
+
+// Person says whether the operator has shut mysqld down.
+func (s Supervised) Person(ctx context.Context) (at bool, reason string, err error) {
+	st, err := s.Status(ctx)
+	switch {
+	case err != nil:
+		return false, "", err
+	case st.Left == nil && !st.Running:
+		return false, "", errors.New("the supervisor is older than the sidecar and cannot tell whether an operator shut mysqld down: restart the supervisor")
+	case st.Left == nil || !*st.Left:
+		return false, "", nil
+	}
+	return true, "it was shut down and has not been restarted", nil
+}
+
+// Hold tells the supervisor not to start mysqld.
+func (s Supervised) Hold(ctx context.Context) error {
+	_, err := s.call(ctx, askTimeout, "block mysqld restarts", http.MethodPost, "hold", nil)
+	return err
+}
+
+// End has the supervisor end its child, if that is p, and waits until it is
+// gone.
+func (s Supervised) End(ctx context.Context, p *Process, how How) error {
+	ctx, cancel := context.WithTimeout(ctx, endTimeout)
+	defer cancel()
+	if _, err := s.call(ctx, endTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, Ticks: p.Ticks, How: how}); err != nil {
+		return err
+	}
+	if err := p.Gone(ctx); err != nil {
+		return fmt.Errorf("stop mysqld: %w", err)
+	}
+	if err := p.removeSockets(ctx); err != nil {
+		return fmt.Errorf("stop mysqld: %w", err)
+	}
+	return nil
+}
+
+// Start lifts the hold. A start guard that refuses gives ErrRefused; the
+// supervisor then goes on asking it, and starts mysqld once it agrees.
+func (s Supervised) Start(ctx context.Context) error {
+	_, err := s.call(ctx, askTimeout, "start mysqld", http.MethodPost, "start", nil)
+	return err
+}
+
+// Wake starts a mysqld that was shut down, at the operator's request; one that
+// runs is let be. One that the sidecar holds is not started: ErrRefused.
+func (s Supervised) Wake(ctx context.Context) (Status, error) {
+	return s.call(ctx, askTimeout, "start mysqld", http.MethodPost, "wake", nil)
+}
+
+// call asks for op. An error says what was to be done.
+func (s Supervised) call(ctx context.Context, timeout time.Duration, what, method, op string, in any) (Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	st, err := s.exchange(ctx, method, op, in)
+	if err != nil {
+		return Status{}, fmt.Errorf("%s: %w", what, err)
+	}
+	return st, nil
+}
+
+func (s Supervised) exchange(ctx context.Context, method, op string, in any) (Status, error) {
+	code, data, err := unixhttp.Ask(ctx, s.Socket, method, "/v1/"+op, in)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return Status{}, err
+	case err != nil:
+		return Status{}, fmt.Errorf("%w: %w; check that `resilver supervise` is running with the same state_dir", ErrUnreachable, err)
+	case code != http.StatusOK:
+		return Status{}, wireFailure(code, data)
+	}
+	var st Status
+	if err := json.Unmarshal(data, &st); err != nil {
+		return Status{}, fmt.Errorf("read the supervisor's answer: %w", err)
+	}
+	st.Outdated = !st.Renames
+	return st, nil
+}
+
+// remoteError is an error that crossed the socket, with its kind.
+type remoteError struct {
+	text string
+	kind error
+}
+
+func (e *remoteError) Error() string { return e.text }
+func (e *remoteError) Unwrap() error { return e.kind }
+
+func wireFailure(code int, data []byte) error {
+	var w wireError
+	if err := json.Unmarshal(data, &w); err != nil || w.Error == "" {
+		return fmt.Errorf("the supervisor answered with HTTP status %d", code)
+	}
+	switch w.Code {
+	case "refused":
+		return &remoteError{text: w.Error, kind: ErrRefused}
+	case "other-process":
+		return &remoteError{text: w.Error, kind: ErrOtherProcess}
+	}
+	return errors.New(w.Error)
+}

@@ -1,0 +1,66 @@
+package swap
+
+import (
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestSwappedLinksLeadNowhere: while a rebuild does all that it does, mysqld's
+// user exchanges a directory for a link to another user's and back, as fast as
+// the kernel can.
+func TestSwappedLinksLeadNowhere(t *testing.T) {
+	for _, name := range []string{
+		"mysql", "mysql/db", "mysql.resilver", "mysql.resilver/new", "mysql.resilver/new/db", "mysql.resilver/new/#redo", "mysql.resilver/new/ibdata1",
+		"mysql.resilver/new/bin.1", "mysql.resilver/old", "mysql.resilver/old/r1", "mysql.resilver/old/r1.archive", "mysql.resilver/scratch",
+		"ext", "ext/.resilver", "ext/.resilver/new", "ext/.resilver/old", "ext/.resilver/old/r1", "ext/#redo", "ext/bin.1",
+	} {
+		t.Run(name, func(t *testing.T) {
+			swaps, rounds := 0, 0
+			for ; (rounds < 5 || swaps == 0 && rounds < 500) && !t.Failed(); rounds++ {
+				swaps += race(t, name)
+			}
+			if swaps == 0 {
+				t.Error("nothing was exchanged: this proves nothing")
+			}
+			t.Logf("%d exchanges in %d rounds", swaps, rounds)
+		})
+	}
+}
+
+// race is one way through, and how many exchanges it stood.
+func race(t *testing.T, name string) (swaps int) {
+	t.Helper()
+	base := inMemory(t)
+	defer func() { must(t, os.RemoveAll(base)) }()
+	newDatadir(t, filepath.Join(base, "mysql"), "old")
+	c := newCanary(t, base)
+	steps := way(t, base)
+	before := c.see(t)
+	var ended atomic.Bool
+	var done sync.WaitGroup
+	done.Go(func() {
+		path, link := filepath.Join(base, name), filepath.Join(base, "link")
+		if err := os.Symlink(c.dir, link); err != nil {
+			t.Error(err)
+		}
+		for !ended.Load() {
+			if unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, link, unix.RENAME_EXCHANGE) == nil {
+				swaps++
+			}
+		}
+	})
+	for _, step := range steps {
+		_ = step()
+	}
+	ended.Store(true)
+	done.Wait()
+	if now := c.see(t); now != before {
+		t.Errorf("the canary was\n%s\nand is\n%s", before, now)
+	}
+	return swaps
+}

@@ -1,0 +1,227 @@
+package swap
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/healing/node/datadir"
+
+	"golang.org/x/sys/unix"
+)
+
+// ownNames are the server's in the directories of these tests.
+var ownNames = []string{`bin\.\d+`, `bin\.index`, `#redo/`}
+
+// outsideOf makes a directory outside a datadir, with old entries in it and
+// new ones in the copy, and places the latter.
+func outsideOf(t tb, p datadir.Place, dir string) Part {
+	t.Helper()
+	o, err := Find(p, dir, ownNames)
+	must(t, err)
+	must(t, o.Prepare("r0"))
+	must(t, o.Take(mustRef(t, p.Path(datadir.NameNew)), noReserve))
+	return o
+}
+
+// without describes a directory without resilver's own area.
+func without(t tb, dir string) string {
+	t.Helper()
+	var out []string
+	for line := range strings.Lines(snapshot(t, dir)) {
+		if !strings.HasPrefix(line, datadir.NameOutside) && !strings.HasPrefix(line, ". ") {
+			out = append(out, line)
+		}
+	}
+	return strings.Join(out, "")
+}
+
+func sameLines(a, b string) bool {
+	count := map[string]int{}
+	for line := range strings.Lines(a) {
+		count[line]++
+	}
+	for line := range strings.Lines(b) {
+		count[line]--
+	}
+	for _, n := range count {
+		if n != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// TestP30PlaceAcrossFileSystems: what belongs elsewhere is copied where it
+// cannot be renamed, and gone from the flat copy.
+func TestP30PlaceAcrossFileSystems(t *testing.T) {
+	p, _ := setUp(t)
+	ext, err := os.MkdirTemp("/dev/shm", "resilver-test-")
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(ext)) })
+	must(t, os.Chmod(ext, 0o755))
+	if mustRef(t, ext).Dev == p.Live.Dev {
+		t.Fatal("/dev/shm is on the same file system as the temporary directory: the copy is not tried")
+	}
+	newDatadir(t, p.Path(datadir.NameNew), "new")
+	for _, name := range []string{"bin.1", "bin.index", "#redo/1", "#redo/sub/2"} {
+		write(t, filepath.Join(p.Path(datadir.NameNew), name), "new "+name)
+	}
+	write(t, filepath.Join(ext, "bin.1"), "old")
+	uid, gid := stranger()
+	must(t, os.Chown(filepath.Join(ext, "bin.1"), uid, gid))
+	o, err := Find(p, ext, ownNames)
+	must(t, err)
+	must(t, o.Prepare("r0"))
+	staged := mustRef(t, p.Path(datadir.NameNew))
+	must(t, datadir.Own(t.Context(), staged, p.Live, nil))
+	before := snapshot(t, staged.Path)
+	if err := o.Take(staged, func(total int64) int64 { return total }); err == nil || snapshot(t, staged.Path) != before {
+		t.Fatalf("placed without room: %v", err)
+	}
+	must(t, o.Take(staged, noReserve))
+	placed := snapshot(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew))
+	for _, name := range []string{"bin.1", "#redo/sub/2"} {
+		want := fmt.Sprintf("%s 100640 %d:%d %q", name, uid, gid, "new "+name)
+		if !strings.Contains(placed, want+"\n") {
+			t.Errorf("no %q in\n%s", want, placed)
+		}
+	}
+	if left := snapshot(t, staged.Path); strings.Contains(left, "bin.") || strings.Contains(left, "redo") {
+		t.Errorf("left in the copy:\n%s", left)
+	}
+	must(t, swapOf(t, p, o).Forward())
+	if b, err := os.ReadFile(filepath.Join(ext, "bin.1")); err != nil || string(b) != "new bin.1" {
+		t.Errorf("bin.1 is %q, %v", b, err)
+	}
+}
+
+// TestOutsideRefusals: what cannot be told apart or moved is refused before
+// anything is touched.
+func TestOutsideRefusals(t *testing.T) {
+	for name, spoil := range map[string]func(t *testing.T, p datadir.Place, ext string) string{
+		"missing": func(_ *testing.T, _ datadir.Place, ext string) string { return ext + "/none" },
+		"a file": func(t *testing.T, _ datadir.Place, ext string) string {
+			write(t, filepath.Join(ext, "f"), "")
+			return filepath.Join(ext, "f")
+		},
+		"inside":  func(_ *testing.T, p datadir.Place, _ string) string { return filepath.Join(p.Live.Path, "db") },
+		"staging": func(_ *testing.T, p datadir.Place, _ string) string { return p.Path(datadir.NameOld) },
+		"area": func(t *testing.T, _ datadir.Place, ext string) string {
+			must(t, os.Mkdir(filepath.Join(ext, datadir.NameOutside), 0o700))
+			return filepath.Join(ext, datadir.NameOutside)
+		},
+		"open to all": func(t *testing.T, _ datadir.Place, ext string) string {
+			must(t, os.Chmod(ext, 0o777))
+			return ext
+		},
+		"linked entry": func(t *testing.T, _ datadir.Place, ext string) string {
+			must(t, os.Symlink("/", filepath.Join(ext, "#redo")))
+			return ext
+		},
+		"pipe": func(t *testing.T, _ datadir.Place, ext string) string {
+			must(t, unix.Mkfifo(filepath.Join(ext, "bin.1"), 0o600))
+			return ext
+		},
+		"linked area": func(t *testing.T, _ datadir.Place, ext string) string {
+			must(t, os.Symlink("/tmp", filepath.Join(ext, datadir.NameOutside)))
+			return ext
+		},
+		"area open to all": func(t *testing.T, _ datadir.Place, ext string) string {
+			must(t, os.Mkdir(filepath.Join(ext, datadir.NameOutside), 0o700))
+			must(t, os.Chmod(filepath.Join(ext, datadir.NameOutside), 0o777))
+			return ext
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, base := setUp(t)
+			ext := filepath.Join(base, "ext")
+			must(t, os.Mkdir(ext, 0o755))
+			path := spoil(t, p, ext)
+			before := snapshot(t, base)
+			_, err := Find(p, path, ownNames)
+			var place *datadir.PlaceError
+			if !errors.As(err, &place) {
+				t.Errorf("got %v", err)
+			}
+			if snapshot(t, base) != before {
+				t.Error("something was touched")
+			}
+		})
+	}
+}
+
+// TestOutsidePlantedLinks: a link planted in the area, or in an entry's
+// place, is never followed.
+func TestOutsidePlantedLinks(t *testing.T) {
+	p, base := setUp(t)
+	ext, victim := filepath.Join(base, "ext"), filepath.Join(base, "victim")
+	must(t, os.Mkdir(ext, 0o755))
+	write(t, filepath.Join(victim, "bin.1"), "precious")
+	write(t, filepath.Join(ext, "bin.1"), "old")
+	newDatadir(t, p.Path(datadir.NameNew), "new")
+	precious := snapshot(t, victim)
+	o := outsideOf(t, p, ext)
+	s := swapOf(t, p, o)
+	for at, do := range map[string]func() error{o.Shelf(""): s.Forward, o.Waiting(""): s.Abandon, filepath.Join(ext, datadir.NameOutside): s.Forward} {
+		must(t, os.Rename(at, at+".away"))
+		must(t, os.Symlink(victim, at))
+		if err := do(); err == nil {
+			t.Errorf("%s is a link, and was used", at)
+		}
+		must(t, os.Remove(at))
+		must(t, os.Rename(at+".away", at))
+	}
+	// The entry is another than the one listed.
+	s.Renames, _ = s.plan()
+	must(t, os.Rename(filepath.Join(ext, "bin.1"), filepath.Join(ext, "saved")))
+	must(t, os.Symlink(filepath.Join(victim, "bin.1"), filepath.Join(ext, "bin.1")))
+	if err := s.Forward(); !errors.Is(err, datadir.ErrOther) {
+		t.Errorf("a link in the place of an entry gave %v", err)
+	}
+	checkVictim(t, victim, precious)
+}
+
+// TestX4NamesAlone: a schema's directory may have the name of a log, and a
+// file that of the redo directory; neither is the server's.
+func TestX4NamesAlone(t *testing.T) {
+	p, base := setUp(t)
+	ext := filepath.Join(base, "ext")
+	write(t, filepath.Join(ext, "bin.1", "t.ibd"), "foreign")
+	write(t, filepath.Join(ext, "#redo"), "foreign")
+	newDatadir(t, p.Path(datadir.NameNew), "new")
+	write(t, filepath.Join(p.Path(datadir.NameNew), "bin.2", "t.ibd"), "a schema")
+	before, copied := without(t, ext), snapshot(t, p.Path(datadir.NameNew))
+	o := outsideOf(t, p, ext)
+	if snapshot(t, p.Path(datadir.NameNew)) != copied {
+		t.Errorf("taken out of the copy:\n%s", snapshot(t, p.Path(datadir.NameNew)))
+	}
+	must(t, swapOf(t, p, o).Forward())
+	if without(t, ext) != before {
+		t.Errorf("moved:\n%s", without(t, ext))
+	}
+}
+
+// TestPrepareSetsAside: what no journal knows is never removed.
+func TestPrepareSetsAside(t *testing.T) {
+	p, base := setUp(t)
+	ext := filepath.Join(base, "ext")
+	must(t, os.Mkdir(ext, 0o755))
+	o, err := Find(p, ext, ownNames)
+	must(t, err)
+	must(t, o.Prepare("r1"))
+	if exists(filepath.Join(ext, datadir.NameOutside, datadir.NameOld, "found-r1")) {
+		t.Error("nothing was set aside")
+	}
+	write(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew, "bin.1"), "of whom?")
+	must(t, o.Prepare("r2"))
+	if b, err := os.ReadFile(filepath.Join(ext, datadir.NameOutside, datadir.NameOld, "found-r2", "bin.1")); err != nil || string(b) != "of whom?" {
+		t.Errorf("%q, %v", b, err)
+	}
+	if left := without(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew)); left != "" {
+		t.Errorf("left: %s", left)
+	}
+}

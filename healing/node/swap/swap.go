@@ -1,0 +1,432 @@
+package swap
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"resilver/healing/node/datadir"
+)
+
+// Swap is the data in service, and those that take their place.
+type Swap struct {
+	ID    string      // of the rebuild, under which the old entries are kept
+	Live  datadir.Ref // the datadir in service before the swap
+	Copy  datadir.Ref // what goes live
+	From  string      // the id under which that lies in quarantine; empty: it is in the areas' new/
+	Parts []Part
+	// Tablespaces are those at paths of their own that must come with it: MySQL starts without.
+	Tablespaces []string
+
+	List
+	Note func(List) error   // has the journal take the list
+	At   func(point string) // is told how far it is, for crash tests
+}
+
+func (s *Swap) note(l List) error {
+	s.List = l
+	return s.Note(l)
+}
+
+// Forward puts the new data in the place of the old ones, or does what is left of that. No
+// server may run on either: see Lock.
+func (s *Swap) Forward() error {
+	if s.Placed {
+		return nil
+	}
+	if _, err := s.shelves(); err != nil {
+		return err
+	}
+	if s.Renames == nil {
+		renames, err := s.plan()
+		if err == nil {
+			err = s.note(List{Renames: renames})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	// No server may boot on what there is in between, whichever directory is the datadir.
+	if err := s.mark(s.Live); err != nil {
+		return err
+	}
+	if ByEntry(s.Parts) == nil {
+		if err := s.mark(s.Copy); err != nil {
+			return err
+		}
+	}
+	for _, turn := range []struct {
+		stage       Stage
+		amid, after string
+	}{{Out, "moving-out", "moved-out"}, {Data, "moving-data", "exchanged"}, {In, "moving-in", "moved-in"}} {
+		renames := slices.DeleteFunc(slices.Clone(s.Renames), func(r Rename) bool { return r.Stage != turn.stage })
+		if err := run(renames, func() { s.At(turn.amid) }); err != nil {
+			return err
+		}
+		if err := s.alone(); err != nil {
+			return err
+		}
+		s.At(turn.after)
+	}
+	return s.note(List{Renames: s.Renames, Placed: true})
+}
+
+func (s *Swap) mark(dir datadir.Ref) error { return datadir.Mark(dir.Path, "rebuild "+s.ID) }
+
+// plan lists the renames, once the old server has ended.
+func (s *Swap) plan() ([]Rename, error) {
+	var out, data, in []Rename
+	for _, p := range s.Parts {
+		old, err := p.moves(Out, p.Dir.Path, p.Shelf(s.ID))
+		if err != nil {
+			return nil, err
+		}
+		fresh, err := p.coming(p.Waiting(s.From))
+		if err != nil {
+			return nil, err
+		}
+		if out = append(out, old...); p.Whole {
+			data = fresh
+		} else {
+			in = append(in, fresh...)
+		}
+	}
+	if err := errors.Join(s.Copy.There(), s.Live.There()); err != nil {
+		return nil, err
+	}
+	if ByEntry(s.Parts) == nil {
+		data = []Rename{{Stage: Data, From: s.Copy.Path, To: s.Live.Path, Ino: s.Copy.Ino, For: s.Live.Ino}}
+	}
+	comes := map[string]bool{}
+	for _, r := range in {
+		comes[r.To] = true
+	}
+	for _, path := range s.Tablespaces {
+		if at, err := locate(path); err != nil || !comes[filepath.Join(at.dir, at.name)] {
+			return nil, errors.Join(fmt.Errorf("tablespace %s is not among the new files", path), err)
+		}
+	}
+	return slices.Concat(systemLast(out), systemFirst(data), systemFirst(in)), nil
+}
+
+// ListBytes is at least what the list will take in a journal, where no more entries are to come.
+func (s *Swap) ListBytes() (sum int, err error) {
+	const beside = 160 // the two paths of a rename
+	for _, p := range s.Parts {
+		old, unlisted := p.moves(Out, p.Dir.Path, p.Shelf(s.ID))
+		fresh, _ := p.coming(p.Waiting(s.From)) // a placeholder is not there yet
+		for _, r := range slices.Concat(old, fresh) {
+			sum += len(r.From) + len(r.To) + beside
+		}
+		if !errors.Is(unlisted, fs.ErrNotExist) { // a live server's entries come and go
+			err = errors.Join(err, unlisted)
+		}
+	}
+	return sum, err
+}
+
+// systemLast has the system tablespace leave last: a server locks it before it touches anything
+// else, and so must meet it, with its lock, as long as anything of the same data is there.
+func systemLast(renames []Rename) []Rename {
+	renames = systemFirst(renames)
+	slices.Reverse(renames)
+	return renames
+}
+
+// systemFirst has it come first.
+func systemFirst(renames []Rename) []Rename {
+	if i := slices.IndexFunc(renames, func(r Rename) bool { return filepath.Base(r.To) == datadir.SystemTablespace }); i > 0 {
+		renames[0], renames[i] = renames[i], renames[0]
+	}
+	return renames
+}
+
+// entry is a file or directory at its place.
+type entry struct {
+	path string
+	ino  uint64
+}
+
+// listed are the old entries and the new ones, where the server looks for them.
+func (s *Swap) listed() (old, fresh map[entry]bool) {
+	old, fresh = map[entry]bool{}, map[entry]bool{}
+	for _, r := range s.Renames {
+		if r.brings() {
+			fresh[entry{r.To, r.Ino}] = true
+		} else {
+			old[entry{r.From, r.Ino}] = true
+		}
+	}
+	return old, fresh
+}
+
+// alone fails where a directory has an entry of the server's that is not a new one, as a server
+// leaves that was started by hand.
+func (s *Swap) alone() error {
+	_, fresh := s.listed()
+	for _, p := range s.Parts {
+		there, err := p.moves(Out, p.Dir.Path, p.Dir.Path)
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(there, func(r Rename) bool { return !fresh[entry{r.From, r.Ino}] }); i >= 0 {
+			return fmt.Errorf("%s was created unexpectedly", there[i].From)
+		}
+	}
+	return nil
+}
+
+// Begun says that some of the old data are not in their place. It fails where a directory is
+// another one than it was, as one that is not mounted: nothing can be told there.
+func (s *Swap) Begun() (bool, error) {
+	for _, p := range s.Parts {
+		if err := p.Dir.There(); err != nil && s.Renames != nil {
+			return false, err
+		}
+	}
+	return s.List.Begun()
+}
+
+// Done says that new data are in the place of the old ones. That may be some of them only, where
+// somebody has taken a server on them into use.
+func (s *Swap) Done() (bool, error) {
+	if s.Placed {
+		return true, nil
+	}
+	if begun, err := s.Begun(); !begun {
+		return false, err
+	}
+	return s.some(Rename.brings)
+}
+
+// Back undoes Forward, as far as that has come, once the new server has ended. It ends with no
+// list in the journal, and only then may the old server start: what that makes must never be
+// taken for the new one's.
+func (s *Swap) Back() error {
+	if s.Renames == nil {
+		return nil
+	}
+	begun, err := s.Begun()
+	if begun {
+		err = s.undo()
+	} else if err == nil {
+		err = s.sync() // an earlier process may have died before it could
+	}
+	if err != nil {
+		return err
+	}
+	return s.note(List{})
+}
+
+// undo takes all that is new away before anything old is back.
+func (s *Swap) undo() error {
+	between := func() { s.At("moving-back") }
+	if err := s.mark(s.Live); err != nil {
+		return err
+	}
+	away, err := s.sweep()
+	if err == nil {
+		err = run(away, between)
+	}
+	if err == nil && s.Placed {
+		err = s.note(List{Renames: s.Renames})
+	}
+	for _, stage := range []Stage{Data, Out} {
+		var home []Rename
+		for _, r := range slices.Backward(s.Renames) {
+			if r.Stage == stage && r.displaces() {
+				home = append(home, r.undo())
+			}
+		}
+		if err == nil {
+			between()
+			err = run(home, between)
+		}
+	}
+	return err
+}
+
+// sweep lists the way out for each entry of the server's that is not old. What the list has
+// brought goes back to where it came from, and with it what the new server has made since. What
+// another one has left is set aside: it belongs to neither data.
+func (s *Swap) sweep() (away []Rename, err error) {
+	old, fresh := s.listed()
+	open := dirs{}
+	defer open.close()
+	for _, p := range s.Parts {
+		owns, brought := p.matcher(), p
+		brought.Files = slices.Clone(p.Files)
+		for e := range fresh { // new tablespaces have other names than the old ones
+			if p.Scattered && filepath.Dir(e.path) == p.Dir.Path {
+				brought.Files = append(brought.Files, filepath.Base(e.path))
+			}
+		}
+		there, err := brought.moves(Out, p.Dir.Path, p.Waiting(s.From))
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range there {
+			at := entry{r.From, r.Ino}
+			taken, err := open.inode(r.To)
+			switch {
+			case err != nil:
+				return nil, err
+			case old[at]:
+				continue
+			case (fresh[at] || s.Placed) && taken == 0 && open[filepath.Dir(r.To)] != nil:
+			case !owns(filepath.Base(r.From)) && !owns(filepath.Base(r.From)+"/") && !s.Placed:
+				continue // somebody else's, where a tablespace was to come
+			default:
+				if r.To, err = p.found(s.ID, filepath.Base(r.From)); err != nil {
+					return nil, err
+				}
+			}
+			away = append(away, r)
+		}
+	}
+	return systemLast(away), nil
+}
+
+// Home is the directory in which the server finds its system tablespace.
+func (s *Swap) Home() string { return s.homes()[0] }
+
+// homes are where the system tablespace is in service, where the new one waits, and where the
+// old one is put. A whole datadir has nothing that another directory has.
+func (s *Swap) homes() []string {
+	for _, p := range slices.Backward(s.Parts) {
+		if p.Owns(datadir.SystemTablespace) {
+			return []string{p.Dir.Path, p.Waiting(s.From), p.Shelf(s.ID)}
+		}
+	}
+	return []string{s.Live.Path, s.Copy.Path}
+}
+
+// Locks keep any mysqld from opening the old or the new data, wherever the swap
+// brings them. They are those on the system tablespaces, by inode.
+type Locks map[uint64]func() error
+
+// Lock locks the old and the new data, and what a server that was started by hand has left.
+func (s *Swap) Lock() (Locks, error) {
+	all := Locks{}
+	for _, home := range s.homes() {
+		ino, err := systemIn(home)
+		if ino != 0 {
+			var unlock func() error
+			if unlock, err = datadir.LockSystemTablespace(home); err == nil {
+				all[ino] = unlock
+			}
+		}
+		if err != nil {
+			return nil, errors.Join(err, all.Release())
+		}
+	}
+	if len(all) < 2 {
+		return nil, errors.Join(fmt.Errorf("lock both system tablespaces: found %d in %q", len(all), s.homes()), all.Release())
+	}
+	return all, nil
+}
+
+// systemIn is the inode of the system tablespace in a directory, 0 for none.
+func systemIn(home string) (uint64, error) {
+	open := dirs{}
+	defer open.close()
+	return open.inode(filepath.Join(home, datadir.SystemTablespace))
+}
+
+// Release lets go of all.
+func (l Locks) Release() (err error) {
+	for ino, unlock := range l {
+		err = errors.Join(err, unlock())
+		delete(l, ino)
+	}
+	return err
+}
+
+// ReleaseIn lets go of the data that are to be started on, in that home. A
+// server that was started past every guard, and waits for the other lock with
+// that file open, must not get it now: it would go on with the rest of what is
+// live.
+func (l Locks) ReleaseIn(home string) error {
+	live, err := systemIn(home)
+	if unlock := l[live]; unlock != nil {
+		delete(l, live)
+		return unlock()
+	}
+	return err
+}
+
+// shelves are where the old entries go; they are made where they are missing.
+func (s *Swap) shelves() (all []datadir.Ref, err error) {
+	for _, p := range s.Parts {
+		shelf, err := p.ensure(datadir.NameOld, s.ID)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, shelf)
+	}
+	return all, nil
+}
+
+// Quarantine keeps the data that a swap has displaced, with what their server was.
+func (s *Swap) Quarantine(p datadir.Place, served *datadir.Served) error {
+	shelves, err := s.shelves()
+	if err != nil {
+		return err
+	}
+	old := s.Live.At(s.Copy.Path)
+	if ByEntry(s.Parts) != nil {
+		old, shelves = shelves[0], shelves[1:]
+	}
+	leaving := datadir.Leaving{ID: s.ID, Old: old, Shelves: shelves, Served: served, For: s.From}
+	for _, part := range s.Parts {
+		for _, name := range part.Files {
+			leaving.Tablespaces = append(leaving.Tablespaces, filepath.Join(part.Dir.Path, name))
+		}
+	}
+	if _, err := p.Quarantine(leaving); err != nil {
+		return err
+	}
+	return s.clear(p, s.From)
+}
+
+// Discard removes them instead.
+func (s *Swap) Discard(p datadir.Place) error {
+	for _, part := range s.Parts {
+		shelf, err := datadir.RefOf(part.Shelf(s.ID))
+		if err == nil {
+			err = datadir.DiscardShelf(shelf, s.ID, part.UID)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if ByEntry(s.Parts) == nil {
+		if err := p.Discard(s.Live.At(s.Copy.Path)); err != nil {
+			return err
+		}
+	}
+	return s.clear(p, s.ID)
+}
+
+// clear removes what is left where the new data came from.
+func (s *Swap) clear(p datadir.Place, shelf string) error {
+	if ByEntry(s.Parts) != nil && s.From == "" {
+		if err := p.Discard(s.Copy); err != nil {
+			return err
+		}
+	}
+	return s.clearParts(shelf)
+}
+
+// Abandon removes what there is elsewhere of a copy that does not go live. Data in quarantine
+// stay there.
+func (s *Swap) Abandon() error { return s.clearParts(s.ID) }
+
+func (s *Swap) clearParts(shelf string) (err error) {
+	for _, p := range s.Parts {
+		err = errors.Join(err, p.clear(s.From == "", shelf))
+	}
+	return err
+}

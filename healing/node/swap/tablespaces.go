@@ -1,0 +1,247 @@
+package swap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"resilver/healing/node/datadir"
+	"resilver/watchdog/sys/asuser"
+)
+
+const tablespaceEnding = ".ibd"
+
+// Scatter adds to the parts the directories of tablespaces at paths of their own:
+// own are the live server's, wanted those that new data will put at the very
+// same paths. It touches nothing. A directory that only wanted needs may be
+// missing, and is left out then; see MakeDirs. It fails with a
+// *datadir.PlaceError where they could not be told or moved, and where a file that is
+// not the server's is where a new one must go.
+func Scatter(p datadir.Place, parts []Part, own, wanted []string) (_ []Part, err error) {
+	defer func() { err = datadir.Unfit(err) }()
+	parts = slices.Clone(parts)
+	for _, path := range slices.Concat(own, wanted) {
+		at, err := locate(path)
+		if err == nil && (datadir.Within(filepath.Dir(p.Live.Path), at.dir) || datadir.Within(p.Root, at.dir)) { // a private server could not be kept from it
+			err = fmt.Errorf("%s contains both external tablespaces and the datadir %s", at.dir, p.Live.Path)
+		}
+		if err == nil && !at.there && !slices.Contains(own, path) {
+			err = makeable(p, at, func(*asuser.Dir) error { return nil })
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !at.there || slices.ContainsFunc(parts, at.in) {
+			continue
+		}
+		part, err := Find(p, at.dir, nil)
+		if err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(parts, func(known Part) bool { return known.Dir.Same(part.Dir) })
+		if i < 0 {
+			i, parts = len(parts), append(parts, part)
+		}
+		parts[i].Scattered = true
+	}
+	if parts, err = Claim(parts, own, wanted); err != nil {
+		return nil, err
+	}
+	for i := range parts {
+		if parts[i].Scattered { // once more: now its files are known
+			err = errors.Join(err, parts[i].inspect())
+		}
+	}
+	return parts, err
+}
+
+// Claim notes which files in the directories are tablespaces of the live
+// server's, and none else, and fails with a *datadir.PlaceError where one of them is
+// in no directory that is known, or where another's file is where a new one must go.
+func Claim(parts []Part, own, wanted []string) (_ []Part, err error) {
+	defer func() { err = datadir.Unfit(err) }()
+	parts = slices.Clone(parts)
+	for i := range parts {
+		parts[i].Files = nil
+	}
+	for n, path := range slices.Concat(own, wanted) {
+		at, err := locate(path)
+		i := slices.IndexFunc(parts, at.in)
+		switch {
+		case err != nil:
+			return nil, err
+		case i >= 0 && slices.Contains(parts[i].Files, at.name):
+		case n >= len(own):
+			if _, err := os.Lstat(filepath.Join(at.dir, at.name)); !errors.Is(err, fs.ErrNotExist) {
+				return nil, fmt.Errorf("%s already exists and is not a tablespace of the live server, but the new data needs that path", path)
+			}
+		case !at.there:
+			return nil, fmt.Errorf("the directory of tablespace %s is missing: check that it is mounted", path)
+		case i < 0:
+			return nil, fmt.Errorf("tablespace %s has appeared in a new external directory", path)
+		default:
+			parts[i].Files = append(parts[i].Files, at.name)
+		}
+	}
+	return parts, nil
+}
+
+// MakeDirs makes the directories that the wanted tablespaces lack, as MySQL makes that of a schema.
+func MakeDirs(p datadir.Place, wanted []string) error {
+	for _, path := range wanted {
+		at, err := locate(path)
+		if err == nil && !at.there {
+			err = makeable(p, at, func(parent *asuser.Dir) error {
+				dir, err := parent.Mkdir(filepath.Base(at.dir), 0o750, p.Live.Owner)
+				dir.Close()
+				return err
+			})
+		}
+		if err != nil {
+			return datadir.Unfit(err)
+		}
+	}
+	return nil
+}
+
+// makeable has something done in the parent of a missing directory, where that could be made.
+func makeable(p datadir.Place, at located, do func(parent *asuser.Dir) error) error {
+	parent, err := filepath.EvalSymlinks(filepath.Dir(at.dir))
+	if err == nil {
+		err = misplaced(p, datadir.Ref{Path: filepath.Join(parent, filepath.Base(at.dir))})
+	}
+	if err == nil {
+		err = asuser.With(parent, writable)
+	}
+	if err == nil {
+		err = asuser.With(parent, do)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot create the directory for tablespace %s: %w", filepath.Join(at.dir, at.name), err)
+	}
+	return nil
+}
+
+// located is a tablespace's file: links in the path of its directory are
+// resolved.
+type located struct {
+	dir, name string
+	there     bool // its directory
+}
+
+func (l located) in(p Part) bool { return p.Scattered && p.Dir.Path == l.dir }
+
+// locate wants a path that a tablespace can have: undo has names of other
+// kinds, and a relative path is another one in the copy.
+func locate(path string) (located, error) {
+	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceEnding) {
+		return located{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
+	}
+	real, err := filepath.EvalSymlinks(filepath.Dir(path))
+	if errors.Is(err, fs.ErrNotExist) {
+		return located{dir: filepath.Dir(path), name: filepath.Base(path)}, nil
+	}
+	return located{dir: real, name: filepath.Base(path), there: true}, err
+}
+
+// Adopt takes the tablespaces that a private server has put into the area's
+// new/ for the copy's. Nothing else may be there, but for empty directories,
+// on which other areas were mounted.
+func (p Part) Adopt(tablespaces []string) error {
+	var files []string
+	for _, path := range tablespaces {
+		if at, err := locate(path); err != nil {
+			return err
+		} else if at.in(p) {
+			files = append(files, at.name)
+		}
+	}
+	return asuser.With(p.Waiting(""), func(dir *asuser.Dir) error {
+		names, err := dir.Names()
+		for _, name := range names {
+			if !slices.Contains(files, name) && dir.RemoveEmpty(name) != nil {
+				return fmt.Errorf("%s in %s is not a tablespace of the clone", name, dir.Path)
+			}
+		}
+		return errors.Join(err, dir.Give(context.Background(), p.owner(), files...), dir.SyncAll())
+	})
+}
+
+// Link is a file of MariaDB's in a schema's directory of a copy: it names the
+// place of a tablespace that has one of its own, and the copy has that
+// tablespace beside it.
+type Link struct {
+	Schema datadir.Ref
+	Target string // absolute path of the tablespace
+}
+
+// Links of a copy. Hidden, a private server takes the tablespaces beside them
+// for where they are; shown, where they name.
+const (
+	linkEnding   = ".isl"
+	hiddenEnding = ".isl.resilver"
+)
+
+// HideLinks hides those links, and returns them.
+func HideLinks(flat datadir.Ref) (links []Link, err error) {
+	err = flat.With(func(top *asuser.Dir) error {
+		names, err := top.Names()
+		for _, name := range names {
+			if schema, _ := top.Stat(name); err == nil && schema.IsDir() {
+				err = asuser.With(top.Join(name), func(dir *asuser.Dir) error { return hideLinks(dir, &links) })
+			}
+		}
+		return err
+	})
+	return links, err
+}
+
+func hideLinks(schema *asuser.Dir, links *[]Link) error {
+	names, err := schema.Names()
+	for _, name := range names {
+		table, is := strings.CutSuffix(name, linkEnding)
+		if !is {
+			continue
+		}
+		text, err := schema.Read(name, datadir.MaxSmall)
+		if err != nil {
+			return err
+		}
+		l := Link{datadir.Of(schema), strings.TrimSpace(string(text))}
+		if datadir.CheckPath(l.Target) != nil || filepath.Base(l.Target) != table+tablespaceEnding {
+			return fmt.Errorf("%s points to %q, which is not a valid path for its tablespace", schema.Join(name), l.Target)
+		}
+		if err := schema.Rename(name, schema, table+hiddenEnding); err != nil {
+			return err
+		}
+		*links = append(*links, l)
+	}
+	return err
+}
+
+// Follow takes the tablespace out of the copy, to the area of the directory that the link names,
+// as Take does, and puts the link back.
+func (l Link) Follow(parts []Part, keep func(total int64) int64) error {
+	at, err := locate(l.Target)
+	i := slices.IndexFunc(parts, at.in)
+	if err != nil || i < 0 {
+		return errors.Join(fmt.Errorf("the clone has an external tablespace %s that did not exist when the rebuild began", l.Target), err)
+	}
+	part, table := parts[i], strings.TrimSuffix(at.name, tablespaceEnding)
+	part.Own, part.Files = nil, []string{at.name}
+	return l.Schema.With(func(dir *asuser.Dir) error {
+		_, err := dir.Stat(at.name)
+		if err == nil {
+			err = part.take(l.Schema, keep)
+		}
+		if err != nil {
+			return err
+		}
+		return dir.Rename(table+hiddenEnding, dir, table+linkEnding)
+	})
+}

@@ -1,0 +1,253 @@
+package swap
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/healing/node/datadir"
+)
+
+// farAway is a datadir with tablespaces at paths of their own, beside files of
+// others, and a copy of which a private server has put its own into the covers.
+type farAway struct {
+	p           datadir.Place
+	ext         string
+	own, wanted []string
+	all         []Part
+}
+
+func newFarAway(t *testing.T) *farAway {
+	t.Helper()
+	base := inMemory(t)
+	p := setUpIn(t, base)
+	f := &farAway{p: p, ext: filepath.Join(base, "ext")}
+	write(t, filepath.Join(f.ext, "notes"), "foreign")
+	write(t, filepath.Join(f.ext, "lab", "foreign.ibd"), "foreign")
+	write(t, filepath.Join(f.ext, "lab", "far.ibdx"), "foreign")
+	for _, name := range []string{"g.ibd", "lab/far.ibd", "lab/gone.ibd"} {
+		write(t, filepath.Join(f.ext, name), "old "+name)
+		uid, gid := owner()
+		must(t, os.Chown(filepath.Join(f.ext, name), uid, gid))
+		f.own = append(f.own, filepath.Join(f.ext, name))
+	}
+	for _, name := range []string{"g.ibd", "lab/far.ibd", "lab/fresh.ibd", "made/x.ibd"} {
+		f.wanted = append(f.wanted, filepath.Join(f.ext, name))
+	}
+	newDatadir(t, p.Path(datadir.NameNew), "new")
+	must(t, MakeDirs(p, f.wanted))
+	var err error
+	f.all, err = Scatter(p, nil, f.own, f.wanted)
+	must(t, err)
+	if len(f.all) != 3 {
+		t.Fatalf("directories: %+v", f.all)
+	}
+	for _, o := range f.all {
+		must(t, o.Prepare("r0"))
+		for _, path := range f.wanted {
+			if filepath.Dir(path) == o.Dir.Path {
+				write(t, filepath.Join(o.Waiting(""), filepath.Base(path)), "new "+filepath.Base(path))
+			}
+		}
+		must(t, os.MkdirAll(filepath.Join(o.Waiting(""), "lab"), 0o755)) // a cover was mounted there
+		must(t, o.Adopt(f.wanted))
+	}
+	return f
+}
+
+// lines are the files in the directories, without resilver's areas.
+func (f *farAway) lines(t *testing.T) string {
+	t.Helper()
+	var out []string
+	for line := range strings.Lines(snapshot(t, f.ext)) {
+		if !strings.Contains(line, datadir.NameOutside) && strings.Contains(line, `"`) {
+			path, _, _ := strings.Cut(line, " ")
+			_, text, _ := strings.Cut(line, `"`)
+			out = append(out, path+" "+strings.TrimSuffix(strings.TrimSpace(text), `"`))
+		}
+	}
+	return strings.Join(out, "\n")
+}
+
+const (
+	farOld = "g.ibd old g.ibd\nlab/far.ibd old lab/far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/gone.ibd old lab/gone.ibd\nnotes foreign"
+	farNew = "g.ibd new g.ibd\nlab/far.ibd new far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/fresh.ibd new fresh.ibd\nmade/x.ibd new x.ibd\nnotes foreign"
+)
+
+// TestScatteredRefusals: what cannot be told, moved or covered is refused
+// before anything is touched.
+func TestScatteredRefusals(t *testing.T) {
+	for name, c := range map[string]struct {
+		spoil       func(t *testing.T, p datadir.Place, ext string)
+		own, wanted string // below base
+		text        string
+	}{
+		"another's file": {wanted: "ext/lab/foreign.ibd", text: "already exists"},
+		"a link in the way": {func(t *testing.T, _ datadir.Place, ext string) {
+			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
+		}, "", "ext/lab/x.ibd", "already exists"},
+		"own is a link": {func(t *testing.T, _ datadir.Place, ext string) {
+			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
+		}, "ext/lab/x.ibd", "", "symbolic link"},
+		"undo":               {own: "ext/uu.ibu", text: "only InnoDB .ibd files"},
+		"no parent":          {wanted: "none/lab/x.ibd", text: "cannot create the directory"},
+		"in the datadir":     {wanted: "mysql/sub/x.ibd", text: "subdirectory of the datadir"},
+		"in the area":        {wanted: "mysql.resilver/sub/x.ibd", text: "staging area"},
+		"above the datadir":  {wanted: "x.ibd", text: "contains both external tablespaces and the datadir"},
+		"beside the datadir": {own: "mysql/x.ibd", text: "another path to the datadir"},
+		"open to all": {func(t *testing.T, _ datadir.Place, ext string) {
+			must(t, os.Chmod(filepath.Join(ext, "lab"), 0o777))
+		}, "", "ext/lab/x.ibd", "world-writable"},
+		"parent open to all": {func(t *testing.T, _ datadir.Place, ext string) { must(t, os.Chmod(ext, 0o1777)) },
+			"", "ext/other/x.ibd", "world-writable"},
+		"a dangling directory": {func(t *testing.T, _ datadir.Place, ext string) {
+			must(t, os.WriteFile(filepath.Join(ext, "other"), nil, 0o644))
+		}, "", "ext/other/x.ibd", "not a directory"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, base := setUp(t)
+			ext := filepath.Join(base, "ext")
+			write(t, filepath.Join(ext, "lab", "foreign.ibd"), "foreign")
+			if c.spoil != nil {
+				c.spoil(t, p, ext)
+			}
+			before := snapshot(t, base)
+			var own, wanted []string
+			if c.own != "" {
+				own = []string{filepath.Join(base, c.own)}
+			}
+			if c.wanted != "" {
+				wanted = []string{filepath.Join(base, c.wanted)}
+			}
+			_, err := Scatter(p, nil, own, wanted)
+			var place *datadir.PlaceError
+			if !errors.As(err, &place) {
+				t.Fatalf("got %v", err)
+			}
+			wantError(t, err, c.text)
+			if snapshot(t, base) != before {
+				t.Error("something was touched")
+			}
+		})
+	}
+	for _, path := range []string{"t.fara", "../x.ibd", "", "/ext//x.ibd", "/ext/../x.ibd"} {
+		if _, err := locate(path); err == nil {
+			t.Errorf("%q was taken", path)
+		}
+	}
+}
+
+// TestClaim: tablespaces come and go between the copy and the stop.
+func TestClaim(t *testing.T) {
+	f := newFarAway(t)
+	var claimed []Part
+	claim := func(own, wanted []string) (err error) {
+		claimed, err = Claim(f.all, own, wanted)
+		return err
+	}
+	must(t, claim(f.own[:1], f.wanted[:1]))
+	wantError(t, claim(f.own[:1], f.wanted), "lab/far.ibd already exists") // dropped there, and now another's
+	elsewhere := filepath.Join(f.ext, "new", "t.ibd")
+	write(t, elsewhere, "live")
+	wantError(t, claim(append(f.own, elsewhere), f.wanted), "has appeared")
+	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.own...), f.wanted), "check that it is mounted")
+	created := filepath.Join(f.ext, "lab", "fresh.ibd")
+	write(t, created, "live")
+	wantError(t, claim(f.own, f.wanted), "fresh.ibd already exists")
+	must(t, claim(append(f.own, created), f.wanted))
+	must(t, swapOf(t, f.p, claimed...).Forward())
+	if got := f.lines(t); !sameLines(got+"\n", farNew+"\nnew/t.ibd live\n") {
+		t.Errorf("got\n%s", got)
+	}
+}
+
+// TestScatteredStrangerStops: a file of another's that appears at a path of the
+// copy's is neither moved nor replaced.
+func TestScatteredStrangerStops(t *testing.T) {
+	f := newFarAway(t)
+	s := swapOf(t, f.p, f.all...)
+	write(t, filepath.Join(f.ext, "lab", "fresh.ibd"), "foreign")
+	if err := s.Forward(); err == nil {
+		t.Fatal("it was replaced")
+	}
+	must(t, s.Back())
+	if got := f.lines(t); !sameLines(got+"\n", farOld+"\nlab/fresh.ibd foreign\n") {
+		t.Errorf("got\n%s", got)
+	}
+}
+
+// TestAdoptRefusesStrangers: only the copy's own tablespaces are taken up, and
+// no link is one.
+func TestAdoptRefusesStrangers(t *testing.T) {
+	p, base := setUp(t)
+	ext := filepath.Join(base, "ext")
+	write(t, filepath.Join(ext, "far.ibd"), "old")
+	all, err := Scatter(p, nil, []string{filepath.Join(ext, "far.ibd")}, nil)
+	must(t, err)
+	o := all[0]
+	at := func(name string) []string { return []string{filepath.Join(ext, name)} }
+	must(t, o.Prepare("r0"))
+	write(t, filepath.Join(o.Waiting(""), "far.ibd"), "new")
+	write(t, filepath.Join(o.Waiting(""), "other.ibd"), "of whom?")
+	wantError(t, o.Adopt(at("far.ibd")), "other.ibd in")
+	must(t, os.Remove(filepath.Join(o.Waiting(""), "other.ibd")))
+	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "no such file")
+	must(t, os.Symlink("/etc/passwd", filepath.Join(o.Waiting(""), "lost.ibd")))
+	wantError(t, o.Adopt(at("lost.ibd")), "far.ibd in")
+	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
+}
+
+// TestLinks: a flat copy's tablespaces are taken to where their links name,
+// and another schema's of the same name is left.
+func TestLinks(t *testing.T) {
+	p, base := setUp(t)
+	ext := filepath.Join(base, "ext")
+	must(t, os.MkdirAll(filepath.Join(ext, "db"), 0o755))
+	newDatadir(t, p.Path(datadir.NameNew), "new")
+	flat := mustRef(t, p.Path(datadir.NameNew))
+	target := filepath.Join(ext, "db", "t.ibd")
+	write(t, filepath.Join(flat.Path, "db", "t.isl"), target+"\n")
+	write(t, filepath.Join(flat.Path, "other", "t.ibd"), "stays")
+	must(t, datadir.Own(t.Context(), flat, p.Live, nil))
+	links, err := HideLinks(flat)
+	must(t, err)
+	if len(links) != 1 || links[0].Target != target || exists(filepath.Join(flat.Path, "db", "t.isl")) {
+		t.Fatalf("links %+v", links)
+	}
+	all, err := Scatter(p, nil, nil, []string{target})
+	must(t, err)
+	must(t, all[0].Prepare("r0"))
+	must(t, links[0].Follow(all, noReserve))
+	wantError(t, Link{links[0].Schema, filepath.Join(ext, "db", "lost.ibd")}.Follow(all, noReserve), "no such file")
+	if text, err := os.ReadFile(filepath.Join(flat.Path, "db", "t.isl")); err != nil || string(text) != target+"\n" {
+		t.Errorf("the link is %q, %v", text, err)
+	}
+	if exists(filepath.Join(flat.Path, "db", "t.ibd")) || !exists(filepath.Join(flat.Path, "other", "t.ibd")) || !exists(filepath.Join(flat.Path, "mysql.ibd")) {
+		t.Errorf("the copy is\n%s", snapshot(t, flat.Path))
+	}
+	must(t, swapOf(t, p, all...).Forward())
+	if text, err := os.ReadFile(target); err != nil || string(text) != "new" {
+		t.Errorf("%q, %v", text, err)
+	}
+	for i, bad := range []string{"relative/t.ibd", "/ext/db/other.ibd", "", "/ext/../t.ibd"} {
+		dir := filepath.Join(base, fmt.Sprint("bad", i))
+		write(t, filepath.Join(dir, "db", "t.isl"), bad)
+		if _, err := HideLinks(mustRef(t, dir)); err == nil {
+			t.Errorf("a link to %q was taken", bad)
+		}
+	}
+}
+
+// TestLostTablespaceStops: MySQL would start without it.
+func TestLostTablespaceStops(t *testing.T) {
+	f := newFarAway(t)
+	s := swapOf(t, f.p, f.all...)
+	s.Tablespaces = f.wanted
+	must(t, os.Remove(filepath.Join(f.all[0].Waiting(""), "g.ibd")))
+	if wantError(t, s.Forward(), "g.ibd is not among the new files"); f.lines(t) != farOld {
+		t.Errorf("got\n%s", f.lines(t))
+	}
+}

@@ -1,0 +1,159 @@
+package boot
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/service"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// Finish makes the datadir fit to be started on, right before mysqld starts
+// and without a sidecar: after a reboot in the middle of a swap it completes
+// the exchange; after one in an unfinished stop, in a wipe that has removed
+// nothing yet, or on the way back, it goes back. The sidecar goes on from there once it
+// runs. Nothing left to do is no error; something left that a running sidecar
+// is about to do is ErrStateInUse, and mysqld must wait for it.
+func Finish(stateDir string, log *slog.Logger) error {
+	j, err := journal.Load(stateDir)
+	if err != nil {
+		return err
+	}
+	if left, err := unfinished(j); err != nil || !left {
+		return err
+	}
+	unlock, err := statedir.Lock(stateDir, 0)
+	if err != nil {
+		return fmt.Errorf("rebuild %s was interrupted in step %s: %w", j.Record.ID, j.Step, err)
+	}
+	defer unlock() //nolint:errcheck // it ends with the process
+	// Once more, now that no other process changes it.
+	if j, err = journal.Load(stateDir); err != nil {
+		return err
+	}
+	if left, err := unfinished(j); err != nil || !left {
+		return err
+	}
+	b := boot{stateDir: stateDir, j: j, log: log.With("rebuild", j.Record.ID)}
+	if err := b.finish(); err != nil {
+		return fmt.Errorf("finish rebuild %s, interrupted in step %s: %w", j.Record.ID, j.Step, err)
+	}
+	return nil
+}
+
+// unfinished says that something of this journal can be done now, and must be before mysqld
+// starts. Whether it may start is journal.MayStart.
+func unfinished(j *journal.Journal) (bool, error) {
+	if j == nil || j.Live.Path == "" {
+		return false, nil
+	}
+	renumbered := *j
+	renumbered.Outside = slices.Clone(j.Outside)
+	moved := renumbered.Renumber()
+	switch next := renumbered.Next(); {
+	case next == journal.Settle:
+		return false, nil
+	case moved, next == journal.FinishSwap, next == journal.GoBack && !j.Back:
+		return true, nil
+	case next == journal.GoBack, next == journal.GoForward && j.At(state.StepStart):
+		// A server without the marker may be in use, and only the sidecar can tell.
+		marked, _, err := datadir.Marked(j.Live.Path)
+		return marked, err
+	}
+	return false, nil
+}
+
+// boot is one run of Finish.
+type boot struct {
+	stateDir string
+	j        *journal.Journal
+	log      *slog.Logger
+}
+
+func (b *boot) note(change func(*journal.Journal)) error {
+	change(b.j)
+	return b.j.Save(b.stateDir, time.Now())
+}
+
+func (b *boot) finish() error {
+	was := b.j.Step
+	if b.j.Renumber() {
+		b.log.Info("the datadir's device number changed", "device", b.j.Live.Dev)
+		if err := b.note(func(*journal.Journal) {}); err != nil {
+			return err
+		}
+	}
+	var err error
+	switch next := b.j.Next(); {
+	case next == journal.FinishSwap:
+		err = b.swap()
+	case next == journal.GoBack:
+		err = b.note(func(j *journal.Journal) { j.Back = true })
+	case next != journal.GoForward || !b.j.At(state.StepStart):
+		return nil
+	}
+	if err != nil || b.j.Back && b.j.Bare { // the way back leads to no data
+		return err
+	}
+	marked, _, err := datadir.Marked(b.j.Live.Path)
+	if err == nil && b.j.Back && (marked || !b.j.Renames.Placed) {
+		err = b.back()
+	}
+	if err == nil {
+		err = datadir.Unmark(b.j.Live.Path)
+	}
+	if err != nil {
+		return err
+	}
+	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.j.Step, "back", b.j.Back)
+	return service.Release(service.HoldPath(b.stateDir))
+}
+
+// swap does the rest of the step of that name, under the same locks, and
+// writes the same journal.
+func (b *boot) swap() error {
+	began := time.Now()
+	locks, err := b.j.Swap().Lock()
+	if err != nil {
+		return err
+	}
+	defer locks.Release() //nolint:errcheck // they end with the process
+	if !b.j.At(state.StepSwap) {
+		if err := b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepSwap, false }); err != nil {
+			return err
+		}
+	}
+	if err := b.j.Swapping(b.note, func(string) {}).Forward(); err != nil {
+		return err
+	}
+	if !b.j.Done {
+		took := watchdog.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
+		if err := b.note(func(j *journal.Journal) { j.Done, j.Record.Steps = true, append(j.Record.Steps, took) }); err != nil {
+			return err
+		}
+	}
+	return b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepStart, false })
+}
+
+// back puts the old data into their place again. No server was started on the new ones, or
+// the sidecar has ended it.
+func (b *boot) back() error {
+	exchange := b.j.Swapping(b.note, func(string) {})
+	var locks swap.Locks
+	begun, err := exchange.Begun()
+	if begun {
+		locks, err = exchange.Lock()
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(exchange.Back(), locks.Release())
+}

@@ -1,0 +1,121 @@
+package boot
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/journal/journaltest"
+)
+
+// layouts make a rebuild that is about to swap; the binary logs lie elsewhere in each.
+var layouts = map[string]func(*testing.T) (journaltest.Half, string){
+	"flat":                           journaltest.WithLogs,
+	"mount point":                    func(t *testing.T) (journaltest.Half, string) { return journaltest.MountPoint(t, false) },
+	"mount point, ibdata1 elsewhere": func(t *testing.T) (journaltest.Half, string) { return journaltest.MountPoint(t, true) },
+}
+
+// dies has the process die at its nth point, and says whether it has come so far.
+func dies(t *testing.T, h journaltest.Half, way func(*swap.Swap) error, n int) bool {
+	t.Helper()
+	h.Until(t, way, func(string) bool { n--; return n == 0 })
+	return n == 0
+}
+
+// finished wants mysqld kept down until finish has run, and these data then, as often as it runs.
+func finished(t *testing.T, h journaltest.Half, logs, want, where string) {
+	t.Helper()
+	if StartGuard(h.State, "") == nil {
+		t.Errorf("%s: mysqld may start", where)
+	}
+	for range 2 {
+		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)), StartGuard(h.State, ""))
+		if got := h.At(t, logs); got != want {
+			t.Errorf("%s: finished with %s", where, got)
+		}
+	}
+}
+
+// TestInvariant5FinishGoesForward: wherever the machine went away in a swap, finish completes it.
+func TestInvariant5FinishGoesForward(t *testing.T) {
+	for name, layout := range layouts {
+		for n, more := 1, true; more; n++ {
+			h, logs := layout(t)
+			more = dies(t, h, (*swap.Swap).Forward, n)
+			finished(t, h, logs, "new data, new logs", fmt.Sprint(name, " at ", n))
+		}
+	}
+}
+
+// TestInvariant5FinishGoesBack: the same on the way back, where the new server has run and made
+// files of its own.
+func TestInvariant5FinishGoesBack(t *testing.T) {
+	for name, layout := range layouts {
+		for n, more := 1, true; more; n++ {
+			h, logs := layout(t)
+			h.SwapUntil(t, "")
+			made := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.J.Live.Path, "ibtmp1")}
+			h.Do(t, h.Note(func(j *journal.Journal) { j.Back = true }), os.WriteFile(made[0], nil, 0o600), os.WriteFile(made[1], nil, 0o600))
+			more = dies(t, h, (*swap.Swap).Back, n)
+			finished(t, h, logs, "old data, old logs", fmt.Sprint(name, " at ", n))
+			for _, path := range made {
+				if _, err := os.Stat(path); err == nil {
+					t.Errorf("%s at %d: %s of the new server lies beside the old data", name, n, path)
+				}
+			}
+		}
+	}
+}
+
+// TestNothingIsToldWhereNothingIsMounted: logs that are not found may be away, and so the old
+// server does not start without them.
+func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
+	h, logs := journaltest.WithLogs(t)
+	h.SwapUntil(t, "moved-out")
+	h.Do(t, h.Note(func(j *journal.Journal) { j.Back = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
+	if Finish(h.State, slog.New(slog.DiscardHandler)) == nil {
+		t.Error("it has gone back without the logs")
+	}
+	h.Do(t, os.Remove(logs), os.Rename(logs+".away", logs))
+	finished(t, h, logs, "old data, old logs", "mounted again")
+}
+
+// TestSwapListsBeforeItMoves: entries that are not in the journal are never
+// moved, and a log that appears meanwhile stops the swap.
+func TestSwapListsBeforeItMoves(t *testing.T) {
+	h, logs := journaltest.WithLogs(t)
+	broken := errors.New("the disk is full")
+	if err := h.J.Swapping(func(func(*journal.Journal)) error { return broken }, func(string) {}).Forward(); !errors.Is(err, broken) {
+		t.Errorf("got %v", err)
+	}
+	if got := h.At(t, logs); got != "old data, old logs" {
+		t.Errorf("%s without a journal", got)
+	}
+	h.SwapUntil(t, "moved-out")
+	h.Do(t, os.WriteFile(filepath.Join(logs, "binlog.000009"), nil, 0o600))
+	if err := h.J.Swapping(h.Note, func(string) {}).Forward(); err == nil || h.Live(t) != "old" {
+		t.Errorf("exchanged beside a log from nowhere: %v, the %s data are live", err, h.Live(t))
+	}
+}
+
+// TestFinishFollowsTheDeviceOutside: the device of a directory elsewhere may have another number, too.
+func TestFinishFollowsTheDeviceOutside(t *testing.T) {
+	h, logs := journaltest.WithLogs(t)
+	h.J.Outside[0].Dir.Dev++
+	h.Save(t)
+	finished(t, h, logs, "new data, new logs", "renumbered")
+}
+
+// TestJournalOfAMountPoint is not taken up where something else is mounted.
+func TestJournalOfAMountPoint(t *testing.T) {
+	h, _ := journaltest.MountPoint(t, false)
+	h.J.Live.Ino++
+	if _, err := h.J.Place(); err == nil {
+		t.Error("another directory is taken for the datadir")
+	}
+}

@@ -1,0 +1,90 @@
+package boot
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// TestStartGuardOfAnUnreadableJournal: what is not known is no.
+func TestStartGuardOfAnUnreadableJournal(t *testing.T) {
+	for _, text := range []string{"{", `{"version": 99}`, `{}`} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "journal.json"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if StartGuard(dir, "") == nil {
+			t.Errorf("%s: mysqld may start", text)
+		}
+	}
+}
+
+// TestStartGuard: between stop and start mysqld must not start; before and
+// after it may, and a marker in the datadir forbids it whatever the journal says.
+func TestStartGuard(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		journal *journal.Journal
+		marked  bool
+		may     bool
+	}{
+		{"no rebuild", nil, false, true},
+		{"no rebuild, but marked", nil, true, false},
+		{"staging", &journal.Journal{Step: state.StepStage}, false, true},
+		{"rehearsed", &journal.Journal{Step: state.StepRehearse, Done: true}, false, true},
+		{"stopping", &journal.Journal{Step: state.StepStop}, false, false},
+		{"stopped", &journal.Journal{Step: state.StepStop, Done: true}, false, false},
+		{"swapping", &journal.Journal{Step: state.StepSwap}, false, false},
+		{"swapped", &journal.Journal{Step: state.StepSwap, Done: true}, false, false},
+		{"starting", &journal.Journal{Step: state.StepStart}, false, true},
+		{"starting, still marked", &journal.Journal{Step: state.StepStart}, true, false},
+		{"stop undone", &journal.Journal{Step: state.StepStop, Placing: journal.Placing{Back: true}}, false, true},
+		{"ended", &journal.Journal{Step: state.StepStop, Label: journal.Label{Record: watchdog.Record{Outcome: watchdog.Cancelled}}}, false, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			state, live := t.TempDir(), t.TempDir()
+			if err := (&mysqld.Last{Datadir: live}).Save(state); err != nil {
+				t.Fatal(err)
+			}
+			if c.journal != nil {
+				c.journal.Live.Path = live
+				if err := c.journal.Save(state, time.Now()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if c.marked {
+				if err := datadir.Mark(live, "rebuild r1"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := StartGuard(state, ""); (err == nil) != c.may {
+				t.Errorf("may start: %t, want %t: %v", err == nil, c.may, err)
+			}
+		})
+	}
+}
+
+func TestStartGuardWithoutAStateDirectoryLooksAtNothing(t *testing.T) {
+	if err := StartGuard(filepath.Join(t.TempDir(), "never made"), ""); err != nil {
+		t.Errorf("a server that resilver never saw may not start: %v", err)
+	}
+}
+
+// TestStartGuardFindsTheMarkerWithoutAState: the state directory is lost in the
+// middle of a swap; mysqld's own command line names the datadir.
+func TestStartGuardFindsTheMarkerWithoutAState(t *testing.T) {
+	live := t.TempDir()
+	if err := datadir.Mark(live, "rebuild r1"); err != nil {
+		t.Fatal(err)
+	}
+	if err := StartGuard(t.TempDir(), live); err == nil {
+		t.Error("mysqld may start on a marked datadir")
+	}
+}

@@ -1,0 +1,115 @@
+package crash
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/mysql/rowlog"
+)
+
+// A former primary has real binary logs: the product finds in them what only this server has,
+// archives it and takes it back. Their events are those of MySQL 9.7.4, which wrote two rows.
+const written = "../../../watchdog/mysql/binlog/testdata/mysql/binlog.000002"
+
+// sumSize is that of the checksum which ends each event.
+const sumSize = 4
+
+// eventsOf are those of a log, one by one.
+func eventsOf(log []byte) (out [][]byte) {
+	for rest := log[len(rowlog.Magic):]; len(rest) >= rowlog.HeadSize; {
+		n := binary.LittleEndian.Uint32(rest[rowlog.LengthAt:])
+		out, rest = append(out, rest[:n]), rest[n:]
+	}
+	return out
+}
+
+// binlog is the log that a server writes.
+type binlog struct {
+	logs string
+	n    int
+}
+
+func (b binlog) path() string { return filepath.Join(b.logs, fmt.Sprintf("binlog.%06d", b.n)) }
+
+// next begins another log, with the set of all before it at its head.
+func (b *binlog) next(before string, now time.Time, owner int) error {
+	b.n++
+	index, err := os.OpenFile(filepath.Join(b.logs, "binlog.index"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(index, "./"+filepath.Base(b.path()))
+	if err := errors.Join(err, index.Close(), os.WriteFile(b.path(), []byte(rowlog.Magic), 0o640), os.Chown(b.path(), owner, owner)); err != nil {
+		return err
+	}
+	real, err := os.ReadFile(written)
+	if err != nil {
+		return err
+	}
+	return b.write(now, eventsOf(real)[0], previous(before))
+}
+
+// write adds events, as at their place in this log.
+func (b *binlog) write(now time.Time, events ...[]byte) error {
+	log, err := os.ReadFile(b.path())
+	if err != nil {
+		return err
+	}
+	for _, e := range events {
+		e = bytes.Clone(e)
+		binary.LittleEndian.PutUint32(e, uint32(now.Unix()))
+		binary.LittleEndian.PutUint32(e[rowlog.ServerAt:], 2)
+		binary.LittleEndian.PutUint32(e[rowlog.EndAt:], uint32(len(log)+len(e)))
+		binary.LittleEndian.PutUint32(e[len(e)-sumSize:], crc32.ChecksumIEEE(e[:len(e)-sumSize]))
+		log = append(log, e...)
+	}
+	return os.WriteFile(b.path(), log, 0o640)
+}
+
+// ownEvents are the two transactions that only this server has.
+func ownEvents() (out [][]byte, err error) {
+	real, err := os.ReadFile(written)
+	if err != nil {
+		return nil, err
+	}
+	commits := 0
+	for _, e := range eventsOf(real)[2:] {
+		if out = append(out, e); e[rowlog.TypeAt] == rowlog.XIDEvent {
+			commits++
+		}
+		if commits == 2 {
+			break
+		}
+	}
+	return out, nil
+}
+
+func event(kind byte, body []byte) []byte {
+	e := make([]byte, rowlog.HeadSize, rowlog.HeadSize+len(body)+sumSize)
+	e[rowlog.TypeAt] = kind
+	e = append(append(e, body...), make([]byte, sumSize)...)
+	binary.LittleEndian.PutUint32(e[rowlog.LengthAt:], uint32(len(e)))
+	return e
+}
+
+// previous is the event with the set of all before a log.
+func previous(set string) []byte {
+	runs := modeltest.Runs(set)
+	body := binary.LittleEndian.AppendUint64(nil, uint64(len(runs)))
+	for _, r := range runs {
+		id, _ := hex.DecodeString(strings.ReplaceAll(r.Source, "-", ""))
+		body = binary.LittleEndian.AppendUint64(append(body, id...), 1)
+		body = binary.LittleEndian.AppendUint64(body, r.First)
+		body = binary.LittleEndian.AppendUint64(body, r.Last+1)
+	}
+	return event(rowlog.PreviousGTIDsEvent, body)
+}

@@ -1,0 +1,173 @@
+package crash
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/state"
+)
+
+// The cluster: db1 is the primary, db3 a healthy replica, until it takes its place. Then
+// db1 is away for a while, accepts writes again when it comes back, and is made a replica
+// of db3 in the end.
+
+const awayFor = time.Minute
+
+func (w *world) rejoined() bool { return !w.moved.IsZero() && w.now.Sub(w.moved) > 2*awayFor }
+
+// leads is the server that the group has on record.
+func (w *world) leads() *state.PrimaryRecord {
+	switch {
+	case w.promoted:
+		return &state.PrimaryRecord{Node: "db2", Server: w.id}
+	case !w.moved.IsZero():
+		return &state.PrimaryRecord{Node: "db3", Server: "u3"}
+	}
+	return &state.PrimaryRecord{Node: "db1", Server: "u1"}
+}
+
+// repoint is what a failover tool does to the replicas that it reaches.
+func (w *world) repoint() error {
+	if w.moved.IsZero() || w.server == nil || w.server.source == nil || w.server.source.Host == "db3" || w.now.Sub(w.moved) < awayFor/2 {
+		return nil
+	}
+	w.server.source.Host = "db3"
+	return w.server.keep()
+}
+
+// source is whom a server follows, empty for nobody.
+func (w *world) source(name string) string {
+	switch {
+	case name == "db1" && w.rejoined():
+		return "db3"
+	case name == "db1", name == "db3" && !w.moved.IsZero(), name == "db2" && (w.promoted || w.alien()):
+		return ""
+	case name == "db2" && w.server != nil && w.server.source != nil:
+		return w.server.source.Host
+	}
+	return "db1"
+}
+
+func (w *world) View() state.View {
+	v := state.View{Self: "db2", Primary: w.leads(), Nodes: map[string]state.NodeView{}}
+	for _, name := range []string{"db1", "db2", "db3"} {
+		r := modeltest.Server(name, w.source(name), allSet).Report
+		r.Time = state.StampOf(w.now)
+		switch name {
+		case "db1":
+			r.Writable = r.Writable && !w.promoted
+		case "db2":
+			if r.ServerUUID, r.Reachable, r.Writable = w.id, w.server != nil, false; r.Reachable {
+				r.Writable, r.Executed = !w.server.open.ReadOnly, w.server.executed
+			}
+			if !w.sound {
+				r.Health, r.Class = state.HealthBroken, state.ClassDivergent
+			}
+		}
+		v.Nodes[name] = state.NodeView{Alive: name == "db2" || !w.alone() && !w.away(name), Heard: true, Report: r}
+	}
+	return v
+}
+
+// alone says that the network is cut.
+func (w *world) alone() bool { return w.now.Before(w.cut) }
+
+// away says that a node is dead.
+func (w *world) away(node string) bool {
+	return node == "db1" && !w.moved.IsZero() && w.now.Sub(w.moved) < awayFor
+}
+
+func (w *world) State(name string) (watchdog.PeerState, error) {
+	if w.alone() || w.away(name) {
+		return watchdog.PeerState{}, errors.New("i/o timeout")
+	}
+	is := modeltest.Server(name, w.source(name), allSet)
+	is.Contents.Scattered = w.tablespaces()
+	if w.purged != "" {
+		is.Observation.Purged, is.Observation.Executed = w.purged, modeltest.Union(allSet, w.purged)
+	}
+	is.Report, is.Observation.At = w.View().Nodes[name].Report, w.now
+	is.Observation.ReadOnly, is.Observation.SuperReadOnly = !is.Report.Writable, !is.Report.Writable
+	return is, nil
+}
+
+// Raft, as far as a holder sees it.
+
+func (w *world) Leases() watchdog.LeaseState {
+	l := watchdog.LeaseState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
+	if g := w.untold; g.ID != "" {
+		l.History = append([]watchdog.Record{g}, w.history...)
+	}
+	if w.former {
+		l.Former = append(l.Former, uuid)
+	}
+	if !w.moved.IsZero() {
+		l.Former = append(l.Former, "u1")
+	}
+	return l
+}
+
+func (w *world) Acquire(req watchdog.Request) (uint64, error) {
+	if w.alone() {
+		return 0, watchdog.ErrNoQuorum
+	}
+	if w.lease != nil {
+		return 0, &watchdog.Refusal{Guard: "lease", Reason: "held"}
+	}
+	i := slices.IndexFunc(w.history, func(r watchdog.Record) bool { return r.ID == req.ID })
+	if w.untold.ID == req.ID || i >= 0 && !w.history[i].Untouched {
+		return 0, &watchdog.Refusal{Guard: "lease", Reason: "it has already ended"}
+	}
+	if i >= 0 {
+		w.history = slices.Delete(w.history, i, i+1)
+	}
+	w.token++
+	w.untold = watchdog.Record{ID: req.ID, Token: w.token}
+	w.lease = &watchdog.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Since: state.StampOf(w.now)}
+	return w.token, nil
+}
+
+func (w *world) holds(token uint64) bool { return w.lease != nil && w.lease.Token == token }
+
+func (w *world) EnterCritical(token uint64) error {
+	if w.alone() {
+		return watchdog.ErrNoQuorum
+	}
+	if !w.holds(token) {
+		return watchdog.ErrLeaseLost
+	}
+	w.lease.Phase = watchdog.PhaseCritical
+	return nil
+}
+
+func (w *world) ReleaseLease(token uint64, rec watchdog.Record) error {
+	if w.alone() {
+		return watchdog.ErrNoQuorum
+	}
+	switch rec.Token = token; {
+	case w.holds(token):
+	case w.untold.Token == token && rec.CopyWaits: // its lease has expired
+		w.untold, w.history = watchdog.Record{}, append([]watchdog.Record{rec}, w.history...)
+		return nil
+	case len(w.history) > 0 && w.history[0].Token == token && w.history[0].CopyWaits:
+		w.history[0] = rec
+		return nil
+	default:
+		return watchdog.ErrLeaseLost
+	}
+	if rec.Outcome == "" {
+		w.wrong("the lease is released without an outcome")
+	}
+	w.lease, w.untold, w.history = nil, watchdog.Record{}, append([]watchdog.Record{rec}, w.history...)
+	return nil
+}
+
+func (w *world) Confirm() error {
+	if w.alone() {
+		return watchdog.ErrNoQuorum
+	}
+	return nil
+}

@@ -1,0 +1,245 @@
+package crash
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/config"
+	"resilver/config/secret"
+	"resilver/healing"
+	"resilver/healing/clone/method"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild"
+	"resilver/healing/rebuild/preflight"
+	"resilver/healing/topology/replication"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// TestSidecar is the process of a sidecar, which a world starts; by itself it is
+// nothing. Its clock jumps over whatever is only waited for.
+func TestSidecar(t *testing.T) {
+	state := os.Getenv("CRASH_STATE")
+	if state == "" {
+		return
+	}
+	since, err := time.Parse(time.RFC3339Nano, os.Getenv("CRASH_SINCE"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(*testing.T) {
+		time.Sleep(time.Until(since))
+		if err := sidecar(state, os.Getenv("CRASH_ORDER")); err != nil {
+			fmt.Fprintln(os.Stderr, "sidecar:", err)
+			syscall.Exit(3)
+		}
+		syscall.Exit(0) // with all that still runs
+	})
+}
+
+// sidecar goes on with what was left, and then with its order.
+func sidecar(stateDir, order string) error {
+	if _, err := statedir.Lock(stateDir, 0); err != nil {
+		return err
+	}
+	p := &pipe{enc: json.NewEncoder(os.Stdout), dec: json.NewDecoder(os.Stdin)}
+	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	known, err := mysqld.NewKeeper(mysqld.KeeperOptions{StateDir: stateDir, Server: server{p}, Machine: machine{p}, Socket: "none", Pause: time.Minute, Logger: log})
+	if err != nil {
+		return err
+	}
+	none := func(int64) int64 { return 0 }
+	facts := preflight.Options{
+		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
+		Node:     "db2", Policy: func() watchdog.Policy { return policy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
+		Accounts: func(state.Observation) []string { return nil },
+		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
+		Account: func(context.Context, string) (watchdog.Account, error) { return watchdog.Account{}, nil },
+	}
+	h, err := healing.New(rebuild.Options{
+		Options:     facts,
+		ClusterName: "c", Leases: leases{pipe: p}, Cluster: cluster{p},
+		Connect: func(string) (*mysql.Server, error) { return nil, errors.New("not modelled") },
+		Tunnel:  greeting,
+		Backup: func(context.Context, string, string, uint64, string, int) (net.Conn, error) {
+			return nil, errors.New("not modelled")
+		},
+		Checksums: func(_ context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+			return ask[watchdog.Checksums](p, "Checksums", node, order)
+		},
+		MaxRows: 10, MaxLag: time.Minute,
+		KeepFree: none, Keep: time.Hour, StallTimeout: time.Minute, VerifyStall: time.Minute, Failpoint: p.at,
+	})
+	if err != nil {
+		return err
+	}
+	p.healer, p.known, p.curer = h, known, curerOf(p, &facts)
+	go func() { _ = known.Run(context.Background()) }()
+	go func() { _ = p.curer.Run(context.Background()) }()
+	p.look()
+	if err := h.Resume(); err != nil {
+		return err
+	}
+	p.do(os.Getenv("CRASH_RESUMED"))
+	p.idle()
+	switch order {
+	case "":
+		return nil
+	case "follow", "rewind":
+		return p.rejoin()
+	}
+	_, err = h.Begin(context.Background(), orders[order])
+	p.idle()
+	return err
+}
+
+var policy = watchdog.Policy{
+	Policy: config.Policy{KeepServing: 1, ErrantConfirm: time.Second, Errant: config.ErrantArchive, Follow: config.FollowAuto,
+		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}},
+	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: time.Minute,
+}
+
+// orders are what a sidecar is started for.
+var orders = map[string]watchdog.Order{
+	"rebuild":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
+	"wait":     {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
+	"give-up":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
+	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: watchdog.Decision{Donor: "db3", Method: "clone", Repairs: true}},
+	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, Wish: watchdog.Wish{Manual: true, WipeFirst: true}},
+	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, Wish: watchdog.Wish{Drill: true}},
+	"rollback": {Trigger: state.TriggerRollback, By: "ann", Wish: watchdog.Wish{Manual: true, Rollback: true}},
+}
+
+var byClone = watchdog.Decision{Donor: "db3", Method: "clone"}
+
+// pipe leads to the world.
+type pipe struct {
+	mu     sync.Mutex
+	enc    *json.Encoder
+	dec    *json.Decoder
+	healer *healing.Healer
+	known  *mysqld.Keeper
+	curer  *replication.Curer
+	lease  context.CancelCauseFunc
+	ends   atomic.Bool // it was told to
+}
+
+func ask[T any](p *pipe, name string, args ...any) (out T, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	q := question{Now: time.Now(), Name: name}
+	for _, arg := range args {
+		text, err := json.Marshal(arg)
+		if err != nil {
+			return out, err
+		}
+		q.Args = append(q.Args, text)
+	}
+	var a answer
+	if err := errors.Join(p.enc.Encode(q), p.dec.Decode(&a)); err != nil {
+		syscall.Exit(4) // nobody is there
+	}
+	go p.do(a.Do) // beside: who asks may hold a lock
+	if a.Kind > 0 {
+		return out, fmt.Errorf("%w: %s", kinds[a.Kind], a.Err)
+	}
+	if a.Err != "" {
+		return out, errors.New(a.Err)
+	}
+	if a.Out != nil {
+		err = json.Unmarshal(a.Out, &out)
+	}
+	return out, err
+}
+
+// does is ask for what has no answer but that it was done.
+func does(p *pipe, name string, args ...any) error {
+	_, err := ask[any](p, name, args...)
+	return err
+}
+
+func (p *pipe) idle() {
+	for end := time.Now().Add(finishFor); p.healer.Running() != nil || p.follows() && time.Now().Before(end); {
+		time.Sleep(retryEvery)
+		p.look()
+	}
+	if p.ends.Load() {
+		select {}
+	}
+	if p.healer.Waiting() != "" {
+		p.comesBack()
+		p.idle()
+	}
+}
+
+// comesBack is what the loop does about a copy that waits, until a job has begun with it. An operator
+// gives one up that waits for him.
+func (p *pipe) comesBack() {
+	ctx := context.Background()
+	for end := time.Now().Add(2 * cutFor); p.healer.Running() == nil && !p.ends.Load(); p.look() {
+		p.at("waited.look")
+		id := p.healer.Waiting()
+		if id == "" {
+			break
+		}
+		var err error
+		if time.Now().After(end) {
+			p.do("cancel")
+		} else if d := p.healer.WeighCopy(ctx, id, watchdog.Wish{}, state.State{Turn: state.Turn{Rung: state.RungRebuild}}); d.WouldAct {
+			_, err = p.healer.Begin(ctx, watchdog.Order{Decision: d})
+		} else {
+			fmt.Fprintln(os.Stderr, "the copy waits:", watchdog.Failing(d.Guards))
+			err = p.healer.Tend(ctx, d)
+		}
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "the copy waits:", err)
+		}
+		time.Sleep(10 * time.Second)
+	}
+}
+
+// look is what the watchdog does now and then.
+func (p *pipe) look() {
+	if obs := (server{p}).Observe(context.Background()); obs.Reachable {
+		p.known.Seen(obs, state.RoleReplica)
+	}
+	time.Sleep(retryEvery / 2) // while it is written down
+}
+
+// at is the failpoint: the world may kill this process here, or have it told.
+func (p *pipe) at(point string) {
+	_ = does(p, "At", point)
+	time.Sleep(time.Millisecond) // until all have heard
+}
+
+// do is what the world wants besides an answer.
+func (p *pipe) do(what string) {
+	switch what {
+	case "lose":
+		if p.lease != nil {
+			p.lease(watchdog.ErrLeaseLost)
+		}
+	case "cancel":
+		if id, err := p.healer.Cancel("ann"); id != "" && err == nil {
+			_ = does(p, "GivenUp", id)
+		}
+	case "end":
+		p.ends.Store(true)
+		p.healer.Close(true)
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // which the world takes for an end before all was done
+	}
+}

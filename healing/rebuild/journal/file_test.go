@@ -1,0 +1,137 @@
+package journal
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/config/secret"
+	"resilver/healing/node/datadir"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+func TestJournalSurvives(t *testing.T) {
+	dir := t.TempDir()
+	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Label: Label{Record: watchdog.Record{ID: "r1"}, Replaced: Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: Placing{Closed: &mysql.Openness{ReadOnly: true}}}
+	if err := j.Save(dir, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	got, err := Load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got.Token != 7 || got.Step != state.StepSwap || got.Record.ID != "r1" || got.Live != j.Live || !got.Closed.ReadOnly {
+		t.Errorf("read back %+v", got)
+	}
+	if err := Remove(dir); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := Load(dir); got != nil || err != nil {
+		t.Errorf("after removal: %v, %v", got, err)
+	}
+}
+
+// TestOlderSidecarsRefuseIt: they read up to version 7, and would take half a swap for none.
+func TestOlderSidecarsRefuseIt(t *testing.T) {
+	j := Journal{Version: 1, Step: state.StepSwap}
+	if err := j.Save(t.TempDir(), time.Now()); err != nil || j.Version <= 7 {
+		t.Errorf("version %d, %v", j.Version, err)
+	}
+}
+
+func TestInvariant13JournalHoldsNoSecret(t *testing.T) {
+	dir := t.TempDir()
+	j := Journal{Label: Label{Source: mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}}}
+	if err := j.Save(dir, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	b, err := os.ReadFile(Path(dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(string(b), "hunter2") {
+		t.Error("the password stands in the journal")
+	}
+	info, err := os.Stat(Path(dir))
+	if err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("mode %v, %v", info.Mode(), err)
+	}
+}
+
+func TestDamagedOrNewerJournalIsRefused(t *testing.T) {
+	for name, text := range map[string]string{"damaged": "{", "newer": `{"version": 99}`, "no version": `{}`} {
+		dir := t.TempDir()
+		if err := os.WriteFile(Path(dir), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Load(dir); err == nil {
+			t.Errorf("%s: accepted", name)
+		}
+	}
+}
+
+// TestJournalOnAFullDisk: written where room was kept for it, as often as it
+// takes, the journal is the last one that was written, and no block of its room
+// comes free in between.
+func TestJournalOnAFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	room := func() (blocks int64) {
+		for _, path := range []string{Path(dir), reservePath(dir)} {
+			var st unix.Stat_t
+			must(unix.Stat(path, &st))
+			blocks += st.Blocks
+		}
+		return blocks
+	}
+	must(KeepReserve(dir))
+	must((&Journal{Token: 1}).Save(dir, time.Now()))
+	before := room()
+	for token := uint64(2); token < 20; token++ {
+		j := Journal{Token: token, Version: version, Label: Label{Executed: strings.Repeat("x", int(token)*700)}}
+		b, err := json.Marshal(&j)
+		must(err)
+		must(saveInReserve(dir, padded(b, journalRoom)))
+		got, err := Load(dir)
+		must(err)
+		if got.Token != token || got.Executed != j.Executed {
+			t.Fatalf("journal %d is read back as %d", token, got.Token)
+		}
+		if now := room(); now < before {
+			t.Fatalf("%d blocks have come free for others", before-now)
+		}
+	}
+	must(KeepReserve(dir))
+	if info, err := os.Stat(reservePath(dir)); err != nil || info.Size() < reserveBytes {
+		t.Errorf("the reserve is not whole again: %v, %v", info, err)
+	}
+}
+
+// TestJournalOnAFullDiskWithoutReserve: with nothing to write to it is an
+// error, and the journal is as it was.
+func TestJournalOnAFullDiskWithoutReserve(t *testing.T) {
+	dir := t.TempDir()
+	if err := (&Journal{Token: 1}).Save(dir, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(reservePath(dir), []byte("small"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := overwrite(reservePath(dir), padded([]byte("{}"), journalRoom)); err == nil {
+		t.Error("the reserve has grown")
+	}
+	if got, err := Load(dir); err != nil || got.Token != 1 {
+		t.Errorf("the journal is %+v, %v", got, err)
+	}
+}

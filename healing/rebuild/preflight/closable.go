@@ -1,0 +1,56 @@
+package preflight
+
+import (
+	"strings"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// looked is who was in the way a moment ago. A rebuild that is refused asks every
+// few seconds; closing the server looks for itself.
+type looked struct {
+	at   time.Time
+	list []mysql.Blocker
+}
+
+const lookedFor = 10 * time.Second
+
+func (g *gathering) blockers() ([]mysql.Blocker, error) {
+	g.s.mu.Lock()
+	was := g.s.looked
+	g.s.mu.Unlock()
+	if time.Since(was.at) < lookedFor && !g.manual {
+		return was.list, nil
+	}
+	list, err := g.s.Server.Blockers(g.ctx)
+	if err == nil {
+		g.s.mu.Lock()
+		g.s.looked = looked{time.Now(), list}
+		g.s.mu.Unlock()
+	}
+	return list, err
+}
+
+// closable: nothing would make step stop fail after hours of copying. A dead
+// server is closed already.
+func (g *gathering) closable() {
+	if !g.known() || g.role.Role == state.RolePrimary { // which is never closed, nor bothered
+		return
+	}
+	if g.last != nil {
+		g.f.Closable.Asked = true
+		return
+	}
+	list, err := g.blockers()
+	var why []string
+	for _, h := range list {
+		why = append(why, h.String())
+		if h.ID != 0 {
+			g.f.Closable.Kill = append(g.f.Closable.Kill, h.ID)
+		}
+	}
+	g.f.Closable.Answer = watchdog.AnswerOf(strings.Join(why, "; "), err)
+}

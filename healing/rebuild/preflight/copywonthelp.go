@@ -1,0 +1,103 @@
+package preflight
+
+import (
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// milder looks for what a copy would not cure, or what needs none, though the error
+// is one of missing data: files that mysqld may not read look as if they were gone, and
+// a statement on a temporary table fails in any copy.
+func (g *gathering) milder() {
+	if !g.f.Self.Reachable || g.manual {
+		return
+	}
+	fault := state.Shown(g.f.Self).Fault()
+	if fault.Is(state.OfFiles) {
+		g.f.Milder = watchdog.AnswerOf(g.unreadable())
+	}
+	switch {
+	case g.f.Milder.Text != "" || g.f.Primary == nil:
+	case fault.ID == state.TableMissing:
+		g.f.Milder = watchdog.AnswerOf(g.temporary())
+	case fault.ID == state.LostEvents:
+		g.f.Milder = watchdog.AnswerOf(g.toldAgain(), nil)
+	}
+}
+
+// toldAgain: MariaDB says that a log lacks events to each replica that begins to read
+// in that log, also past the place. Until the primary writes the next one, a copy would
+// stop at the same error.
+func (g *gathering) toldAgain() string {
+	log, _, _ := strings.Cut(g.f.Primary.Report.Log, "@")
+	if g.f.Self.Flavor != "mariadb" || log == "" || log != g.f.Self.Source().Log {
+		return ""
+	}
+	return fmt.Sprintf("%[1]s is still writing %[2]s, which reports lost events to every replica that reads it: run FLUSH BINARY LOGS on %[1]s so that a rebuild can proceed", g.role.Primary, log)
+}
+
+// unreadable names a file of the datadir that mysqld may not read and write.
+func (g *gathering) unreadable() (string, error) {
+	process, err := g.s.Find(g.ctx, g.f.Self)
+	if err != nil {
+		return "", err
+	}
+	defer process.Close()
+	return foreignFile(g.f.Self.Datadir, process.UID)
+}
+
+// foreignFile is the first file below dir that is not the user's own to read and
+// write, in words; empty for none.
+func foreignFile(dir string, uid uint32) (found string, err error) {
+	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := entry.Info()
+		if err != nil { // it was removed meanwhile
+			return nil
+		}
+		st, ok := info.Sys().(*syscall.Stat_t)
+		if !ok || uid == 0 || !entry.IsDir() && !holdsTable(entry.Name()) {
+			return nil
+		}
+		if entry.Name() == "lost+found" {
+			return fs.SkipDir
+		}
+		if st.Uid != uid || info.Mode()&0o600 != 0o600 {
+			found = fmt.Sprintf("%s belongs to user %d with mode %v, but mysqld runs as user %d: fix the ownership with `chown -R`, then run START REPLICA", path, st.Uid, info.Mode().Perm(), uid)
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found, err
+}
+
+// holdsTable says that a file is one of an engine, and no note that a package has left
+// beside them.
+func holdsTable(name string) bool {
+	return strings.HasPrefix(name, "ibdata") ||
+		slices.Contains([]string{".ibd", ".frm", ".ibu", ".MYD", ".MYI", ".MAD", ".MAI"}, filepath.Ext(name))
+}
+
+// temporary says that the primary lacks the table of a statement too: then it was a
+// temporary one, which no copy has, or is gone since.
+func (g *gathering) temporary() (string, error) {
+	message := g.f.Self.Source().Applier.Message
+	table := state.TableOf(message)
+	if table == "" || !state.ByStatement(message) {
+		return "", nil
+	}
+	objects, err := g.s.Peers.Objects(g.ctx, g.role.Primary)
+	if err != nil || slices.Contains(objects, "table "+table) || slices.Contains(objects, "view "+table) {
+		return "", err
+	}
+	return fmt.Sprintf("%[1]s also lacks %[2]s, so it may be a temporary table that %[3]s lost and a clone would not contain; run `resilver rebuild` on %[3]s once no session on %[1]s uses the table, and set binlog_format=ROW", g.role.Primary, table, g.s.Node), nil
+}

@@ -1,0 +1,93 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// TestForeignFile: a table that mysqld may not read looks as if it were gone. Notes
+// that packages leave beside the tables belong to root, and mean nothing.
+func TestForeignFile(t *testing.T) {
+	for name, mode := range map[string]os.FileMode{"": 0, "shop/orders.ibd": 0o400, "ibdata1": 0o400, "debian-10.11.flag": 0o400} {
+		dir := t.TempDir()
+		for _, file := range []string{"ibdata1", "shop/orders.ibd", "shop/lines.frm", "debian-10.11.flag"} {
+			path := filepath.Join(dir, file)
+			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(path, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if name != "" {
+			if err := os.Chmod(filepath.Join(dir, name), mode); err != nil {
+				t.Fatal(err)
+			}
+		}
+		uid := uint32(os.Getuid())
+		if uid == 0 { // which may read all: so the files are another user's
+			uid = 4711
+			if err := filepath.WalkDir(dir, func(path string, _ os.DirEntry, _ error) error { return os.Chown(path, 4711, 4711) }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		found, err := foreignFile(dir, uid)
+		if want := name != "" && !strings.HasSuffix(name, ".flag"); err != nil || (found != "") != want || want && !strings.Contains(found, name) {
+			t.Errorf("%q: found %q, %v", name, found, err)
+		}
+	}
+}
+
+type listed struct {
+	watchdog.Peers
+	objects []string
+	err     error
+}
+
+func (l listed) Objects(context.Context, string) ([]string, error) { return l.objects, l.err }
+
+// TestTemporary: a copy is for nothing where the table of a statement is not at the
+// primary either; rows and definitions are of tables that were there.
+func TestTemporary(t *testing.T) {
+	const statement = "Error 'Tabelle 'lab.mine' existiert nicht' on query. Default database: 'it''s'. Query: '/* app */ INSERT INTO lab.copied SELECT * FROM lab.mine'"
+	for _, c := range []struct {
+		name, message string
+		peers         listed
+		refuses, open bool
+	}{
+		{"lost", statement, listed{objects: []string{"table lab.copied"}}, true, false},
+		{"there", statement, listed{objects: []string{"table lab.mine"}}, false, false},
+		{"not known", statement, listed{err: errors.New("no answer")}, false, true},
+		{"a row", "Error executing row event: 'Table 'lab.mine' doesn't exist'", listed{}, false, false},
+		{"a definition", "Error 'Table 'lab.mine' doesn't exist' on query. Default database: ''. Query: 'ALTER TABLE lab.mine ADD c INT'", listed{}, false, false},
+	} {
+		g := gathering{s: &Survey{Options: Options{Peers: c.peers}}, ctx: t.Context()}
+		g.f.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{Message: c.message}}}
+		if why, err := g.temporary(); (why != "") != c.refuses || (err != nil) != c.open {
+			t.Errorf("%s: %q, %v", c.name, why, err)
+		}
+	}
+}
+
+// TestToldAgain: MariaDB's new copy would stop at the same word of lost events until
+// the primary writes another log.
+func TestToldAgain(t *testing.T) {
+	for _, c := range []struct {
+		flavor, log string
+		refuses     bool
+	}{{"mariadb", "binlog.000003@4d2", true}, {"mariadb", "binlog.000004@4d2", false}, {"mariadb", "", false}, {"mysql", "binlog.000003@4d2", false}} {
+		g := gathering{}
+		g.f.Self = state.Observation{Flavor: c.flavor, Sources: []state.SourceStatus{{Log: "binlog.000003"}}}
+		g.f.Primary = &watchdog.PeerState{Report: state.Report{Log: c.log}}
+		if why := g.toldAgain(); (why != "") != c.refuses {
+			t.Errorf("%+v: %q", c, why)
+		}
+	}
+}

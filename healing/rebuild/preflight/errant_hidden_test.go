@@ -1,0 +1,178 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// counting is MariaDB's arithmetic: of each writer a set knows the largest number.
+type counting struct{ mysqld.Server }
+
+func numbers(set string) map[string]uint64 {
+	out := map[string]uint64{}
+	for one := range strings.SplitSeq(set, ",") {
+		var domain, server, n uint64
+		if _, err := fmt.Sscanf(one, "%d-%d-%d", &domain, &server, &n); err == nil {
+			out[fmt.Sprintf("%d-%d", domain, server)] = n
+		}
+	}
+	return out
+}
+
+func written(set map[string]uint64) string {
+	var out []string
+	for _, w := range slices.Sorted(maps.Keys(set)) {
+		out = append(out, fmt.Sprintf("%s-%d", w, set[w]))
+	}
+	return strings.Join(out, ",")
+}
+
+func (counting) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+	left, but := numbers(a), numbers(b)
+	maps.DeleteFunc(left, func(w string, n uint64) bool { return n <= but[w] })
+	return written(left), nil
+}
+
+func (counting) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	all := numbers(a)
+	for w, n := range numbers(b) {
+		all[w] = max(all[w], n)
+	}
+	return written(all), nil
+}
+
+func (c counting) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+	return c.GTIDSubtract(ctx, set, primary.Executed)
+}
+
+// ran is a server whose data lie in a directory.
+type ran struct{ dir string }
+
+func (r ran) Last() (mysqld.Last, error) {
+	return mysqld.Last{Datadir: r.dir, Paths: map[string]string{"log_bin_basename": filepath.Join(r.dir, "bin")}}, nil
+}
+
+// others are nodes that a survey asks.
+type others struct {
+	watchdog.Peers
+	state watchdog.PeerState
+}
+
+func (o *others) State(context.Context, string) (watchdog.PeerState, error) { return o.state, nil }
+
+// holding is a replica with rows of db1 that the new primary db2 never had.
+func holding(t *testing.T) (*Survey, state.Observation, *others) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	db2 := &others{state: watchdog.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
+	s := &Survey{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: counting{}, Known: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
+		Node: "db3", Policy: func() watchdog.Policy { return watchdog.Policy{} }, Peers: db2}}
+	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
+}
+
+// errant is what a look finds that only this node has.
+func errant(t *testing.T, s *Survey, self state.Observation, primary watchdog.PeerState) string {
+	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
+	g.f.Self, g.f.Primary = self, &primary
+	g.compare()
+	if g.f.Errant.Open() != "" {
+		t.Fatal(g.f.Errant.Open())
+	}
+	return g.f.Errant.Text
+}
+
+// TestInvariant9NumbersThatHideRows: db3 has rows of db1 that db2 never had. Once db1 is the
+// primary again, without them, and has written past their numbers, they are db3's own still.
+func TestInvariant9NumbersThatHideRows(t *testing.T) {
+	s, db3, db2 := holding(t)
+	if own := errant(t, s, db3, db2.state); own != "0-1-70" {
+		t.Fatalf("beside db2 it has %q of its own", own)
+	}
+	db1 := db2.state
+	db1.Observation.ServerID, db1.Observation.Executed, db1.Observation.Replicated = 1, "0-1-200,0-2-90", "0-2-90"
+	if own := errant(t, s, db3, db1); own != "0-1-70" {
+		t.Errorf("beside db1 it has %q of its own: a rebuild would lose 20 transactions", own)
+	}
+}
+
+// TestForgetsWhatOnlyThisNodeHad: with other data, once it was taken back, and where the logs
+// were begun again.
+func TestForgetsWhatOnlyThisNodeHad(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, *Survey, string){
+		"other data": func(t *testing.T, s *Survey, _ string) {
+			other, _, _ := holding(t)
+			s.Known = other.Known
+		},
+		"taken back": func(t *testing.T, s *Survey, _ string) {
+			if err := s.ForgetOwn(); err != nil {
+				t.Error(err)
+			}
+		},
+		"reset by hand": func(t *testing.T, _ *Survey, dir string) { logs(t, dir, 1) },
+	} {
+		s, db3, db2 := holding(t)
+		logs(t, db3.Datadir, 7)
+		if own := errant(t, s, db3, db2.state); own != "0-1-70" {
+			t.Fatalf("%s: it began with %q", name, own)
+		}
+		db1 := db2.state
+		db1.Observation.Executed = "0-1-200,0-2-90"
+		if own := errant(t, s, db3, db1); own != "0-1-70" {
+			t.Fatalf("%s: it had %q", name, own)
+		}
+		if end(t, s, db3.Datadir); errant(t, s, db3, db1) != "" {
+			t.Errorf("%s: nothing is forgotten", name)
+		}
+	}
+}
+
+// logs has a datadir hold one binary log, of that number.
+func logs(t *testing.T, dir string, number int) {
+	was, err := filepath.Glob(filepath.Join(dir, "bin.0*"))
+	for _, file := range was {
+		err = errors.Join(err, os.Remove(file))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := fmt.Sprintf("bin.%06d", number)
+	for file, text := range map[string]string{"bin.index": name + "\n", name: "\xfebin0123456789"} {
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestRefusedForWhatNobodyKnows: a primary that lacks a transaction of this node is not followed,
+// though nothing was found before its numbers hid it; with the same one in its logs it is.
+func TestRefusedForWhatNobodyKnows(t *testing.T) {
+	s, db3, db2 := holding(t)
+	db2.state.Observation.Executed = "0-1-200"
+	db3.Sources = []state.SourceStatus{{UUID: "server-id:2", Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1236,
+		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
+	logs(t, db3.Datadir, 1)
+	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Primary: "db2"}}
+	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, watchdog.AnswerOf("", nil)
+	g.rejoins()
+	if why := g.f.Rejoin.Lacks.Open(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
+		t.Errorf("refused by its primary: %q", why)
+	}
+	g.f.Self.Sources[0].UUID = "server-id:1" // another one has refused it
+	if err := g.unseen(); err != nil {
+		t.Errorf("refused by another: %v", err)
+	}
+}

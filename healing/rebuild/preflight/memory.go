@@ -1,0 +1,24 @@
+package preflight
+
+import (
+	"fmt"
+
+	"resilver/config/size"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog"
+)
+
+// memory: the private servers that receive and try out a copy run beside the live one, and where
+// both take more than they may, the kernel kills one of them, mostly the larger.
+func (g *gathering) memory() {
+	left, limit, err := sandbox.MemoryLeft()
+	g.f.Memory = watchdog.AnswerOf(cramped(left, limit, sandbox.MemoryNeed(g.f.Self.Flavor)), err)
+}
+
+// cramped says what is missing, empty where nothing is.
+func cramped(left, limit, need int64) string {
+	if limit == 0 || left >= need {
+		return ""
+	}
+	return fmt.Sprintf("the container or unit has a memory limit of %s with %s left, but a temporary mysqld needs up to %s", size.Text(limit), size.Text(left), size.Text(need))
+}

@@ -1,0 +1,278 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"resilver/config/secret"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// caller logs in at a source from here; see replica.TryLogin and replica.OffersTLS.
+type caller interface {
+	TryLogin(ctx context.Context, source mysql.SourceConfig) error
+	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)
+}
+
+// NextSource is what a node replicates with from the primary on record: by the account that
+// it has, or that of mysql.replication, or of another replica, or the one that the primary used as
+// a replica, whichever the primary lets in.
+// Those that only the server itself can try come all, in that order, for it to do so.
+func (o *Options) NextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View) (mysql.SourceConfig, error) {
+	return o.nextSource(ctx, self, primary, v, o.Server)
+}
+
+func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View, by caller) (mysql.SourceConfig, error) {
+	if primary == nil || !primary.Observation.Reachable {
+		return mysql.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
+	}
+	choice := &accountChoice{by: by}
+	own := self.Source() != nil
+	if own { // its delay, its filters, its TLS and the like stay
+		c, err := o.Server.SourceConfig(ctx)
+		if err == nil {
+			c, err = at(o.WithPassword(c), primary.Observation.Address)
+		}
+		if choice.source = c; err != nil || choice.takes(ctx, mysql.Login{User: c.User, Password: c.Password}) {
+			return choice.source, err
+		}
+	}
+	others := o.otherReplicas(ctx, v, primary.Report.Node)
+	logins := []mysql.Login{{User: o.User, Password: o.ConfiguredPassword()}}
+	for _, a := range append(slices.Clip(others.told), others.promoted) {
+		logins = append(logins, mysql.Login{User: a.User, Password: secret.New(a.Password)})
+	}
+	logins = slices.DeleteFunc(logins, func(l mysql.Login) bool { return l.User == "" || l.Password.IsZero() })
+	if !own && len(logins) > 0 {
+		var err error
+		if choice.source, err = o.firstSource(ctx, self, primary, logins[0], others, by); err != nil {
+			return mysql.SourceConfig{}, err
+		}
+	}
+	for _, login := range logins {
+		if choice.takes(ctx, login) {
+			return choice.source, nil
+		}
+	}
+	return choice.rest(cmp.Or(others.silent, others.promotedErr))
+}
+
+// replicas are the accounts of the other replicas.
+type replicas struct {
+	told   []watchdog.Account
+	silent error // why some have not told theirs
+	// promoted is the account that the primary used as a replica. It may be outdated, so it is tried last.
+	promoted    watchdog.Account
+	promotedErr error
+}
+
+func (o *Options) otherReplicas(ctx context.Context, v state.View, primary string) (out replicas) {
+	out.promoted, out.promotedErr = o.Account(ctx, primary)
+	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
+		if n := v.Nodes[node]; node == v.Self || node == primary && n.Writable || !n.Alive || n.Channels == 0 {
+			continue
+		}
+		a, err := out.promoted, out.promotedErr
+		if node != primary {
+			a, err = o.Account(ctx, node)
+		}
+		if out.silent = errors.Join(out.silent, err); err == nil {
+			out.told = append(out.told, a)
+		}
+	}
+	return out
+}
+
+// accountChoice tries accounts with one source configuration.
+type accountChoice struct {
+	by      caller
+	source  mysql.SourceConfig
+	asked   []mysql.Login
+	untried []mysql.Login
+	refused error
+	failed  error // nothing was learnt, and the server would not get through either
+}
+
+// takes says that the source lets an account in, which is that of c.source then.
+func (c *accountChoice) takes(ctx context.Context, login mysql.Login) bool {
+	if slices.Contains(c.asked, login) {
+		return false
+	}
+	c.asked = append(c.asked, login)
+	c.source.User, c.source.Password = login.User, login.Password
+	err := c.by.TryLogin(ctx, c.source)
+	switch {
+	case errors.Is(err, mysql.ErrUntried):
+		if !login.Password.IsZero() { // what cannot be read would replace the one that is stored
+			c.untried = append(c.untried, login)
+		}
+	case errors.Is(err, mysql.ErrRefused):
+		c.refused = errors.Join(c.refused, err)
+	default:
+		c.failed = errors.Join(c.failed, err)
+	}
+	return err == nil
+}
+
+// rest is what is left where no account was let in.
+func (c *accountChoice) rest(silent error) (mysql.SourceConfig, error) {
+	if len(c.untried) > 0 {
+		c.source.User, c.source.Password, c.source.Spare = c.untried[0].User, c.untried[0].Password, c.untried[1:]
+		return c.source, nil
+	}
+	if c.failed != nil || silent != nil {
+		return mysql.SourceConfig{}, errors.Join(c.refused, c.failed, silent)
+	}
+	return mysql.SourceConfig{}, fmt.Errorf("%w that the primary accepts: set mysql.replication (%w)", errAccount, errors.Join(c.refused, errors.New("no other node provided one")))
+}
+
+// at is a source configuration with another address.
+func at(c mysql.SourceConfig, address string) (mysql.SourceConfig, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err == nil {
+		c.Host = host
+		c.Port, err = strconv.Atoi(port)
+	}
+	if err != nil {
+		return c, fmt.Errorf("get the primary's address: %w", err)
+	}
+	return c, nil
+}
+
+// How a server that had no source connects again, in seconds and attempts: soon after a restart of
+// the primary, and for 100 days. (MySQL's own are a minute, and since 8.4 only ten attempts.
+// MariaDB's master_retry_count is patient, or somebody's choice.)
+const (
+	connectRetry = 10
+	retryCount   = 864_000
+)
+
+// verifiesFrom is the first MariaDB that verifies a source without a CA, and does by default.
+const verifiesFrom = 110400
+
+// firstSource is what a server without a source is attached with, at the primary's own
+// address, and with the TLS that is usual in the cluster. Where that is none, TLS is used if the
+// primary offers it; where it is not known, it is verified as by the server's default.
+func (o *Options) firstSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, login mysql.Login, others replicas, by caller) (mysql.SourceConfig, error) {
+	source, err := at(mysql.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
+	if err != nil {
+		return source, err
+	}
+	if self.Flavor == "mysql" {
+		source.RetryCount = retryCount
+	}
+	last, _ := o.Known.Last() // empty where it is lost
+	usual, err := usualTLS(others, last.TLS)
+	if err != nil {
+		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
+	}
+	verifies := func(o state.Observation) bool { return o.Flavor == "mariadb" && o.VersionNumber >= verifiesFrom }
+	if source.SourceTLS, err = strongest(usual, self.Datadir); err != nil {
+		return source, err
+	}
+	if t := &source.SourceTLS; t.TLSCA+t.TLSCAPath == "" && verifies(primary.Observation) && !verifies(self) {
+		t.TLSVerify = false // by the password, of which this server knows nothing yet
+	}
+	if source.SourceTLS = withOwn(source.SourceTLS, last.TLS, self.Datadir); source.TLS {
+		return source, nil
+	}
+	source.TLSVerify = len(usual) == 0 && verifies(self) && verifies(primary.Observation)
+	source.TLS, err = by.OffersTLS(ctx, source)
+	source.TLSVerify = source.TLSVerify && source.TLS
+	return source, err
+}
+
+// usualTLS are the settings of the other replicas. What was is asked only where none tells: a CA
+// may have been given up since. Who is silent is not taken to have none.
+func usualTLS(others replicas, own *watchdog.SourceTLS) ([]watchdog.SourceTLS, error) {
+	var usual []watchdog.SourceTLS
+	add := func(t *watchdog.SourceTLS) {
+		if t != nil {
+			usual = append(usual, *t)
+		}
+	}
+	for _, a := range others.told {
+		add(a.TLS)
+	}
+	if len(usual) > 0 {
+		return usual, nil
+	}
+	add(others.promoted.TLS)
+	if add(own); len(usual) > 0 {
+		return usual, nil
+	}
+	return nil, errors.Join(others.silent, others.promotedErr)
+}
+
+// strongest is the first of the strongest settings whose files this node has, but for a
+// client's certificate. There is no way down to weaker ones.
+func strongest(usual []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
+	most := 0
+	for _, t := range usual {
+		most = max(most, t.Strength())
+	}
+	if most == 0 {
+		return watchdog.SourceTLS{}, nil
+	}
+	lacks := ""
+	for _, t := range usual {
+		if t.Strength() < most {
+			continue
+		}
+		if lacks = missingTrust(datadir, t); lacks == "" {
+			return t, nil
+		}
+	}
+	return watchdog.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them", errAccount, lacks)
+}
+
+// withOwn is t, and no weaker than what this server had itself as far as that is still here.
+// Another node's certificate is left out where it is not here: whether one is needed, the source says.
+func withOwn(t watchdog.SourceTLS, own *watchdog.SourceTLS, datadir string) watchdog.SourceTLS {
+	if own != nil && own.TLS {
+		if own.Strength() > t.Strength() && missingTrust(datadir, *own) == "" {
+			t = *own
+		}
+		t.TLSVersion, t.TLSCipher = cmp.Or(t.TLSVersion, own.TLSVersion), cmp.Or(t.TLSCipher, own.TLSCipher)
+		t.TLSCiphersuites = cmp.Or(t.TLSCiphersuites, own.TLSCiphersuites)
+		if own.TLSCert != "" && missing(datadir, own.TLSCert, own.TLSKey) == "" {
+			t.TLSCert, t.TLSKey = own.TLSCert, own.TLSKey
+		}
+	}
+	if missing(datadir, t.TLSCert, t.TLSKey) != "" {
+		t.TLSCert, t.TLSKey = "", ""
+	}
+	return t
+}
+
+// missingTrust is the first file that is not here of those by which a source is verified.
+func missingTrust(datadir string, t watchdog.SourceTLS) string {
+	return missing(datadir, t.TLSCA, t.TLSCAPath, t.TLSCRL, t.TLSCRLPath)
+}
+
+// missing is the first of a server's paths at which nothing is.
+func missing(datadir string, paths ...string) string {
+	for _, path := range paths {
+		if path == "" {
+			continue
+		}
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(datadir, path)
+		}
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return path
+		}
+	}
+	return ""
+}

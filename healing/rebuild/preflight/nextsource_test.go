@@ -1,0 +1,226 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/config/secret"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// letsIn is a server from which the new primary lets one account in.
+type letsIn struct {
+	mysqld.Server
+	user, password string
+	has            mysql.SourceConfig
+}
+
+func (s letsIn) SourceConfig(context.Context) (mysql.SourceConfig, error) { return s.has, nil }
+func (letsIn) OffersTLS(context.Context, mysql.SourceConfig) (bool, error) {
+	return true, nil
+}
+
+func (s letsIn) TryLogin(_ context.Context, c mysql.SourceConfig) error {
+	if c.Host != "10.0.0.2" || c.Port != 3307 {
+		return fmt.Errorf("%s:%d is not the primary", c.Host, c.Port)
+	}
+	if c.User != s.user || c.Password.Reveal() != s.password {
+		return mysql.ErrRefused
+	}
+	return nil
+}
+
+// hadTLS is a server that is remembered to have replicated so.
+type hadTLS struct{ tls *watchdog.SourceTLS }
+
+func (h hadTLS) Last() (mysqld.Last, error) { return mysqld.Last{TLS: h.tls}, nil }
+
+// afterFailover is a cluster as db1 sees it: db2 is the primary, and db4 a replica.
+func afterFailover() (*watchdog.PeerState, state.View) {
+	primary := &watchdog.PeerState{Observation: state.Observation{Reachable: true, Address: "10.0.0.2:3307"}}
+	primary.Report.Node = "db2"
+	view := state.View{Self: "db1", Nodes: map[string]state.NodeView{"db1": {}, "db2": {Alive: true}, "db3": {Alive: true}, "db4": {Alive: true}}}
+	follower := view.Nodes["db4"]
+	follower.Channels = 1
+	view.Nodes["db4"] = follower
+	return primary, view
+}
+
+// TestNextSource: whichever account the new primary lets in is taken, the server's own first,
+// and nobody is asked for a password while another replica has one.
+func TestNextSource(t *testing.T) {
+	own := mysql.SourceConfig{Host: "10.0.0.1", Port: 3306, User: "old", Password: secret.New("1"), Delay: 60}
+	primary, view := afterFailover()
+	for name, c := range map[string]struct {
+		replica        bool
+		user, password string
+		configured     bool
+		fails          string
+	}{
+		"its own":                          {replica: true, user: "old", password: "1", configured: true},
+		"that of mysql.replication":        {replica: true, user: "repl", password: "2", configured: true},
+		"that of another replica":          {replica: true, user: "peer", password: "3", configured: true},
+		"the same, for an old primary":     {user: "peer", password: "3"},
+		"mysql.replication, for the same":  {user: "repl", password: "2", configured: true},
+		"none that anybody knows":          {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
+		"none, and nothing was configured": {user: "other", password: "4", fails: "set mysql.replication"},
+	} {
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: c.user, password: c.password, has: own}, Known: hadTLS{}}, Account: func(_ context.Context, node string) (watchdog.Account, error) {
+			if node != "db4" && node != "db2" {
+				t.Errorf("%s: %s was asked, which replicates from nobody", name, node)
+			}
+			return watchdog.Account{User: "peer", Password: "3"}, nil
+		}}
+		if c.configured {
+			o.User, o.Password = "repl", always("2")
+		}
+		self := state.Observation{}
+		if c.replica {
+			self.Sources = make([]state.SourceStatus, 1)
+		}
+		got, err := o.NextSource(t.Context(), self, primary, view)
+		if c.fails != "" {
+			if err == nil || !strings.Contains(err.Error(), c.fails) {
+				t.Errorf("%s: %v", name, err)
+			}
+			continue
+		}
+		if err != nil || got.User != c.user || got.Password.Reveal() != c.password || got.Host != "10.0.0.2" || (got.Delay == 60) != c.replica {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+}
+
+func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
+	primary, view := afterFailover()
+	delete(view.Nodes, "db4") // the only replica
+	o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "repl", password: "1"}, Known: hadTLS{}},
+		Account: func(context.Context, string) (watchdog.Account, error) {
+			return watchdog.Account{User: "repl", Password: "1"}, nil
+		}}
+	if got, err := o.NextSource(t.Context(), state.Observation{}, primary, view); err != nil || got.User != "repl" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+
+	o.Account = func(context.Context, string) (watchdog.Account, error) {
+		return watchdog.Account{}, context.DeadlineExceeded
+	}
+	if _, err := o.NextSource(t.Context(), state.Observation{}, primary, view); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("a primary that does not answer gives %v", err)
+	}
+}
+
+// answersSo is a server from which logins end so, by their user; it counts them.
+type answersSo struct {
+	letsIn
+	errs  map[string]error
+	tries *int
+}
+
+func (s answersSo) TryLogin(_ context.Context, c mysql.SourceConfig) error {
+	*s.tries++
+	return s.errs[c.User]
+}
+
+// TestServerTriesTheRest: accounts that cannot be tried from here are left to the server, all
+// of them, unless one is known to be let in. Plans do not try them again and again.
+func TestServerTriesTheRest(t *testing.T) {
+	primary, view := afterFailover()
+	untried, refused, away := mysql.ErrUntried, mysql.ErrRefused, context.DeadlineExceeded
+	for name, c := range map[string]struct {
+		own, configured, peer error
+		want                  []string
+	}{
+		"none can be tried":  {untried, untried, untried, []string{"own", "repl", "peer"}},
+		"one is refused":     {refused, untried, untried, []string{"repl", "peer"}},
+		"one is let in":      {untried, untried, nil, []string{"peer"}},
+		"nothing answers":    {away, away, away, nil},
+		"the others refused": {untried, refused, refused, []string{"own"}},
+	} {
+		tries := 0
+		server := answersSo{letsIn{has: mysql.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
+		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: always("2"),
+			Account: func(context.Context, string) (watchdog.Account, error) {
+				return watchdog.Account{User: "peer", Password: "3"}, nil
+			}}}
+		for range 2 {
+			tries = 0
+			source, err := s.nextSource(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, primary, view, sparing{s})
+			var got []string
+			if err == nil {
+				got = []string{source.User}
+			}
+			for _, login := range source.Spare {
+				got = append(got, login.User)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%s: %v, want %v: %v", name, got, c.want, err)
+			}
+		}
+		if again := slices.DeleteFunc([]error{c.own, c.configured, c.peer}, func(err error) bool { return errors.Is(err, untried) }); tries != len(again) {
+			t.Errorf("%s: the second plan has tried %d logins, want %d", name, tries, len(again))
+		}
+	}
+}
+
+// TestTLSOfAFormerPrimary: a server without a source connects as safely as it did, as the
+// other replicas do, and as the primary did; never less so for want of a file.
+func TestTLSOfAFormerPrimary(t *testing.T) {
+	primary, view := afterFailover()
+	datadir := t.TempDir()
+	for _, name := range []string{"ca.pem", "db1.pem", "rotated.pem"} {
+		if err := os.WriteFile(filepath.Join(datadir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	encrypted := &watchdog.SourceTLS{TLS: true}
+	byPassword := &watchdog.SourceTLS{TLS: true, TLSVerify: true}
+	byCA := func(ca, cert string) *watchdog.SourceTLS {
+		return &watchdog.SourceTLS{TLS: true, TLSVerify: true, TLSCA: ca, TLSCert: cert, TLSKey: cert, TLSVersion: "TLSv1.3"}
+	}
+	for name, c := range map[string]struct {
+		flavor                   string
+		version, primaryVersion  int
+		own, peer, primary, want *watchdog.SourceTLS
+		silent                   error
+		fails                    string
+	}{
+		"nobody has any":               {flavor: "mysql", version: 80400, primaryVersion: 80400, want: encrypted},
+		"MariaDB that verifies":        {flavor: "mariadb", version: 110809, primaryVersion: 110405, want: byPassword},
+		"whose primary cannot":         {flavor: "mariadb", version: 110809, primaryVersion: 101118, want: encrypted},
+		"where somebody turned it off": {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: encrypted, want: encrypted},
+		"or TLS altogether":            {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &watchdog.SourceTLS{}, want: encrypted},
+		"as the other replica":         {own: encrypted, peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"as it did itself":             {own: byCA("ca.pem", "db1.pem"), peer: byCA("ca.pem", "db4.pem"), want: byCA("ca.pem", "db1.pem")},
+		"as the primary did":           {primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
+		"which was given up":           {peer: encrypted, primary: byCA("old.pem", ""), want: encrypted},
+		"stronger than the others":     {own: byCA("ca.pem", ""), peer: encrypted, want: byCA("ca.pem", "")},
+		"the CA was changed":           {own: byCA("rotated.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"not upgraded yet":             {flavor: "mariadb", version: 101118, primaryVersion: 110809, peer: byPassword, want: encrypted},
+		"the replica is silent":        {silent: context.DeadlineExceeded, fails: "TLS settings of the other replicas"},
+		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
+	} {
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: always("3"),
+			Account: func(_ context.Context, node string) (watchdog.Account, error) {
+				if node == "db4" && c.silent != nil {
+					return watchdog.Account{}, c.silent
+				}
+				return map[string]watchdog.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
+			}}
+		primary.Observation.Flavor, primary.Observation.VersionNumber = c.flavor, c.primaryVersion
+		got, err := o.NextSource(t.Context(), state.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)
+		if c.want != nil && got.SourceTLS != *c.want || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
+			t.Errorf("%s: %+v, %v", name, got.SourceTLS, err)
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package preflight
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+)
+
+// local is what was made by SQL on this node alone, as found a while ago: the
+// list takes long where there are many tables.
+type local struct {
+	donors  string // who were asked beside the primary
+	at      time.Time
+	objects []string
+}
+
+// localFor is how long that stands.
+const localFor = time.Minute
+
+// Forget has the next Gather list that anew: what was made here since would go
+// unnamed with the old datadir.
+func (s *Survey) Forget() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.local = local{}
+}
+
+// local lists what neither the primary has nor the copy would bring: what the
+// primary lacks, and one of the candidates at least.
+func (g *gathering) local() {
+	if g.f.Down != nil || !g.f.Self.Reachable || g.f.Primary == nil {
+		return
+	}
+	objects, err := g.localObjects()
+	g.f.Local.Asked = true
+	if err != nil {
+		g.f.Local.Err = err.Error()
+		return
+	}
+	g.f.Local.Objects = objects
+}
+
+func (g *gathering) localObjects() ([]string, error) {
+	names := []string{g.role.Primary}
+	for _, d := range g.f.Donors {
+		if d.State != nil && d.State.Observation.Reachable && d.Node != g.role.Primary {
+			names = append(names, d.Node)
+		}
+	}
+	donors := strings.Join(names, " ")
+	g.s.mu.Lock()
+	was := g.s.local
+	g.s.mu.Unlock()
+	if was.donors == donors && time.Since(was.at) < localFor && !g.anew && !g.wiping {
+		return was.objects, nil
+	}
+	left, err := g.s.Server.Objects(g.ctx)
+	if err != nil {
+		return nil, err
+	}
+	there, err := g.s.Peers.Objects(g.ctx, names[0])
+	if err != nil {
+		return nil, err
+	}
+	left = without(left, there)
+	if len(left) > 0 && len(names) > 1 {
+		left = without(left, g.common(names[1:]))
+	}
+	now := local{donors: donors, at: time.Now()}
+	for _, o := range left {
+		now.objects = append(now.objects, o.String())
+	}
+	g.s.mu.Lock()
+	g.s.local = now
+	g.s.mu.Unlock()
+	return now.objects, nil
+}
+
+// common are the objects that all of these nodes have; one that does not answer
+// has none.
+func (g *gathering) common(nodes []string) []string {
+	count := map[string]int{}
+	for _, node := range nodes {
+		keys, _ := g.s.Peers.Objects(g.ctx, node)
+		for _, key := range keys {
+			count[key]++
+		}
+	}
+	maps.DeleteFunc(count, func(_ string, n int) bool { return n < len(nodes) })
+	return slices.Collect(maps.Keys(count))
+}
+
+// without leaves out the objects with these keys.
+func without(list []mysql.Object, keys []string) []mysql.Object {
+	have := map[string]bool{}
+	for _, key := range keys {
+		have[key] = true
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(o mysql.Object) bool { return have[o.Key()] })
+}
+
+// A rebuild that provisions makes a replica of an empty server by the ordinary
+// steps. It differs in what it looks for: not a broken replica of the primary,
+// but a server that holds no user's data, has no source, and is followed by no
+// node; writable it may be. And there is no source configuration to take over.
+
+// foreign asks what users have made here, always anew.
+func (g *gathering) foreign() {
+	if !g.f.Self.Reachable {
+		return
+	}
+	objects, err := g.s.Server.UserObjects(g.ctx, g.s.Accounts(g.f.Self))
+	var names []string
+	for _, o := range objects {
+		names = append(names, o.String())
+	}
+	g.f.Provision.UserObjects = watchdog.AnswerOf(watchdog.Few(names), err)
+}

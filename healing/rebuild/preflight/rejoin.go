@@ -1,0 +1,77 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"resilver/healing/rows/archive"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/state"
+)
+
+// rejoins: whether a node that is to follow the primary simply can.
+func (g *gathering) rejoins() {
+	if !g.f.Self.Reachable || g.f.Primary == nil || g.f.Errant.Open() != "" {
+		return
+	}
+	if err := g.unseen(); err != nil {
+		g.f.Rejoin.Lacks = watchdog.AnswerOf("", err)
+		return
+	}
+	g.f.Rejoin.Lacks = watchdog.AnswerOf(g.purgedWithData())
+	g.f.Rejoin.Crash = watchdog.AnswerOf(g.crashed(g.f.Strays.GTIDs))
+	if g.f.Rejoin.Crash.Text != "" || len(g.f.Self.Sources) > 0 {
+		return
+	}
+
+	lacks, err := g.sets.GTIDBeyond(g.ctx, g.f.Primary.Observation.Executed, 0, g.f.Self)
+	if why := state.LostOwn(lacks, g.f.Self); why != "" || err != nil {
+		g.f.Rejoin.Crash = watchdog.AnswerOf(why, err)
+	}
+}
+
+// crashed says why the tables may not be what the server has executed: what it has written
+// itself since is named own.
+func (g *gathering) crashed(own string) (string, error) {
+	if !g.f.Self.LogBin {
+		return "binary logging is off, so resilver cannot tell whether mysqld crashed", nil
+	}
+	paths, err := g.paths()
+	if err != nil {
+		return "", err
+	}
+	mine, err := binlog.Within(g.f.Self.Flavor, own, g.s.WhenFound(g.f.Primary.Observation).Executed)
+	if err != nil {
+		return "", err
+	}
+	again, err := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.s.Server.ClosedLog)
+	unsure := errors.Is(err, rowlog.ErrEncrypted)
+	if err != nil && !unsure || again.IsZero() {
+		return "", err
+	}
+	last, err := g.s.Last()
+	why := last.MayLack(again)
+	if err == nil && unsure && why != "" {
+		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", why)
+	}
+	return why, err
+}
+
+// undoable notes why the logs do not take back what only this node has, or which rows that
+// would change.
+func (t *traced) undoable(ctx context.Context, found *archive.Found) {
+	undo, err := found.Undo(ctx)
+	if never, is := errors.AsType[*archive.ImpossibleError](err); is {
+		t.undo = watchdog.AnswerOf(never.Reason, nil)
+		return
+	}
+	if t.undo = watchdog.AnswerOf("", err); err != nil {
+		return
+	}
+	if t.tables = undo.Tables(); len(undo.Changes) > 0 {
+		t.effect.What = undo.Rows()
+	}
+}

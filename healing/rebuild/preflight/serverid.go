@@ -1,0 +1,86 @@
+package preflight
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog"
+)
+
+// nextID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
+// rebuild.preserve gives it that file.
+// An init_file that sets the id is not read.
+func (g *gathering) nextID() {
+	switch {
+	case !g.known():
+	case g.bare() && g.f.Self.Flavor != "mariadb": // its files are put aside; it was asked before the wipe
+		g.f.NextID = watchdog.NextID{ID: g.f.Self.ServerID, By: watchdog.ByOptionFiles}
+	default:
+		g.nextIDOn(datadir.Ref{}, slices.ContainsFunc(g.s.Preserve, func(pattern string) bool {
+			is, _ := filepath.Match(pattern, "mysqld-auto.cnf")
+			return is
+		}))
+	}
+}
+
+// nextIDOn finds the server_id with which the server comes up on a datadir, the zero one
+// being the live one; persists: with its mysqld-auto.cnf.
+func (g *gathering) nextIDOn(dir datadir.Ref, persists bool) {
+	next, err := g.readNextID(dir, persists && g.f.Self.Flavor != "mariadb")
+	if err != nil {
+		next = watchdog.NextID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
+	}
+	g.f.NextID = next
+}
+
+func (g *gathering) readNextID(dir datadir.Ref, persists bool) (watchdog.NextID, error) {
+	live := g.at.Live
+	if live.Path == "" { // it is no place for an exchange, which guard staging-place says
+		return watchdog.NextID{ID: g.f.Self.ServerID, By: watchdog.ByOptionFiles}, nil
+	}
+	if dir.Path == "" {
+		dir = live.Ref
+	}
+	program, err := g.program(live.UID, live.GID)
+	if err != nil {
+		return watchdog.NextID{}, err
+	}
+	files, err := g.s.Machine.OptionFiles(g.ctx, program)
+	if err != nil {
+		return watchdog.NextID{}, err
+	}
+	var persisted map[string]string
+	if persists {
+		if persisted, err = datadir.PersistedOf(dir, "server_id"); err != nil {
+			return watchdog.NextID{}, err
+		}
+	}
+	return idBy(files, program.Args, persisted["server_id"])
+}
+
+// idBy is the server_id by these options; both engines have 1 without any.
+func idBy(files, args []string, persisted string) (watchdog.NextID, error) {
+	all := sandbox.Given(slices.Concat(files, args))
+	text, by := all["server_id"], watchdog.ByOptionFiles
+	switch {
+	case persisted != "" && all["persisted_globals_load"] != "OFF" && !slices.Contains(args, "--no-defaults"):
+		text, by = persisted, watchdog.ByPersisted
+	case sandbox.Given(args)["server_id"] != "":
+		by = watchdog.ByCommandLine
+	}
+	switch text {
+	case "", "ON": // as Given has 1
+		text = "1"
+	case "OFF":
+		text = "0"
+	}
+	id, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		return watchdog.NextID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
+	}
+	return watchdog.NextID{ID: uint32(id), By: by}, nil
+}

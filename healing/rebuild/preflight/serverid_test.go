@@ -1,0 +1,29 @@
+package preflight
+
+import (
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+)
+
+func TestWhatGivesTheServerID(t *testing.T) {
+	for _, c := range []struct {
+		files, args, persisted string
+		id                     uint32
+		by                     watchdog.GivenBy // empty: not known
+	}{
+		{"", "", "", 1, watchdog.ByOptionFiles},
+		{"--server-id=7 --server_id=1", "", "", 1, watchdog.ByOptionFiles},
+		{"--server-id=0", "", "", 0, watchdog.ByOptionFiles},
+		{"--server-id=7", "--server-id 4294967295", "", 4294967295, watchdog.ByCommandLine},
+		{"--server-id=7", "--server-id=8", "9", 9, watchdog.ByPersisted},
+		{"--server-id=7 --persisted-globals-load=OFF", "", "9", 7, watchdog.ByOptionFiles},
+		{"--server-id=seven", "", "", 0, ""},
+	} {
+		got, err := idBy(strings.Fields(c.files), strings.Fields(c.args), c.persisted)
+		if got.ID != c.id || got.By != c.by || (err != nil) != (c.by == "") {
+			t.Errorf("%+v: %+v, %v", c, got, err)
+		}
+	}
+}

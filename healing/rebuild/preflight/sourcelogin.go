@@ -1,0 +1,232 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// A login that succeeded counts for loginValidFor. One that was refused, or
+// taught nothing, is tried again after firstLogin, then ever more rarely up to
+// lastLogin: a source logs each, and may lock the account for those that fail
+// (FAILED_LOGIN_ATTEMPTS), or the host for those that break off
+// (max_connect_errors, 100 by default), and counts all of them where
+// MAX_CONNECTIONS_PER_HOUR is set. The plan is made every few seconds, for days
+// where another guard refuses.
+const (
+	loginValidFor = time.Minute
+	firstLogin    = 5 * time.Minute
+	lastLogin     = time.Hour
+)
+
+// longestPassword is of an account at a source (error 3056).
+const longestPassword = 32
+
+// account: there is a password for the source, from the server or the
+// configuration, and nothing shows that the source refuses it. A rebuilt
+// server that could not log in would stay closed, where the old one still
+// served.
+func (g *gathering) account() {
+	if !g.known() {
+		return
+	}
+	if g.last == nil && !g.rejoin {
+		if why := RefusedReceiver(g.f.Self); why != "" {
+			g.f.Account = watchdog.AnswerOf(why, nil)
+			return
+		}
+	}
+	source, err := g.source()
+	switch {
+	case errors.Is(err, errAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrManySources), errors.Is(err, mysql.ErrSourceInFile):
+		g.f.Account = watchdog.AnswerOf(err.Error(), nil)
+	case err != nil:
+		g.f.Account = watchdog.AnswerOf("", err)
+	case g.f.Self.Flavor == "mysql" && len(source.Password.Reveal()) > longestPassword:
+		g.f.Account = watchdog.AnswerOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
+	case g.anew: // a rollback brings its own password back
+		g.f.Account = watchdog.AnswerOf("", nil)
+	default:
+		g.f.Account = watchdog.AnswerOf(g.s.Refused(g.ctx, source, g.f.Self, g.last != nil, g.manual), nil)
+	}
+}
+
+// cure is where a refused login is mended.
+const cure = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
+
+// RefusedReceiver is how the source refuses a replica that runs.
+func RefusedReceiver(obs state.Observation) string {
+	if why := state.Refused(obs); why != "" {
+		return "the source rejects the replica's login and would also reject it after a rebuild: " + why + cure
+	}
+	return ""
+}
+
+// errAccount: there is nothing to log in with.
+var errAccount = errors.New("no replication account")
+
+// source is what the rebuilt server will be attached with.
+func (g *gathering) source() (source mysql.SourceConfig, err error) {
+	why := "mysqld has no readable replication password stored"
+	switch {
+	case g.provision || g.rejoin:
+		return g.s.nextSource(g.ctx, g.f.Self, g.f.Primary, g.view, sparing{g.s})
+	case g.last == nil:
+		source, err = g.s.Server.SourceConfig(g.ctx)
+	case g.last.Source == nil:
+		err = fmt.Errorf("%w: mysqld did not have exactly one source when last seen", errAccount)
+	default:
+		source, why = *g.last.Source, "the stored replication password cannot be read while mysqld is down"
+	}
+	if err != nil {
+		return source, err
+	}
+	if source = g.s.WithPassword(source); source.Password.IsZero() {
+		return source, fmt.Errorf("%w: %s: set mysql.replication", errAccount, why)
+	}
+	return source, nil
+}
+
+// WithPassword completes a source configuration as attach will use it: what
+// the server has not stored comes from the configuration.
+func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
+	if source.Password.IsZero() {
+		source.Password = o.ConfiguredPassword()
+		if o.User != "" {
+			source.User = o.User
+		}
+	}
+	return source
+}
+
+// Refused tries the login, and says how it was refused; empty where it was
+// not, or where that cannot be told from here. What was learnt a short while
+// ago stands, unless again says so.
+func (s *Survey) Refused(ctx context.Context, source mysql.SourceConfig, self state.Observation, dead, again bool) string {
+	if s.OtherNetwork(ctx, self, dead) {
+		return ""
+	}
+	var by caller = sparing{s}
+	if again {
+		by = s.Server
+	}
+	why, err := s.logins.ask(ctx, source, again, by.TryLogin)
+	if err != nil {
+		s.Logger.Debug("the test login to the source was inconclusive", "error", err)
+	}
+	if why != "" {
+		why += cure
+	}
+	return why
+}
+
+// logins remembers what the last login taught.
+type logins struct {
+	mu     sync.Mutex // held while a login is tried: never two at once
+	source mysql.SourceConfig
+	why    string // the refusal that stands; empty: it was not refused
+	err    error  // why the last one taught nothing
+	wait   time.Duration
+	until  time.Time
+}
+
+// ask tries a login where the last answer is too old, or again says so. A
+// refusal stands until the login succeeds, is another, or is for the server to try; err is why nothing
+// was learnt. What ended with the caller's ctx is no answer.
+func (l *logins) ask(ctx context.Context, source mysql.SourceConfig, again bool, try func(context.Context, mysql.SourceConfig) error) (why string, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !reflect.DeepEqual(l.source, source) {
+		l.source, l.why, l.err, l.wait, l.until = source, "", nil, 0, time.Time{}
+	}
+	if !again && time.Now().Before(l.until) {
+		return l.said(), l.err
+	}
+	err = try(ctx, source)
+	refused := errors.Is(err, mysql.ErrRefused)
+	if err != nil && !refused && ctx.Err() != nil {
+		return l.said(), err
+	}
+	l.err = err
+	switch {
+	case err == nil:
+		l.why, l.wait = "", 0
+		l.until = time.Now().Add(loginValidFor)
+		return "", nil
+	case errors.Is(err, mysql.ErrUntried): // else nothing would end a refusal
+		l.why = ""
+	case refused:
+		if l.why == "" {
+			l.wait = 0
+		}
+		l.why, l.err = err.Error(), nil
+	}
+	l.wait = min(max(firstLogin, 2*l.wait), lastLogin)
+	l.until = time.Now().Add(l.wait)
+	return l.said(), l.err
+}
+
+// said is the refusal that stands, and when it is asked about again.
+func (l *logins) said() string {
+	if l.why == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.why, state.StampOf(l.until))
+}
+
+// sparing is the caller of plans, which are made every few seconds. A login that only the
+// server can try may break off here, and a source blocks the host after a hundred of these.
+// It is not tried again for a day; nor is the source asked for TLS again, which takes a login.
+type sparing struct{ s *Survey }
+
+const sparedFor = 24 * time.Hour
+
+// spared are answers about sources, cached for sparedFor.
+type spared[T any] struct {
+	mu      sync.Mutex
+	answers []sparedAnswer[T]
+}
+
+type sparedAnswer[T any] struct {
+	source mysql.SourceConfig
+	value  T
+	at     time.Time
+}
+
+// of is the cached answer, or else that of ask, which says whether to cache it.
+func (s *spared[T]) of(source mysql.SourceConfig, ask func() (value T, cache bool)) T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answers = slices.DeleteFunc(s.answers, func(a sparedAnswer[T]) bool { return time.Since(a.at) > sparedFor })
+	if i := slices.IndexFunc(s.answers, func(a sparedAnswer[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
+		return s.answers[i].value
+	}
+	value, cache := ask()
+	if cache {
+		s.answers = append(s.answers, sparedAnswer[T]{source, value, time.Now()})
+	}
+	return value
+}
+
+func (p sparing) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
+	return p.s.untried.of(source, func() (error, bool) {
+		err := p.s.Server.TryLogin(ctx, source)
+		return err, errors.Is(err, mysql.ErrUntried)
+	})
+}
+
+func (p sparing) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
+	offers = p.s.offers.of(source, func() (bool, bool) {
+		offers, err = p.s.Server.OffersTLS(ctx, source)
+		return offers, err == nil
+	})
+	return offers, err
+}

@@ -1,0 +1,262 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/config/secret"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// TestRefusedReceiverIsNotRebuilt: a replica that lacks a row is divergent,
+// but the copy would log in with the same password.
+func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
+	for _, c := range []struct {
+		flavor  string
+		running state.Thread
+		errno   int
+		message string
+	}{
+		{"mysql", state.ThreadConnecting, 1045, "Access denied for user 'repl'@'db2' (using password: YES)"},
+		{"mysql", state.ThreadStopped, 3118, "Access denied for user 'repl'@'db2'. Account is locked."},
+		{"mariadb", state.ThreadConnecting, 1045, "Access denied for user 'repl'@'db2' (using password: YES)"},
+		{"mariadb", state.ThreadConnecting, 4151, "Access denied, this account is locked"},
+	} {
+		obs := state.Observation{Reachable: true, Flavor: c.flavor, Sources: []state.SourceStatus{{
+			Receiver: state.ThreadStatus{Running: c.running, Errno: c.errno, Message: c.message},
+			Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032, Message: "Error_code: 1032; Can't find record"},
+		}}}
+		g := gathering{s: &Survey{}, ctx: t.Context(), f: watchdog.Facts{Self: obs}}
+		g.account()
+		d := watchdog.Decide(watchdog.Input{Facts: &g.f, Wish: watchdog.Wish{Manual: true, Drill: true}}, time.Now())
+		seen := false
+		for _, got := range d.Guards {
+			if got.ID == "source-account" {
+				seen = true
+				if got.Verdict != watchdog.Fail || got.Overridable || !strings.Contains(got.Reason, c.message) || !strings.Contains(got.Reason, "fix the replication account") {
+					t.Errorf("%s %d: %+v", c.flavor, c.errno, got)
+				}
+			}
+		}
+		if !seen || d.WouldAct {
+			t.Errorf("%s %d: seen %t, would act %t", c.flavor, c.errno, seen, d.WouldAct)
+		}
+	}
+}
+
+// TestNothingToLogInWith: of a dead server, what is missing is named.
+func TestNothingToLogInWith(t *testing.T) {
+	source := &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}
+	for name, c := range map[string]struct {
+		last mysqld.Last
+		o    Options
+		want string
+	}{
+		"no source":   {mysqld.Last{}, Options{Password: always("x")}, "exactly one source"},
+		"no password": {mysqld.Last{Source: source}, Options{}, "set mysql.replication"},
+	} {
+		g := gathering{s: &Survey{Options: c.o}, ctx: t.Context(), last: &c.last}
+		g.account()
+		if a := g.f.Account; a.Open() != "" || !strings.Contains(a.Text, c.want) {
+			t.Errorf("%s: %+v", name, a)
+		}
+	}
+}
+
+// TestPasswordTooLongForASource: MySQL would refuse it once the copy is in its place.
+func TestPasswordTooLongForASource(t *testing.T) {
+	last := mysqld.Last{Source: &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
+	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: watchdog.Facts{Self: state.Observation{Flavor: "mysql"}}}
+	if g.account(); !strings.Contains(g.f.Account.Text, "32 characters") {
+		t.Errorf("%+v", g.f.Account)
+	}
+}
+
+// TestWithPassword: the login that is tried is the one that attach uses.
+func TestWithPassword(t *testing.T) {
+	o := &Options{User: "other", Password: always("configured")}
+	stored := mysql.SourceConfig{User: "repl", Password: secret.New("stored")}
+	if got := o.WithPassword(stored); got.User != "repl" || got.Password != stored.Password {
+		t.Errorf("stored: %+v", got)
+	}
+	if got := o.WithPassword(mysql.SourceConfig{User: "repl"}); got.User != "other" || got.Password != o.Password() {
+		t.Errorf("configured: %+v", got)
+	}
+}
+
+// TestRefusedLoginIsNotRepeated: a source may lock an account for logins that
+// fail, a host for those that break off, and count them all; so that every
+// answer is remembered. A refusal ends with a success or with another password,
+// not with silence.
+func TestRefusedLoginIsNotRepeated(t *testing.T) {
+	wrong := mysql.SourceConfig{User: "repl", Password: secret.New("wrong")}
+	refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrRefused)
+	silence := errors.New("no route")
+	for name, c := range map[string]struct {
+		answer  error
+		refused bool
+		want    int // at 0, 5, 15, 35 and 75 minutes, then each hour
+	}{"refused": {refusal, true, 5 + 22}, "silence": {silence, false, 5 + 22}, "let in": {nil, false, 24 * 60}} {
+		synctest.Test(t, func(t *testing.T) {
+			var l logins
+			asked := 0
+			for begin := time.Now(); time.Since(begin) < 24*time.Hour; time.Sleep(3 * time.Second) {
+				why, err := l.ask(t.Context(), wrong, false, func(context.Context, mysql.SourceConfig) error { asked++; return c.answer })
+				if why != "" != c.refused || c.refused && err != nil || !c.refused && !errors.Is(err, c.answer) {
+					t.Fatalf("%s: %q, %v", name, why, err)
+				}
+				if next := "retries after " + state.StampOf(l.until).String(); why != "" && (!strings.Contains(why, next) || !l.until.After(time.Now())) {
+					t.Fatalf("%q does not say %q", why, next)
+				}
+			}
+			if asked != c.want {
+				t.Errorf("%s: %d logins in a day, want %d", name, asked, c.want)
+			}
+		})
+	}
+	synctest.Test(t, func(t *testing.T) {
+		var l logins
+		asked, again := 0, false
+		ask := func(c mysql.SourceConfig, answer error) (string, error) {
+			return l.ask(t.Context(), c, again, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
+		}
+		again = true
+		for n := range 3 {
+			if why, err := ask(wrong, refusal); why == "" || err != nil || asked != n+1 {
+				t.Errorf("a person asks: %d logins, %q, %v", asked, why, err)
+			}
+		}
+		if why, err := ask(wrong, silence); why == "" || !errors.Is(err, silence) {
+			t.Errorf("silence ends a refusal: %q, %v", why, err)
+		}
+		again = false
+		right := wrong
+		right.Password = secret.New("right")
+		if why, err := ask(right, silence); why != "" || !errors.Is(err, silence) {
+			t.Errorf("another password, not judged: %q, %v", why, err)
+		}
+		time.Sleep(3 * firstLogin)
+		before := time.Now()
+		if why, err := ask(right, refusal); why == "" || err != nil || l.until.Sub(before) != firstLogin {
+			t.Errorf("refused after silence: %q, %v, again after %s", why, err, l.until.Sub(before))
+		}
+		again = true // mended at the source, and a person asks
+		if why, err := ask(right, nil); why != "" || err != nil {
+			t.Errorf("mended: %q, %v", why, err)
+		}
+		again = false
+		if why, err := ask(right, refusal); why != "" || err != nil {
+			t.Errorf("a success does not stand: %q, %v", why, err)
+		}
+		time.Sleep(loginValidFor)
+		if why, _ := ask(right, refusal); why == "" {
+			t.Error("a success stands for ever")
+		}
+	})
+}
+
+// TestEndedLoginTeachesNothing: a caller that ends is no answer of the
+// source's, and what it says by then is one all the same.
+func TestEndedLoginTeachesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l logins
+		source := mysql.SourceConfig{User: "repl", Password: secret.New("x")}
+		refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrRefused)
+		asked := 0
+		ask := func(ctx context.Context, answer error) (string, error) {
+			return l.ask(ctx, source, false, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		for range 2 {
+			if why, err := ask(ended, ended.Err()); why != "" || err == nil {
+				t.Errorf("ended: %q, %v", why, err)
+			}
+		}
+		if why, err := ask(ended, refusal); why == "" || err != nil || asked != 3 {
+			t.Errorf("refused, and ended: %d logins, %q, %v", asked, why, err)
+		}
+		time.Sleep(firstLogin)
+		if why, err := ask(ended, ended.Err()); why == "" || err == nil {
+			t.Errorf("the end of a caller ends a refusal: %q, %v", why, err)
+		}
+		if why, err := ask(t.Context(), nil); why != "" || err != nil || asked != 5 {
+			t.Errorf("let in: %d logins, %q, %v", asked, why, err)
+		}
+	})
+}
+
+// TestDeadServerOfAnotherNetwork: a dead server's login is judged from here only
+// where the server ran in this network; a file that does not say so was kept by
+// an older version.
+func TestDeadServerOfAnotherNetwork(t *testing.T) {
+	refuses := func(context.Context, mysql.SourceConfig) error { return mysql.ErrRefused }
+	source := mysql.SourceConfig{Host: "192.0.2.1", Port: 3306, User: "repl", Password: secret.New("x")}
+	for kept, want := range map[string]bool{
+		`{"datadir": "/d", "our_network": true}`:  true,
+		`{"datadir": "/d", "our_network": false}`: false,
+		`{"datadir": "/d"}`:                       false,
+		`no JSON`:                                 false,
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "last.json"), []byte(kept), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		last, err := mysqld.LoadLast(dir)
+		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: mysqld.Live{}, Known: memory{last, err}, Logger: slog.New(slog.DiscardHandler)}}}
+		if _, err := s.logins.ask(t.Context(), source, false, refuses); err != nil { // it stands from now on
+			t.Fatal(err)
+		}
+		if why := s.Refused(t.Context(), source, state.Observation{}, true, false); (why != "") != want {
+			t.Errorf("%s: judged %t, want %t: %q", kept, !want, want, why)
+		}
+	}
+}
+
+// TestNoSourceAnswers: what answers at the source's address, and is none, does
+// not end the sidecar. (Not beside TryLogin's other tests: the driver leaves a
+// goroutine behind when it panics.)
+func TestNoSourceAnswers(t *testing.T) {
+	for name, says := range map[string]string{
+		"a greeting of one byte": "\x01\x00\x00\x00\x0a",
+		"an error of one byte":   "\x01\x00\x00\x00\xff",
+	} {
+		at, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			if conn, err := at.Accept(); err == nil {
+				_, _ = io.WriteString(conn, says)
+				_, _ = io.Copy(io.Discard, conn) // until it is closed there
+				_ = conn.Close()
+			}
+		}()
+		err = mysql.TryLogin(t.Context(), mysql.SourceConfig{Host: "127.0.0.1", Port: at.Addr().(*net.TCPAddr).Port, User: "repl", Password: secret.New("x")})
+		if err == nil || errors.Is(err, mysql.ErrRefused) || !strings.Contains(err.Error(), "invalid MySQL protocol response") {
+			t.Errorf("%s: %v", name, err)
+		}
+		<-done
+		_ = at.Close()
+	}
+}
+
+// always is a configured password that does not change.
+func always(password string) func() secret.Secret {
+	return func() secret.Secret { return secret.New(password) }
+}

@@ -1,0 +1,76 @@
+package preflight
+
+import (
+	"io/fs"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/watchdog"
+)
+
+// measureFor is how long old data are measured at most, once each: they do not
+// change any more, and "more than" says enough.
+const measureFor = 2 * time.Second
+
+// taken is what a directory of old data takes.
+type taken struct {
+	bytes int64
+	all   bool
+}
+
+// kept names the old data on the file system that lacks room for the copy.
+func (g *gathering) kept(device uint64) {
+	all, err := g.at.Quarantined()
+	if err != nil {
+		g.s.Logger.Warn("cannot list old datadirs", "error", err)
+		return
+	}
+	for _, k := range all {
+		for _, ref := range append([]datadir.Ref{k.Ref}, k.Outside...) {
+			// A shelf's device may have another number since a reboot.
+			now, err := datadir.RefOf(ref.Path)
+			if err != nil || now.Ino != ref.Ino || now.Dev != device {
+				continue
+			}
+			if t, known := g.s.takes(now); known {
+				g.f.Kept = append(g.f.Kept, watchdog.OldData{Path: ref.Path, Since: k.Since, Bytes: t.bytes, More: !t.all, Sole: k.Sole()})
+			}
+		}
+	}
+}
+
+// takes measures a directory once.
+func (s *Survey) takes(ref datadir.Ref) (taken, bool) {
+	s.mu.Lock()
+	t, known := s.taken[ref]
+	s.mu.Unlock()
+	if known {
+		return t, true
+	}
+	bytes, all, err := datadir.Takes(ref, time.Now().Add(measureFor))
+	if err != nil {
+		s.Logger.Warn("cannot measure the size of an old datadir", "path", ref.Path, "error", err)
+		return t, false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.taken == nil {
+		s.taken = map[datadir.Ref]taken{}
+	}
+	s.taken[ref] = taken{bytes, all}
+	return s.taken[ref], true
+}
+
+// redoBytes is what the redo log in a datadir takes: the copy gets one as large
+// when it starts, whatever the donor's is. One elsewhere has its own room.
+func redoBytes(dir fs.FS) (sum int64) {
+	for _, pattern := range []string{"ib_logfile*", "#innodb_redo/*"} {
+		names, _ := fs.Glob(dir, pattern) // an unreadable one has none to count
+		for _, name := range names {
+			if info, err := fs.Stat(dir, name); err == nil && info.Mode().IsRegular() {
+				sum += info.Size()
+			}
+		}
+	}
+	return sum
+}

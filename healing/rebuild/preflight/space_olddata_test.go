@@ -1,0 +1,62 @@
+package preflight
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/journal/journaltest"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// TestOldDataAreMeasuredOnce: where the copy has no room, what is in quarantine
+// on that file system is named with its size; its files are counted once.
+func TestOldDataAreMeasuredOnce(t *testing.T) {
+	half := journaltest.New(t, state.StepSwap, false)
+	place := half.Place(t)
+	big := filepath.Join(half.J.Live.Path, "big.ibd")
+	half.Do(t, os.WriteFile(big, make([]byte, 3<<20), 0o600))
+	err := place.Prepare()
+	half.Do(t, err)
+	half.SwapUntil(t, "")
+	old, err := place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), Served: &datadir.Served{Judged: true}})
+	half.Do(t, err)
+	s := &Survey{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
+	look := func() []watchdog.OldData {
+		t.Helper()
+		g := gathering{s: s, root: place.Live.Path, at: place}
+		g.f.Donors = []watchdog.DonorFacts{{Node: "db3", State: &watchdog.PeerState{Contents: watchdog.Contents{Bytes: 1 << 20}}}}
+		g.space()
+		return g.f.Kept
+	}
+	kept := look()
+	if len(kept) != 1 || kept[0].Path != old.Path || kept[0].Bytes < 3<<20 || kept[0].Bytes > 4<<20 || kept[0].More || kept[0].Sole != "" || time.Since(kept[0].Since) > time.Minute {
+		t.Fatalf("kept %+v", kept)
+	}
+	half.Do(t, os.WriteFile(filepath.Join(old.Path, "more.ibd"), make([]byte, 3<<20), 0o600))
+	if again := look(); len(again) != 1 || again[0] != kept[0] {
+		t.Errorf("measured again: %+v", again)
+	}
+	s.MinFree = func(int64) int64 { return 0 }
+	if kept := look(); len(kept) != 0 {
+		t.Errorf("named though there is room: %+v", kept)
+	}
+	if _, all, err := datadir.Takes(old, time.Now()); all || err != nil {
+		t.Errorf("measured to its end within no time: %v", err)
+	}
+}
+
+// TestRedoLogNeedsRoom: the copy's is as large as this server's, not the donor's.
+func TestRedoLogNeedsRoom(t *testing.T) {
+	file := func(n int) *fstest.MapFile { return &fstest.MapFile{Data: make([]byte, n)} }
+	dir := fstest.MapFS{"ibdata1": file(1), "ib_logfile0": file(10), "ib_logfile1": file(20), "#innodb_redo/#ib_redo7": file(300), "#innodb_redo/#ib_redo8_tmp": file(4000)}
+	if n := redoBytes(dir); n != 4330 {
+		t.Errorf("%d bytes", n)
+	}
+}

@@ -1,0 +1,64 @@
+package preflight
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"resilver/healing/clone/method"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/node/swap"
+	"resilver/watchdog"
+)
+
+func (g *gathering) ownScattered() ([]string, error) {
+	if g.last != nil {
+		return g.last.KnownScattered()
+	}
+	return g.s.Server.Scattered(g.ctx)
+}
+
+// scatteredThere asks whether the tablespaces of every node that a copy could
+// come from can be put at their paths here.
+// What a node tells of them may be minutes old. A copy with one in a directory that was not known is
+// thrown away, and the next one has it.
+func (g *gathering) scatteredThere() {
+	if g.root == "" {
+		return // place has said why
+	}
+	for _, d := range g.f.Donors {
+		if d.State == nil || len(d.State.Contents.Scattered) == 0 {
+			continue
+		}
+		err := g.placeable(d.State.Contents.Scattered)
+		var unfit *datadir.PlaceError
+		if errors.As(err, &unfit) {
+			err = &datadir.PlaceError{Reason: fmt.Sprintf("external tablespaces of %s (%s): %s", d.Node, watchdog.Few(d.State.Contents.Scattered), unfit.Reason)}
+		}
+		if err != nil {
+			g.f.Staging = obstacle(err)
+			return
+		}
+	}
+}
+
+func (g *gathering) placeable(wanted []string) error {
+	err := layout.KnownToServer(g.f.Self.Flavor, g.variables, wanted)
+	if err == nil {
+		_, err = swap.Scatter(g.at, nil, g.scattered, wanted)
+	}
+	if err != nil {
+		return err
+	}
+	var why []string
+	for _, m := range g.s.Methods {
+		facts := method.Facts{Flavor: g.f.Self.Flavor, VersionNumber: g.f.Self.VersionNumber, Scattered: true}
+		fits, reason := m.Fit(g.ctx, facts)
+		if fits {
+			return nil
+		}
+		why = append(why, reason)
+	}
+	return &datadir.PlaceError{Reason: strings.Join(why, "; ")}
+}

@@ -1,0 +1,42 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+
+	"resilver/config/secret"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// TestTryToFollow: it is a refusal only where no account is left that might be let in.
+func TestTryToFollow(t *testing.T) {
+	next, view := afterFailover()
+	refused, nobody := mysql.ErrRefused, &net.OpError{Op: "dial", Err: errors.New("no route")}
+	for name, c := range map[string]struct {
+		stored    string // its own password, as far as it can be read
+		own, peer error
+		want      watchdog.LoginOutcome
+		user      string
+	}{
+		"its own":                        {"1", nil, refused, watchdog.LoginIn, "own"},
+		"another replica's":              {"1", refused, nil, watchdog.LoginIn, "peer"},
+		"none":                           {"1", refused, refused, watchdog.LoginRefused, "own"},
+		"one is left to the server":      {"1", refused, mysql.ErrUntried, watchdog.LoginUntried, "peer"},
+		"nobody is there":                {"1", nobody, nobody, watchdog.LoginUnreached, "own"},
+		"a password that cannot be read": {"", refused, refused, watchdog.LoginUntried, ""},
+	} {
+		server := answersSo{letsIn{has: mysql.SourceConfig{User: "own", Password: secret.New(c.stored)}}, map[string]error{"own": c.own, "peer": c.peer}, new(int)}
+		o := &Options{Instance: mysqld.Instance{Server: server}, Account: func(context.Context, string) (watchdog.Account, error) {
+			return watchdog.Account{User: "peer", Password: c.stored}, nil
+		}}
+		got := o.tryToFollow(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view)
+		if got.Outcome != c.want || got.User != c.user || (got.Why == "") != (c.want == watchdog.LoginIn) {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}

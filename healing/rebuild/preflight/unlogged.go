@@ -1,0 +1,17 @@
+package preflight
+
+import "resilver/watchdog"
+
+// unlogged: what the primary has purged, or never had in a binary log, and this node has neither
+// executed nor received.
+func (g *gathering) unlogged() {
+	source := g.f.Self.Source()
+	if !g.f.Self.Reachable || source == nil || g.f.Primary == nil || !g.f.Primary.Observation.Reachable {
+		return
+	}
+	lacks, err := g.purgedWithData()
+	if err == nil && lacks != "" {
+		lacks, err = g.sets.GTIDSubtract(g.ctx, lacks, source.Retrieved)
+	}
+	g.f.Unlogged = watchdog.AnswerOf(lacks, err)
+}

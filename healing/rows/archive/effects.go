@@ -1,0 +1,99 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/binlog"
+)
+
+// mostNames bounds what is told of very many transactions.
+const mostNames = 50
+
+// Effects are what these transactions do, all together: harmless only where each
+// of them is.
+func (f *Found) Effects(ctx context.Context) (binlog.Effect, error) {
+	all := binlog.Effect{Harmless: true}
+	var idle []string // what the harmless ones do, of interest only where there are no others
+	for _, t := range f.list {
+		d, err := binlog.Describe(t, f.trail.Self.ServerID)
+		if err == nil && d.Harmless && len(d.Emptied) > 0 {
+			d.Harmless, err = f.trail.forgets(ctx, d.Emptied)
+		}
+		if err != nil {
+			return binlog.Effect{}, err
+		}
+		all.Partial = all.Partial || d.Partial
+		to := &all.What
+		if d.Harmless {
+			to = &idle
+		}
+		for _, what := range d.What {
+			if len(*to) < mostNames && !slices.Contains(*to, what) {
+				*to = append(*to, what)
+			}
+		}
+		all.Harmless = all.Harmless && d.Harmless
+	}
+	if all.Harmless {
+		all.What = idle
+	}
+	return all, nil
+}
+
+// forgets says that no rows of these tables were to last, here and at the primary: a table is
+// of engine MEMORY, which a restart empties, so that servers log it themselves when they find
+// it so; or it is gone. A dead server and an older release do not tell, and then they count as
+// data.
+func (t *Trail) forgets(ctx context.Context, tables []binlog.Table) (bool, error) {
+	if t.lasts == nil {
+		here, err := t.Objects(ctx)
+		var there []string
+		if err == nil {
+			there, err = t.ObjectsThere(ctx)
+		}
+		if errors.Is(err, mysql.ErrDown) || errors.Is(err, watchdog.ErrOlder) {
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		t.lasts = map[string]bool{}
+		add := func(key string, lasts bool) {
+			key = strings.ToLower(key) // lower_case_table_names
+			t.lasts[key] = t.lasts[key] || lasts
+		}
+		for _, o := range here {
+			add(o.Key(), o.Engine != "MEMORY")
+		}
+		for _, key := range there {
+			add(key, !slices.ContainsFunc(t.AtPrimary.Memory, func(m watchdog.TableName) bool { return key == "table "+m.String() }))
+		}
+	}
+	return !slices.ContainsFunc(tables, func(table binlog.Table) bool {
+		name := watchdog.TableName(table).String()
+		lasts, known := t.lasts[strings.ToLower("table "+name)]
+		return lasts || !known && (!plain.MatchString(name) || ofServer.MatchString(name))
+	}), nil
+}
+
+// Only of a plain name it is certain that it would be found: a log has others as the client
+// wrote them, in its character set. The server's own tables are in no list.
+var (
+	plain    = regexp.MustCompile(`^[\w$.-]+$`)
+	ofServer = regexp.MustCompile(`(?i)^(mysql|sys|performance_schema|information_schema)\.`)
+)
+
+// AllLogged is an *ImpossibleError where the logs may not have all that these
+// transactions did: replayed, they would bring less.
+func AllLogged(d binlog.Effect) error {
+	if d.Partial {
+		return &ImpossibleError{"binlog_ignore_db or binlog_do_db may have kept rows out of the binary logs; such rows exist only in the datadir"}
+	}
+	return nil
+}

@@ -1,0 +1,201 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/state"
+)
+
+// Trail is where a server's transactions can be found.
+type Trail struct {
+	Datadir string
+	Paths   map[string]string // the variables that name places on disk
+	Self    state.Observation // with all that it has executed
+	Primary state.Observation
+	Then    state.Observation // the primary when they were found: it may have written past their numbers since
+	Sets    gtids.Sets
+	// Objects lists what was made by SQL here, and ObjectsThere by its names what the primary
+	// has. Of these AtPrimary says which are in MEMORY.
+	Objects      func(ctx context.Context) ([]mysql.Object, error)
+	ObjectsThere func(ctx context.Context) ([]string, error)
+	AtPrimary    watchdog.Contents
+
+	lasts map[string]bool // whether a restart keeps their rows, here or there; once it was asked
+}
+
+// ImpossibleError is why what only a node has cannot be archived, now or later.
+type ImpossibleError struct{ Reason string }
+
+func (e *ImpossibleError) Error() string { return e.Reason }
+
+// Found are the transactions of a set, each one whole in the server's logs.
+type Found struct {
+	trail *Trail
+	set   string
+	list  []binlog.Transaction
+}
+
+// Transactions are how many they are.
+func (f *Found) Transactions() int { return len(f.list) }
+
+// Bytes are how long their events are.
+func (f *Found) Bytes() (n int64) {
+	for _, t := range f.list {
+		for _, p := range t.Events {
+			n += p.Length
+		}
+	}
+	return n
+}
+
+// Find finds, in a server's own logs, the transactions of set, which the
+// primary lacks; kept are those that are archived already. An answer is all of
+// them: what was executed comes from the binary logs, which are read back to a
+// file that begins before all of set, and what was only received from the
+// relay logs. An *ImpossibleError does not pass by asking again.
+func (t *Trail) Find(ctx context.Context, set, kept string) (*Found, error) {
+	known, err := t.Sets.GTIDUnion(ctx, t.Then.Executed, kept)
+	if err != nil {
+		return nil, err
+	}
+	q := binlog.Query{Settled: func(ctx context.Context, head string) (bool, error) {
+		before, err := t.Sets.GTIDBeyond(ctx, head, t.Self.ServerID, t.Then)
+		if err == nil {
+			before, err = t.Sets.GTIDSubtract(ctx, before, kept)
+		}
+		return before == "", err
+	}}
+	if q.Want, err = binlog.Within(t.Self.Flavor, set, known); err != nil {
+		return nil, err
+	}
+	list, err := t.executed(ctx, q)
+	if err != nil {
+		return nil, definite(err)
+	}
+	left, err := t.without(ctx, set, list)
+	if err == nil && left != "" {
+		list, err = t.received(ctx, q, list)
+	}
+	if err == nil {
+		err = t.noneMissing(ctx, set, known, list)
+	}
+	if err != nil {
+		return nil, definite(err)
+	}
+	return &Found{t, set, list}, nil
+}
+
+// definite tells what asking again does not cure.
+func definite(err error) error {
+	if errors.Is(err, rowlog.ErrEncrypted) {
+		return &ImpossibleError{err.Error()}
+	}
+	return err
+}
+
+func (t *Trail) executed(ctx context.Context, q binlog.Query) ([]binlog.Transaction, error) {
+	if !t.Self.LogBin {
+		return nil, nil
+	}
+	list, settled, err := binlog.LogsOf(t.Datadir, t.Paths, "log_bin", false).Find(ctx, q)
+	if err != nil {
+		return nil, fmt.Errorf("read the binary logs: %w", err)
+	}
+	if !settled {
+		return nil, &ImpossibleError{"the binary logs do not go back far enough: the earliest of these transactions were purged"}
+	}
+	return list, nil
+}
+
+// received adds what is in the relay logs alone.
+func (t *Trail) received(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
+	channels, err := binlog.Channels(binlog.LogsOf(t.Datadir, t.Paths, "relay_log", true))
+	if err != nil {
+		return nil, fmt.Errorf("read the relay logs: %w", err)
+	}
+	have := map[string]bool{}
+	for _, tx := range list {
+		have[tx.GTID] = true
+	}
+	for _, channel := range channels {
+		found, _, err := channel.Find(ctx, q)
+		if err != nil {
+			return nil, fmt.Errorf("read the relay logs: %w", err)
+		}
+		for _, tx := range found {
+			if !have[tx.GTID] {
+				have[tx.GTID], list = true, append(list, tx)
+			}
+		}
+	}
+	return list, nil
+}
+
+// noneMissing proves that nothing of set is missing. On MariaDB a number stands for
+// all before it of the same writer. What this server wrote itself is all in its
+// binary logs, from the file on that begins before it; what came from others
+// must be there number by number.
+func (t *Trail) noneMissing(ctx context.Context, set, known string, list []binlog.Transaction) error {
+	left, err := t.without(ctx, set, list)
+	if err != nil {
+		return err
+	}
+	if left != "" {
+		return &ImpossibleError{"missing or incomplete in the binary and relay logs: " + left}
+	}
+	if t.Self.Flavor != "mariadb" {
+		return nil
+	}
+	executed, err := binlog.Within(t.Self.Flavor, t.Self.Executed, "")
+	if err != nil {
+		return err
+	}
+	foreign := slices.DeleteFunc(strings.Split(set, ","), func(gtid string) bool {
+		return strings.Contains(gtid, fmt.Sprintf("-%d-", t.Self.ServerID)) && executed(gtid)
+	})
+	logged := ""
+	if t.Self.LogBin && t.Self.LogUpdates {
+		logged = t.Self.Replicated
+	}
+	if err := binlog.Unbroken(strings.Join(foreign, ","), known, logged, list); err != nil {
+		return &ImpossibleError{err.Error()}
+	}
+	return nil
+}
+
+// without is what of set is not in a list.
+func (t *Trail) without(ctx context.Context, set string, list []binlog.Transaction) (string, error) {
+	have, err := binlog.SetOf(t.Self.Flavor, list)
+	if err != nil {
+		return "", err
+	}
+	return t.Sets.GTIDSubtract(ctx, set, have)
+}
+
+// Reissued refuses to archive a set whose numbers the rebuilt server, with a
+// copy that has executed copied, could give to other transactions. On MySQL
+// nothing is refused: it gets another server_uuid, see replica.Reissuable.
+func Reissued(set, copied string, self state.Observation) error {
+	again, err := mysql.Reissuable(set, copied, self)
+	if err == nil && again != "" && self.Flavor == "mariadb" {
+		err = &ImpossibleError{fmt.Sprintf("the rebuilt server would reuse GTIDs %s, because the primary has not reached those sequence numbers", again)}
+	}
+	return err
+}
+
+// Last returns the last of the transactions; ok is false if there are none.
+func (f *Found) Last() (last binlog.Transaction, ok bool) {
+	if len(f.list) == 0 {
+		return last, false
+	}
+	return f.list[len(f.list)-1], true
+}

@@ -1,0 +1,207 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/healing/rows/compare/comparetest"
+	"resilver/watchdog"
+)
+
+// asking is a comparison with a primary that answers as told.
+func asking(answer func(watchdog.ChecksumOrder) (watchdog.Checksums, error)) *Comparison {
+	return New(Options{Primary: "db1", Patience: 5 * time.Minute, Logger: slog.New(slog.DiscardHandler), Lags: func() map[string]float64 { return nil },
+		Ask: func(_ context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+			return answer(order)
+		}})
+}
+
+func tableWalk(name string) watchdog.Walk {
+	return watchdog.Walk{TableName: watchdog.TableName{Schema: "s", Table: name}}
+}
+
+func chunkOf(name string, upto watchdog.Key) watchdog.Chunk {
+	return watchdog.Chunk{TableName: tableWalk(name).TableName, Upto: upto, Rows: 10}
+}
+
+// TestChunksGrowAgain: only a chunk that was not read in time makes the next
+// ones smaller, and one slow spell does not make them so for good.
+func TestChunksGrowAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fails []error
+		var asked []int
+		var chunks, ended int
+		c := asking(func(o watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+			asked = append(asked, o.Rows)
+			if len(fails) > 0 {
+				err := fails[0]
+				fails = fails[1:]
+				return watchdog.Checksums{}, err
+			}
+			return watchdog.Checksums{Position: "p", Ended: ended, Chunks: slices.Repeat([]watchdog.Chunk{chunkOf("a", watchdog.Key{"9"})}, chunks)}, nil
+		})
+		round := func(walk watchdog.Walk, read, through int, failing ...error) []int {
+			fails, asked, chunks, ended = failing, nil, read, through
+			walks := []watchdog.Walk{walk}
+			batch, err := c.ask(t.Context(), watchdog.ChecksumOrder{Walks: walks})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !walk.Single { // which again asks for
+				c.count(walks, batch)
+			}
+			return asked
+		}
+		slow, other := watchdog.ErrTooSlow, errors.New("connection refused")
+		single := tableWalk("a")
+		single.Single = true
+		for _, s := range []struct {
+			what string
+			got  []int
+			want []int
+		}{
+			{"other errors", round(tableWalk("a"), 5, 0, other, context.DeadlineExceeded, other), []int{0, 0, 0, 0}},
+			{"a slow spell", round(tableWalk("a"), 5, 0, slow, slow, other, slow, slow, slow), []int{0, 1000, 100, 100, 10, 1, 1}},
+			{"few chunks in time", round(tableWalk("a"), growAt, 0), []int{1}},
+			{"many", round(tableWalk("a"), growAt, 0), []int{10}},
+			{"many more", round(tableWalk("a"), growAt-1, 0), []int{100}},
+			{"too few", round(tableWalk("a"), growAt, 0), []int{100}},
+			{"slow again", round(tableWalk("a"), 1, 1, slow), []int{1000, 100}},
+			{"it is through", round(tableWalk("b"), 1, 0), []int{0}},
+			{"a chunk of a given size", round(single, 1, 0, slow), []int{0, 0}},
+		} {
+			if !slices.Equal(s.got, s.want) {
+				t.Errorf("%s: asked for %d rows, want %d", s.what, s.got, s.want)
+			}
+		}
+	})
+}
+
+// TestWalksGoOn: a walk that was cut goes on after the last key that was read,
+// one that was not begun as it was, and what is through is not asked for again.
+func TestWalksGoOn(t *testing.T) {
+	c := asking(nil)
+	random := tableWalk("c")
+	random.Random = true
+	walks := []watchdog.Walk{tableWalk("a"), tableWalk("b"), random}
+	next := chunkOf("b", watchdog.Key{"7"})
+	next.After = watchdog.Key{"5"}
+	left := c.count(walks, watchdog.Checksums{Ended: 1, Position: "p", Chunks: []watchdog.Chunk{
+		chunkOf("a", watchdog.Key{"9"}), chunkOf("a", nil), chunkOf("b", watchdog.Key{"5"}), next}})
+	want := []watchdog.Walk{tableWalk("b"), random}
+	want[0].After = watchdog.Key{"7"}
+	if !reflect.DeepEqual(left, want) || c.out.Chunks != 4 || c.out.Rows != 40 || c.Compared().Tables != 2 {
+		t.Fatalf("%+v, %+v", left, c.out)
+	}
+	if left = c.count(left, watchdog.Checksums{}); !reflect.DeepEqual(left, want) {
+		t.Errorf("nothing was read: %+v", left)
+	}
+	left = c.count(left, watchdog.Checksums{Ended: 2, LeftOut: []watchdog.LeftOut{{Table: "s.b", Reason: "x"}}})
+	if len(left) != 0 || c.out.Omitted != 1 || c.out.LeftOut[0].Table != "s.b" {
+		t.Errorf("%+v, %+v", left, c.out)
+	}
+}
+
+// TestNoRangeIsLost: whatever order ranges of a table are in, and wherever answers end, each of
+// its rows that differs is found.
+func TestNoRangeIsLost(t *testing.T) {
+	for seed := range uint64(50) {
+		r := rand.New(rand.NewPCG(seed, 1)) //nolint:gosec // cases to try, no secret
+		table := tableWalk("a").TableName
+		there, here := comparetest.Tables{table: {}}, comparetest.Tables{table: {}}
+		var walks []watchdog.Walk
+		want := map[string]bool{}
+		for key := 10; key <= 400; key += 10 {
+			there[table][key], here[table][key] = key, key
+			w := watchdog.Walk{TableName: table, After: watchdog.Key{strconv.Itoa(key - 10)}, Upto: watchdog.Key{strconv.Itoa(key)}, Single: true}
+			if r.IntN(2) == 0 {
+				here[table][key-5] = 1 // that only this node has
+				want[w.Upto[0]] = true
+			}
+			walks = append(walks, w)
+		}
+		r.Shuffle(len(walks), func(i, j int) { walks[i], walks[j] = walks[j], walks[i] })
+		synctest.Test(t, func(t *testing.T) {
+			c := asking(func(o watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+				return there.Answer(o, 20, func() bool { return r.IntN(9) == 0 }), nil
+			})
+			c.o.Follow = func(context.Context, string) error { return nil }
+			c.o.Sums = func(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+				return here.Sums(chunks), nil
+			}
+			found, _, err := c.Parts(t.Context(), walks, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i := range found {
+				delete(want, found[i].There.Upto[0])
+			}
+		})
+		if len(want) > 0 {
+			t.Fatalf("seed %d: not found: %v", seed, want)
+		}
+	}
+}
+
+// TestComparedPositionIsShort: a record of history goes through raft.
+func TestComparedPositionIsShort(t *testing.T) {
+	c := asking(nil)
+	for _, sep := range []string{",", ":"} {
+		c.count(nil, watchdog.Checksums{Position: "7583e806-e72e-11f1-8eee-02fc00000001:1-3" + strings.Repeat(sep+"5-7", 10000)})
+		if got := c.out.Position; len(got) > 1010 || len(got) < 900 || !strings.HasSuffix(got, sep+"…") {
+			t.Errorf("position of %d bytes: %s", len(got), got)
+		}
+	}
+}
+
+// TestNoRestForSilence: a comparison rests for half as long as the primary has read, and not for
+// as long as that did not answer.
+func TestNoRestForSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const silent, reads = 2 * time.Minute, 3 * time.Second
+		began := time.Now()
+		c := asking(func(watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+			if time.Since(began) < silent {
+				return watchdog.Checksums{}, errors.New("connection refused")
+			}
+			time.Sleep(reads)
+			return watchdog.Checksums{Ended: 1}, nil
+		})
+		c.o.Follow = func(context.Context, string) error { return nil }
+		c.o.Sums = func(context.Context, []watchdog.Chunk) ([]watchdog.Chunk, error) { return nil, nil }
+		for range 2 {
+			if _, _, err := c.batch(t.Context(), []watchdog.Walk{tableWalk("a")}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(began); took < silent+5*reads/2 || took > silent+3*reads {
+			t.Errorf("it took %s", took)
+		}
+	})
+}
+
+// TestExcludedTablesAreLeftOut: by each list, and named once.
+func TestExcludedTablesAreLeftOut(t *testing.T) {
+	c := asking(func(watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+		return watchdog.Checksums{Tables: []watchdog.TableSize{{TableName: tableWalk("a").TableName}, {TableName: tableWalk("tmp_1").TableName}}, LeftOut: []watchdog.LeftOut{{Table: "s.log", Reason: "x"}}}, nil
+	})
+	c.o.Exclude = []string{"s.tmp_*"}
+	for range 2 {
+		tables, err := c.Tables(t.Context())
+		if err != nil || len(tables) != 1 || tables[0].Table != "a" {
+			t.Errorf("%+v, %v", tables, err)
+		}
+	}
+	if out := c.Compared(); out.Omitted != 2 || out.LeftOut[1] != (watchdog.LeftOut{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
+		t.Errorf("%+v", out)
+	}
+}

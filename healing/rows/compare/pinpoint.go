@@ -1,0 +1,155 @@
+package compare
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/sys/retry"
+)
+
+// A range that differs may have been written to between the look at the primary and the one
+// here, and on MySQL a snapshot may be a transaction ahead of its position. It does differ
+// where so many looks in a row found the same on either side, with pauses in between that
+// grow by so much.
+const (
+	settledAfter = 4
+	settleTries  = 20
+	settlePause  = 100 * time.Millisecond
+)
+
+// maxFine is how many ranges are parted into smaller ones: where more differ, the rows that
+// do hardly lie apart.
+const maxFine = 500
+
+// Pinpoint returns the small ranges that do differ within those that were found to, and those
+// that were written to at each look, of which nothing can be said.
+func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []watchdog.Walk, err error) {
+	if found, err = c.calm(ctx, found); err != nil {
+		return nil, nil, err
+	}
+	if found, err = c.narrow(ctx, found); err != nil {
+		return nil, nil, err
+	}
+	differ, left, err := c.settle(ctx, found)
+	if err != nil || len(left) == 0 || len(left) > maxFine {
+		return differ, Walks(left), err
+	}
+	if left, _, err = c.Parts(ctx, Walks(left), 1); err != nil { // a single row has quiet moments
+		return nil, nil, err
+	}
+	more, left, err := c.settle(ctx, left)
+	return append(differ, more...), Walks(left), err
+}
+
+// narrow looks for small ranges within those that differ. Where most of the smallest differ
+// too, rows lie side by side that do, and those would be many.
+func (c *Comparison) narrow(ctx context.Context, found []Difference) ([]Difference, error) {
+	found, _, err := c.Parts(ctx, Walks(found), 200)
+	if err != nil || len(found) > maxFine {
+		return found, err
+	}
+	finest, looked, err := c.Parts(ctx, Walks(found), 10)
+	if 2*len(finest) > looked {
+		return found, err
+	}
+	return finest, err
+}
+
+// calm reads ranges again as they are, for as long as that leaves fewer: where a client writes
+// all over a table, something in most of them has changed between two looks, and in few of
+// those between the next two.
+func (c *Comparison) calm(ctx context.Context, found []Difference) ([]Difference, error) {
+	for before := 2 * len(found); len(found) > 0 && 4*len(found) < 3*before; {
+		before = len(found)
+		var err error
+		if found, err = c.look(ctx, Walks(found)); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// Again is Pinpoint for ranges that were found to differ some time ago.
+func (c *Comparison) Again(ctx context.Context, walks []watchdog.Walk) (differ []Difference, busy []watchdog.Walk, err error) {
+	found, err := c.look(ctx, walks)
+	if err != nil {
+		return nil, nil, err
+	}
+	return c.Pinpoint(ctx, found)
+}
+
+// settle looks again and again at the same ranges.
+func (c *Comparison) settle(ctx context.Context, found []Difference) (differ, left []Difference, err error) {
+	alike, last := map[string]int{}, map[string]Difference{} // looks in a row, and the last
+	for i := range found {
+		last[found[i].place()] = found[i]
+	}
+	for try := 1; try < settleTries && len(found) > 0; try++ {
+		if err := retry.Wait(ctx, time.Duration(min(try, 10))*settlePause); err != nil {
+			return nil, nil, err
+		}
+		again, err := c.look(ctx, Walks(found))
+		if err != nil {
+			return nil, nil, err
+		}
+		found = found[:0]
+		for _, d := range again {
+			place := d.place()
+			if was := last[place]; d.There.Same(was.There) && d.Here.Same(was.Here) { // nobody has written
+				alike[place]++
+			} else {
+				alike[place] = 0
+			}
+			if last[place] = d; alike[place] < settledAfter-1 {
+				found = append(found, d)
+			} else {
+				differ = append(differ, d)
+			}
+		}
+	}
+	return differ, found, nil
+}
+
+// look is Parts for ranges as they are.
+func (c *Comparison) look(ctx context.Context, walks []watchdog.Walk) ([]Difference, error) {
+	out, _, err := c.Parts(ctx, walks, 0)
+	return out, err
+}
+
+// Parts compares ranges once, in parts of so many rows at most, or 0: as they are. It returns
+// those that differ, and how many there are.
+func (c *Comparison) Parts(ctx context.Context, walks []watchdog.Walk, rows int) (out []Difference, looked int, err error) {
+	walks = slices.Clone(walks)
+	for i := range walks {
+		walks[i].Single = walks[i].Single && rows == 0
+	}
+	o := c.o
+	o.Went, o.Since, o.Hurry = nil, time.Time{}, false
+	o.Differ = func(_ context.Context, some []Difference) error { out = append(out, some...); return nil }
+	one := New(o)
+	one.most, one.span = rows, c.span
+	err = one.Through(ctx, walks, time.Time{})
+	return out, one.out.Chunks, err
+}
+
+// place tells the range from all others.
+func (d *Difference) place() string {
+	return d.There.String() + "\x00" + keyText(d.There.After) + "\x00" + keyText(d.There.Upto)
+}
+
+func keyText(k watchdog.Key) (out string) {
+	for _, v := range k {
+		out += v + "\x01"
+	}
+	return out
+}
+
+// Walks are the ranges of differences.
+func Walks(found []Difference) (out []watchdog.Walk) {
+	for i := range found {
+		out = append(out, found[i].Walk())
+	}
+	return out
+}

@@ -1,0 +1,200 @@
+package dataless
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rows/archive"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+)
+
+// comparison names the inputs of a classification. While they stay the same, so does the result.
+type comparison struct {
+	own     string // the GTIDs that this server wrote
+	primary string // the recorded primary's server_uuid
+}
+
+// rejection remembers that the logs were read without a verdict, because reading them is expensive.
+// More errant transactions cannot change the result, but a primary that has more of them can.
+type rejection struct {
+	shared string // the primary's part of this server's GTIDs
+	until  time.Time
+}
+
+// How long a rejection lasts: after data was found, after an error, and at least as a multiple of
+// the time that reading took.
+const (
+	retryAfterData  = time.Minute
+	retryAfterError = 2 * time.Second
+	retryFactor     = 20
+)
+
+// classify extends the verdict by the GTIDs that this server wrote and the primary lacks, if none of
+// them changes data.
+func (t *Tracker) classify(ctx context.Context, obs state.Observation, view state.View) error {
+	own, _ := splitByWriter(obs.Executed, obs.ServerUUID)
+	now := comparison{own, view.Primary.Server}
+	if own == "" || now == t.compared || obs.ServerUUID == view.Primary.Server || t.stillRejected(obs, view) {
+		return nil
+	}
+	primary, err := t.primaryState(ctx, view)
+	if err != nil {
+		return err
+	}
+
+	known := t.Current()
+	onPrimary, _ := splitByWriter(primary.Observation.Executed, obs.ServerUUID)
+	shared, err := t.o.Server.GTIDUnion(ctx, onPrimary, known.Shared)
+	if err != nil {
+		return err
+	}
+	errant, err := t.o.Server.GTIDSubtract(ctx, own, shared)
+	if err != nil {
+		return err
+	}
+	unchecked, err := t.o.Server.GTIDSubtract(ctx, errant, known.GTIDs)
+	if err != nil {
+		return err
+	}
+	if unchecked == "" {
+		t.compared = now
+		return nil
+	}
+
+	began := time.Now()
+	next, what, err := t.inspect(ctx, obs, &primary, difference{unchecked: unchecked, shared: shared, checked: known.GTIDs})
+	if _, permanent := errors.AsType[*archive.ImpossibleError](err); permanent || errors.Is(err, errHasData) {
+		t.rejected = rejection{onPrimary, time.Now().Add(max(retryAfterData, retryFactor*time.Since(began)))}
+		return nil // the search for errant transactions reports it
+	}
+	if err != nil {
+		t.rejected = rejection{onPrimary, time.Now().Add(max(retryAfterError, retryFactor*time.Since(began)))}
+		return err
+	}
+
+	if obs.Flavor == "mariadb" {
+		next.GTIDs, next.Shared = errant, sameDomains(shared, errant)
+	} else if next.GTIDs, err = t.o.Server.GTIDUnion(ctx, known.GTIDs, unchecked); err != nil {
+		return err
+	}
+	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
+		return nil
+	}
+	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", watchdog.Few(what))
+	t.compared = now
+	return t.store(next)
+}
+
+// stillRejected reports whether another attempt would be too early. It goes by gossip alone.
+func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
+	if !time.Now().Before(t.rejected.until) {
+		return false
+	}
+	onPrimary, _ := splitByWriter(view.Nodes[view.Primary.Node].Executed, obs.ServerUUID)
+	return onPrimary == "" || state.Holds(t.rejected.shared, onPrimary)
+}
+
+// primaryState asks the primary. If that is dead, the result has only its last known GTID set. An
+// outdated set is safe: it only makes more transactions look errant.
+func (t *Tracker) primaryState(ctx context.Context, view state.View) (watchdog.PeerState, error) {
+	node := view.Primary.Node
+	answer, err := t.ask(ctx, node)
+	if err == nil && answer.Observation.Reachable {
+		answer.Report.Node = node
+		return answer, nil
+	}
+	var last watchdog.PeerState
+	last.Observation.Executed, err = t.o.Server.GTIDUnion(ctx, t.o.LastOfPrimary(), view.Nodes[node].Executed)
+	if err == nil && last.Observation.Executed == "" {
+		err = errors.New("the GTID set of the primary " + node + " is not known")
+	}
+	return last, err
+}
+
+// difference divides the GTIDs that this server wrote.
+type difference struct {
+	shared    string // not errant
+	checked   string // known to change no data
+	unchecked string
+}
+
+var errHasData = errors.New("errant transactions change data")
+
+// inspect reads the unchecked transactions from the binary logs, by the rule that rebuilds use. It
+// returns a verdict without its GTIDs, and the kinds of the statements.
+func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *watchdog.PeerState, d difference) (v verdict, what []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, mysqld.LogsTimeout)
+	defer cancel()
+	last, err := t.o.Known()
+	if err != nil {
+		return v, nil, err
+	}
+	if v.Data, v.Server = last.Data(), obs.ServerUUID; v.Data == "" || last.Observation.ServerUUID != v.Server {
+		return v, nil, errors.New("mysqld's file paths have not been read yet")
+	}
+	if v.Log, err = logsOf(&last).Newest(); err != nil {
+		return v, nil, err
+	}
+
+	// Other servers' GTIDs are not in question, even if the primary's last known set lacks them.
+	_, foreign := splitByWriter(obs.Executed, obs.ServerUUID)
+	reference := state.Observation{Flavor: obs.Flavor}
+	if reference.Executed, err = t.o.Server.GTIDUnion(ctx, foreign, d.shared); err != nil {
+		return v, nil, err
+	}
+	trail := archive.Trail{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, Then: reference, Sets: t.o.Server,
+		Objects: t.o.Server.Objects, AtPrimary: primary.Contents,
+		ObjectsThere: func(ctx context.Context) ([]string, error) {
+			if !primary.Observation.Reachable {
+				return nil, errors.New("cannot check whether an emptied table is a MEMORY table: the primary is unreachable")
+			}
+			return t.o.Peers.Objects(ctx, primary.Report.Node)
+		}}
+	found, err := trail.Find(ctx, d.unchecked, d.checked)
+	if err != nil {
+		return v, nil, err
+	}
+	newest, ok := found.Last()
+	if !ok {
+		return v, nil, errors.New("the binary logs do not contain " + d.unchecked)
+	}
+	if v.Last, err = binlog.FingerprintOf(newest); err != nil { // first, so that it cannot be of a later transaction
+		return v, nil, err
+	}
+	effect, err := found.Effects(ctx)
+	if err == nil && !effect.Harmless {
+		err = errHasData
+	}
+	return v, effect.What, err
+}
+
+// splitByWriter divides a GTID set into the part that a server wrote and the rest.
+func splitByWriter(set, server string) (own, foreign string) {
+	var owned, others []string
+	for part := range strings.SplitSeq(set, ",") {
+		switch part = strings.TrimSpace(part); {
+		case part == "":
+		case state.WrittenBy(part, server):
+			owned = append(owned, part)
+		default:
+			others = append(others, part)
+		}
+	}
+	return strings.Join(owned, ","), strings.Join(others, ",")
+}
+
+// sameDomains returns the GTIDs of a MariaDB set in whose domains another set has one.
+func sameDomains(set, other string) string {
+	var kept []string
+	for gtid := range strings.SplitSeq(set, ",") {
+		if domain, _, ok := strings.Cut(gtid, "-"); ok && strings.Contains(","+other, ","+domain+"-") {
+			kept = append(kept, gtid)
+		}
+	}
+	return strings.Join(kept, ",")
+}

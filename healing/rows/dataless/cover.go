@@ -1,0 +1,120 @@
+package dataless
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+)
+
+const (
+	// coverLimit bounds how long one attempt can delay a switchover. The next one continues a large set.
+	coverLimit = 3 * time.Second
+	// coverRetry is the pause after an attempt that failed or was not possible.
+	coverRetry = 5 * time.Second
+)
+
+// coverOnPrimary covers the other nodes' GTIDs without data. The empty transactions replicate, so
+// no node will ever request the originals.
+func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
+	// Under load some commits always wait for a moment. They are stuck if none is acknowledged.
+	stuck := obs.SemiSync.Waiting > 0 && obs.SemiSync.Through == t.acknowledged
+	t.acknowledged = obs.SemiSync.Through
+	if stuck || !t.isWritablePrimary(obs) {
+		return nil
+	}
+	var errs []error
+	for _, node := range t.toCover(obs, view, view.Names()...) {
+		errs = append(errs, t.cover(ctx, node, func(_ context.Context, now, _ state.Observation) (bool, error) {
+			return t.isWritablePrimary(now), nil
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
+	record := t.o.View().Primary
+	return record != nil && record.Node == t.o.Node && record.Server == obs.ServerUUID && !record.Switching() && obs.Writable()
+}
+
+// coverOnReplica covers the GTIDs without data that the primary wrote while it was a replica.
+//
+// A server without a source, or with errant transactions, is left alone: it covers them as it
+// rejoins. An empty transaction behind errant ones would prevent their rollback, and one in the
+// binary log after a crash would hide that crash.
+func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
+	if len(obs.Sources) == 0 || view.Primary.Switching() || len(t.toCover(obs, view, view.Primary.Node)) == 0 {
+		return nil
+	}
+	return t.cover(ctx, view.Primary.Node, func(ctx context.Context, now, primary state.Observation) (bool, error) {
+		if len(now.Sources) == 0 || now.Writable() || !primary.Writable() {
+			return false, nil
+		}
+		held, err := gtids.Held(ctx, t.o.Server, now)
+		if err != nil {
+			return false, err
+		}
+		_, foreign := splitByWriter(held, primary.ServerUUID) // the primary has written more since it answered
+		errant, err := t.o.Server.GTIDSubtract(ctx, foreign, primary.Executed)
+		if err == nil {
+			errant, err = t.o.Server.GTIDSubtract(ctx, errant, t.Current().GTIDs)
+		}
+		return errant == "", err
+	})
+}
+
+// toCover selects the nodes that, by gossip, have GTIDs without data that this server lacks.
+func (t *Tracker) toCover(obs state.Observation, view state.View, nodes ...string) (selected []string) {
+	if obs.Flavor != "mysql" || time.Now().Before(t.nextCover) {
+		return nil
+	}
+	for _, name := range nodes {
+		n := view.Nodes[name]
+		if name == t.o.Node || !n.Alive || n.Progress != nil || n.Dataless == "" || state.Holds(obs.Executed, n.Dataless) {
+			continue
+		}
+		if t.o.MayChange(t.o.Node) && t.o.MayChange(name) {
+			selected = append(selected, name)
+		}
+	}
+	return selected
+}
+
+// cover asks a node for its verdict, and covers those GTIDs here if allowed agrees at the last moment.
+func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, coverLimit)
+	defer cancel()
+	covered := false
+	defer func() {
+		if !covered {
+			t.nextCover = time.Now().Add(coverRetry)
+		}
+	}()
+
+	answer, err := t.ask(ctx, node)
+	if err != nil {
+		return fmt.Errorf("ask %s for its errant GTIDs that change no data: %w", node, err)
+	}
+	set, there := answer.Dataless.GTIDs, answer.Observation
+	if set == "" || !there.Reachable || !state.WrittenBy(set, there.ServerUUID) || !state.Holds(there.Executed, set) {
+		return nil
+	}
+	return t.o.Exclusively(ctx, func(ctx context.Context) error {
+		here := t.o.Server.Observe(ctx)
+		if !here.Reachable || here.ServerUUID == there.ServerUUID || t.o.Busy() {
+			return nil
+		}
+		if ok, err := allowed(ctx, here, there); err != nil || !ok {
+			return err
+		}
+		if err := t.o.Server.CoverGTIDs(ctx, set); err != nil {
+			return err
+		}
+		covered = true
+		t.o.Logger.Info("injected empty transactions for errant GTIDs that change no data", "written_by", node, "gtids", set)
+		return nil
+	})
+}

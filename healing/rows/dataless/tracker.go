@@ -1,0 +1,132 @@
+// Package dataless keeps errant GTIDs without data, such as that of FLUSH SLOW LOGS on a replica,
+// from blocking a failover or breaking replication later.
+//
+// Each sidecar classifies the GTIDs that its own server wrote (classify.go), and stores the verdict
+// for as long as those GTIDs name the same transactions (verdict.go). On MySQL the other nodes then
+// cover them with empty transactions (cover.go).
+package dataless
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+)
+
+// Server is this node's mysqld.
+type Server interface {
+	gtids.Sets
+	Observe(ctx context.Context) state.Observation
+	Objects(ctx context.Context) ([]mysql.Object, error)
+	CoverGTIDs(ctx context.Context, set string) error
+}
+
+// Peers are the other sidecars.
+type Peers interface {
+	State(ctx context.Context, node string) (watchdog.PeerState, error)
+	Objects(ctx context.Context, node string) ([]string, error)
+}
+
+// Options are a Tracker's collaborators. All are required.
+type Options struct {
+	Node     string
+	StateDir string
+	Fresh    time.Duration // a few probe intervals
+	Server   Server
+	Peers    Peers
+	Known    func() (mysqld.Last, error) // where the server's files are
+	View     func() state.View
+	Members  func() []string
+	// LastOfPrimary is the recorded primary's GTID set from its last lease renewal, or empty.
+	LastOfPrimary func() string
+	// MayChange reports whether resilver may act on a node: it is in mode heal, and the node is not paused.
+	MayChange func(node string) bool
+	// Busy reports whether a rebuild or a row repair is working on this node's server.
+	Busy func() bool
+	// Exclusively runs do while no step of a switchover or failover runs on this node.
+	Exclusively func(ctx context.Context, do func(context.Context) error) error
+	Logger      *slog.Logger
+}
+
+// Tracker finds and covers errant GTIDs without data.
+type Tracker struct {
+	o        Options
+	observed chan state.Observation
+
+	mu        sync.Mutex
+	verdict   verdict
+	checkedAt time.Time // when the verdict was last found to apply
+
+	// Only Run uses these.
+	compared     comparison // the last one that needs no repetition
+	rejected     rejection
+	acknowledged int // semi-sync commits at the previous observation
+	nextCover    time.Time
+	nextRetire   time.Time
+}
+
+// askLimit bounds a request to another sidecar, which may be dead.
+const askLimit = time.Second
+
+// New loads the stored verdict.
+func New(o Options) *Tracker {
+	t := &Tracker{o: o, observed: make(chan state.Observation, 1)}
+	t.load()
+	return t
+}
+
+// Observed passes on the result of a probe, and never blocks. It is for one goroutine.
+func (t *Tracker) Observed(obs state.Observation) {
+	select {
+	case <-t.observed: // Run has not come to it, and it is outdated
+	default:
+	}
+	t.observed <- obs
+}
+
+// Run works on each observation until ctx ends.
+func (t *Tracker) Run(ctx context.Context) error {
+	logged := ""
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case obs := <-t.observed:
+			if err := t.Step(ctx, obs); err != nil && ctx.Err() == nil && quote.News(&logged, err.Error()) {
+				t.o.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
+			}
+		}
+	}
+}
+
+// Step works on one observation. It must not be called while Run runs.
+func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
+	view := t.o.View()
+	if !obs.Reachable || view.Primary == nil || t.o.Busy() {
+		return nil
+	}
+	if err := t.maintain(ctx, obs, view); err != nil {
+		return err
+	}
+	if view.Primary.Node == t.o.Node {
+		return t.coverOnPrimary(ctx, obs, view)
+	}
+	if err := t.classify(ctx, obs, view); err != nil {
+		return err
+	}
+	return t.coverOnReplica(ctx, obs, view)
+}
+
+// ask requests another node's current state.
+func (t *Tracker) ask(ctx context.Context, node string) (watchdog.PeerState, error) {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	return t.o.Peers.State(ctx, node)
+}

@@ -1,0 +1,161 @@
+package dataless
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// verdict is the content of dataless.json. Other nodes skip its GTIDs, so it must be dropped before
+// the server can give one of them to another transaction. The other fields detect that.
+type verdict struct {
+	watchdog.Dataless
+	Data   string             `json:"data"`   // mysqld.Last.Data
+	Server string             `json:"server"` // server_uuid
+	Last   binlog.Fingerprint `json:"last"`   // of the last transaction
+	Log    string             `json:"log"`    // the newest binary log at the last check
+}
+
+func (t *Tracker) path() string { return filepath.Join(t.o.StateDir, "dataless.json") }
+
+func (t *Tracker) load() {
+	if _, err := statedir.Load(t.path(), &t.verdict); err != nil {
+		t.o.Logger.Warn("could not read which errant GTIDs have no data; they will be checked again", "error", err)
+		t.verdict = verdict{}
+	}
+}
+
+func (t *Tracker) stored() verdict {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.verdict
+}
+
+// store replaces the verdict. It takes effect even if the disk is full.
+func (t *Tracker) store(v verdict) error {
+	t.mu.Lock()
+	t.verdict, t.checkedAt = v, time.Now()
+	t.mu.Unlock()
+	if v.GTIDs == "" {
+		return statedir.Remove(t.path())
+	}
+	return statedir.Store(t.path(), v)
+}
+
+// Current returns this server's errant GTIDs without data. It does not query the server. If there
+// are any, it reads a few bytes of the binary logs to check that the verdict still applies.
+func (t *Tracker) Current() watchdog.Dataless {
+	v := t.stored()
+	if v.GTIDs == "" {
+		return watchdog.Dataless{}
+	}
+	last, err := t.o.Known()
+	if err != nil {
+		return watchdog.Dataless{}
+	}
+	if applies, err := v.applies(&last, t.watching()); err != nil || !applies {
+		return watchdog.Dataless{}
+	}
+	return v.Dataless
+}
+
+func logsOf(last *mysqld.Last) binlog.Logs {
+	return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
+}
+
+// watching reports whether this process has checked the verdict within the last few probes.
+func (t *Tracker) watching() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.checkedAt) < t.o.Fresh
+}
+
+// applies reports whether the GTIDs still name the transactions that were classified.
+func (v *verdict) applies(last *mysqld.Last, watching bool) (bool, error) {
+	logs := logsOf(last)
+	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
+		return false, err
+	}
+	if last.Data() != v.Data || last.Observation.ServerUUID != v.Server || logs.ResetSince(v.Log) {
+		return false, nil
+	}
+	matches, purged, err := logs.Matches(v.Last)
+	if !purged {
+		return matches, err
+	}
+	if !watching && !logs.GoesOn(v.Log) { // they may have been reset, refilled and purged since
+		return false, nil
+	}
+	// A reset to a higher file number removes the file, too. Only a purge leaves its GTIDs in the head of the logs.
+	head, err := logs.Purged()
+	return err == nil && state.Holds(head, v.Last.GTID), err
+}
+
+// maintain drops a verdict that no longer applies or that nobody needs, and notes new binary logs.
+func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view state.View) error {
+	v := t.stored()
+	if v.GTIDs == "" {
+		return nil
+	}
+	last, err := t.o.Known()
+	if err != nil {
+		return err
+	}
+	newest, err := logsOf(&last).Newest() // before the check, so that it cannot hide a reset
+	if err != nil {
+		return err
+	}
+	applies, err := v.applies(&last, t.watching())
+	switch {
+	case err != nil:
+		return err
+	case !applies || obs.ServerUUID != v.Server:
+		t.o.Logger.Info("cleared the list of errant GTIDs that change no data, because the datadir or the binary logs were replaced", "gtids", v.GTIDs)
+		t.compared = comparison{}
+		return t.store(verdict{})
+	case t.everyMemberHas(ctx, v.GTIDs, view):
+		t.compared = comparison{}
+		return t.store(verdict{})
+	case newest != v.Log:
+		v.Log = newest
+		return t.store(v)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.checkedAt = time.Now()
+	return nil
+}
+
+// retireEvery is how often the members are asked whether a verdict is still needed.
+const retireEvery = 30 * time.Second
+
+func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.View) bool {
+	if time.Now().Before(t.nextRetire) {
+		return false
+	}
+	t.nextRetire = time.Now().Add(retireEvery)
+	members := t.o.Members()
+	for _, name := range members {
+		if name == t.o.Node {
+			continue
+		}
+		// Gossip leaves out a long set.
+		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.Holds(n.Executed, set) {
+			return false
+		}
+		answer, err := t.ask(ctx, name)
+		if err != nil {
+			return false
+		}
+		if lacks, err := t.o.Server.GTIDSubtract(ctx, set, answer.Observation.Executed); err != nil || lacks != "" {
+			return false
+		}
+	}
+	return len(members) > 1
+}

@@ -1,0 +1,225 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rows/compare"
+	"resilver/healing/rows/compare/comparetest"
+	"resilver/watchdog"
+	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// rows of the model have values that are unique.
+type rows = comparetest.Rows
+
+// change is what a transaction does to one row; zero: there is none before, or after.
+type change struct{ fromKey, from, toKey, to int }
+
+// model is a primary that writes on, and its replica.
+type model struct {
+	mysqld.Repairer
+	r       *rand.Rand
+	log     []change
+	there   rows // at the end of the log
+	here    rows
+	applied int             // of the log
+	kept    map[change]bool // rows that were removed here, and stand in the file
+	late    int
+	wrong   []string
+	answers func(order watchdog.ChecksumOrder, as watchdog.Checksums) watchdog.Checksums // in place of the primary
+	large   bool                                                                         // an answer holds one row
+	started bool                                                                         // now and then somebody starts replication while rows are replaced
+	partly  bool                                                                         // the log has rows in part
+}
+
+var errRow = errors.New("a row is missing, or there already")
+
+// write has the primary do some transactions.
+func (m *model) write(n int) {
+	for range n {
+		key, value := 1+m.r.IntN(60), len(m.log)+1000
+		c := change{toKey: key, to: value}
+		if old, is := m.there[key]; is {
+			c.fromKey, c.from = key, old
+			switch m.r.IntN(4) {
+			case 0:
+				c.toKey, c.to = 0, 0
+			case 1: // another key, and the value goes with it
+				if c.toKey = 1 + m.r.IntN(60); m.there[c.toKey] != 0 {
+					c.toKey = key
+				}
+				c.to = old
+			}
+		}
+		m.log = append(m.log, c)
+		_ = c.on(m.there)
+	}
+}
+
+// inWay are the rows that have what is unique in the new one.
+func (c change) inWay(t rows) (keys []int) {
+	for key, value := range t {
+		if c.toKey != 0 && key != c.fromKey && (key == c.toKey || value == c.to) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// on applies a change, strictly.
+func (c change) on(t rows) error {
+	if _, is := t[c.fromKey]; c.fromKey != 0 && !is || len(c.inWay(t)) > 0 {
+		return errRow
+	}
+	delete(t, c.fromKey)
+	if c.toKey != 0 {
+		t[c.toKey] = c.to
+	}
+	return nil
+}
+
+func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
+	for until, _ := strconv.Atoi(position); m.applied < until; m.applied++ {
+		if err := m.log[m.applied].on(m.here); err != nil {
+			return &mysql.ApplierError{Reason: err.Error()}
+		}
+	}
+	return nil
+}
+
+// RestoreRows: the row before the change is there, and what the row after it has is nowhere else.
+func (m *model) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (done mysql.RestoredRows, err error) {
+	if m.started && m.r.IntN(4) == 0 {
+		return done, mysql.ErrPosition
+	}
+	if m.applied == len(m.log) || m.log[m.applied].on(maps.Clone(m.here)) == nil {
+		return done, mysql.ErrRuns
+	}
+	c := m.log[m.applied]
+	done.GTID, done.Tables = strconv.Itoa(m.applied), []watchdog.TableName{theTable}
+	missing := c.fromKey != 0 && m.here[c.fromKey] != c.from
+	for key, value := range maps.Clone(m.here) {
+		switch {
+		case missing && (key == c.fromKey || value == c.from):
+		case key != c.fromKey && c.toKey != 0 && (key == c.toKey || value == c.to):
+		default:
+			continue
+		}
+		delete(m.here, key)
+		m.kept[change{fromKey: key, from: value}] = true
+		if done.Removed++; key != c.fromKey && key != c.toKey {
+			done.Doubtful = append(done.Doubtful, m.alone(key))
+		}
+	}
+	switch {
+	case missing && m.partly:
+		done.Wanted = []watchdog.Walk{m.alone(c.fromKey)}
+	case missing:
+		m.here[c.fromKey] = c.from
+		done.Added++
+	}
+	return done, record(done, "x")
+}
+
+// alone is the range that ends with a key, and holds none of the other rows here.
+func (m *model) alone(key int) watchdog.Walk {
+	w := watchdog.Walk{TableName: theTable, Single: true, Upto: watchdog.Key{strconv.Itoa(key)}}
+	if before := m.here.In(nil, watchdog.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
+		w.After = watchdog.Key{strconv.Itoa(before[len(before)-1])}
+	}
+	return w
+}
+
+func (m *model) Fill(_ context.Context, want []watchdog.Chunk, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+	for _, c := range want {
+		if len(c.Data) == 0 || *c.Data[len(c.Data)-1][0] != c.Upto[0] {
+			return done, errors.New("the row is gone at the primary")
+		}
+		row := c.Data[len(c.Data)-1]
+		key, value := comparetest.Row(row)
+		if change := (change{toKey: key, to: value}); change.on(m.here) != nil {
+			return done, errRow
+		}
+		done.Added++
+	}
+	return done, record(done, "x")
+}
+
+func (m *model) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
+	return comparetest.IDs(nil).Trace(ctx, tables)
+}
+
+func (m *model) Openness(context.Context) (mysql.Openness, error) {
+	return mysql.Openness{ReadOnly: true, SuperReadOnly: true}, nil
+}
+
+// Observe is a look while the applier runs.
+func (m *model) Observe(ctx context.Context) state.Observation {
+	m.write(m.r.IntN(3))
+	_ = m.ApplyTo(ctx, "", strconv.Itoa(len(m.log)), 0)
+	return modeltest.Server("db2", "db1", strconv.Itoa(m.applied)).Observation
+}
+
+func (m *model) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
+}
+
+func (m *model) Sums(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+	return comparetest.Tables{theTable: m.here}.Sums(chunks), nil
+}
+
+// ask is answered by the primary, in chunks of a few rows, which writes on meanwhile.
+func (m *model) ask(_ context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+	m.write(m.r.IntN(6))
+	out := watchdog.Checksums{Position: strconv.Itoa(len(m.log))}
+	if m.r.IntN(5) == 0 && m.late != len(m.log) { // as on MySQL: the last transaction is in the snapshot, and comes into the set a moment later
+		m.late = len(m.log)
+		out.Position = strconv.Itoa(max(m.applied, m.late-1))
+	}
+	if m.answers != nil && !order.Tables {
+		return m.answers(order, out), nil
+	}
+	if order.Data && m.large {
+		order.Walks = order.Walks[:min(len(order.Walks), 1)]
+		for _, w := range order.Walks {
+			if len(m.there.In(w.After, w.Upto)) > 1 {
+				return out, watchdog.ErrTooLarge
+			}
+		}
+	}
+	sums := comparetest.Tables{theTable: m.there}.Answer(order, 4, func() bool { return m.r.IntN(5) == 0 }) // no time for more
+	sums.Position = out.Position
+	return sums, nil
+}
+
+func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+	if m.applied < len(m.log)-1 {
+		m.wrong = append(m.wrong, fmt.Sprintf("rows of %d are replaced at %d", len(m.log), m.applied))
+	}
+	if m.started && m.r.IntN(4) == 0 {
+		_ = m.ApplyTo(context.Background(), "", strconv.Itoa(len(m.log)), 0)
+		return done, mysql.ErrPosition
+	}
+	before := maps.Clone(m.here)
+	done, err = comparetest.Tables{theTable: m.here}.Mend(want, surplus, record)
+	for key, value := range before {
+		if m.here[key] != value {
+			m.kept[change{fromKey: key, from: value}] = true
+		}
+	}
+	return done, err
+}
+
+func (m *model) compare(o compare.Options) *compare.Comparison {
+	o.Ask, o.Lags = m.ask, func() map[string]float64 { return nil }
+	return compare.New(o)
+}

@@ -1,0 +1,229 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rows/compare"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Bounds after which a copy is better.
+const (
+	maxStops = 2000 // of the applier
+	maxTries = 3    // for rows that the log has in part: the comparison finds what is left
+)
+
+// How much of the logs behind a failed transaction is looked into, in bytes of rows: little
+// at first, since it may have been the only one.
+const (
+	aheadFirst = 128 << 10
+	aheadMost  = 64 << 20
+)
+
+// maxNamed is how many tables history names.
+const maxNamed = 20
+
+// Options is what a Repair needs.
+type Options struct {
+	Rebuild string
+	Since   state.Stamp // when the fault began
+	Place   datadir.Place
+	Channel string
+	Server  mysqld.Repairer
+	// Compare begins a comparison with the primary.
+	Compare func(compare.Options) *compare.Comparison
+	MaxRows int // that may be removed, or written
+	Surplus mysql.Surplus
+	Stall   time.Duration // without progress of the replica
+	// Only is asked before each stop is got over, where not all may be: an error ends it. Nil: all
+	// may.
+	Only func(context.Context) error
+	// Serve has replication go on, and sees that it does. An *replica.ApplierError means
+	// that it has stopped again.
+	Serve     func(context.Context) error
+	Failpoint func(point string)
+	Logger    *slog.Logger
+}
+
+// Repair is one repair of this node's rows.
+type Repair struct {
+	o       Options
+	note    *note
+	touched []watchdog.TableName
+	c       *compare.Comparison
+	out     watchdog.Repaired
+	bytes   int64 // of rows that the primary sent
+
+	stops int
+	// inTheWay is why some ranges stay as they are.
+	inTheWay error
+}
+
+// New prepares a repair.
+func New(o Options) *Repair {
+	r := &Repair{o: o, note: &note{Rebuild: o.Rebuild, Since: o.Since}}
+	r.c = o.Compare(compare.Options{Mode: "repair", Follow: r.follow, Sums: o.Server.Sums, Patience: o.Stall,
+		Lags: func() map[string]float64 { return nil }}) // a few ranges spare nobody
+	return r
+}
+
+// Done is what was repaired, and how many bytes of rows were sent, so far.
+func (r *Repair) Done() (watchdog.Repaired, int64) {
+	r.out.Tables = namesOf(r.touched[:min(len(r.touched), maxNamed)])
+	return r.out, r.bytes
+}
+
+// Run has the replica get over all that it stops at, and replicate. Wherever it ends, the
+// replica has lost nothing but rows that stand in the file. Rows that no transaction has met
+// are left as they are: what of them differs is for the comparison to say.
+func (r *Repair) Run(ctx context.Context) error {
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	for range maxTries {
+		doubtful, err := r.serve(ctx)
+		if err != nil || len(doubtful) == 0 {
+			return err
+		}
+		if err := r.complete(ctx, doubtful); err != nil {
+			return err
+		}
+	}
+	_, err := r.serve(ctx)
+	return err
+}
+
+// complete gives rows that the log has in part, or that were removed for what is unique in
+// another one, the primary's values as of one position. What does not come of it, the
+// comparison finds.
+func (r *Repair) complete(ctx context.Context, ranges []watchdog.Walk) error {
+	if err := r.replaceAndHalt(ctx, ranges); err != nil {
+		if ctx.Err() != nil {
+			return err
+		}
+		r.o.Logger.Info("leaving the remaining rows to the scan", "reason", err)
+	}
+	return nil
+}
+
+// begin notes what must be undone if this process dies.
+func (r *Repair) begin(ctx context.Context) error {
+	left, err := noted(r.o.Place.Live.Path)
+	if err != nil {
+		return err
+	}
+	if left != nil && left.Version == notePassed {
+		return errors.New("a row repair by an older release skipped rows")
+	}
+	if left != nil {
+		r.note.Tables = left.Tables
+	}
+	open, err := r.o.Server.Openness(ctx)
+	if err != nil {
+		return err
+	}
+	r.note.SuperReadOnly, r.note.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, state.StampOf(time.Now())
+	return r.note.save(r.o.Place.Live.Path)
+}
+
+// doubt adds tables to those that are to be compared.
+func (r *Repair) doubt(ctx context.Context, tables []watchdog.TableName) error {
+	traced, err := r.o.Server.Trace(ctx, tables)
+	if err != nil {
+		return err
+	}
+	for _, t := range tables {
+		if !slices.Contains(r.touched, t) {
+			r.touched = append(r.touched, t)
+		}
+	}
+	r.note.add(traced)
+	return r.note.save(r.o.Place.Live.Path)
+}
+
+// serve has replication go on, past one stop after the other, and returns which rows may
+// be others than the primary's all the same.
+func (r *Repair) serve(ctx context.Context) (doubtful []watchdog.Walk, err error) {
+	for last := ""; ; {
+		if r.o.Only != nil {
+			if err := r.o.Only(ctx); err != nil {
+				return nil, err
+			}
+		}
+		done, err := r.restoreRows(ctx)
+		if err != nil && !errors.Is(err, mysql.ErrRuns) {
+			return nil, err
+		}
+		if err == nil {
+			if done.GTID == last && done.Mended == (mysql.Mended{}) && len(done.Wanted) == 0 {
+				return nil, fmt.Errorf("cannot apply %s, although no rows are missing or conflicting", last)
+			}
+			if last, r.stops = done.GTID, r.stops+1; r.stops > maxStops {
+				return nil, fmt.Errorf("the SQL thread stopped more than %d times", maxStops)
+			}
+			r.out.Removed, r.out.Added = r.out.Removed+done.Removed, r.out.Added+done.Added
+			if err := r.fetch(ctx, done.Wanted); err != nil {
+				return nil, err
+			}
+			doubtful = append(doubtful, slices.Concat(done.Doubtful, done.Wanted)...)
+		}
+		r.o.Failpoint("repair.restored")
+		err = r.o.Serve(ctx)
+		if _, failed := errors.AsType[*mysql.ApplierError](err); !failed {
+			return doubtful, err
+		}
+	}
+}
+
+// restoreRows tries again where somebody holds a lock, or has started replication. A lock may
+// also be on a row that is only looked into ahead.
+func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
+	record := func(done mysql.RestoredRows, text string) error {
+		return errors.Join(r.doubt(ctx, done.Tables), r.keep(done.Mended, text))
+	}
+	ahead := min(aheadFirst<<min(4*r.stops, 20), aheadMost)
+	if r.o.Only != nil {
+		ahead = 0
+	}
+	for began := time.Now(); ; ahead = 0 {
+		done, err := r.o.Server.RestoreRows(ctx, ahead, record)
+		if !mysql.Passes(err) || time.Since(began) > r.o.Stall {
+			return done, err
+		}
+		r.o.Logger.Info("cannot restore rows yet; will retry", "reason", err)
+		if err := retry.Wait(ctx, time.Second); err != nil {
+			return done, err
+		}
+	}
+}
+
+// fetch writes rows that the log does not have in full as the primary has them now: they
+// are the same once the replica is there, and are compared then.
+func (r *Repair) fetch(ctx context.Context, wanted []watchdog.Walk) error {
+	for len(wanted) > 0 {
+		batch, err := r.c.Fetch(ctx, wanted)
+		if err != nil {
+			return err
+		}
+		if batch.Ended == 0 || batch.Ended > len(wanted) {
+			return errors.New("the primary did not return the rows that have only partial images in the log")
+		}
+		done, err := r.o.Server.Fill(ctx, batch.Chunks, r.keep)
+		if err != nil {
+			return err
+		}
+		r.out.Added += done.Added
+		wanted = wanted[batch.Ended:]
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+)
+
+// maxEscapes is how often a replica may be ahead of the primary's answer: at first it always is.
+const maxEscapes = 5
+
+// Replace gives ranges of a replica that serves the primary's rows, as of one position, in one
+// transaction for each answer of the primary. Its applier stands for moments. Release is
+// called afterwards, whatever has come of it.
+func Replace(ctx context.Context, o Options, ranges []watchdog.Walk) (watchdog.Repaired, error) {
+	r, dir := New(o), o.Place.Live.Path
+	for _, w := range ranges {
+		if n := len(r.touched); n == 0 || r.touched[n-1] != w.TableName {
+			r.touched = append(r.touched, w.TableName)
+		}
+	}
+	left, err := noted(dir)
+	if err == nil && left != nil && left.Version == notePassed {
+		err = errors.New("a row repair by an older release skipped rows")
+	}
+	if err != nil {
+		return r.out, err
+	}
+	open, err := o.Server.Openness(ctx)
+	if err != nil {
+		return r.out, err
+	}
+	if left != nil { // with tables of a repair that are not compared yet
+		r.note = left
+	}
+	r.note.SuperReadOnly = r.note.SuperReadOnly || open.SuperReadOnly
+	if err := r.note.save(dir); err != nil {
+		return r.out, err
+	}
+	for left := ranges; len(left) > 0 && err == nil; left = left[min(atOnce, len(left)):] {
+		err = r.some(ctx, left[:min(atOnce, len(left))])
+	}
+	done, _ := r.Done()
+	return done, errors.Join(err, r.inTheWay)
+}
+
+// atOnce is how many ranges are replaced while the applier stands.
+const atOnce = 200
+
+// some replaces ranges, and has the applier go on.
+func (r *Repair) some(ctx context.Context, ranges []watchdog.Walk) error {
+	return errors.Join(r.replaceAndHalt(ctx, ranges), r.o.Serve(context.WithoutCancel(ctx)))
+}
+
+// replaceAndHalt replaces ranges of a replica that may be ahead of the primary's answer at first. It
+// stands afterwards.
+func (r *Repair) replaceAndHalt(ctx context.Context, ranges []watchdog.Walk) (err error) {
+	for left := maxEscapes; left > 0; left-- {
+		done := r.out.Removed + r.out.Added
+		if err = r.replace(ctx, ranges); errors.Is(err, mysql.ErrPosition) {
+			continue
+		}
+		if err != nil || r.o.Surplus == mysql.KeepSurplus || r.out.Removed+r.out.Added == done {
+			break // else one that is gone now may have been in the way of others
+		}
+	}
+	return err
+}
+
+// Release has a replica go on that Replace had stopped, in an earlier process too.
+func Release(ctx context.Context, server mysqld.Repairer, serve func(context.Context) error, dir string, log *slog.Logger) error {
+	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
+	defer cancel()
+	RestoreSuperReadOnly(ctx, server, dir, log)
+	if err := serve(ctx); err != nil {
+		return err
+	}
+	if left, err := noted(dir); err != nil || left != nil && (len(left.Tables) > 0 || left.Version == notePassed) {
+		return err
+	}
+	return datadir.ForgetRepair(dir)
+}

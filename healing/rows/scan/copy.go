@@ -1,0 +1,199 @@
+package scan
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"resilver/healing/rows/compare"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// Copy is a private server on a copy, which is to be compared before it serves. Nobody writes to it, and
+// it follows the primary to each position exactly.
+type Copy struct {
+	Server  *mysql.Server // prepared to follow
+	Channel string
+	Primary string
+	Mode    string // as history has it
+	// Sample is for how long single chunks are looked into, beside the tables that come First; 0: all
+	// rows are compared.
+	Sample time.Duration
+	First  func(watchdog.TableName) bool
+	// Replaces says that it takes the place of this node's server, whose lag holds up nothing then.
+	Replaces bool
+}
+
+// CompareCopy holds a copy's rows against the primary's. It ends at the first that differ, with a
+// *DiffersError; nothing is noted or repaired, and the primary gets no rests beyond a comparison's own.
+func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (watchdog.Compared, error) {
+	set := s.o.Settings()
+	var c *compare.Comparison
+	o := s.comparing(set, of.Primary, compare.Options{
+		Exclude: set.Exclude, Sums: of.Server.Sums,
+		Follow: func(ctx context.Context, position string) error {
+			return of.Server.FollowTo(ctx, of.Channel, position, set.Stall)
+		},
+		Differ: func(ctx context.Context, found []compare.Difference) error {
+			sure, _, err := c.Pinpoint(ctx, found)
+			if err == nil && len(sure) > 0 {
+				err = &DiffersError{of.Primary, sure}
+			}
+			return err
+		},
+	})
+	if o.Mode, o.Patience = of.Mode, set.Stall; of.Replaces {
+		o.Lags = func() map[string]float64 { return s.o.Cluster.View().Lags(s.o.Node, s.o.Fresh) }
+	}
+	c = compare.New(o)
+	tables, err := c.Tables(ctx)
+	if err == nil && of.Sample > 0 {
+		err = of.sample(ctx, c, tables)
+	} else if err == nil {
+		err = full(ctx, c, tables)
+	}
+	return c.Compared(), err
+}
+
+// full goes through all tables, and then through those made meanwhile.
+func full(ctx context.Context, c *compare.Comparison, tables []watchdog.TableSize) error {
+	const times = 3
+	done := map[watchdog.TableName]bool{}
+	for range times {
+		var walks []watchdog.Walk
+		for _, t := range tables {
+			if !done[t.TableName] {
+				walks = append(walks, watchdog.Walk{TableName: t.TableName})
+				done[t.TableName] = true
+			}
+		}
+		if len(walks) == 0 {
+			return nil
+		}
+		if err := c.Through(ctx, walks, time.Time{}); err != nil {
+			return err
+		}
+		var err error
+		if tables, err = c.Tables(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// chunksAtOnce is how many of the large tables are picked between two looks at the time.
+const chunksAtOnce = 200
+
+// smallTable is read as a whole where others are read in part, in bytes.
+const smallTable = 1 << 20
+
+// sample goes through the tables that come first, and then, for a
+// while, through single chunks: one of each other table, in no order,
+// and more of the large ones.
+func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []watchdog.TableSize) error {
+	var first, once []watchdog.Walk
+	total := int64(0)
+	for _, t := range tables {
+		total += t.Bytes
+		if of.First(t.TableName) {
+			first = append(first, watchdog.Walk{TableName: t.TableName})
+			continue
+		}
+		once = append(once, watchdog.Walk{TableName: t.TableName, Random: t.Bytes > smallTable})
+	}
+	if err := c.Through(ctx, first, time.Time{}); err != nil {
+		return err
+	}
+	until := time.Now().Add(of.Sample)
+	rand.Shuffle(len(once), func(i, j int) { once[i], once[j] = once[j], once[i] })
+	if err := c.Through(ctx, once, until); err != nil {
+		return err
+	}
+	for total > 0 && time.Now().Before(until) {
+		if more := weighted(tables, total); len(more) == 0 {
+			return nil // all were read as a whole
+		} else if err := c.Through(ctx, more, until); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// weighted picks tables that were read in part, large ones more often.
+func weighted(tables []watchdog.TableSize, total int64) []watchdog.Walk {
+	var out []watchdog.Walk
+	for range chunksAtOnce {
+		at := rand.Int64N(total) //nolint:gosec // a sample, no secret
+		for _, t := range tables {
+			if at -= t.Bytes; at < 0 {
+				if t.Bytes > smallTable {
+					out = append(out, watchdog.Walk{TableName: t.TableName, Random: true})
+				}
+				break
+			}
+		}
+	}
+	return out
+}
+
+// DiffersError is a copy that does not have the primary's rows.
+type DiffersError struct {
+	primary string
+	ranges  []compare.Difference
+}
+
+// Error words the first difference.
+func (e *DiffersError) Error() string {
+	d := e.ranges[0]
+	text := fmt.Sprintf("differs from the primary %s in table %s, %s: %s on the primary, %s in the clone, at %s",
+		e.primary, d.There.TableName, rangeText(d.There), chunkText(d.There, d.There), chunkText(d.Here, d.There), state.Short(d.Position))
+	if more := len(e.ranges) - 1; more > 0 {
+		text += fmt.Sprintf("; and in %d more ranges", more)
+	}
+	return text
+}
+
+func chunkText(c, other watchdog.Chunk) string {
+	switch {
+	case c.Rows == watchdog.ManyRows:
+		return "many more rows"
+	case c.Rows < 0:
+		return "no such table"
+	case c.Shape != other.Shape:
+		return "different columns"
+	}
+	return fmt.Sprintf("%d rows with checksum %s", c.Rows, c.Sum)
+}
+
+func rangeText(c watchdog.Chunk) string {
+	switch {
+	case c.After == nil && c.Upto == nil:
+		return "all rows"
+	case c.After == nil:
+		return "keys up to " + keyText(c.Upto)
+	case c.Upto == nil:
+		return "keys after " + keyText(c.After)
+	}
+	return "keys after " + keyText(c.After) + " up to " + keyText(c.Upto)
+}
+
+// keyText is a key to be read: texts as such where they can be read.
+func keyText(key watchdog.Key) string {
+	var out []string
+	for _, v := range key {
+		if digits, ok := strings.CutPrefix(v, "0x"); ok {
+			if b, err := hex.DecodeString(digits); err == nil && utf8.Valid(b) && !strings.ContainsFunc(string(b), func(c rune) bool { return !unicode.IsPrint(c) }) {
+				v = fmt.Sprintf("%q", b)
+			}
+		}
+		out = append(out, fmt.Sprintf("%.80s", v))
+	}
+	return "(" + strings.Join(out, ", ") + ")"
+}

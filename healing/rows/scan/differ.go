@@ -1,0 +1,215 @@
+package scan
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/healing/rows/compare"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// difference is what of a table is not the primary's.
+type difference struct {
+	watchdog.TableDiffer
+	// Ranges have the rows, a few each; of more than maxRanges the rest is not kept.
+	Ranges []watchdog.Walk     `json:"ranges"`
+	Looked state.Stamp         `json:"looked"` // when they were last judged; absent: not yet
+	Soon   bool                `json:"soon"`   // what keeps them from being repaired passes by itself
+	Mended state.Stamp         `json:"mended"` // when they were repaired; absent: they were not
+	Was    watchdog.RowsDiffer `json:"was"`    // repaired then,
+	WasIn  string              `json:"was_in"` // and kept in this file
+
+	// Pass is the comparison that has found them: the next one finds them anew. Tries is how often
+	// their repair has failed since.
+	Pass  state.Stamp `json:"pass"`
+	Tries int         `json:"tries"`
+
+	// IDs and Newest are what the rows are found by when their table has another name; see traced.
+	IDs    []uint64 `json:"ids"`
+	Newest uint64   `json:"newest"`
+	// Listed is how many of the surplus rows File gives to the primary.
+	Listed int `json:"listed"`
+	// Alike says that other replicas do not have the primary's rows either.
+	Alike bool `json:"alike"`
+
+	removes string // the operator who wants rows removed that only this replica has
+}
+
+const (
+	maxRanges = 1000
+	maxTries  = 3
+)
+
+// How soon rows are looked at again that were repaired, that wait for something, that an
+// operator has to decide on, and that only this replica has: an archive, perhaps.
+const (
+	mendedAgain = time.Minute
+	soonAgain   = 2 * time.Minute
+	openAgain   = 10 * time.Minute
+	onlyAgain   = 6 * time.Hour
+)
+
+func (d *difference) traced() []watchdog.Traced {
+	return []watchdog.Traced{{TableName: d.TableName, IDs: d.IDs, Newest: d.Newest}}
+}
+
+// stays says that rows are not the primary's now, as far as is known.
+func (d *difference) stays() bool { return d.Any() || d.Why != "" || d.Looked.IsZero() }
+
+// conditions are what a node is in for rows that differ, the gravest last.
+var conditions = []state.ID{state.RowsSurplus, state.RowsAlike, state.RowsDiffer}
+
+func (d *difference) gravity() int {
+	id := state.RowsDiffer
+	if d.Missing+d.Other == 0 && !d.More && d.Surplus > 0 {
+		id = state.RowsSurplus
+	} else if d.Alike {
+		id = state.RowsAlike
+	}
+	return slices.Index(conditions, id)
+}
+
+// due says that the rows are to be looked at.
+func (d *difference) due(now time.Time) bool {
+	pause := openAgain
+	switch {
+	case d.Soon:
+		pause = soonAgain
+	case !d.Mended.IsZero():
+		pause = mendedAgain
+	case d.Missing+d.Other == 0 && d.Surplus > 0:
+		pause = onlyAgain
+	}
+	return now.Sub(d.Looked.Time) >= pause || ahead(d.Looked)
+}
+
+// found takes up ranges that differed at the first look.
+func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
+	odd := map[watchdog.TableName]bool{}
+	found = slices.DeleteFunc(found, func(d compare.Difference) bool { // one range tells it of the whole table
+		again := odd[d.There.TableName]
+		odd[d.There.TableName] = again || otherTable(&d)
+		return again
+	})
+	sure, busy, err := c.Pinpoint(ctx, found)
+	if err != nil {
+		return err
+	}
+	traced, err := s.o.Server.Trace(ctx, tablesOf(sure))
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range busy {
+		if t := s.is.find(w.TableName); t != nil {
+			t.partly = writtenTo
+		}
+	}
+	for i := range sure {
+		s.is.note(&sure[i], traced)
+	}
+	return nil
+}
+
+func tablesOf(found []compare.Difference) (out []watchdog.TableName) {
+	for i := range found {
+		if name := found[i].There.TableName; !slices.Contains(out, name) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// otherTable says that this replica does not have the table, or with other columns.
+func otherTable(d *compare.Difference) bool {
+	return d.Here.Rows == -1 || d.Here.Shape != d.There.Shape
+}
+
+// note adds a range to what differs.
+func (s *stored) note(found *compare.Difference, traced []watchdog.Traced) {
+	name := found.There.TableName
+	t := s.find(name)
+	if t == nil { // dropped since
+		return
+	}
+	if otherTable(found) { // the census tells it
+		t.other = true
+		return
+	}
+	i := slices.IndexFunc(s.Differ, func(d *difference) bool { return d.TableName == name })
+	if i < 0 {
+		i = len(s.Differ)
+		s.Differ = append(s.Differ, &difference{TableDiffer: watchdog.TableDiffer{TableName: name, Since: state.StampOf(time.Now()), Also: []string{}}})
+	}
+	d := s.Differ[i]
+	if i := slices.IndexFunc(traced, func(t watchdog.Traced) bool { return t.TableName == name }); i >= 0 {
+		d.IDs, d.Newest = traced[i].IDs, traced[i].Newest
+	}
+	if !d.Pass.Equal(t.Began.Time) {
+		d.Pass, d.Ranges, d.More, d.Tries = t.Began, nil, false, 0
+	}
+	d.Looked, d.More = state.Stamp{}, d.More || len(d.Ranges) == maxRanges
+	if len(d.Ranges) < maxRanges {
+		d.Ranges = append(d.Ranges, found.Walk())
+	}
+}
+
+// pending are the differences that are to be judged now.
+func (s *Scanner) pending() (out []*difference) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	first, _ := s.unprovenTables() // which are compared before
+	for _, d := range s.is.Differ {
+		if !d.due(now) || slices.ContainsFunc(first, func(t *table) bool { return t.TableName == d.TableName }) {
+			continue
+		}
+		for _, r := range s.asked {
+			if r.removes && r.names(d.TableName) {
+				d.removes = r.by
+			}
+		}
+		out = append(out, d)
+	}
+	return out
+}
+
+// judge looks at rows that differ, and repairs those that may be.
+func (s *Scanner) judge(ctx context.Context, primary string) error {
+	var failed error
+	for _, d := range s.pending() {
+		now, err := s.examine(ctx, primary, *d)
+		if err != nil && (failed != nil || ctx.Err() != nil || errors.Is(err, watchdog.ErrNotPrimary)) {
+			return err // it is not this table's alone
+		}
+		if failed = err; err != nil {
+			s.o.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
+			now.Soon = true
+		}
+		s.mu.Lock()
+		if now == nil {
+			s.is.Differ = slices.DeleteFunc(s.is.Differ, func(o *difference) bool { return o == d })
+		} else {
+			now.Looked, now.removes = state.StampOf(time.Now()), ""
+			*d = *now
+		}
+		s.mu.Unlock()
+		if err := s.save(); err != nil {
+			return err
+		}
+	}
+	return failed
+}
+
+// idOf tells a row from all others.
+func idOf(t watchdog.TableName, key watchdog.Key) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", t.Schema, t.Table, key))
+	return hex.EncodeToString(sum[:8])
+}

@@ -1,0 +1,255 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/healing/rows/compare"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// examined is what is known of rows that differ, as of now.
+type examined struct {
+	node  string // named in advice, which is also shown on other hosts
+	rows  watchdog.RowsDiffer
+	parts []part
+	text  string      // both versions, as statements
+	also  []string    // other replicas that differ from it there
+	dark  string      // why it is not known whether others do
+	why   string      // the rows could not be read
+	again state.Stamp // when one of them was repaired before
+	set   Settings
+	// disputed says that the primary has crashed, and may be the one whose rows are wrong.
+	disputed bool
+}
+
+// part is a range that differs.
+type part struct {
+	watchdog.Walk
+	rows  watchdog.RowsDiffer
+	alike bool // another replica does not have the primary's rows there either
+}
+
+// wrong says that rows are missing, or have other values.
+func (p *part) wrong() bool { return p.rows.Missing+p.rows.Other > 0 }
+
+// sum adds up the parts that others have alike, or the rest.
+func (e *examined) sum(alike bool) (out watchdog.RowsDiffer) {
+	for _, p := range e.parts {
+		if p.alike == alike {
+			out = out.And(p.rows)
+		}
+	}
+	return out
+}
+
+// examine looks at the rows of a table that differed, and repairs them where that is right. What
+// is left of the difference is returned, nil where there is none any more.
+func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*difference, error) {
+	set := s.o.Settings()
+	if d.ExcludedBy(set.Exclude) != "" {
+		return nil, nil
+	}
+	c := compare.New(s.comparing(set, primary, compare.Options{}))
+	found, busy, err := c.Again(ctx, d.Ranges)
+	if errors.Is(err, watchdog.ErrOtherKey) { // altered since: they are looked for anew
+		return s.moved(ctx, &d, true)
+	}
+	if err != nil || len(found) == 0 && len(busy) > 0 {
+		return &d, err
+	}
+	if len(found) == 0 {
+		s.o.Logger.Info("rows match the primary", "table", d.String(), "again", !d.Mended.IsZero())
+		return s.moved(ctx, &d, false)
+	}
+	d.Ranges = compare.Walks(found)
+	now, err := s.settled(ctx, primary, c, d)
+	if len(busy) > 0 && err == nil { // of which nothing can be said yet
+		if now == nil {
+			now, d.Ranges = &d, nil
+		}
+		if now.Ranges, now.Soon = append(now.Ranges, busy...), true; now.Why == "" {
+			now.Why, now.Cure = writtenTo, "wait for resilver to check again"
+		}
+	}
+	return now, err
+}
+
+const writtenTo = "the rows were being modified during every check"
+
+// settled judges ranges that do differ.
+func (s *Scanner) settled(ctx context.Context, primary string, c *compare.Comparison, d difference) (*difference, error) {
+	if len(d.Ranges) <= maxAlone { // another replica may have others of the same range otherwise
+		found, _, err := c.Parts(ctx, d.Ranges, 1)
+		if err != nil {
+			return &d, err
+		}
+		d.Ranges = compare.Walks(found)
+	}
+	e := examined{node: s.o.Node, set: s.o.Settings(), disputed: s.o.AfterCrash().PrimaryUnverified}
+	if err := s.read(ctx, c, &d, &e); err != nil {
+		return &d, err
+	}
+	if !e.rows.Any() && e.dark == "" { // they were written meanwhile
+		return s.moved(ctx, &d, false)
+	}
+	if e.dark == "" && e.rows.Missing+e.rows.Other > 0 {
+		var err error
+		if e.also, e.dark, err = s.others(ctx, primary, e.parts); err != nil {
+			return &d, err
+		}
+	}
+	return s.decide(ctx, primary, &d, &e)
+}
+
+// maxAlone is how many ranges are parted into single rows.
+const maxAlone = 100
+
+// maxText bounds what is written down of rows that differ, in bytes.
+const maxText = 64 << 20
+
+// read has the rows of both sides.
+func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference, e *examined) error {
+	parted := false
+	for left := d.Ranges; len(left) > 0; {
+		batch, err := c.Fetch(ctx, left)
+		if errors.Is(err, watchdog.ErrTooLarge) && !parted { // of the first range: row by row
+			found, _, err := c.Parts(ctx, left[:1], 1)
+			if err != nil {
+				return err
+			}
+			left, parted = append(compare.Walks(found), left[1:]...), true
+			continue
+		}
+		if errors.Is(err, watchdog.ErrTooLarge) || errors.Is(err, watchdog.ErrNoRows) {
+			e.why = err.Error()
+			break
+		}
+		if errors.Is(err, watchdog.ErrTokenStale) {
+			e.dark = "the primary's sidecar runs an older release that cannot send rows"
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if batch.Ended == 0 || batch.Ended > len(left) {
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
+		}
+		parted = false
+		rows, text, err := s.o.Server.Hold(ctx, batch.Chunks)
+		if err != nil {
+			e.why = err.Error()
+			break
+		}
+		e.add(batch.Chunks, rows)
+		e.text += text
+		if left = left[batch.Ended:]; (e.over(d) || len(e.text) > maxText) && len(left) > 0 {
+			e.rows.More = true
+			break
+		}
+	}
+	e.rows.More = e.rows.More || d.More || e.why != ""
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range e.rows.Keys {
+		if m, there := s.is.Mended[idOf(d.TableName, key)]; there && m.At.After(e.again.Time) {
+			e.again = m.At
+		}
+	}
+	return nil
+}
+
+// deleteAdvice tells the operator how to remove extra rows without creating errant transactions.
+func (e *examined) deleteAdvice() string {
+	return "keep them, or delete them manually on " + e.node + " after SET sql_log_bin = 0"
+}
+
+// add takes up how rows of ranges differ.
+func (e *examined) add(chunks []watchdog.Chunk, rows []watchdog.RowsDiffer) {
+	for i, r := range rows {
+		c, keys := &chunks[i], append(e.rows.Keys, r.Keys...)
+		e.rows = e.rows.And(r)
+		e.rows.Keys = keys
+		e.parts = append(e.parts, part{Walk: watchdog.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true}, rows: r})
+	}
+}
+
+// surplus says what becomes of rows that only this replica has.
+func (e *examined) surplus(d *difference) (why, cure string) {
+	if cure = e.deleteAdvice(); !e.rows.Over(e.set.MaxRows) {
+		cure = "run `resilver scan --remove-surplus " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to delete them"
+	}
+	if d.Listed > 0 && e.rows.Unread == 0 {
+		cure = "to keep them on all nodes, take the statements in " + d.File + " on " + e.node + " and run them on the primary; or " + cure
+	}
+	return "the primary lacks these rows, which may be intentional", cure
+}
+
+// over says that these are more rows than are changed; those that stay do not count.
+func (e *examined) over(d *difference) bool {
+	rows := e.sum(false)
+	if rows.More = e.rows.More; d.removes == "" {
+		rows.Surplus = 0
+	}
+	return rows.Over(e.set.MaxRows)
+}
+
+// rebuildAdvice is the fix for differences that row repair cannot handle.
+func (e *examined) rebuildAdvice() string {
+	return "run `resilver rebuild` on " + e.node + " to clone all data again"
+}
+
+// alike says why rows stay that other replicas do not have as the primary either.
+func (e *examined) alike() (why, cure string) {
+	return "the same rows also differ from the primary on " + strings.Join(e.also, ", ") + ", so the primary may be wrong",
+		"correct the rows on the primary or, if the primary is right, " + e.rebuildAdvice()
+}
+
+// verdict says why rows are not repaired by themselves, and what ends that; empty: they are.
+// Soon: it passes.
+func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
+	mine := e.sum(false)
+	switch {
+	case e.disputed:
+		return "the primary crashed and may be the one that lost rows", "run `resilver status` to see the commands for choosing which node's rows to keep", true
+	case d.removes != "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && !e.over(d): // whatever others have
+		return "", "", false
+	case d.removes == "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && e.dark == "":
+		why, cure = e.surplus(d)
+		return why, cure, false
+	case len(e.also) > 0 && mine.Missing+mine.Other == 0 && (d.removes == "" || mine.Surplus == 0):
+		why, cure = e.alike()
+		return why, cure, false
+	case e.why != "":
+		return "row repair is not possible: " + e.why, e.rebuildAdvice(), false
+	case e.over(d):
+		return fmt.Sprintf("the differing rows are too many or too scattered for row repair (repair.max_rows: %d)", e.set.MaxRows), e.rebuildAdvice(), false
+	case !e.again.IsZero() && d.removes == "":
+		return fmt.Sprintf("the rows were repaired at %s and differ again: something is writing to %s", e.again, e.node), "stop those writes, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node, false
+	case e.dark != "":
+		return e.dark, "wait for resilver to check again; if a node is permanently gone, run `resilver node remove`", true
+	case d.removes != "":
+		return "", "", false
+	case !e.set.Heals:
+		return "policy.mode is observe", "run `resilver mode heal`, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to repair the rows immediately", false
+	}
+	return "", "", false
+}
+
+// left is what stays after a repair, and why.
+func (e *examined) left(d *difference) (rows watchdog.RowsDiffer, why, cure string) {
+	rows = e.sum(true)
+	if rows.Any() {
+		why, cure = e.alike()
+	}
+	if d.removes == "" {
+		if rows.Surplus = e.rows.Surplus; why == "" && rows.Surplus > 0 {
+			why, cure = e.surplus(d)
+		}
+	}
+	return rows, why, cure
+}

@@ -1,0 +1,142 @@
+package scan
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/healing/rows/compare/comparetest"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+var excluded = watchdog.LeftOut{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
+
+// setExclude is an operator's change of verify.exclude while the sidecar runs.
+func (m *model) setExclude(patterns ...string) {
+	m.change(func(comparetest.Rows) { m.set.Exclude = patterns })
+}
+
+// TestExcludedTables: whatever differs there stays as it is, and is neither told nor a reason,
+// whether it was excluded before or after; nor does anything wait for them after a repair. Once
+// they count again they are compared as others are.
+func TestExcludedTables(t *testing.T) {
+	for name, c := range map[string]struct {
+		every    time.Duration
+		repaired bool
+		known    bool // the difference, before the table is excluded
+		off      bool // nothing can be asked for then
+	}{
+		"compared by itself":            {every: 10 * time.Minute},
+		"found before":                  {every: 10 * time.Minute, known: true},
+		"found, and the primary is off": {every: 10 * time.Minute, known: true, off: true},
+		"after a repair":                {repaired: true},
+		"after one, found before":       {every: 10 * time.Minute, repaired: true, known: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+				m.change(func(here comparetest.Rows) {
+					here[7], here[100], m.set.Every, m.set.Heals = 5000, 1, c.every, false
+					delete(here, 8)
+					if !c.known {
+						m.set.Exclude = []string{"percona", "s.st*"}
+					}
+				})
+				before := maps.Clone(m.nodes["db2"][still])
+				if c.known {
+					later()
+					if d := s.Doubt(); d == nil || d.ID != state.RowsDiffer {
+						t.Fatalf("nothing was found: %+v", d)
+					}
+				}
+				m.change(func(comparetest.Rows) {
+					m.set.Heals, m.set.Exclude = true, []string{"percona", "s.st*"}
+					if c.off {
+						m.dark = "db1"
+					}
+					if c.repaired {
+						m.noteRepair()
+					}
+				})
+				later()
+				is := s.Status()
+				if !slices.Equal(is.LeftOut, []watchdog.LeftOut{excluded}) || len(is.Differ)+len(is.Failed)+len(is.Repaired) > 0 || is.Tables != 1 || s.Doubt() != nil {
+					t.Errorf("%+v, %+v", is, s.Doubt())
+				}
+				if d := s.Unproven(filepath.Join(m.dir, "data")); d != nil {
+					t.Errorf("it is still to be compared: %+v", d)
+				}
+				if !maps.Equal(before, m.nodes["db2"][still]) || len(m.history) > 0 {
+					t.Errorf("rows were changed: %+v", m.history)
+				}
+				m.change(func(comparetest.Rows) { m.set.Every, m.set.Exclude, m.dark = 10*time.Minute, nil, "" })
+				later()
+				m.equal(100)
+			})
+		})
+	}
+}
+
+// TestExcludedMeanwhile: a difference that is about to be repaired is let go of.
+func TestExcludedMeanwhile(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		m.change(func(here comparetest.Rows) { here[7], m.set.Every, m.set.Exclude = 5000, 0, []string{"s"} })
+		d := difference{TableDiffer: watchdog.TableDiffer{TableName: still}, Ranges: []watchdog.Walk{{TableName: still, Single: true}}}
+		if left, err := s.examine(t.Context(), "db1", d); left != nil || err != nil || m.nodes["db2"][still][7] != 5000 {
+			t.Errorf("%+v, %v", left, err)
+		}
+	})
+}
+
+// TestExcludedIsAskedFor: by its name it is refused, with the way out, and among all others it is
+// passed over; who waits for it while it is excluded waits no longer.
+func TestExcludedIsAskedFor(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		m.setExclude("s.st*")
+		err := s.Begin(t.Context(), []watchdog.TableName{hot, still}, true, "ana")
+		if no, is := err.(*Refusal); !is || no.Why != "cannot scan s.still: matches the verify.exclude pattern s.st*" || !strings.Contains(no.Cure, "resilver config verify.exclude") { //nolint:errorlint // by its contract
+			t.Errorf("%v", err)
+		}
+		m.change(func(here comparetest.Rows) { here[7] = 5000 })
+		if err := s.Begin(t.Context(), nil, true, "ana"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if is := s.Status(); is.Asked != 0 || m.nodes["db2"][still][7] != 5000 {
+			t.Errorf("%+v", is)
+		}
+		m.setExclude()
+		m.change(func(comparetest.Rows) { m.dark = "db1" })
+		time.Sleep(10 * time.Second)
+		m.change(func(comparetest.Rows) { m.dark = "" })
+		if err := s.Begin(t.Context(), []watchdog.TableName{still}, true, "ana"); err != nil {
+			t.Fatal(err)
+		}
+		m.setExclude("s")
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if is := s.Status(); is.Asked != 0 || len(is.LeftOut) != 2 || m.nodes["db2"][still][7] != 5000 {
+			t.Errorf("%+v", is)
+		}
+	})
+}
+
+// TestExcludedBeforeAStart: a later process goes by the settings that it finds.
+func TestExcludedBeforeAStart(t *testing.T) {
+	is := &stored{Mended: map[string]mended{}}
+	is.exclude([]string{"s.still"})
+	is.listed([]watchdog.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
+	for _, c := range []struct {
+		exclude []string
+		tables  int
+	}{{[]string{"s.still"}, 1}, {nil, 2}, {[]string{}, 2}, {[]string{"s"}, 0}, {[]string{"percona"}, 2}} {
+		if is.exclude(c.exclude); len(is.Tables) != c.tables || len(is.leftOut()) != 2-c.tables {
+			t.Errorf("%q: %+v, left out %+v", c.exclude, is.Tables, is.leftOut())
+		}
+	}
+}

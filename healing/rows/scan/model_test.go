@@ -1,0 +1,282 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rows/compare/comparetest"
+	"resilver/watchdog"
+	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// still is a table that nobody writes to, and hot one whose rows change all the time.
+var (
+	still = watchdog.TableName{Schema: "s", Table: "still"}
+	hot   = watchdog.TableName{Schema: "s", Table: "hot"}
+)
+
+// model is a primary, db1, and its replicas db2 and db3. The Scanner is db2's.
+type model struct {
+	mysqld.Repairer
+	watchdog.Leases
+	t        *testing.T
+	mu       sync.Mutex // an operator's question is asked beside the comparison
+	r        *rand.Rand
+	nodes    map[string]comparetest.Tables
+	position int
+	stopped  bool
+	dark     string // a node that does not answer
+	silent   bool   // the primary says nothing of a table
+	unread   bool   // it cannot be read there
+	anyCase  bool   // of names of tables is the same
+	holding  *watchdog.Holding
+	history  []watchdog.Record
+	set      Settings
+	dir      string
+	data     string
+	ids      comparetest.IDs // of db2's tables
+}
+
+func newModel(t *testing.T, seed uint64) *model {
+	m := &model{t: t, r: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]comparetest.Tables{}, dir: t.TempDir(), data: "d1", //nolint:gosec // cases to try, no secret
+		set: Settings{Every: 10 * time.Minute, MaxLag: time.Minute, Stall: time.Minute, MaxRows: 100, Heals: true}}
+	if err := os.MkdirAll(filepath.Join(m.dir, "data", "mysql"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	rows := comparetest.Rows{}
+	for key := range 60 {
+		rows[key+1] = m.r.IntN(1000)
+	}
+	for _, name := range []string{"db1", "db2", "db3"} {
+		m.nodes[name] = comparetest.Tables{still: maps.Clone(rows), hot: comparetest.Rows{1: 0, 2: 0}}
+	}
+	return m
+}
+
+// start is that of a sidecar; one ends with its context.
+func (m *model) start(ctx context.Context) *Scanner {
+	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, Data: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
+		Datadir: func() string { return filepath.Join(m.dir, "data") },
+		Seen:    func() state.Observation { return m.Observe(ctx) }, Fresh: time.Hour, Cluster: m, Leases: m, Server: m, Ask: m.ask, State: func(context.Context, string) (watchdog.PeerState, error) { return watchdog.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	go func() { _ = s.Run(ctx) }()
+	return s
+}
+
+func locked[T any](m *model, value *T) T {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return *value
+}
+
+// write changes a hot row, which replicas have at once: what the primary answered before is
+// another one.
+func (m *model) write() {
+	m.position++
+	key := 1 + m.r.IntN(2)
+	for name, t := range m.nodes {
+		if name != "db2" || !m.stopped {
+			t[hot][key] = m.position
+		}
+	}
+}
+
+func (m *model) ask(_ context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if order.Primary && node != "db1" {
+		return watchdog.Checksums{}, watchdog.ErrNotPrimary
+	}
+	if node == m.dark {
+		return watchdog.Checksums{}, fmt.Errorf("%s does not answer", node)
+	}
+	if m.r.IntN(3) > 0 {
+		m.write()
+	}
+	if i := slices.IndexFunc(order.Walks, func(w watchdog.Walk) bool { return m.unread && w.TableName == still }); i == 0 {
+		return watchdog.Checksums{}, errors.New("the table is marked as crashed")
+	} else if i > 0 {
+		order.Walks = order.Walks[:i]
+	}
+	out := m.nodes[node].Answer(order, 20, func() bool { return m.r.IntN(9) == 0 })
+	if m.silent {
+		out.Chunks = slices.DeleteFunc(out.Chunks, func(c watchdog.Chunk) bool { return c.TableName == still })
+	}
+	out.Position, out.Seconds, out.Bytes = strconv.Itoa(m.position), 0.1, 1000
+	return out, nil
+}
+
+func (m *model) View() state.View {
+	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
+	for name, source := range map[string]string{"db1": "", "db2": "db1", "db3": "db1"} {
+		v.Nodes[name] = state.NodeView{Alive: true, Heard: true, Report: modeltest.Server(name, source, "").Report}
+	}
+	return v
+}
+
+func (m *model) Publish(state.Report) {}
+
+// What is asked of db2's server.
+
+func (m *model) Observe(context.Context) state.Observation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
+}
+
+func (m *model) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
+}
+
+func (m *model) Sums(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.r.IntN(3) > 0 {
+		m.write()
+	}
+	return m.nodes["db2"].Sums(chunks), nil
+}
+
+func (m *model) Hold(_ context.Context, want []watchdog.Chunk) ([]watchdog.RowsDiffer, string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.nodes["db2"].Hold(want), "-- rows\n", nil
+}
+
+func (m *model) LastKey(_ context.Context, t watchdog.TableName) (watchdog.Key, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	keys := m.nodes["db2"][t].In(nil, nil)
+	return watchdog.Key{strconv.Itoa(keys[len(keys)-1])}, nil
+}
+
+// OnlyHere: a statement for each row.
+func (m *model) OnlyHere(_ context.Context, there []watchdog.Chunk, write func(int, string) error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range there {
+		has := map[int]bool{}
+		for _, row := range c.Data {
+			key, _ := comparetest.Row(row)
+			has[key] = true
+		}
+		for _, key := range m.nodes["db2"][c.TableName].In(c.After, c.Upto) {
+			if has[key] {
+				continue
+			}
+			if err := write(1, fmt.Sprintf("row %d\n", key)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *model) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ids.Trace(ctx, tables)
+}
+
+func (m *model) Find(ctx context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ids.Find(ctx, traced)
+}
+
+func (m *model) Openness(context.Context) (mysql.Openness, error) {
+	return mysql.Openness{ReadOnly: true, SuperReadOnly: true}, nil
+}
+
+func (m *model) CloseForRoot(context.Context) error { return nil }
+
+// ApplyTo: at first the replica is ahead.
+func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if was := m.stopped; !was {
+		m.stopped = true
+		m.write()
+		return mysql.ErrPosition
+	}
+	if position != strconv.Itoa(m.position) {
+		m.t.Errorf("it is sent to %s, the primary is at %d", position, m.position)
+	}
+	m.nodes["db2"][hot] = maps.Clone(m.nodes["db1"][hot])
+	return nil
+}
+
+func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (mysql.Mended, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.stopped || m.holding == nil {
+		m.t.Error("rows are repaired while the applier runs, or without the lease")
+	}
+	return m.nodes["db2"].Mend(want, surplus, record)
+}
+
+func (m *model) StartApplier(context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stopped = false
+	m.nodes["db2"][hot] = maps.Clone(m.nodes["db1"][hot])
+	return nil
+}
+
+// The lease, which db2 alone takes here.
+
+func (m *model) State() watchdog.LeaseState {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return watchdog.LeaseState{Lease: m.holding}
+}
+
+func (m *model) Acquire(_ context.Context, req watchdog.Request) (watchdog.Lease, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.holding != nil {
+		return nil, &watchdog.Refusal{Guard: "lease", Reason: "held"}
+	}
+	m.holding = &watchdog.Holding{Holder: "db2", ID: req.ID, Trigger: req.Trigger}
+	return m.lease(), nil
+}
+
+type held struct {
+	watchdog.Lease
+	m *model
+}
+
+func (m *model) lease() watchdog.Lease { return held{m: m} }
+
+func (h held) Token() uint64            { return 1 }
+func (h held) ClusterID() string        { return "c" }
+func (h held) Context() context.Context { return h.m.t.Context() }
+func (h held) Release(_ context.Context, rec watchdog.Record) error {
+	h.m.mu.Lock()
+	defer h.m.mu.Unlock()
+	h.m.holding, h.m.history = nil, append(h.m.history, rec)
+	return nil
+}
+
+func (m *model) Variables(context.Context, ...string) (map[string]string, error) {
+	if locked(m, &m.anyCase) {
+		return map[string]string{"lower_case_table_names": "1"}, nil
+	}
+	return map[string]string{"lower_case_table_names": "0"}, nil
+}

@@ -1,0 +1,135 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/sys/retry"
+)
+
+// otherLooks is how often another replica is asked: it may be behind, or ahead.
+const otherLooks = 8
+
+// others finds out which other replicas do not have the primary's rows either that are missing or
+// others here, and marks their parts; if that is not known of one, it says why.
+func (s *Scanner) others(ctx context.Context, primary string, parts []part) (also []string, dark string, err error) {
+	var ranges []watchdog.Walk
+	for _, p := range parts {
+		if p.wrong() {
+			ranges = append(ranges, p.Walk)
+		}
+	}
+	view := s.o.Cluster.View()
+	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
+		if name == primary || name == s.o.Node {
+			continue
+		}
+		left, err := s.differAt(ctx, primary, name, ranges)
+		alike := false
+		if err == nil && len(left) > 0 { // perhaps only in rows that are its own
+			alike, err = s.markAlike(ctx, primary, name, left, parts)
+		}
+		switch other := view.StateOf(name, primary, s.o.Fresh); {
+		case ctx.Err() != nil:
+			return nil, "", err
+		case errors.Is(err, errNoTable): // it says nothing of the rows
+		case err != nil:
+			dark = fmt.Sprintf("cannot determine whether the rows on %s match the primary: %s", name, err)
+		case alike && !other.InTime():
+			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because of its state: %s", name, other.Cause().Words())
+		case alike && other.Lag.Behind > s.o.Settings().MaxLag: // on purpose, too
+			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because it is %.0f s behind", name, other.Lag.Behind.Seconds())
+		case alike:
+			also = append(also, name)
+		}
+	}
+	return also, dark, nil
+}
+
+// differAt asks primary and node for the same ranges until they are the same, and returns those
+// that are not. One of an older release has sums of its own kind.
+func (s *Scanner) differAt(ctx context.Context, primary, node string, left []watchdog.Walk) ([]watchdog.Walk, error) {
+	for try := range otherLooks {
+		if err := retry.Wait(ctx, time.Duration(try)*200*time.Millisecond); err != nil {
+			return nil, err
+		}
+		var differ []watchdog.Walk
+		for ; len(left) > 0; left = left[min(maxTodo, len(left)):] {
+			some := left[:min(maxTodo, len(left))]
+			here, err := s.sums(ctx, node, watchdog.ChecksumOrder{Hash: watchdog.HashCRC}, some)
+			if err != nil {
+				return nil, err
+			}
+			there, err := s.sums(ctx, primary, watchdog.ChecksumOrder{Hash: here[0].Hash, Primary: true}, some)
+			if err != nil {
+				return nil, err
+			}
+			for i := range some {
+				if !there[i].Same(here[i]) {
+					differ = append(differ, some[i])
+				}
+			}
+		}
+		if left = differ; len(left) == 0 {
+			return nil, nil
+		}
+	}
+	return left, nil
+}
+
+// markAlike marks the parts of ranges of whose rows a node lacks some, too. Where they are too
+// large to be sent, ranges that differ are taken for that.
+func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []watchdog.Walk, parts []part) (any bool, err error) {
+	have, large := map[string]map[string]bool{}, false
+	for _, name := range []string{primary, node} {
+		chunks, err := s.sums(ctx, name, watchdog.ChecksumOrder{Data: true, Hash: watchdog.HashCRC, Primary: name == primary}, ranges)
+		if large = errors.Is(err, watchdog.ErrTooLarge) || errors.Is(err, watchdog.ErrNoRows); large {
+			break
+		}
+		if err != nil {
+			return false, err
+		}
+		have[name] = map[string]bool{}
+		for _, c := range chunks {
+			for _, row := range c.Data {
+				have[name][row.String()] = true
+			}
+		}
+	}
+	for i := range parts {
+		p := &parts[i]
+		same := func(w watchdog.Walk) bool { return slices.Equal(w.After, p.After) && slices.Equal(w.Upto, p.Upto) }
+		lacks := func(r watchdog.Row) bool { return have[primary][r.String()] && !have[node][r.String()] }
+		if slices.ContainsFunc(ranges, same) && (large || slices.ContainsFunc(p.rows.Rows, lacks)) {
+			p.alike, any = true, true
+		}
+	}
+	return any, nil
+}
+
+// errNoTable means that a node does not have the table, as one with replication filters.
+var errNoTable = errors.New("the table does not exist")
+
+// sums are those of ranges at a node, one each.
+func (s *Scanner) sums(ctx context.Context, node string, order watchdog.ChecksumOrder, ranges []watchdog.Walk) (out []watchdog.Chunk, err error) {
+	for i := range ranges {
+		ranges[i].Single = true
+	}
+	for len(out) < len(ranges) {
+		order.Walks, order.Later = ranges[len(out):], true
+		is, err := s.o.Ask(ctx, node, order)
+		if err != nil {
+			return nil, err
+		}
+		if is.Ended == 0 || is.Ended > len(ranges)-len(out) || len(is.Chunks) != is.Ended {
+			return nil, errNoTable
+		}
+		out = append(out, is.Chunks...)
+	}
+	return out, nil
+}

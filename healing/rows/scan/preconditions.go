@@ -1,0 +1,62 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+
+	"resilver/healing/rows/compare"
+	"resilver/healing/rows/repair"
+	"resilver/watchdog/state"
+)
+
+// off says why this node's rows are not compared, for as long as it is as it is; empty: they
+// are, if anything asks for it.
+func (s *Scanner) off() string {
+	obs := s.o.Seen()
+	switch is := state.Shown(obs); {
+	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary:
+		return s.o.Node + " is the primary; only replicas are scanned"
+	case obs.Source() == nil:
+		return s.o.Node + " is not a replica with exactly one source"
+	case is.Has(state.Filtered):
+		return s.o.Node + " has replication filters, so it is expected to differ from the primary"
+	case is.Has(state.Delayed):
+		return s.o.Node + " is a delayed replica, so it is expected to differ from the primary"
+	}
+	return ""
+}
+
+// primary is whom to compare with now, empty for nobody; an error says what it waits for.
+func (s *Scanner) primary() (string, error) {
+	if s.off() != "" {
+		return "", nil
+	}
+	role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
+	if role.Role != state.RoleReplica || role.Primary == "" {
+		return "", errors.New("the primary is not known")
+	}
+	if !state.Shown(s.o.Seen()).Replicates() {
+		return "", errors.New(s.o.Node + " is not replicating")
+	}
+	if s.o.Data() == "" {
+		return "", errors.New("the datadir of " + s.o.Node + " has not been identified yet")
+	}
+	return role.Primary, s.disturbs()
+}
+
+// disturbs is what a comparison would be in the way of.
+func (s *Scanner) disturbs() error {
+	if !s.o.Idle() {
+		return compare.ErrRebuilt
+	}
+	s.mu.Lock()
+	urgent := s.unproven != nil // until then no other node is copied from this one
+	s.mu.Unlock()
+	if l := s.o.Leases.State().InForce(); l != nil && !urgent {
+		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", l.Holder, l.Trigger)
+	}
+	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == state.HalfRepaired {
+		return errors.New(d.Detail())
+	}
+	return nil
+}

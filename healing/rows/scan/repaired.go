@@ -1,0 +1,202 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"resilver/healing/rows/compare"
+	"resilver/healing/rows/repair"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// unprovenAgain is how long a table is left alone that a repair has changed, and that could not
+// be compared.
+const unprovenAgain = time.Minute
+
+// repaired takes up the tables that a repair has left to be compared: they come before all
+// others, whatever scan.every is.
+func (s *Scanner) repaired(ctx context.Context) error {
+	dir := s.o.Datadir()
+	if dir == "" {
+		return nil
+	}
+	left, err := repair.Left(dir)
+	if err != nil {
+		return err
+	}
+	if left != nil && state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary { // its rows are the ones that count
+		err, left = left.Compared(), nil
+	}
+	var found, newer []watchdog.TableName
+	if left != nil {
+		if found, newer, err = s.o.Server.Find(ctx, left.Traced); err != nil {
+			return err
+		}
+		left.Tables = slices.Concat(found, newer)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newer = newer
+	if s.unproven = left; left == nil {
+		s.is.Unproven = nil
+		return err
+	}
+	if !slices.Equal(s.is.Unproven, found) { // rows may have come into a table behind its comparison
+		s.is.Unproven, s.is.Moved = found, state.StampOf(time.Now())
+	}
+	if s.is.Moved.After(left.At.Time) {
+		left.At = s.is.Moved
+	}
+	return err
+}
+
+// unprovenTables are those of a repair that were not compared since, and whether they are to be
+// tried now; with the lock. One that the primary does not have is no proof: it may have another
+// name there already.
+func (s *Scanner) unprovenTables() (left, now []*table) {
+	if s.unproven == nil {
+		return nil, nil
+	}
+	for _, name := range s.unproven.Tables {
+		if name.ExcludedBy(s.is.Exclude) != "" || slices.Contains(s.local, name) || slices.ContainsFunc(s.is.LeftOut, func(o watchdog.LeftOut) bool { return o.Table == name.String() }) {
+			continue
+		}
+		t := s.is.find(name)
+		if t == nil {
+			left = append(left, &table{TableName: name, Failed: "the primary has no table " + name.String(), other: true})
+			continue
+		}
+		if !t.Proven.Before(s.unproven.At.Time) && !ahead(t.Proven) && t.Failed == "" {
+			continue
+		}
+		if t.Began.Before(s.unproven.At.Time) {
+			t.After = nil
+		}
+		if left = append(left, t); time.Since(t.Aside.Time) > unprovenAgain || ahead(t.Aside) {
+			now = append(now, t)
+		}
+	}
+	return left, now
+}
+
+// absent says that the primary did not have a table in its last list which has, or may have, rows
+// of a repair; with the lock.
+func (s *Scanner) absent(tables []watchdog.TableName) bool {
+	return slices.ContainsFunc(tables, func(t watchdog.TableName) bool { return s.is.find(t) == nil && !slices.Contains(s.local, t) })
+}
+
+// localTables finds out which new tables only this replica has, and which so have no rows of a
+// repair that the primary knows: those that the primary does not have after they were seen here,
+// and that are still here once this replica has applied what the primary had by then.
+func (s *Scanner) localTables(ctx context.Context, primary string) error {
+	s.mu.Lock()
+	var here []watchdog.TableName
+	for _, t := range s.newer {
+		if s.unproven != nil && s.absent([]watchdog.TableName{t}) {
+			here, s.heard = append(here, t), time.Time{}
+		}
+	}
+	s.mu.Unlock()
+	if len(here) == 0 {
+		return nil
+	}
+	if err := s.list(ctx, primary); err != nil {
+		return err
+	}
+	o := s.comparing(s.o.Settings(), primary, compare.Options{})
+	now, err := o.Ask(ctx, watchdog.ChecksumOrder{Later: true}) // of no table
+	if err == nil {
+		err = o.Follow(ctx, now.Position)
+	}
+	if err == nil {
+		err = s.repaired(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range here {
+		if slices.Contains(s.newer, t) && s.is.find(t) == nil {
+			s.local = append(s.local, t)
+		}
+	}
+	return nil
+}
+
+// settle forgets a repair whose tables were compared: what differs of them is in the list.
+func (s *Scanner) settle(ctx context.Context) error {
+	if err := s.repaired(ctx); err != nil { // a table may have another name since its comparison
+		return err
+	}
+	s.mu.Lock()
+	left, _ := s.unprovenTables()
+	was := s.unproven
+	s.mu.Unlock()
+	if was == nil || len(left) > 0 {
+		return nil
+	}
+	if !s.o.Idle() {
+		return errors.New("another row repair is in progress")
+	}
+	if err := s.save(); err != nil { // before the note goes
+		return err
+	}
+	if err := was.Compared(); err != nil {
+		return err
+	}
+	s.o.Logger.Info("finished scanning the repaired tables", "tables", len(was.Tables))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unproven = nil
+	return nil
+}
+
+// moved ends a difference whose rows are not found to differ any more. Where they are in another
+// table now, as it was renamed or rebuilt, that one is compared like those of a repair.
+func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*difference, error) {
+	names, newer, err := s.o.Server.Find(ctx, d.traced())
+	if err != nil {
+		return d, err
+	}
+	names = append(names, newer...)
+	if !rebuilt { // without ids an older release has found it
+		names = slices.DeleteFunc(names, func(n watchdog.TableName) bool { return n == d.TableName || len(d.IDs) == 0 })
+	}
+	if len(names) == 0 {
+		return nil, nil //nolint:nilnil // nothing is left of it
+	}
+	if !s.o.Idle() {
+		return d, compare.ErrRebuilt
+	}
+	s.o.Logger.Info("the differing rows may have moved to another table", "table", d.String())
+	if err := repair.Leave(s.o.Datadir(), d.traced()); err != nil {
+		return d, err
+	}
+	return nil, nil //nolint:nilnil // it is found anew
+}
+
+// Unproven is the doubt in rows that were repaired in a datadir, and not compared since; nil for
+// none.
+func (s *Scanner) Unproven(dir string) *state.Condition {
+	d := repair.Doubt(dir)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d == nil || d.ID != state.RowsUnproven {
+		return d
+	}
+	why := s.why
+	if left, now := s.unprovenTables(); why == "" && len(left) > len(now) {
+		i := slices.IndexFunc(left, func(t *table) bool { return t.Failed != "" })
+		if why = left[max(i, 0)].Failed; left[max(i, 0)].other {
+			d.ID = state.RowsUnprovable
+		}
+	}
+	if why != "" {
+		d.Quoted += "; the scan is blocked: " + why
+	}
+	return d
+}

@@ -1,0 +1,305 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/rows/compare/comparetest"
+	"resilver/healing/rows/repair"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestOneRule: whatever rows are missing, others or too many, on this replica, on the other one
+// or on both, and at the primary: what this replica alone lacks or has otherwise is given the
+// primary's, and every other row is as it was. So it is after a repair, too, where nothing else
+// is compared by itself.
+func TestOneRule(t *testing.T) {
+	testtier.Integration(t)
+	for seed := range uint64(20) {
+		repaired := seed%2 == 0
+		scanned(t, seed, func(t *testing.T, m *model, s *Scanner) {
+			if repaired {
+				m.set.Every = 0
+			} else {
+				later()
+			}
+			defer func() {
+				if t.Failed() {
+					t.Logf("%+v \nhistory %+v", s.Status(), m.history)
+				}
+			}()
+			was := map[string]comparetest.Rows{}
+			m.change(func(comparetest.Rows) {
+				for _, node := range []string{"db2", "db2", "db3", "both", "db1"} {
+					for range m.r.IntN(4) {
+						m.damage(node)
+					}
+				}
+				for node := range m.nodes {
+					was[node] = maps.Clone(m.nodes[node][still])
+				}
+				if repaired {
+					m.noteRepair()
+				}
+			})
+			later()
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			here := m.nodes["db2"][still]
+			for key := range 200 {
+				at1, is1 := was["db1"][key]
+				at2, is2 := was["db2"][key]
+				at3, is3 := was["db3"][key]
+				alone := is1 && (!is2 || at2 != at1) && is3 && at3 == at1
+				want, wantIs := at2, is2
+				if alone {
+					want, wantIs = at1, true
+				}
+				if now, is := here[key]; is != wantIs || now != want {
+					t.Errorf("seed %d: row %d is %d (%t), want %d (%t); it was %d (%t), at the primary %d (%t), on db3 %d (%t)", seed, key, now, is, want, wantIs, at2, is2, at1, is1, at3, is3)
+				}
+			}
+			if !maps.Equal(was["db1"], m.nodes["db1"][still]) || !maps.Equal(was["db3"], m.nodes["db3"][still]) {
+				t.Errorf("seed %d: another node's rows were changed", seed)
+			}
+		})
+	}
+}
+
+// damage changes a row of a node, or of both replicas.
+func (m *model) damage(node string) {
+	key, value, kind := 1+m.r.IntN(60), 5000+m.r.IntN(3), m.r.IntN(3)
+	nodes := []string{node}
+	if node == "both" {
+		nodes = []string{"db2", "db3"}
+	}
+	for _, name := range nodes {
+		switch rows := m.nodes[name][still]; kind {
+		case 0:
+			delete(rows, key)
+		case 1:
+			rows[key] = value
+		default:
+			if name != "db1" {
+				rows[100+key] = value
+			}
+		}
+	}
+}
+
+// noteRepair leaves the note of a repair that has just ended.
+func (m *model) noteRepair() {
+	text := `{"version":2,"rebuild":"r1","since":"` + state.StampOf(time.Now()).String() + `","tables":[{"schema":"s","table":"still"}]}`
+	if err := datadir.NoteRepair(filepath.Join(m.dir, "data"), []byte(text)); err != nil {
+		m.t.Error(err)
+	}
+}
+
+// TestRepairedTablesAreProven: until they were compared, the node is in doubt; other nodes hold
+// the lease meanwhile.
+func TestRepairedTablesAreProven(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		dir := filepath.Join(m.dir, "data")
+		m.change(func(here comparetest.Rows) {
+			m.set.Every, m.dark, m.holding = 0, "db1", &watchdog.Holding{Holder: "db3"}
+			here[100] = 1
+			m.noteRepair()
+		})
+		later()
+		if d := s.Unproven(dir); d == nil || d.ID != state.RowsUnproven || !strings.Contains(d.Detail(), "db1 does not answer") {
+			t.Errorf("%+v", d)
+		}
+		m.change(func(comparetest.Rows) { m.dark = "" })
+		later()
+		if d, is := s.Unproven(dir), s.Status(); d != nil || len(is.Differ) != 1 || is.Differ[0].Surplus != 1 {
+			t.Errorf("%+v, %+v", d, is.Differ)
+		}
+		if d := s.Doubt(); d == nil || d.ID != state.RowsSurplus {
+			t.Errorf("%+v", d)
+		}
+		m.change(func(here comparetest.Rows) { m.holding = nil; delete(here, 7); delete(m.nodes["db3"][still], 7) })
+		if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
+			t.Fatal(err)
+		}
+		later()
+		if d := s.Doubt(); d == nil || d.ID != state.RowsAlike {
+			t.Errorf("%+v", d)
+		}
+	})
+}
+
+// TestNoteOfALaterTime: a clock that was put back since does not keep tables in doubt.
+func TestNoteOfALaterTime(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		dir := filepath.Join(m.dir, "data")
+		at := state.StampOf(time.Now().Add(time.Hour)).String()
+		if err := datadir.NoteRepair(dir, []byte(`{"version":2,"rebuild":"r1","since":"`+at+`","at":"`+at+`","tables":[{"schema":"s","table":"still"}]}`)); err != nil {
+			t.Fatal(err)
+		}
+		later()
+		if d := s.Unproven(dir); d != nil {
+			t.Errorf("%+v", d)
+		}
+	})
+}
+
+// TestKeepBeforeACopy: the rows that only this replica has are written down, and no others.
+func TestKeepBeforeACopy(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		m.change(func(here comparetest.Rows) { here[7], here[100], here[101] = 5000, 1, 2; delete(here, 8) })
+		later()
+		room := func(int64) error { return nil }
+		full := func(int64) error { return errors.New("no room") }
+		if kept, err := s.Keep(t.Context(), Keeping{Rebuild: "r0", Primary: "db1", Answers: true, Room: full}); err != nil || kept == nil || !strings.Contains(kept.Unread, "no room") {
+			t.Errorf("a heal waits for nothing: %+v, %v", kept, err)
+		}
+		for _, answers := range []bool{true, false} {
+			kept, err := s.Keep(t.Context(), Keeping{Rebuild: "r1", Primary: "db1", Answers: answers, Room: room})
+			if err != nil || kept == nil || kept.Rows != 2 || len(kept.Tables) != 1 {
+				t.Fatalf("answers %t: %+v, %v", answers, kept, err)
+			}
+			if text, err := os.ReadFile(kept.File); err != nil || answers && strings.Count(string(text), "row ") != 2 || !answers && !strings.Contains(string(text), "-- rows") {
+				t.Errorf("answers %t: %s, %v", answers, text, err)
+			}
+		}
+		m.change(func(here comparetest.Rows) { delete(here, 100); delete(here, 101) })
+		if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
+			t.Fatal(err)
+		}
+		later()
+		if kept, err := s.Keep(t.Context(), Keeping{Rebuild: "r2", Primary: "db1", Answers: true, Room: room}); kept != nil || err != nil {
+			t.Errorf("there is nothing: %+v, %v", kept, err)
+		}
+	})
+}
+
+// TestRowsAreFollowed: what a repair or a comparison has left to be done is done where the rows are
+// now, whatever has become of their table.
+func TestRowsAreFollowed(t *testing.T) {
+	old, other := watchdog.TableName{Schema: "s", Table: "old"}, watchdog.TableName{Schema: "archive", Table: "still_2026"}
+	for name, c := range map[string]struct {
+		ids   comparetest.IDs // afterwards
+		where watchdog.TableName
+	}{
+		"renamed":              {comparetest.IDs{old: 5, hot: 6}, old},
+		"rotated":              {comparetest.IDs{old: 5, hot: 6, still: 7}, old},
+		"rebuilt":              {comparetest.IDs{still: 7, hot: 6}, still},
+		"renamed, and rebuilt": {comparetest.IDs{still: 7, hot: 6, other: 8}, other},
+		"dropped":              {comparetest.IDs{hot: 6}, watchdog.TableName{}},
+		"dropped, and others":  {comparetest.IDs{hot: 6, {Schema: "s", Table: "only_here"}: 9}, watchdog.TableName{}},
+	} {
+		for _, repaired := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, repaired %t", name, repaired), func(t *testing.T) {
+				scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+					dir := filepath.Join(m.dir, "data")
+					alter := func() {
+						m.ids = c.ids
+						for _, tables := range m.nodes {
+							rows := tables[still]
+							delete(tables, still)
+							if _, is := c.ids[still]; is {
+								tables[still] = comparetest.Rows{}
+							}
+							if c.where.Table != "" {
+								tables[c.where] = rows
+							}
+						}
+					}
+					m.change(func(here comparetest.Rows) {
+						m.ids, m.set.Every, m.set.Heals = comparetest.IDs{still: 5, hot: 6}, 0, false
+						delete(here, 7)
+						if repaired {
+							if traced, err := m.ids.Trace(t.Context(), []watchdog.TableName{still}); err != nil || repair.Leave(dir, traced) != nil {
+								t.Error(err)
+							}
+							alter()
+						}
+					})
+					if !repaired {
+						if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
+							t.Fatal(err)
+						}
+						later()
+						if is := s.Status(); len(is.Differ) != 1 || is.Differ[0].TableName != still {
+							t.Fatalf("%+v", is)
+						}
+						m.change(func(comparetest.Rows) { alter() })
+					}
+					later()
+					want := []watchdog.TableName{}
+					if c.where.Table != "" {
+						want = append(want, c.where)
+					}
+					got := []watchdog.TableName{}
+					for _, d := range s.Status().Differ {
+						got = append(got, d.TableName)
+					}
+					if d := s.Unproven(dir); d != nil || !slices.Equal(got, want) {
+						t.Errorf("differ: %v, want %v; %+v", got, want, d)
+					}
+				})
+			})
+		}
+	}
+}
+
+// TestRemoveAfterARepair: an operator's word holds for a table of a repair, and waits for no
+// other one, which the primary may never have.
+func TestRemoveAfterARepair(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+		gone := watchdog.TableName{Schema: "s", Table: "gone"}
+		m.change(func(here comparetest.Rows) {
+			here[100] = 1
+			if err := repair.Leave(filepath.Join(m.dir, "data"), []watchdog.Traced{{TableName: still}, {TableName: gone}}); err != nil {
+				t.Error(err)
+			}
+		})
+		if err := s.Begin(t.Context(), nil, true, "ana"); err != nil {
+			t.Fatal(err)
+		}
+		later()
+		m.change(func(here comparetest.Rows) {
+			if _, is := here[100]; is {
+				t.Errorf("the row is there: %+v", s.is.Differ[0])
+			}
+		})
+		if is := s.Status(); is.Asked != 0 {
+			t.Errorf("somebody waits for %d tables", is.Asked)
+		}
+	})
+}
+
+// TestNoProofWithoutTheTable: rows in another kind of table, or in none, are not the primary's.
+func TestNoProofWithoutTheTable(t *testing.T) {
+	for name, c := range map[string]struct{ node, says string }{"not here": {"db2", otherColumns}, "not at the primary": {"db1", "the primary has no table"}} {
+		t.Run(name, func(t *testing.T) {
+			scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+				rows := comparetest.Rows(nil)
+				m.change(func(comparetest.Rows) {
+					rows = m.nodes[c.node][still]
+					delete(m.nodes[c.node], still)
+					m.noteRepair()
+				})
+				later()
+				if d := s.Unproven(filepath.Join(m.dir, "data")); d == nil || !strings.Contains(d.Detail(), c.says) {
+					t.Errorf("%+v", d)
+				}
+				m.change(func(comparetest.Rows) { m.nodes[c.node][still] = rows })
+				later()
+				if d := s.Unproven(filepath.Join(m.dir, "data")); d != nil {
+					t.Errorf("%+v", d)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,289 @@
+package scan
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rows/repair"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
+)
+
+// Settings are what an operator has configured; they may change at any time.
+type Settings struct {
+	Every   time.Duration // in which each table is compared once; 0: only when it is asked for
+	MaxRate int64         // bytes of tables in a second; 0: no bound
+	MaxLag  time.Duration // of replicas, beyond which it waits
+	Stall   time.Duration // without progress
+	MaxRows int           // that are repaired
+	Heals   bool          // rows are repaired, and not only reported
+	Exclude []string      // tables that are not compared: watchdog.TableName.ExcludedBy
+}
+
+// Server is what is asked of this node's server; see replica.Server.
+type Server interface {
+	mysqld.Repairer
+	Observe(ctx context.Context) state.Observation
+	GTIDSubtract(ctx context.Context, a, b string) (string, error)
+	Hold(ctx context.Context, want []watchdog.Chunk) ([]watchdog.RowsDiffer, string, error)
+	Variables(ctx context.Context, names ...string) (map[string]string, error)
+	StartApplier(ctx context.Context) error
+	LastKey(ctx context.Context, t watchdog.TableName) (watchdog.Key, error)
+	OnlyHere(ctx context.Context, there []watchdog.Chunk, write func(rows int, text string) error) error
+}
+
+// Options is what a Scanner needs.
+type Options struct {
+	Node     string
+	StateDir string
+	Settings func() Settings
+	Data     func() string            // tells this node's data from those that a rebuild brings
+	Datadir  func() string            // of the live server; empty: not known
+	Staging  string                   // rebuild.staging_dir
+	Idle     func() bool              // this node is not being rebuilt
+	Seen     func() state.Observation // the last look at this node's server
+	Fresh    time.Duration
+	Cluster  watchdog.Cluster
+	Leases   watchdog.Leases
+	Server   Server
+	// Ask asks a node for sums of its rows, or for the rows.
+	Ask func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
+	// State asks a node for its present state.
+	State func(ctx context.Context, node string) (watchdog.PeerState, error)
+	// AfterCrash is what crashes ask of the comparison now; it may be nil.
+	AfterCrash func() AfterCrash
+	// Failpoint is called at named points of a repair, for crash tests; it may be nil.
+	Failpoint func(point string)
+	Logger    *slog.Logger
+}
+
+// Scanner compares this node's rows with the primary's.
+type Scanner struct {
+	o Options
+
+	mu    sync.Mutex
+	is    *stored
+	asked []*request // by operators, the oldest first
+	// unproven is what a repair has left to be compared, nil for nothing.
+	unproven *repair.Unproven
+	// newer are those of its tables that only may have its rows, and local are tables of this
+	// replica alone.
+	newer, local []watchdog.TableName
+	// stopped says that an operator wants what he has asked for to end.
+	stopped bool
+	now     progress
+	pace    pace
+	why     string    // it does not go on
+	saved   time.Time // by the comparison alone
+	saving  sync.Mutex
+	heard   time.Time // when the primary's tables were last listed
+	holds   atomic.Bool
+	wake    chan struct{} // an operator waits
+
+	crash      AfterCrash // as it was last taken up,
+	crashAsked time.Time  // and when a comparison was last requested for it
+}
+
+// progress is that of the tables which are being compared.
+type progress struct {
+	todo  int
+	table string
+	bytes int64
+	done  int64
+}
+
+// New begins with what an earlier process kept.
+func New(o Options) (*Scanner, error) {
+	if o.Node == "" || o.StateDir == "" || o.Settings == nil || o.Data == nil || o.Datadir == nil || o.Idle == nil || o.Seen == nil || o.Cluster == nil ||
+		o.Leases == nil || o.Server == nil || o.Ask == nil || o.State == nil || o.Logger == nil {
+		return nil, errors.New("scan: a required dependency is missing")
+	}
+	if o.Failpoint == nil {
+		o.Failpoint = func(string) {}
+	}
+	if o.AfterCrash == nil {
+		o.AfterCrash = func() AfterCrash { return AfterCrash{} }
+	}
+	is, err := load(o.StateDir)
+	if err != nil {
+		o.Logger.Warn("cannot read the saved scan state; restarting the scan from the beginning", "error", err)
+	}
+	return &Scanner{o: o, is: is, wake: make(chan struct{}, 1)}, nil
+}
+
+const (
+	lookPace  = time.Second
+	againPace = 5 * time.Second // where it could not go on
+	saveEvery = 20 * time.Second
+	maxTodo   = 200 // tables in one go
+	// absentAgain is before the primary is asked again for a table that it did not have.
+	absentAgain = 10 * time.Second
+)
+
+// listing is how often the primary is asked which tables there are.
+func listing(every time.Duration) time.Duration {
+	if every == 0 {
+		return time.Hour
+	}
+	return min(time.Hour, every/10)
+}
+
+// Run compares until ctx ends.
+func (s *Scanner) Run(ctx context.Context) error {
+	for pause := lookPace; s.wait(ctx, retry.Beat(pause)); {
+		err := s.look(ctx)
+		s.mu.Lock()
+		why := ""
+		if pause = lookPace; err != nil && ctx.Err() == nil {
+			pause, why = againPace, err.Error()
+		}
+		if quote.News(&s.why, why) && why != "" {
+			s.o.Logger.Info("scan postponed", "reason", why)
+		}
+		s.mu.Unlock()
+	}
+	return s.save()
+}
+
+// place is where the live server's files are, and what is kept of them.
+func (s *Scanner) place() (datadir.Place, error) {
+	dir := s.o.Datadir()
+	if dir == "" {
+		return datadir.Place{}, errors.New("the server's datadir is not known yet")
+	}
+	return datadir.PlaceFor(dir, s.o.Staging)
+}
+
+func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-s.wake:
+	case <-time.After(pause):
+	}
+	return true
+}
+
+// look does what is due: tables to be compared, or rows that differ.
+func (s *Scanner) look(ctx context.Context) error {
+	if err := s.goOn(ctx); err != nil {
+		return err
+	}
+	if err := s.repaired(ctx); err != nil {
+		return err
+	}
+	s.begin()
+	s.requestAfterCrash()
+	if !s.wanted() {
+		return nil
+	}
+	if err := s.conclude(ctx); err != nil {
+		return err
+	}
+	primary, err := s.primary()
+	if err == nil && primary == "" && s.unproven != nil {
+		err = errors.New(s.off())
+	}
+	if err != nil || primary == "" {
+		return err
+	}
+	if err := s.list(ctx, primary); err != nil {
+		return err
+	}
+	if err := s.localTables(ctx, primary); err != nil {
+		return err
+	}
+	if err := s.settle(ctx); err != nil {
+		return err
+	}
+	for todo := s.todo(); len(todo) > 0; todo = s.todo() {
+		if err := s.compare(ctx, primary, todo); err != nil {
+			return err
+		}
+		if err := s.settle(ctx); err != nil {
+			return err
+		}
+		if err := s.judge(ctx, primary); err != nil || s.unproven != nil { // which is read anew before the next round
+			return err
+		}
+	}
+	return s.judge(ctx, primary)
+}
+
+// begin forgets what was found in other data, and in tables that are excluded by now.
+func (s *Scanner) begin() {
+	data, set := s.o.Data(), s.o.Settings()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if data != "" && s.is.Data != data {
+		s.is, s.heard = &stored{Version: stateVersion, Data: data, Since: state.StampOf(time.Now()), Mended: map[string]mended{}}, time.Time{}
+	}
+	s.exclude(set)
+}
+
+// exclude has verify.exclude count as it is now, and says whether it has changed; with the lock.
+func (s *Scanner) exclude(set Settings) bool {
+	if !s.is.exclude(set.Exclude) {
+		return false
+	}
+	for _, r := range s.asked {
+		maps.DeleteFunc(r.left, func(t watchdog.TableName, _ bool) bool { return t.ExcludedBy(set.Exclude) != "" })
+	}
+	return true
+}
+
+// list asks the primary which tables there are, now and then, and for each request.
+func (s *Scanner) list(ctx context.Context, primary string) error {
+	s.mu.Lock()
+	known := time.Since(s.heard) < listing(s.o.Settings().Every)
+	if s.unproven != nil {
+		known = known && s.heard.After(s.unproven.At.Time) && !(s.absent(s.unproven.Tables) && time.Since(s.heard) > absentAgain)
+	}
+	asked := slices.Clone(s.asked) // a later one may be about a table that was made meanwhile
+	for _, r := range asked {
+		known = known && r.listed
+	}
+	s.mu.Unlock()
+	if known {
+		return nil
+	}
+	all, err := s.o.Ask(ctx, primary, watchdog.ChecksumOrder{Tables: true})
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.is.listed(all.Tables, all.LeftOut)
+	s.heard, s.local = time.Now(), nil
+	for _, r := range asked {
+		r.take(s.is)
+	}
+	s.mu.Unlock()
+	return s.save()
+}
+
+// save keeps the state. The disk may take its time: others read it meanwhile.
+func (s *Scanner) save() error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.saved = time.Now()
+	s.mu.Lock()
+	text, err := json.Marshal(s.is)
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return statedir.Save(filepath.Join(s.o.StateDir, fileName), text)
+}

@@ -1,0 +1,75 @@
+package schemadiff
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Look holds a running replica against the primary.
+type Look struct {
+	Sets     gtids.Sets
+	Patience time.Duration // for the replica to have what the primary had
+	Primary  func(context.Context) (watchdog.Structure, error)
+	There    func(context.Context) (watchdog.Structure, error)
+	Observe  func(context.Context) (state.Observation, error) // the replica
+}
+
+// A lack is believed once so many looks in a row, with pauses, have found the
+// same: a table can be made again between two looks, exactly as it was.
+const (
+	looks     = 5
+	lookPause = time.Second
+)
+
+// Missing is what the replica lacks of what the primary had in a first look and
+// has still.
+func (l *Look) Missing(ctx context.Context, first watchdog.Structure) (missing []string, err error) {
+	for i := range looks {
+		if i > 0 {
+			if err := retry.Wait(ctx, lookPause); err != nil {
+				return nil, err
+			}
+		}
+		if err := l.caughtUp(ctx, first); err != nil {
+			return nil, err
+		}
+		there, err := l.There(ctx)
+		if err != nil || len(first.Missing(there)) == 0 {
+			return nil, err
+		}
+		later, err := l.Primary(ctx)
+		if err != nil {
+			return nil, err
+		}
+		now := first.Settled(later).Missing(there)
+		if i > 0 {
+			now = slices.DeleteFunc(now, func(what string) bool { return !slices.Contains(missing, what) })
+		}
+		if missing, first = now, later; len(missing) == 0 {
+			return nil, nil
+		}
+	}
+	return missing, nil
+}
+
+// caughtUp waits until the replica has all that the primary had executed.
+func (l *Look) caughtUp(ctx context.Context, first watchdog.Structure) error {
+	return retry.Until(ctx, l.Patience, 250*time.Millisecond, func() (bool, error) {
+		replica, err := l.Observe(ctx)
+		if err != nil {
+			return false, err
+		}
+		behind, err := l.Sets.GTIDBeyond(ctx, first.Executed, first.ServerID, replica)
+		if err == nil && behind != "" {
+			err = fmt.Errorf("the replica is behind the primary and lacks %s", gtids.Short(behind))
+		}
+		return err == nil, err
+	})
+}

@@ -1,0 +1,88 @@
+package schemadiff
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// follower is db2's view of a cluster whose primary changes.
+type follower struct {
+	watchdog.Cluster
+	mu      sync.Mutex // over all that a test changes while it is looked at
+	primary string
+}
+
+func (f *follower) View() state.View {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
+	for _, name := range []string{"db1", "db2", "db3"} {
+		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, ServerUUID: name, Reachable: true, Writable: name == f.primary}}
+		if !n.Writable {
+			n.Channels, n.SourceUUID = 1, f.primary
+		}
+		v.Nodes[name] = n
+	}
+	return v
+}
+
+// TestStraysAreLookedForRarely: once a replica follows another server, and then as seldom
+// as its tables are compared; while there are some, often enough to see them go.
+func TestStraysAreLookedForRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, looks := &follower{primary: "db1"}, 0
+		var has watchdog.Strays
+		var fails error
+		running := state.ThreadStatus{Running: state.ThreadRunning}
+		s, err := NewStrays(StraysOptions{Node: "db2", Every: func() time.Duration { return time.Hour }, Fresh: time.Minute, Data: func() string { return "d" }, Joins: func() string { return "" }, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
+			Seen: func() state.Observation {
+				cluster.mu.Lock()
+				defer cluster.mu.Unlock()
+				return state.Observation{Sources: []state.SourceStatus{{UUID: cluster.primary, Receiver: running, Applier: running}}}
+			},
+			Find: func(context.Context, state.View, watchdog.Strays) (watchdog.Strays, error) {
+				cluster.mu.Lock()
+				defer cluster.mu.Unlock()
+				looks++
+				return has, fails
+			}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = s.Run(t.Context()) }()
+		for _, c := range []struct {
+			name    string
+			happens func()
+			after   time.Duration
+			looks   int
+			doubted bool
+		}{
+			{"the first look", func() {}, 50 * time.Minute, 1, false},
+			{"another source, by which it has some", func() { cluster.primary, has = "db3", watchdog.Strays{GTIDs: "u2:1", What: []string{"a.b (1 row)"}} }, 10 * time.Second, 1, true},
+			{"nobody answers", func() { fails = errors.New("no answer") }, 10 * time.Minute, 9, true},
+			{"they were replayed", func() { fails, has = nil, watchdog.Strays{} }, 10 * time.Minute, 1, false},
+			{"without data", func() { has = watchdog.Strays{GTIDs: "u2:1", What: []string{"FLUSH"}, Harmless: true} }, time.Hour, 7, false},
+			{"it is the primary itself", func() { cluster.primary = "db2" }, time.Hour, 0, false},
+		} {
+			cluster.mu.Lock()
+			looks = 0
+			c.happens()
+			cluster.mu.Unlock()
+			time.Sleep(c.after)
+			synctest.Wait()
+			cluster.mu.Lock()
+			if d := s.Doubt(); (d != nil) != c.doubted || looks < c.looks || looks > 2*c.looks {
+				t.Errorf("%s: %d looks, doubt %+v", c.name, looks, d)
+			}
+			cluster.mu.Unlock()
+		}
+	})
+}

@@ -1,0 +1,51 @@
+package fence
+
+import (
+	"testing"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/watchdog/state"
+)
+
+func TestShutdownCountsAsFenced(t *testing.T) {
+	flowing := state.SemiSync{On: true, Clients: 2, Wants: 1}
+	stalled := state.SemiSync{On: true, Clients: 2, Wants: 1, Waiting: 3}
+	for name, c := range map[string]struct {
+		semiSync         state.SemiSync
+		drained, renewed bool
+		fenced, urgent   bool
+	}{
+		"isolated":        {semiSync: flowing},
+		"with quorum":     {semiSync: flowing, renewed: true, fenced: true},
+		"stalled commits": {semiSync: stalled, renewed: true, urgent: true},
+		"drained":         {semiSync: stalled, drained: true, fenced: true},
+		"asynchronous":    {fenced: true},
+	} {
+		var seen sights
+		for at := time.Second; at <= 2*time.Second; at += time.Second {
+			seen.add(sight{state.Observation{Reachable: true, SemiSync: c.semiSync}, at})
+		}
+		s, renewed := shutdown{drained: c.drained}, 2*time.Second
+		if s.observe(3*time.Second, renewed, time.Second, &seen) != c.drained {
+			t.Errorf("%s: only a drained server is fenced at the first probe", name)
+		}
+		if c.renewed {
+			renewed = 4 * time.Second
+		}
+		if fenced := s.observe(5*time.Second, renewed, time.Second, &seen); fenced != c.fenced || s.urgent != c.urgent {
+			t.Errorf("%s: fenced %t, urgent %t", name, fenced, s.urgent)
+		}
+	}
+}
+
+func TestDrainedMarkNamesOneProcess(t *testing.T) {
+	f, p := Files{Dir: t.TempDir()}, service.Identity{PID: 7, Ticks: 1}
+	slot := Slot{Until: time.Second}
+	if err := f.Write(true, slot); err != nil || f.Drained(p) {
+		t.Fatalf("drained without a mark: %v", err)
+	}
+	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(service.Identity{PID: 7, Ticks: 2}) || f.Read(true) != slot {
+		t.Errorf("the mark is wrong, or has changed a slot: %v", err)
+	}
+}

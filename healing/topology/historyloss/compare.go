@@ -1,0 +1,161 @@
+package historyloss
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+)
+
+// setsPace is how often sets are counted that only grow, as far as can be seen,
+// and askPace how often the primary is asked whose set is too long for gossip.
+const (
+	setsPace = 5 * time.Second
+	askPace  = 30 * time.Second
+)
+
+// compare holds what the primary has now against what is remembered, and
+// remembers what it has now where that is no less. Most looks are too soon after
+// another one, and judge nothing.
+func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *watchdog.Loss, judged bool, err error) {
+	was, now := w.is.Primary, sight{Node: n.Node, Server: n.ServerUUID, Executed: n.Executed, Log: n.Log}
+	if r := w.o.Leases.State().Primary; r.Names(n) {
+		now.Reign = r.Since.UnixMilli()
+	}
+	if was.Reign != 0 && now.Reign > was.Reign { // another was the primary in between, unseen: this one may have been rebuilt
+		was.Server = "earlier " + was.Server
+	}
+	if now.Log == "" && was.Server == now.Server {
+		now.Log = was.Log // not known just now
+	}
+	again := was.Server == now.Server && binlog.BegunAgain(was.Log, now.Log)
+	pace := setsPace
+	if now.Executed == "" {
+		pace = askPace
+	}
+	switch {
+	case was == now && own.Executed == w.is.Own && log == w.is.OwnLog:
+		return nil, true, nil
+	case was == now: // the primary is idle, but this node was rebuilt or is catching up
+		return nil, true, w.remember(now, own, log)
+	case !again && !w.ownOutdated(own, log) && time.Since(w.paced) < pace:
+		return nil, false, nil
+	}
+	w.paced = time.Now()
+	if now.Executed != "" && !again {
+		gone, err := w.o.Server.GTIDGone(ctx, was.Executed, now.Executed)
+		if err != nil {
+			return nil, false, err
+		}
+		if gone == "" {
+			return nil, true, w.remember(now, own, log)
+		}
+	}
+	return w.ask(ctx, was, now, own, log, again)
+}
+
+// ownOutdated reports that the remembered GTID set of this node is missing, or may describe the
+// data from before a rebuild. Until it is refreshed, holds cannot recognize a reset of the
+// primary's logs, so the refresh does not wait for the next regular comparison.
+func (w *Witness) ownOutdated(own state.Observation, log string) bool {
+	return own.Executed != "" && (w.is.Own == "" || w.is.OwnLog != log || own.StartedAt.Sub(w.ownStarted).Abs() > time.Second)
+}
+
+// ask has the primary itself confirm what its report says.
+func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation, log string, again bool) (found *watchdog.Loss, judged bool, err error) {
+	state, err := w.o.Peers.State(ctx, now.Node)
+	if err != nil {
+		return nil, false, err
+	}
+	is := state.Observation
+	if !is.Reachable || is.ServerUUID != now.Server {
+		return nil, false, errors.New("the primary is unreachable or has been replaced")
+	}
+	now.Executed = is.Executed
+	gone, err := w.o.Server.GTIDGone(ctx, was.Executed, is.Executed)
+	if err == nil && gone == "" && again { // a server that was rebuilt numbers its logs anew, too
+		gone, err = w.o.Server.GTIDSubtract(ctx, was.Executed, is.Purged)
+	}
+	if err == nil && !again { // a writer of long ago, whom this server never heard of, is no loss
+		gone, err = w.o.Server.GTIDBeyond(ctx, gone, 0, is)
+	}
+	holds := false
+	if err == nil && gone != "" {
+		holds, err = w.holds(ctx, gone, log, again, own, is)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	itself := was.Server == own.ServerUUID // it was the primary: what only it has is its own, and rejoining keeps it
+	if !holds || was.Server != now.Server && (w.o.Policy().Archives() || itself) {
+		return nil, true, w.remember(now, own, log)
+	}
+	if was.Server != now.Server { // it may still apply what it had received
+		if w.since.IsZero() {
+			w.since = time.Now()
+		}
+		if time.Since(w.since) < w.o.Policy().ErrantConfirm {
+			return nil, false, nil
+		}
+	}
+	w.since = time.Time{}
+	return lossOf(was, now, again, gone), true, nil
+}
+
+// remember takes in what the primary has now.
+func (w *Witness) remember(now sight, own state.Observation, log string) error {
+	w.since, w.ownStarted = time.Time{}, own.StartedAt
+	return w.change(func(t *testimony) { t.Primary, t.Own, t.OwnLog = now, own.Executed, log })
+}
+
+// holds says that this node has something of what the primary lost, or, where
+// its numbers are given again, something from before.
+func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, primary state.Observation) (bool, error) {
+	if primary.ServerUUID == own.ServerUUID {
+		return false, nil // the others tell, see told
+	}
+	executed, err := w.o.Server.Executed(ctx)
+	if err != nil {
+		return false, err
+	}
+	if again {
+		anew, err := w.o.Server.GTIDGone(ctx, w.is.Own, executed)
+		return executed != "" && w.is.Own != "" && anew == "" && !binlog.BegunAgain(w.is.OwnLog, log), err // or it was begun anew here as well
+	}
+	for _, src := range own.Sources { // a replica that lags has it still to execute
+		if executed, err = w.o.Server.GTIDUnion(ctx, executed, src.Retrieved); err != nil {
+			return false, err
+		}
+	}
+	beyond, err := w.o.Server.GTIDBeyond(ctx, executed, own.ServerID, primary)
+	if err != nil || beyond == "" {
+		return false, err
+	}
+	for _, pair := range [][2]string{{beyond, gone}, {gone, beyond}} {
+		rest, err := w.o.Server.GTIDSubtract(ctx, pair[0], pair[1])
+		if err != nil || rest != pair[0] {
+			return err == nil, err
+		}
+	}
+	return false, nil // only what was written here
+}
+
+func lossOf(was, now sight, again bool, gone string) *watchdog.Loss {
+	l := &watchdog.Loss{Primary: now.Node, GTIDs: gtids.Short(gone), Since: state.StampOf(time.Now())}
+	switch {
+	case again:
+		l.What, l.GTIDs = givenAgain(now.Node), ""
+	case was.Server == now.Server:
+		l.What = fmt.Sprintf("%s lost transactions that it had executed: it was restored from a backup, or lost its latest commits in a crash", now.Node)
+	case was.Node == now.Node:
+		l.What = fmt.Sprintf("%s was replaced by a different server instance", now.Node)
+	default:
+		l.What = fmt.Sprintf("%s replaced %s as primary before it had all transactions", now.Node, was.Node)
+	}
+	return l
+}

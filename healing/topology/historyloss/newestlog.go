@@ -1,0 +1,49 @@
+package historyloss
+
+import (
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog/mysql/binlog"
+)
+
+// NewestLog names the newest binary log of this node's server, for the memory of
+// the others' witnesses.
+type NewestLog struct {
+	Known mysqld.Memory
+
+	mu      sync.Mutex
+	changed time.Time // of the index that name was read by
+	name    string
+}
+
+// Name is empty where it is not known. It is asked for with every report, and
+// looks at the logs only where their index has changed.
+func (l *NewestLog) Name() string {
+	last, err := l.Known.Last()
+	index := last.Paths["log_bin_index"]
+	if err != nil || index == "" {
+		return ""
+	}
+	if !filepath.IsAbs(index) {
+		index = filepath.Join(last.Datadir, index)
+	}
+	info, err := os.Stat(index)
+	if err != nil {
+		return ""
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.name != "" && info.ModTime().Equal(l.changed) {
+		return l.name
+	}
+	l.name, err = binlog.Logs{Datadir: last.Datadir, Index: index, Basename: last.Paths["log_bin_basename"]}.Newest()
+	if err != nil {
+		l.name = ""
+	}
+	l.changed = info.ModTime()
+	return l.name
+}

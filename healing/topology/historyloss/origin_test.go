@@ -1,0 +1,76 @@
+package historyloss
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+)
+
+// TestNumbersGivenAgainUnseen: the primary's logs were reset before this sidecar first
+// looked at it, and it has more transactions than ever.
+func TestNumbersGivenAgainUnseen(t *testing.T) {
+	dir := t.TempDir()
+	log, err := os.ReadFile("../../../watchdog/mysql/rowlog/testdata/mariadb.000001")
+	if err == nil {
+		err = errors.Join(os.WriteFile(filepath.Join(dir, "binlog.000001"), log, 0o600),
+			os.WriteFile(filepath.Join(dir, "binlog.index"), []byte(filepath.Join(dir, "binlog.000001")+"\n"), 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	paths := map[string]string{"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index")}
+	own, err := binlog.LogsOf(dir, paths, "log_bin", false).First(t.Context(), func(gtid string) bool { return state.NewestOf(gtid, "server-id:1") != "" })
+	if err != nil || own.GTID == "" {
+		t.Fatal(own, err)
+	}
+	for name, c := range map[string]struct {
+		says  watchdog.Origin
+		err   error
+		lost  bool
+		again bool // it is asked for again
+	}{
+		"the same":                  {watchdog.Origin{GTID: own.GTID, At: own.At}, nil, false, false},
+		"another of that name":      {watchdog.Origin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
+		"it goes back less far":     {watchdog.Origin{GTID: "0-1-999999", At: 1}, nil, false, false},
+		"it has none yet":           {watchdog.Origin{}, nil, false, true},
+		"it does not answer":        {watchdog.Origin{}, errors.New("no answer"), false, true},
+		"its sidecar does not know": {watchdog.Origin{}, watchdog.ErrOlder, false, true},
+	} {
+		s := newScene(t)
+		s.paths, s.asked = paths, proof{}
+		asked := 0
+		s.made = func(gtid string) (watchdog.Origin, error) {
+			if asked++; gtid != own.GTID {
+				t.Errorf("%s: asked for %s", name, gtid)
+			}
+			return c.says, c.err
+		}
+		s.primary("db1", "server-id:1", "a1 a2 a3 a4", "", "binlog.000007@aa")
+		d := s.looks(t)
+		if lost := d != nil && d.ID == state.HistoryLost; lost != c.lost || asked != 1 {
+			t.Errorf("%s: %+v after %d questions", name, d, asked)
+		}
+		s.next = time.Time{}
+		if s.looks(t); asked > 1 != c.again {
+			t.Errorf("%s: asked %d times", name, asked)
+		}
+		if c.lost || c.again {
+			continue
+		}
+		s.next = time.Time{}
+		s.primary("db1", "server-id:1", "a1 a2 a3 a4 a5", "", "binlog.000008@ab")
+		if s.looks(t); asked != 1 {
+			t.Errorf("%s: asked again for a new log", name)
+		}
+		s.primary("db1", "server-id:1", "a1 a2 a3 a4 a5", "", "binlog.000001@ac")
+		if s.looks(t); asked != 2 {
+			t.Errorf("%s: not asked again for logs that were reset", name)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package historyloss
+
+import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+)
+
+// rebuild gives db2 a new data directory and new binary logs.
+func (s *scene) rebuild(t *testing.T) {
+	t.Helper()
+	file := filepath.Join(s.datadir, "ibdata1")
+	if err := os.Rename(file, file+".old"); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	self := s.view.Nodes["db2"]
+	self.Log = "binlog.000001@ee"
+	s.view.Nodes["db2"] = self
+}
+
+func TestResetAfterRebuild(t *testing.T) {
+	for name, executed := range map[string]string{"idle primary": "a1 a2 a3", "before the next regular comparison": "a1 a2 a3 a4"} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(t)
+			s.rebuild(t)
+			s.primary("db1", "u1", executed, "", "binlog.000007@aa")
+			s.paced = time.Now()
+			if err := s.look(t.Context()); err != nil || s.Doubt() != nil {
+				t.Fatal(err, s.Doubt())
+			}
+			s.primary("db1", "u1", "a1 a2 a3 a4 a5", "", "binlog.000001@bb")
+			if s.looks(t) == nil {
+				t.Error("the reset was not noticed")
+			}
+		})
+	}
+}
+
+// loggedAt is the time of every event that writeLog writes, in seconds.
+const loggedAt = 1790000000
+
+// writeLog writes a MariaDB binary log in which transaction 0-1-1 inserts row; with a nil row the
+// log is empty. It returns the server's paths.
+func writeLog(t *testing.T, dir string, row []byte) map[string]string {
+	t.Helper()
+	log := []byte("\xfebin")
+	event := func(kind byte, body []byte) {
+		head := make([]byte, 19)
+		binary.LittleEndian.PutUint32(head, loggedAt)
+		head[4], head[5] = kind, 1
+		binary.LittleEndian.PutUint32(head[9:], uint32(len(head)+len(body)))
+		log = append(append(log, head...), body...)
+	}
+	event(15, make([]byte, 80))
+	if row != nil {
+		event(162, append([]byte{1}, make([]byte, 12)...)) // GTID
+		event(19, make([]byte, 20))                        // table map
+		event(23, append([]byte{0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff}, row...))
+	}
+	base := filepath.Join(dir, "binlog")
+	for path, content := range map[string][]byte{base + ".000001": log, base + ".index": []byte(base + ".000001\n")} {
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return map[string]string{"log_bin_basename": base, "log_bin_index": base + ".index"}
+}
+
+func TestEmptyLogProvesNothing(t *testing.T) {
+	s, dir := newScene(t), t.TempDir()
+	s.paths, s.asked = writeLog(t, dir, nil), proof{}
+	s.made = func(gtid string) (watchdog.Origin, error) { return watchdog.Origin{GTID: gtid, At: 1}, nil }
+	s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000007@aa")
+	if d := s.looks(t); d != nil {
+		t.Fatalf("%+v", d)
+	}
+	writeLog(t, dir, []byte("old"))
+	if s.next = (time.Time{}); s.looks(t) == nil {
+		t.Error("the histories were not compared once the log had a transaction")
+	}
+}
+
+func TestResetWithinOneSecond(t *testing.T) {
+	for row, lost := range map[string]bool{"old": false, "new": true, "other layout": false} {
+		s, dir := newScene(t), t.TempDir()
+		s.paths, s.asked = writeLog(t, t.TempDir(), []byte("old")), proof{}
+		primary := binlog.LogsOf(dir, writeLog(t, dir, []byte(row)), "log_bin", false)
+		if !primary.BeganAt(loggedAt*1e6) || primary.BeganAt((loggedAt+1)*1e6) {
+			t.Fatal("wrong creation time of the log")
+		}
+		s.made = func(gtid string) (watchdog.Origin, error) {
+			digest, err := primary.Digest(t.Context(), gtid)
+			return watchdog.Origin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
+		}
+		s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000001@bb")
+		if d := s.looks(t); (d != nil) != lost {
+			t.Errorf("the primary inserted %q: %+v", row, d)
+		}
+	}
+}

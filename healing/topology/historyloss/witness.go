@@ -1,0 +1,271 @@
+package historyloss
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Options is what a Witness needs.
+type Options struct {
+	StateDir string
+	Node     string
+	Interval time.Duration // between two looks
+	Fresh    time.Duration // how old a report may be
+	// Policy says how long a difference to a new primary must last, and whether what that
+	// lacks is archived where a node that has it is rebuilt: then no operator has to decide.
+	Policy  func() watchdog.Policy
+	Known   mysqld.Memory // of this node's server
+	Server  Sets
+	Cluster watchdog.Cluster
+	Leases  interface{ State() watchdog.LeaseState }
+	Peers   watchdog.Peers
+	// Origin asks a node when a transaction of its binary logs was made.
+	Origin func(ctx context.Context, node, gtid string) (watchdog.Origin, error)
+	Logger *slog.Logger
+}
+
+// Sets counts GTID sets by this node's server.
+type Sets interface {
+	GTIDSubtract(ctx context.Context, a, b string) (string, error)
+	GTIDUnion(ctx context.Context, a, b string) (string, error)
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	// GTIDGone is what a server no longer has of what it had.
+	GTIDGone(ctx context.Context, was, now string) (string, error)
+	Executed(ctx context.Context) (string, error)
+}
+
+// Witness remembers, in state_dir/witness.json, what the primary had executed,
+// and notices where a primary has less than that: its logs were reset, it was
+// restored from a backup, it lost its last second in a crash, or a replica that
+// lagged took its place. Replication may go on without an error then, past
+// transactions that have the numbers of others.
+//
+// Not noticed is a primary that writes as much as it has lost before the next look, in the same logs.
+type Witness struct {
+	o Options
+
+	mu      sync.Mutex
+	is      testimony
+	primary string // the present one
+
+	paced time.Time // when sets were counted last
+	alone time.Time // since when no other node has what this primary lost
+	saved time.Time // when it was written down last
+	since time.Time // when a difference to a new primary was first seen
+
+	ownStarted time.Time // the start of the mysqld process from which is.Own was read
+
+	// See otherHistory: what was asked for last, whether that is settled, else when it is
+	// asked for next, and the pause after that.
+	asked  proof
+	proven bool
+	next   time.Time
+	pause  time.Duration
+}
+
+// New begins with what an earlier process kept.
+func New(o Options) (*Witness, error) {
+	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.Known == nil || o.Server == nil || o.Cluster == nil || o.Leases == nil || o.Peers == nil || o.Origin == nil || o.Logger == nil {
+		return nil, errors.New("witness: a required dependency is missing")
+	}
+	is, err := loadTestimony(o.StateDir)
+	if err != nil {
+		// As if it had seen nothing: what is seen from now on is remembered.
+		o.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
+	}
+	return &Witness{o: o, is: is}, nil
+}
+
+// Run looks until ctx ends.
+func (w *Witness) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.Beat(w.o.Interval)) == nil {
+		if err := w.look(ctx); err != nil && ctx.Err() == nil {
+			w.o.Logger.Debug("cannot check the primary's GTID history", "error", err)
+		}
+	}
+	return nil
+}
+
+// Doubt is what follows for this node's data, nil for nothing.
+func (w *Witness) Doubt() *state.Condition {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if l := w.is.loss(); l != nil {
+		return l.Doubt(w.primary)
+	}
+	return nil
+}
+
+// Data tells this node's data from those that a rebuild brings.
+func (w *Witness) Data() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.is.Data
+}
+
+// look is one look at the primary. An operator's decision is taken up after it:
+// it may be about what is only noticed now.
+func (w *Witness) look(ctx context.Context) error {
+	last, err := w.o.Known.Last()
+	if err != nil || last.Datadir == "" || !w.noteData(last) {
+		return err
+	}
+	view := w.o.Cluster.View()
+	name := state.RoleOf(view, w.o.Node, w.o.Fresh).Primary
+	n, known := view.Nodes[name]
+	if !known || !n.Fresh(w.o.Fresh) || !n.Reachable {
+		return nil
+	}
+	w.mu.Lock()
+	w.primary = name
+	w.mu.Unlock()
+	log := view.Nodes[w.o.Node].Log
+	if name == w.o.Node {
+		if err := errors.Join(w.told(view), w.settled(last.Datadir)); err != nil {
+			return err
+		}
+	}
+	if l := w.is.loss(); l != nil {
+		if err := w.rebased(ctx, l, log); err != nil {
+			return err
+		}
+		return w.decided()
+	}
+	found, judged := w.otherHistory(ctx, n, last), true
+	if found == nil {
+		found, judged, err = w.compare(ctx, n, last.Observation, log)
+	}
+	if err != nil || !judged {
+		return err
+	}
+	if found != nil {
+		w.o.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.What, "lacks", found.GTIDs)
+		own, err := w.o.Server.Executed(ctx)
+		if err == nil {
+			err = w.change(func(t *testimony) { t.Losses[t.Data], t.Own, t.OwnLog = *found, own, log })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return w.decided()
+}
+
+// goneForGood is how long no node may have what a primary lost before it counts as
+// lost.
+const goneForGood = 2 * time.Minute
+
+// told takes the others' word for what this node, the primary, has lost: its own
+// memory went with it. It matters once another node takes its place.
+func (w *Witness) told(view state.View) error {
+	var holders []string
+	all, decided := true, state.Stamp{}
+	if a := w.o.Leases.State().Accepted; a != nil {
+		decided = a.At
+	}
+	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
+		n := view.Nodes[name]
+		if name == w.o.Node {
+			continue
+		}
+		all = all && n.Fresh(w.o.Fresh) && n.Reachable
+		if view.StateOf(name, w.o.Node, w.o.Fresh).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
+			holders = append(holders, name)
+		}
+	}
+	l := w.is.loss()
+	if !all || len(holders) > 0 || l == nil || l.Primary != w.o.Node {
+		w.alone = time.Time{}
+	} else if w.alone.IsZero() {
+		w.alone = time.Now()
+	}
+	switch {
+	case l == nil && len(holders) > 0:
+		return w.change(func(t *testimony) {
+			t.Losses[t.Data] = watchdog.Loss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
+				What: fmt.Sprintf("%s lost transactions that %s may still have", w.o.Node, strings.Join(holders, " and "))}
+		})
+	case !w.alone.IsZero() && time.Since(w.alone) > goneForGood:
+		return w.change(func(t *testimony) { delete(t.Losses, t.Data) })
+	}
+	return nil
+}
+
+// settled ends the doubt that a repair has left in the data of this node, which was made the
+// primary in the middle of it, once an operator has said that they count.
+func (w *Witness) settled(dir string) error {
+	a := w.o.Leases.State().Accepted
+	if a == nil || a.Node != w.o.Node {
+		return nil
+	}
+	ended, err := datadir.ForgetRepairBefore(dir, a.At.Time)
+	if ended {
+		w.o.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", a.By)
+	}
+	return err
+}
+
+// noteData takes up which data this node has; false where that is not known.
+func (w *Witness) noteData(last mysqld.Last) bool {
+	data := last.Data()
+	if data != "" && data != w.is.Data {
+		return w.change(func(t *testimony) { t.Data, t.Own, t.OwnLog = data, "", "" }) == nil
+	}
+	return data != ""
+}
+
+// decided takes up an operator's decision.
+func (w *Witness) decided() error {
+	a := w.o.Leases.State().Accepted
+	if a == nil || a.At == w.is.Accepted {
+		return nil
+	}
+	return w.change(func(t *testimony) {
+		t.Accepted, t.Primary = a.At, sight{}
+		l, lost := t.Losses[t.Data]
+		switch {
+		case !lost:
+		case a.Node == w.o.Node:
+			delete(t.Losses, t.Data)
+		default:
+			l.Settled = a.String()
+			t.Losses[t.Data] = l
+		}
+	})
+}
+
+// rebased forgets a loss of another node where this one's own history was begun
+// anew by hand since: it was seen to.
+func (w *Witness) rebased(ctx context.Context, l *watchdog.Loss, log string) error {
+	anew := binlog.BegunAgain(w.is.OwnLog, log)
+	if l.Primary == w.o.Node || !anew && time.Since(w.paced) < setsPace {
+		return nil
+	}
+	w.paced = time.Now()
+	now, err := w.o.Server.Executed(ctx)
+	if err != nil {
+		return err
+	}
+	gone, err := w.o.Server.GTIDGone(ctx, w.is.Own, now)
+	if err != nil || gone == "" && !anew {
+		return err
+	}
+	return w.change(func(t *testimony) {
+		t.Primary, t.Own, t.OwnLog = sight{}, now, log
+		delete(t.Losses, t.Data)
+	})
+}

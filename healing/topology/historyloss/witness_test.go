@@ -1,0 +1,294 @@
+package historyloss
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// words are sets of transactions, each a word.
+type words struct{ executed string }
+
+func (words) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+	have := strings.Fields(b)
+	return strings.Join(slices.DeleteFunc(strings.Fields(a), func(w string) bool { return slices.Contains(have, w) }), " "), nil
+}
+
+func (words) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	return strings.TrimSpace(a + " " + b), nil
+}
+
+func (s words) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+	return s.GTIDSubtract(ctx, set, primary.Executed)
+}
+
+func (s words) GTIDGone(ctx context.Context, was, now string) (string, error) {
+	return s.GTIDSubtract(ctx, was, now)
+}
+
+func (s *words) Executed(context.Context) (string, error) { return s.executed, nil }
+
+// scene is db2's witness, in a cluster of which the test says what db1 and db3 are.
+type scene struct {
+	*Witness
+	own     *words
+	view    state.View
+	state   watchdog.PeerState
+	leases  watchdog.LeaseState
+	datadir string
+	relayed string // received, and not executed yet
+	paths   map[string]string
+	made    func(gtid string) (watchdog.Origin, error) // what the primary says; nil: nobody is asked
+}
+
+func (s *scene) View() state.View { return s.view }
+
+func (s *scene) Publish(state.Report) {}
+
+func (s *scene) State() watchdog.LeaseState { return s.leases }
+
+func (s *scene) Last() (mysqld.Last, error) {
+	obs := state.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
+	return mysqld.Last{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
+}
+
+type peerOf struct {
+	watchdog.Peers
+	s *scene
+}
+
+func (p peerOf) State(context.Context, string) (watchdog.PeerState, error) { return p.s.state, nil }
+
+func newScene(t *testing.T) *scene {
+	t.Helper()
+	s := &scene{own: &words{"a1 a2 a3"}, datadir: t.TempDir()}
+	if err := os.WriteFile(filepath.Join(s.datadir, "ibdata1"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.view = state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
+	for i, name := range []string{"db1", "db2", "db3"} {
+		n := state.NodeView{Alive: true, Heard: true}
+		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: "u" + string(rune('1'+i)), Channels: 1, SourceUUID: "u1"}
+		s.view.Nodes[name] = n
+	}
+	s.primary("db1", "u1", "a1 a2 a3", "", "binlog.000007@aa")
+	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, Fresh: time.Minute, Policy: func() watchdog.Policy { return watchdog.Policy{} },
+		Known: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (watchdog.Origin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Witness = w
+	s.looks(t)
+	return s
+}
+
+// primary makes a node the one that the others follow.
+func (s *scene) primary(node, server, executed, purged, log string) {
+	for name, n := range s.view.Nodes {
+		n.Channels, n.SourceUUID, n.Writable = 1, server, false
+		if name == node {
+			n.Channels, n.SourceUUID, n.Writable = 0, "", true
+			n.ServerUUID, n.Executed, n.Log = server, executed, log
+		}
+		s.view.Nodes[name] = n
+	}
+	s.state = watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
+}
+
+func (s *scene) looks(t *testing.T) *state.Condition {
+	t.Helper()
+	s.paced = time.Time{}
+	if err := s.look(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return s.Doubt()
+}
+
+func TestWitnessNoticesLostHistory(t *testing.T) {
+	cases := []struct {
+		name   string
+		own    string // what db2 has executed then
+		change func(*scene)
+		want   string // empty: nothing is lost
+	}{
+		{"more transactions", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab") }, ""},
+		{"logs reset", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1", "", "binlog.000001@bb") }, "logs were reset"},
+		{"logs reset, and all numbers given again", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }, "logs were reset"},
+		{"logs reset here as well", "a1", func(s *scene) { s.primary("db1", "u1", "a1", "", "binlog.000001@bb") }, ""},
+		{"rebuilt while it was a replica", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "a1 a2 a3", "binlog.000001@bb") }, ""},
+		{"its last second", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "lost transactions that it had executed"},
+		{"its last second, which never came here", "a1 a2", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, ""},
+		{"its last second, received and not executed yet", "a1 a2", func(s *scene) { s.relayed = "a3"; s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "lost transactions that it had executed"},
+		{"restored as another server", "a1 a2 a3", func(s *scene) { s.primary("db1", "u9", "a1", "", "binlog.000001@bb") }, "a different server instance"},
+		{"a failover", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 a2 a3", "", "binlog.000002@cc") }, ""},
+		{"a failover to a replica that lagged", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 c1", "", "binlog.000002@cc") }, "db3 replaced db1 as primary"},
+		{"a stray write here", "a1 a2 a3 b1", func(s *scene) { s.primary("db3", "u3", "a1 a2 a3", "", "binlog.000002@cc") }, ""},
+	}
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) {
+			s := newScene(t)
+			c.change(s)
+			s.own.executed = c.own
+			d := s.looks(t)
+			if (d == nil) != (c.want == "") || d != nil && !strings.Contains(d.Detail(), c.want) {
+				t.Fatalf("%+v, want %q", d, c.want)
+			}
+			if d == nil {
+				return
+			}
+			// Later the primary has more than ever: that mends nothing.
+			s.primary("db1", "u1", "a1 a2 a3 a4 a5", "", "binlog.000009@dd")
+			if s.looks(t) == nil {
+				t.Error("forgotten")
+			}
+		})
+	}
+}
+
+func TestOperatorAcceptsAHistory(t *testing.T) {
+	lose := func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }
+	s := newScene(t)
+	lose(s)
+	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
+	// Decided before it was noticed here: noticed all the same.
+	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
+		t.Fatalf("%+v", d)
+	}
+	again, err := New(s.o)
+	if err != nil || again.Doubt() == nil {
+		t.Fatalf("after a restart: %v, %v", again, err)
+	}
+	// The rebuild brings other data, and a rollback the old ones.
+	old := filepath.Join(s.datadir, "ibdata1")
+	if err := os.Rename(old, old+".old"); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(old, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if d := s.looks(t); d != nil {
+		t.Errorf("rebuilt, and %+v", d)
+	}
+	if err := os.Rename(old+".old", old); err != nil {
+		t.Fatal(err)
+	}
+	if d := s.looks(t); d == nil {
+		t.Error("a rollback makes these data good")
+	}
+
+	s = newScene(t)
+	lose(s)
+	s.looks(t)
+	s.leases.Accepted = &watchdog.Accepted{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
+	if d := s.looks(t); d != nil {
+		t.Errorf("accepted, and %+v", d)
+	}
+}
+
+// What this node lost as the primary, the others tell: in doubt once another one
+// takes its place, and forgotten where nobody has it.
+func TestPrimaryIsToldWhatItLost(t *testing.T) {
+	s := newScene(t)
+	says := func(reason state.ID) {
+		for _, name := range []string{"db1", "db3"} {
+			n := s.view.Nodes[name]
+			n.Reason, n.Since = reason, state.StampOf(time.Now())
+			s.view.Nodes[name] = n
+		}
+	}
+	s.primary("db2", "u2", "a1 a2 a3", "", "binlog.000002@cc")
+	if d := s.looks(t); d != nil {
+		t.Fatalf("%+v", d)
+	}
+	says(state.HistoryLost)
+	if d := s.looks(t); d == nil || !strings.Contains(d.Cure(), "`resilver accept db2`") {
+		t.Fatalf("%+v", d)
+	}
+	says("")
+	if s.looks(t) == nil {
+		t.Error("forgotten at once")
+	}
+	s.alone = time.Now().Add(-goneForGood - time.Second)
+	if d := s.looks(t); d != nil {
+		t.Errorf("nobody has it, and %+v", d)
+	}
+
+	says(state.HistoryLost)
+	s.looks(t)
+	s.primary("db3", "u3", "a1 a2 a3 a4", "", "binlog.000002@cc")
+	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Cure(), "`resilver accept db3`") {
+		t.Errorf("another primary: %+v", d)
+	}
+	s.leases.Accepted = &watchdog.Accepted{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
+	if d := s.looks(t); d == nil || d.ID != state.OtherHistory {
+		t.Errorf("the other one is accepted: %+v", d)
+	}
+}
+
+// A replica that is reset by hand after its primary has nothing more to lose,
+// though it soon has more transactions than before.
+func TestResetHereToo(t *testing.T) {
+	s := newScene(t)
+	self := s.view.Nodes["db2"]
+	self.Log = "binlog.000004@aa"
+	s.view.Nodes["db2"] = self
+	s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab")
+	s.looks(t)
+	s.primary("db1", "u1", "a1", "", "binlog.000001@bb")
+	if s.looks(t) == nil {
+		t.Fatal("not noticed")
+	}
+	self = s.view.Nodes["db2"]
+	self.Log, s.own.executed = "binlog.000001@bc", "a1 a2 a3 a4 a5"
+	s.view.Nodes["db2"] = self
+	if s.looks(t); s.looks(t) != nil {
+		t.Error("still in doubt")
+	}
+}
+
+// TestPrimaryOnceMore: it was replaced, rebuilt and promoted again while this node did not look. On MariaDB it
+// is the same server by its id, with logs that have begun anew.
+func TestPrimaryOnceMore(t *testing.T) {
+	for between, lost := range map[time.Duration]bool{0: true, time.Minute: false} {
+		s, since := newScene(t), time.Now()
+		s.leases.Primary = &state.PrimaryRecord{Node: "db1", Server: "u1", Since: state.StampOf(since)}
+		s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab")
+		s.looks(t)
+		s.leases.Primary.Since = state.StampOf(since.Add(between))
+		s.primary("db1", "u1", "a1 a2 a3 a4 b1 a5", "b1", "binlog.000001@bb")
+		if doubt := s.looks(t); (doubt != nil) != lost {
+			t.Errorf("recorded again after %s: %+v", between, doubt)
+		}
+	}
+}
+
+// TestAcceptedInTheMiddleOfARepair: a primary is in doubt until an operator says that its
+// data count, and only if that is said of this node.
+func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
+	s := newScene(t)
+	if err := datadir.NoteRepair(s.datadir, []byte("{}")); err != nil {
+		t.Fatal(err)
+	}
+	later := state.StampOf(time.Now().Add(time.Minute))
+	for _, c := range []struct {
+		primary, accepted string
+		ends              bool
+	}{{"db1", "db1", false}, {"db1", "db2", false}, {"db2", "db1", false}, {"db2", "db2", true}} {
+		s.primary(c.primary, "u"+c.primary[2:], "a1 a2 a3", "", "binlog.000007@aa")
+		s.leases.Accepted = &watchdog.Accepted{Node: c.accepted, By: "ann", At: later}
+		s.looks(t)
+		if note, err := datadir.RepairNote(s.datadir); err != nil || (note == nil) != c.ends {
+			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, note, err)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package recovery
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+var (
+	now     = time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
+	crashed = mysqld.Crash{Data: "1:1", Noticed: state.StampOf(now.Add(-time.Minute)), Setting: "sync_binlog=0"}
+)
+
+// factsAt describes a cluster with db1 as its primary, in which these nodes report a crash.
+func factsAt(self string, unverified ...string) Facts {
+	f := Facts{Now: now, Fresh: 5 * time.Second, Own: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: self != "db1"}}
+	f.View = state.View{Self: self, Primary: &state.PrimaryRecord{Node: "db1"}, Nodes: map[string]state.NodeView{}}
+	for _, name := range []string{"db1", "db2", "db3"} {
+		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Time: state.StampOf(now), Reachable: true, Class: state.ClassHealthy}}
+		if slices.Contains(unverified, name) {
+			n.Conditions = []state.Condition{{ID: state.CrashUnverified}}
+		}
+		f.View.Nodes[name] = n
+	}
+	return f
+}
+
+func (f Facts) withNode(name string, change func(*state.NodeView)) Facts {
+	n := f.View.Nodes[name]
+	change(&n)
+	f.View.Nodes[name] = n
+	return f
+}
+
+func (f Facts) withScan(c Comparison) Facts {
+	f.Scan = c
+	return f
+}
+
+// comparedAgo has a node report a comparison by a clock that is an hour fast.
+func comparedAgo(d time.Duration) func(*state.NodeView) {
+	return func(n *state.NodeView) {
+		n.Time = state.StampOf(now.Add(time.Hour))
+		n.RowsProven = state.StampOf(n.Time.Add(-d))
+	}
+}
+
+func TestAfterACrash(t *testing.T) {
+	accepted := factsAt("db1")
+	accepted.Accepted = &watchdog.Accepted{Node: "db1", At: state.StampOf(now)}
+	unverified, warned := []state.ID{state.CrashUnverified}, []state.ID{state.CrashUnverified, state.CrashPossibleLoss}
+
+	for name, c := range map[string]struct {
+		facts Facts
+		want  []state.ID
+	}{
+		"a replica not compared yet":             {factsAt("db2"), unverified},
+		"compared before the crash":              {factsAt("db2").withScan(Comparison{EqualSince: now.Add(-time.Hour)}), unverified},
+		"compared since":                         {factsAt("db2").withScan(Comparison{EqualSince: now}), nil},
+		"compared with a primary that crashed":   {factsAt("db2", "db1").withScan(Comparison{EqualSince: now}), unverified},
+		"beyond a repair":                        {factsAt("db2").withScan(Comparison{Differs: true, Unrepairable: true}), []state.ID{state.CrashUnverified, state.CrashDamaged}},
+		"a primary with sound replicas":          {factsAt("db1"), warned},
+		"one of which compared before the crash": {factsAt("db1").withNode("db2", comparedAgo(2*time.Minute)), warned},
+		"one of which compared since":            {factsAt("db1").withNode("db2", comparedAgo(time.Second)), nil},
+		"one that crashed too compared since":    {factsAt("db1", "db2").withNode("db2", comparedAgo(time.Second)), warned},
+		"all crashed":                            {factsAt("db1", "db2", "db3"), []state.ID{state.CrashPossibleLoss}},
+		"all crashed but one that is down":       {factsAt("db1", "db2").withNode("db3", func(n *state.NodeView) { n.Alive = false }), warned},
+		"an operator has accepted its data":      {accepted, nil},
+	} {
+		if got := ids(Conditions(Progress(crashed, c.facts), c.facts)); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestSoundReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
+	differs := Comparison{Differs: true}
+	conditions := Conditions(mysqld.Crash{}, factsAt("db2", "db1").withScan(differs))
+	if !slices.Equal(ids(conditions), []state.ID{state.CrashDispute}) {
+		t.Errorf("beside a crashed primary: %v", conditions)
+	}
+	if conditions := Conditions(mysqld.Crash{}, factsAt("db2").withScan(differs)); len(conditions) > 0 {
+		t.Errorf("beside a sound primary: %v", conditions)
+	}
+
+	primary := state.State{Role: state.RolePrimary, Direct: true}.With(state.Condition{ID: state.CrashUnverified})
+	if primary.May(state.Give) != state.No || primary.May(state.Write) != state.Yes {
+		t.Error("a crashed primary must take writes and be no donor")
+	}
+}
+
+func ids(conditions []state.Condition) (out []state.ID) {
+	for _, c := range conditions {
+		out = append(out, c.ID)
+	}
+	return out
+}

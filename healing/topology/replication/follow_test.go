@@ -1,0 +1,173 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// follower is a closed server that was the primary, and its curer.
+func follower(t *testing.T) (*Curer, *fakeServer, *watchdog.PeerState) {
+	s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
+	answer := &watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
+	return &Curer{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), Reopen: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
+		Hidden: func(_ context.Context, own string, _ state.Observation) (string, error) {
+			return own + s.hidden, nil
+		},
+		Opening: func(string) bool { return false }, Logger: slog.New(slog.DiscardHandler),
+		Source: func(context.Context, *watchdog.PeerState) (mysql.SourceConfig, error) {
+			return mysql.SourceConfig{Host: "db2"}, nil
+		}}, s, answer
+}
+
+type told struct {
+	watchdog.Peers
+	state *watchdog.PeerState
+}
+
+func (p told) State(context.Context, string) (watchdog.PeerState, error) { return *p.state, nil }
+
+// TestFollow: nothing is changed where the server, or the primary, would lose something.
+func TestFollow(t *testing.T) {
+	for name, c := range map[string]struct {
+		but func(*fakeServer, *watchdog.PeerState)
+		did string
+	}{
+		"nothing is in the way":      {func(*fakeServer, *watchdog.PeerState) {}, "follow"},
+		"it accepts writes":          {func(s *fakeServer, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, ""},
+		"it is down":                 {func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Reachable = false }, ""},
+		"transactions of its own":    {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "executed" }, ""},
+		"some that the numbers hide": {func(s *fakeServer, _ *watchdog.PeerState) { s.hidden = "0-1-70" }, ""},
+		"only in its relay logs": {func(s *fakeServer, _ *watchdog.PeerState) {
+			s.lacks, s.obs.Sources = "retrieved", []state.SourceStatus{{Retrieved: "retrieved"}}
+		}, ""},
+		"the primary purged logs": {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "purged" }, ""},
+		"the primary is closed":   {func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.ReadOnly = true }, ""},
+		"it follows it already": {func(s *fakeServer, _ *watchdog.PeerState) {
+			s.obs.Sources = []state.SourceStatus{{UUID: "p", Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}
+		}, ""},
+	} {
+		m, s, state := follower(t)
+		c.but(s, state)
+		err := m.Follow(t.Context(), "db2")
+		if s.did != c.did || (err == nil) != (c.did != "" || len(s.obs.Sources) > 0 && s.lacks == "nothing") {
+			t.Errorf("%s: did %q, %v", name, s.did, err)
+		}
+		if _, err := os.Stat(m.intentPath()); err == nil {
+			t.Errorf("%s: the intent is left", name)
+		}
+	}
+}
+
+// TestRepoint: a relay log is given up only if the primary has all of it. Only a replica's own errant
+// GTIDs may stay, and the primary's errant GTIDs without data are covered first.
+func TestRepoint(t *testing.T) {
+	keep := watchdog.Repointing{KeepErrant: true}
+	for name, c := range map[string]struct {
+		how             watchdog.Repointing
+		lacks, dataless string
+		did             string
+	}{
+		"a stopped applier":          {watchdog.Repointing{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
+		"more in the relay log":      {keep, "old:9", "", ""},
+		"its own errant GTID":        {keep, "self:1", "", "repoint{LeaveApplierStopped:false HasErrant:true}"},
+		"the same, a former primary": {watchdog.Repointing{}, "self:1", "", ""},
+		"the primary's dataless":     {keep, "nothing", "p:1", "cover p:1, repoint{LeaveApplierStopped:false HasErrant:false}"},
+	} {
+		m, s, primary := follower(t)
+		s.obs.ServerUUID, s.obs.Executed, s.obs.Sources = "self", "self:1,", []state.SourceStatus{{Retrieved: "old:9"}}
+		s.lacks, primary.Dataless.GTIDs = c.lacks, c.dataless
+		if err := m.Repoint(t.Context(), "db2", c.how); s.did != c.did || (err == nil) != (c.did != "") {
+			t.Errorf("%s: did %q, %v", name, s.did, err)
+		}
+	}
+}
+
+// TestInterruptedRepointIsFinished, and the applier that an operator had stopped stays so.
+func TestInterruptedRepointIsFinished(t *testing.T) {
+	m, s, _ := follower(t)
+	s.obs.Sources = []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadStopped}}}
+	s.fails = mysql.ErrDown
+	if err := m.Repoint(t.Context(), "db2", watchdog.Repointing{LeaveApplierStopped: true}); err == nil {
+		t.Fatal("it does not fail")
+	}
+	s.did, s.fails = "", nil
+	if err := m.finish(t.Context()); err != nil || s.did != "repoint{LeaveApplierStopped:true HasErrant:false}" {
+		t.Errorf("did %q, %v", s.did, err)
+	}
+}
+
+// TestFollowInASwitch: the next primary is followed while it is closed, by the source that was
+// chosen before; then nobody tells the account.
+func TestFollowInASwitch(t *testing.T) {
+	m, s, next := follower(t)
+	next.Observation.ReadOnly = true
+	if s.lacks = "purged"; m.Prepare(t.Context(), "db2") == nil {
+		t.Error("it could follow one that has purged what it lacks")
+	}
+	s.lacks = "nothing"
+	if err := m.Prepare(t.Context(), "db2"); err != nil || s.did != "" {
+		t.Fatalf("did %q, %v", s.did, err)
+	}
+	m.Opening = func(node string) bool { return node == "db2" }
+	m.Source = func(context.Context, *watchdog.PeerState) (mysql.SourceConfig, error) {
+		return mysql.SourceConfig{}, os.ErrNotExist
+	}
+	if err := m.Follow(t.Context(), "db2"); err != nil || s.did != "follow" {
+		t.Errorf("did %q, %v", s.did, err)
+	}
+}
+
+// TestFollowGoesOn: a server whose source was changed, and that was not started, is, unless
+// somebody has taken it in hand meanwhile.
+func TestFollowGoesOn(t *testing.T) {
+	halted := state.ThreadStatus{Running: state.ThreadStopped}
+	for name, c := range map[string]struct {
+		meanwhile func(*fakeServer)
+		did       string
+	}{
+		"it has no source":       {func(*fakeServer) {}, "follow"},
+		"it was not started":     {func(s *fakeServer) { s.obs.Sources = []state.SourceStatus{{Receiver: halted, Applier: halted}} }, "follow"},
+		"somebody has opened it": {func(s *fakeServer) { s.obs.ReadOnly = false }, ""},
+		"it has started itself": {func(s *fakeServer) {
+			s.obs.Sources = []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadConnecting}, Applier: halted}}
+		}, ""},
+	} {
+		m, s, _ := follower(t)
+		s.fails = errors.New("connection lost")
+		if err := m.Follow(t.Context(), "db2"); !errors.Is(err, s.fails) {
+			t.Fatalf("%s: %v", name, err)
+		}
+		s.fails, s.did = nil, ""
+		c.meanwhile(s)
+		for range 2 {
+			if err := m.finish(t.Context()); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		if s.did != c.did {
+			t.Errorf("%s: did %q", name, s.did)
+		}
+	}
+}
+
+// TestFollowsOnceWhereItIsRefused: a primary that lacks what this server has, though the numbers
+// do not show it, is not asked for ever.
+func TestFollowsOnceWhereItIsRefused(t *testing.T) {
+	m, s, _ := follower(t)
+	s.obs.Flavor = "mariadb"
+	s.obs.Sources = []state.SourceStatus{{Host: "db2", Applier: state.ThreadStatus{Running: state.ThreadRunning}, Receiver: state.ThreadStatus{Running: state.ThreadStopped,
+		Errno: 1236, Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
+	for _, c := range []struct{ executed, did string }{{"0-1-70", "follow"}, {"0-1-70", ""}, {"0-1-80", "follow"}} {
+		s.obs.Executed, s.did = c.executed, ""
+		if err := m.Follow(t.Context(), "db2"); s.did != c.did || (err == nil) != (c.did != "") {
+			t.Errorf("at %s: did %q, %v", c.executed, s.did, err)
+		}
+	}
+}

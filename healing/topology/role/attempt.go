@@ -1,0 +1,69 @@
+package role
+
+import (
+	"time"
+
+	"resilver/healing/topology/promotion"
+)
+
+const (
+	// stallLimit is how long a replica with work to do may apply nothing before another one is preferred.
+	stallLimit = 2 * time.Second
+	// abandonLimit is how long it may before --lose gives up its relay log.
+	abandonLimit = 10 * time.Second
+)
+
+// attempt is what one sidecar remembers between the rounds of a failover.
+type attempt struct {
+	// forecast says that the primary is alive, and only asks what would happen.
+	forecast bool
+	// abandoned are the stalled replicas that --lose goes on without.
+	abandoned map[string]bool
+	// failed holds the replicas whose promotion was tried, and why it failed.
+	failed map[string]string
+	// fenced says that the old primary was fenced before this round's observations were made.
+	fenced   bool
+	progress map[string]progress
+}
+
+// progress is how far a replica has come in catching up.
+type progress struct {
+	executed string
+	since    time.Time
+	stalled  bool
+}
+
+func newAttempt() *attempt {
+	return &attempt{abandoned: map[string]bool{}, failed: map[string]string{}, progress: map[string]progress{}}
+}
+
+// observe notes the outcome of a round.
+func (a *attempt) observe(q *inquest, now time.Time) {
+	a.fenced = q.record.Switching() && q.closed()
+
+	for _, r := range q.ranking.Present() {
+		fetching := r.Name == q.next && !q.applied && len(q.awaits) == 0
+		busy := fetching || r.Executed != r.Received
+		p, known := a.progress[r.Name]
+		switch {
+		case !known || p.executed != r.Executed:
+			p = progress{executed: r.Executed, since: now}
+		case !busy && !p.stalled:
+			p.since = now
+		case now.Sub(p.since) >= stallLimit:
+			p.stalled = true
+		}
+		a.progress[r.Name] = p
+
+		if q.order.Lose && p.stalled && now.Sub(p.since) >= abandonLimit && q.hasUnstalledCandidate() {
+			a.abandoned[r.Name] = true
+		}
+	}
+}
+
+// hasUnstalledCandidate says that the failover could go on without the stalled replicas.
+func (q *inquest) hasUnstalledCandidate() bool {
+	return q.ranking.First(func(r *promotion.Candidate) bool {
+		return r.Eligible() && !r.Stalled && (q.order.To == "" || q.order.To == r.Name)
+	}) != nil
+}

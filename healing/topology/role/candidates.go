@@ -1,0 +1,186 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"resilver/healing/topology/promotion"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// This file describes the cluster to the promotion planner.
+
+// candidacy takes a lock that cannot be looked for as absent: that alone must not prevent a failover.
+func (k *Keeper) candidacy(ctx context.Context) watchdog.Candidacy {
+	lock, err := k.o.Server.PromotionLock(ctx)
+	if err != nil {
+		k.o.Logger.Debug("cannot look for locks that block a promotion", "error", err)
+	}
+	return watchdog.Candidacy{Priority: k.o.Priority, Lock: lock, Diverged: k.told.Load().Diverged}
+}
+
+// cluster describes a switchover. refusedLogins keeps, between calls, which nodes could not replicate
+// from which candidate.
+func (f *facts) cluster(maxLag time.Duration, order watchdog.SwitchOrder, refusedLogins map[string]map[string]string) promotion.Cluster {
+	own := f.own()
+	cluster := promotion.Cluster{Purpose: promotion.Switchover, MaxLag: maxLag, Order: order, Primary: promotion.Primary{
+		Name: f.self, Server: own.Observation.ServerUUID, Zone: own.Report.Zone,
+		Events: len(own.Duties.Events), Scheduler: own.Duties.Scheduler,
+	}}
+	if f.primaryNow.Reachable {
+		cluster.Primary.Last = &f.primaryNow
+	}
+	if own.Duties.SemiSync != nil {
+		cluster.Primary.Acknowledgers = max(1, own.Observation.SemiSync.Wants)
+	}
+
+	for _, name := range f.nodes {
+		s, err := f.standings[name].is, f.standings[name].err
+		if refusedLogins[name] == nil {
+			refusedLogins[name] = map[string]string{}
+		}
+		refusedLogins[name][f.next] = s.Stays
+
+		node := promotion.Node{Name: name, PeerState: s.PeerState, Candidacy: s.Candidacy, Duties: s.Duties, Follows: s.Follows, CannotFollow: refusedLogins[name]}
+		switch {
+		case name != f.self && err != nil:
+			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, Absent: err.Error()})
+		case name != f.self:
+			cluster.Replicas = append(cluster.Replicas, node)
+		case err == nil:
+			cluster.Primary.Node = &node
+		}
+	}
+	return cluster
+}
+
+// cluster describes a failover.
+func (q *inquest) cluster() promotion.Cluster {
+	r := q.record
+	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Order: q.order, Primary: promotion.Primary{
+		Name: r.Node, Server: r.Server, Zone: q.view.Nodes[r.Node].Zone,
+		Events: len(r.Lease.Events), Scheduler: r.Lease.Scheduler,
+	}}
+	if last := q.last(); last != nil {
+		cluster.Primary.Last = &state.Observation{Executed: last.Executed, Replicated: last.Replicated, ServerID: last.ServerID}
+	}
+	if r.Lease.SemiSync != nil {
+		cluster.Primary.Acknowledgers = r.Lease.Wants()
+	}
+
+	for _, name := range q.members {
+		if name == r.Node {
+			continue
+		}
+		node := nodeOf(name, q.said[name])
+		node.Failed, node.Stalled = q.attempt.failed[name], q.attempt.progress[name].stalled
+		node.Abandoned = q.attempt.abandoned[name]
+		if p, paused := q.pause(name); paused && p.Node != "" {
+			node.PausedBy = cmp.Or(p.By, "an operator")
+		}
+		cluster.Replicas = append(cluster.Replicas, node)
+	}
+	return cluster
+}
+
+// nodeOf takes a sidecar's answer, which is nil if there was none.
+func nodeOf(name string, t *watchdog.Testimony) promotion.Node {
+	switch {
+	case t == nil:
+		return promotion.Node{Name: name, Absent: "its sidecar is unreachable"}
+	case !t.Observation.Reachable:
+		return promotion.Node{Name: name, Absent: "mysqld is down or not responding"}
+	case t.Report.Progress != nil && t.Report.Progress.Leaving():
+		return promotion.Node{Name: name, Absent: "a rebuild is replacing its data"}
+	}
+	return promotion.Node{Name: name, PeerState: t.PeerState, Candidacy: t.Candidacy, Duties: t.Duties, Follows: t.Follows}
+}
+
+// Advice is the answer to another tool that asks whether to promote this replica.
+type Advice struct {
+	reason    string
+	betterLag time.Duration
+}
+
+// Against says why not, to a caller who accepts replicas with up to maxLag; empty if it may.
+func (a Advice) Against(maxLag time.Duration) string {
+	if a.betterLag > maxLag {
+		return ""
+	}
+	return a.reason
+}
+
+// Advise asks the other replicas, and ranks this one among them.
+func (k *Keeper) Advise(ctx context.Context) Advice {
+	v := k.o.View()
+	cluster := promotion.Cluster{Purpose: promotion.Advice}
+	if r := k.record(); r != nil {
+		cluster.Primary = promotion.Primary{Name: r.Node, Server: r.Server}
+	}
+
+	// A node that is gone is not asked: the caller may be waiting to fail it over.
+	replicas := v.Which(func(name string, n state.NodeView) bool {
+		return name == k.o.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
+	})
+	answers := each(replicas, func(name string) (watchdog.Testimony, error) {
+		ctx, cancel := context.WithTimeout(ctx, askLimit)
+		defer cancel()
+		return k.party(name).Testify(ctx)
+	})
+	for name, a := range answers {
+		if a.err == nil {
+			cluster.Replicas = append(cluster.Replicas, nodeOf(name, &a.is))
+		}
+	}
+
+	c := &counter{sets: k.o.Server, ctx: ctx}
+	self := promotion.Rank(cluster, c).Named(k.o.Node)
+	if self == nil || c.err != nil {
+		return Advice{reason: "the replicas cannot be compared now"}
+	}
+	return Advice{reason: self.Obstacle().Reason, betterLag: self.BetterLag}
+}
+
+func reasonsOf(findings []promotion.Finding) (reasons []string) {
+	for _, f := range findings {
+		reasons = append(reasons, f.Reason)
+	}
+	return reasons
+}
+
+// sets is a server's GTID arithmetic.
+type sets interface {
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	GTIDUnion(ctx context.Context, a, b string) (string, error)
+}
+
+// counter is promotion.Sets by a server. It keeps the first error, after which no result counts.
+type counter struct {
+	sets
+	ctx context.Context //nolint:containedctx // it lives for one comparison
+	err error
+}
+
+func (c *counter) Union(a, b string) (set string) {
+	if a == "" || b == "" || a == b {
+		return cmp.Or(a, b)
+	}
+	if c.err == nil {
+		set, c.err = c.GTIDUnion(c.ctx, a, b)
+	}
+	return set
+}
+
+func (c *counter) Beyond(set string, holder uint32, server state.Observation) (rest string) {
+	switch {
+	case set == "" || set == server.Executed:
+		return ""
+	case server.Executed == "" && server.Replicated == "":
+		return set
+	case c.err == nil:
+		rest, c.err = c.GTIDBeyond(c.ctx, set, holder, server)
+	}
+	return rest
+}

@@ -1,0 +1,267 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Every replica's sidecar makes a failover once the primary is silent, each round by the record and by
+// what all nodes say then. They come to the same, and where they do not the group takes one proposal: so
+// it waits for no leader, and goes on whoever dies.
+
+const (
+	// watchPace is how often a replica looks for silence, and roundPace how often it asks the others in
+	// a failover that is under way.
+	watchPace = 500 * time.Millisecond
+	roundPace = 200 * time.Millisecond
+	// testifyLimit is how long a node may take to answer, and silentLimit the one that is taken for dead.
+	testifyLimit = 2 * time.Second
+	silentLimit  = 300 * time.Millisecond
+)
+
+// watch fails a primary over that gives no sign of life, until ctx ends.
+func (k *Keeper) watch(ctx context.Context) {
+	said := ""
+	for pace := time.Second; retry.Wait(ctx, retry.Beat(pace)) == nil; {
+		r := k.record()
+		signs, _ := k.o.Witness.Signs()
+		if r != nil {
+			k.history.add(r.Server, signs.Last, time.Now())
+		}
+		if pace = time.Second; r.Leased() == nil || r.Node == k.o.Node || signs.Silent < r.Lease.TTL() && r.Stage() != state.StageEnding {
+			if r.Leased() != nil && signs.Silent > r.Lease.TTL()/2 {
+				pace = watchPace
+			}
+			k.stays.Store(nil)
+			said = ""
+			continue
+		}
+		out, err := k.FailOver(ctx, watchdog.SwitchOrder{})
+		c := refusalOf(out, err)
+		if c.Source = r.Node; c.ID == "" {
+			k.stays.Store(nil)
+			pace = watchPace
+			continue
+		}
+		if k.stays.Store(&c); ctx.Err() == nil && quote.News(&said, c.Object) {
+			k.o.Logger.Error("the primary is unreachable, and automatic failover is blocked", "primary", r.Node, "reason", c.Object, "way_out", c.Way, "error", err)
+			k.o.Look()
+		}
+	}
+}
+
+// refusalOf is the condition of a failover that was not made; without an id where there is nothing to tell.
+func refusalOf(out watchdog.Switched, err error) state.Condition {
+	failing := watchdog.Failing(out.Guards)
+	switch {
+	case errors.Is(err, watchdog.ErrNoQuorum):
+		return state.Condition{ID: state.NotFailedOver, Object: "there is no quorum of sidecars, so the primary may still be running behind a network partition", Way: majorityCure}
+	case len(failing) > 0 && failing[0].ID != guardDead:
+		return state.Condition{ID: state.NotFailedOver, Object: failing[0].Reason, Way: failing[0].Cure}
+	}
+	return state.Condition{}
+}
+
+// Silent says that the primary holds a lease, and has given no sign of life for longer than one that is well.
+func (k *Keeper) Silent() bool {
+	r := k.record()
+	signs, _ := k.o.Witness.Signs()
+	return r.Leased() != nil && (r.Stage() == state.StageEnding || r.Node != k.o.Node && signs.Silent > r.Lease.TTL()/2)
+}
+
+// FailOver puts another node in the place of a dead primary. An order that is by nobody is resilver's own.
+// An answer whose guards do not all pass is no error; without them nothing was changed, unless a failover
+// was under way.
+func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watchdog.Switched, err error) {
+	ctx, cancel := context.WithTimeout(ctx, switchLimit)
+	defer cancel()
+	if err := k.confirm(ctx); err != nil {
+		return out, err
+	}
+	dead, tried := k.record(), newAttempt()
+	for began := time.Now(); ; {
+		r := k.record()
+		if r.Leased() == nil || r.Node != dead.Node || dead.Stage() == state.StageEnding && r.Stage() != state.StageEnding {
+			return k.overtaken(ctx, dead, out)
+		}
+		dead = r
+		q, err := k.inquire(ctx, r, o, tried)
+		if err != nil {
+			return out, err
+		}
+		out = q.verdict()
+		failing := watchdog.Failing(out.Guards)
+		early := len(failing) > 0 && failing[0].ID == guardDead && o.By != "" && !o.Plan && time.Since(began) < r.Lease.TTL()
+		if !early && (o.Plan || len(failing) > 0) {
+			return out, nil
+		}
+		if !early {
+			k.stays.Store(new(q.condition()))
+			if err = k.round(ctx, q); err != nil && !errors.Is(err, watchdog.ErrChanged) {
+				return out, err
+			}
+			tried.observe(q, time.Now())
+		}
+		pause := roundPace
+		if k.record().Epoch != r.Epoch {
+			continue
+		} else if q.silent() > r.Lease.After+awaitLimit { // a replica has much to apply
+			pause = time.Second
+		}
+		if err := retry.Wait(ctx, pause); err != nil {
+			return out, fmt.Errorf("%s will be promoted once it has applied what the replicas received, see `resilver status`: %w", q.next, err)
+		}
+	}
+}
+
+// overtaken ends a failover whose record has moved on, by this node or another.
+func (k *Keeper) overtaken(ctx context.Context, dead *state.PrimaryRecord, out watchdog.Switched) (watchdog.Switched, error) {
+	k.stays.Store(nil)
+	r := k.record()
+	if r.FailedOver() == nil || r.Switch.From != dead.Node || r.Node == dead.Node {
+		return out, watchdog.ErrChanged
+	}
+	out.From, out.To = dead.Node, r.Node
+	v := k.o.View()
+	nodes := v.Which(func(name string, n state.NodeView) bool { return n.Alive && name != dead.Node })
+	moved := each(nodes, func(node string) (time.Duration, error) {
+		ctx, cancel := context.WithTimeout(ctx, awaitLimit+attachLimit)
+		defer cancel()
+		return k.party(node).Move(ctx)
+	})
+	for _, node := range nodes {
+		if err := moved[node].err; err != nil && node != r.Node {
+			out.Left = append(out.Left, fmt.Sprintf("%s is not repointed yet: %v", node, err))
+		}
+	}
+	if err := moved[r.Node].err; err != nil {
+		return out, fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", r.Node, err)
+	}
+	out.Failover = new(*r.Switch.Failover)
+	out.Failover.Opened = state.StampOf(time.Now())
+	out.RestedSeconds = new(out.Failover.Rested().Seconds())
+	return out, nil
+}
+
+func (k *Keeper) party(node string) watchdog.Party {
+	if node == k.o.Node {
+		return k
+	}
+	return k.o.Peers.Party(node)
+}
+
+// round takes the next step of a failover whose guards pass, if one is due.
+func (k *Keeper) round(ctx context.Context, q *inquest) error {
+	r := q.record
+	if r.Stage() != state.StageEnding {
+		k.o.Logger.Warn("starting a failover", "primary", r.Node, "silent", q.silent().Round(time.Millisecond), "by", cmp.Or(q.order.By, "auto"))
+		return k.advance(ctx, r, r.Node, r.Server, q.switchOf(state.StageEnding))
+	}
+	k.o.Failpoint("failover-begun")
+	if behind := q.unaware(); len(behind) > 0 {
+		each(behind, func(node string) (time.Duration, error) {
+			ctx, cancel := context.WithTimeout(ctx, testifyLimit)
+			defer cancel()
+			return k.party(node).Move(ctx) // the next round shows what came of it
+		})
+	}
+	if q.receiving() {
+		return nil
+	}
+	switch {
+	case q.fetches != "":
+		if err := k.party(q.next).Fetch(ctx, r.Epoch, q.fetches); err != nil && k.record().Epoch == r.Epoch {
+			k.o.Logger.Warn("a replica cannot catch up for a failover", "replica", q.next, "from", q.fetches, "error", err)
+			q.attempt.failed[q.next] = q.next + " cannot catch up from " + q.fetches + "; see the resilver log on " + k.o.Node
+		}
+		return nil
+	case q.keepsReceiving() && !q.attempt.fenced: // what such a replica has is final only after the fence
+		return nil
+	case !q.applied, !q.closed(), q.order.By == "" && q.silent() < r.Lease.After-roundPace:
+		return nil
+	}
+	k.o.Failpoint("failover-compared")
+	s, lease := q.switchOf(state.StageOpening), *r.Lease
+	lease.Unwhole = state.StampOf(time.Now())
+	err := k.propose(ctx, r, state.PrimaryRecord{Node: q.next, Server: q.said[q.next].Observation.ServerUUID, Switch: &s, Lease: &lease})
+	if _, is := errors.AsType[*watchdog.Refusal](err); is {
+		q.attempt.failed[q.next] = q.next + ": " + err.Error()
+		return nil
+	}
+	return err
+}
+
+// Testify implements watchdog.Party.
+func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) {
+	t.Signs, t.Epoch = k.o.Witness.Signs()
+	t.Closed = k.o.Holder.Armed() != nil && !k.o.Holder.MayBeOpen()
+	t.ChecksCrashes, t.Passive = true, k.o.Passive()
+	if r := k.record(); r != nil {
+		t.Earlier = k.history.earlier(r.Server)
+	}
+	ctx, cancel := context.WithTimeout(ctx, testifyLimit/2)
+	if r := k.record(); r != nil && r.Node == k.o.Node { // whose server may hang
+		cancel()
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), silentLimit/2)
+	}
+	defer cancel()
+	if t.PeerState = k.o.Self(ctx); t.Observation.Reachable {
+		if t.Duties, err = k.o.Server.Duties(ctx); err != nil { // it may have to do, as a witness
+			k.o.Logger.Debug("cannot read the local semi-sync settings and scheduled events", "error", err)
+		}
+		t.Duties.Events = nil
+		t.Candidacy, t.Follows = k.candidacy(ctx), k.wouldFollow(&t.Observation)
+		t.Candidacy.Skipped = k.skippedPosition(ctx, &t.Observation)
+	}
+	return t, nil
+}
+
+// retire disables the events of a primary that was failed over. MySQL runs none under super_read_only,
+// and lets none be altered.
+func (k *Keeper) retire(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
+	if r.Node != k.o.Node && r.Lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
+		if err := k.o.Server.RunEvents(ctx, r.Lease.Events, false); err != nil {
+			if !k.o.Server.Observe(ctx).Reachable {
+				return err
+			}
+			k.o.Logger.Warn("the events of this former primary are still enabled", "error", err)
+		}
+	}
+	n := k.note
+	n.Retired = r.Switch.Begun
+	k.keep(n)
+	return nil
+}
+
+// inquire asks all nodes, and weighs what they say.
+func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder, tried *attempt) (*inquest, error) {
+	after, unless := k.o.FailsOver(ctx)
+	q := &inquest{record: r, order: o, group: k.o.Group.State(), view: k.o.View(), maxLag: k.o.MaxLag(), attempt: tried,
+		auto: after > 0, unless: unless, said: map[string]*watchdog.Testimony{}}
+	q.members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lease.Members, q.group.Members))))
+	for node, a := range each(q.members, func(node string) (watchdog.Testimony, error) {
+		limit := testifyLimit
+		if node == r.Node {
+			limit = silentLimit
+		}
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		return k.party(node).Testify(ctx)
+	}) {
+		if a.err == nil && node == r.Node {
+			q.old = &a.is
+		} else if a.err == nil {
+			q.said[node] = &a.is
+		}
+	}
+	return q, q.compare(ctx, k.o.Server)
+}

@@ -1,0 +1,580 @@
+// Package role keeps a node's server in the role that the group's record gives it: it opens the
+// primary, makes a switch or a failover, has replicas follow at once, and runs the node's own program.
+//
+// A sidecar changes its own server alone, and does what the record and one look ask for, whoever
+// prompts it and whatever it did before: so a switch goes on after a crash by the code that makes
+// it. Nobody is promoted here but by an operator's order, or in the place of a dead primary that has held
+// the lease of package healing/topology/fence.
+//
+// Where to look:
+//   - keeper.go: what is due, and following; open.go: opening.
+//   - candidates.go: what package healing/topology/promotion, which chooses the next primary, is told of the nodes.
+//   - plan.go: the guards of a switch; switch.go: its steps at the old primary.
+//   - lease.go: the terms on which a primary is failed over.
+//   - inquest.go: the guards of a failover; failover.go: its steps, at any replica.
+//   - repoint.go: how replicas move to the next primary; readiness.go: whether a failover would succeed.
+//   - restart.go: the check of a restarted primary; stale.go: replicas that stopped receiving long ago.
+//   - program.go: node.on_role.
+package role
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/node/service"
+	"resilver/healing/topology/fence"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Server is this node's; see replica.Server.
+type Server interface {
+	Observe(ctx context.Context) state.Observation
+	Duties(ctx context.Context) (watchdog.Duties, error)
+	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	GTIDUnion(ctx context.Context, a, b string) (string, error)
+	PromotionLock(ctx context.Context) (watchdog.Lock, error)
+	SkippedPosition(ctx context.Context) (watchdog.SkippedPosition, error)
+	Position(ctx context.Context) (string, error)
+	Await(ctx context.Context, position string, within time.Duration) error
+
+	Resign(ctx context.Context) (watchdog.Resigned, error)
+	OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error
+	RunEvents(ctx context.Context, events []state.Event, run bool) error
+	StartScheduler(ctx context.Context) error
+	Acknowledge(ctx context.Context) (anew bool, err error)
+
+	StopReceiver(ctx context.Context) error
+	StopReplica(ctx context.Context) error
+	ResetSource(ctx context.Context) error
+	ResetPersistedWritable(ctx context.Context) ([]string, error)
+	Reconnect(ctx context.Context) error
+	StartApplier(ctx context.Context) error
+}
+
+// Manager starts that server; see mysqld.Instance.
+type Manager interface {
+	MayStartClosed(ctx context.Context, obs state.Observation) (bool, error)
+	StartClosed() error
+	StartsClosed() bool
+	StartAsConfigured() error
+	MayLack(started time.Time) bool
+	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
+}
+
+// Follower gives it another source; see threads.Curer.
+type Follower interface {
+	Prepare(ctx context.Context, next string) error
+	Repoint(ctx context.Context, primary string, how watchdog.Repointing) error
+}
+
+// Group keeps the record; see lease.Node.
+type Group interface {
+	Primary() *state.PrimaryRecord
+	State() watchdog.LeaseState
+	Confirm(ctx context.Context) error
+	Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error
+	YieldLeadership(ctx context.Context) error
+}
+
+// Peers are the other sidecars; see peer.Client.
+type Peers interface {
+	State(ctx context.Context, node string) (watchdog.PeerState, error)
+	Party(node string) watchdog.Party
+}
+
+// Options are what a Keeper needs. All but Failpoint are required.
+type Options struct {
+	Node     string
+	Priority int // node.priority
+	Server   Server
+	Manager  Manager
+	Follower Follower
+	Group    Group
+	Peers    Peers
+	View     func() state.View
+	// Self is this node's answer to Peers.State.
+	Self func(ctx context.Context) watchdog.PeerState
+	// Opens is policy.open_primary; MaxLag is how far the next primary may be behind.
+	Opens  func() bool
+	MaxLag func() time.Duration
+	// Holder keeps this node's lease as the primary, and Witness has heard of another's. FailsOver is
+	// policy.failover_after, or 0 and, where policy.failover is auto all the same, why.
+	Holder    *fence.Holder
+	Witness   *fence.Witness
+	FailsOver func(context.Context) (after time.Duration, unless state.Condition)
+	// Passive says at once that policy.failover or policy.mode keeps this node from beginning a failover.
+	Passive func() bool
+	// Unverified is state.CrashUnverified if the observed server has crashed and may lack rows.
+	Unverified func(context.Context, state.Observation) (state.Condition, error)
+	// Leaving says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.
+	Leaving func() bool
+	// Addresses are those of the sidecars that are alive.
+	Addresses func() map[string]string
+	// Look has the loop look now, and Confirmed tells it that the record holds for the mysqld that
+	// was started then.
+	Look      func()
+	Confirmed func(started time.Time)
+	// Note is that of an earlier process; Keep is called with each later one.
+	Note      Note
+	Keep      func(Note)
+	Failpoint func(point string)
+	Logger    *slog.Logger
+}
+
+// Note is what a server does not tell after its next start.
+type Note struct {
+	// Open says that it was last seen open as the primary, Sourced that it had a source left then,
+	// and Async that semi-sync was off.
+	Open    bool `json:"open,omitempty"`
+	Sourced bool `json:"sourced,omitempty"`
+	Async   bool `json:"async,omitempty"`
+	// Held says that somebody has closed it as the primary: a restart does not end that.
+	Held bool `json:"held,omitempty"`
+	// Reopened is the start of mysqld after which this sidecar has opened it, until it is closed.
+	Reopened state.Stamp `json:"reopened,omitzero"`
+	// Opens says that it is opened in a switch that has not ended: an operator may name another meanwhile.
+	Opens bool `json:"opens,omitempty"`
+	// Followed is the last switch in which it had its part as a replica: a chain that is made
+	// afterwards is somebody's plan.
+	Followed uint64 `json:"followed,omitempty"`
+	// Stopped says that a switch has taken its receiver in hand, and Applied that no operator had stopped its applier. Retired
+	// is the last failover after which its events were disabled.
+	Applied bool   `json:"applied,omitempty"`
+	Stopped bool   `json:"stopped,omitempty"`
+	Retired uint64 `json:"retired,omitempty"`
+	// Leased is a lease that was given up, until the server is seen open: it is opened as under that.
+	Leased *state.WriteLease `json:"leased,omitempty"`
+	// HandsOver is the epoch of the record on which this node, as a restarted primary, last proposed a successor.
+	HandsOver uint64 `json:"hands_over,omitempty"`
+	// Diverged is watchdog.Candidacy.Diverged.
+	Diverged bool `json:"diverged,omitempty"`
+	// Acknowledges is the start of mysqld since which it does as the last switch wants.
+	Acknowledges state.Stamp `json:"acknowledges,omitzero"`
+}
+
+// NoteFile is where a note is kept in state_dir.
+const NoteFile = "role.json"
+
+// NoteOf is the note of a server that an earlier release has seen last so.
+func NoteOf(last state.Observation, role state.Role) Note {
+	open := last.Writable() && (len(last.Sources) == 0 || role == state.RolePrimary)
+	return Note{Open: open, Sourced: open && len(last.Sources) > 0, Held: last.Reachable && !open && role == state.RolePrimary}
+}
+
+// Keeper is this node's watchdog.Party.
+type Keeper struct {
+	o     Options
+	seen  chan state.Observation // has room for one
+	turn  chan struct{}          // has room for one: who changes the server, the record or the note
+	note  Note
+	acted time.Time            // a look from before says nothing any more
+	told  atomic.Pointer[Note] // for who has no turn
+	holds atomic.Bool
+	waits atomic.Pointer[state.Condition]
+
+	writable state.Observation // the last one in which the server took writes
+	checked  checkedStart
+	history  primaryHistory
+
+	examined examined
+	unleased atomic.Pointer[state.Condition] // why this primary would not be failed over
+	inquiry  chan struct{}                   // has room for one: who makes a failover here
+	stays    atomic.Pointer[state.Condition] // why a dead one is not
+	noEvents atomic.Pointer[state.Condition] // this primary's event scheduler could not be started
+}
+
+// New makes a Keeper that does nothing by itself until it runs.
+func New(o Options) *Keeper {
+	if o.Failpoint == nil {
+		o.Failpoint = func(string) {}
+	}
+	k := &Keeper{o: o, note: o.Note, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1), inquiry: make(chan struct{}, 1)}
+	k.told.Store(&o.Note)
+	return k
+}
+
+// Reopened is that of its Note.
+func (k *Keeper) Reopened() time.Time { return k.told.Load().Reopened.Time }
+
+// Seen takes a look of the loop's, and does not wait. None is given during a rebuild.
+func (k *Keeper) Seen(obs state.Observation) {
+	select {
+	case k.seen <- obs:
+	default:
+	}
+}
+
+// Holds says that the server is being changed, so that a look at it says nothing.
+func (k *Keeper) Holds() bool { return k.holds.Load() }
+
+// hold begins that; its end may be called twice.
+func (k *Keeper) hold() (end func()) {
+	k.holds.Store(true)
+	return sync.OnceFunc(func() { k.holds.Store(false); k.waits.Store(nil); k.o.Look() })
+}
+
+// Conditions are what this node waits for.
+func (k *Keeper) Conditions() (out []state.Condition) {
+	for _, c := range []*state.Condition{k.waits.Load(), k.unleased.Load(), k.stays.Load(), k.noEvents.Load()} {
+		if c != nil {
+			out = append(out, *c)
+		}
+	}
+	return out
+}
+
+const (
+	// confirmLimit bounds a question to the group, and partLimit all that is due at one look.
+	confirmLimit = 5 * time.Second
+	partLimit    = time.Minute
+	// What has failed is tried again at the next look, and from the third time on after failedPause; sooner
+	// where a failover may be waiting for it.
+	failedPause = 10 * time.Second
+)
+
+// Run does what is due, until ctx ends.
+func (k *Keeper) Run(ctx context.Context) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { k.watch(ctx) })
+	for said, failures := "", 0; ; {
+		var obs state.Observation
+		select {
+		case <-ctx.Done():
+			return nil
+		case obs = <-k.seen:
+		}
+		err := k.inTurn(ctx, func(ctx context.Context) error { return k.after(ctx, obs) })
+		switch {
+		case err == nil:
+			said, failures = "", 0
+			continue
+		case ctx.Err() == nil && quote.News(&said, err.Error()):
+			k.o.Logger.Warn("the role change is not complete yet", "error", err)
+		}
+		_, held := errors.AsType[heldBack](err)
+		if held || errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
+			continue
+		}
+		pause := failedPause
+		if k.record().Leased() != nil {
+			pause = time.Second
+		}
+		if failures++; failures >= 3 && retry.Wait(ctx, pause) != nil {
+			return nil
+		}
+	}
+}
+
+// inTurn does something once nothing else is being done.
+func (k *Keeper) inTurn(ctx context.Context, do func(context.Context) error) error {
+	select {
+	case k.turn <- struct{}{}:
+		defer func() { <-k.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	return do(ctx)
+}
+
+// after goes on with a look of the loop's, which tells whether asking the group pays.
+func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
+	if obs.At.Before(k.acted) {
+		return nil
+	}
+	if obs.Writable() {
+		k.writable = obs
+	}
+	k.remember(k.record(), &obs)
+	k.noteDivergence(ctx, &obs)
+	unleased := k.keepLease(ctx, &obs)
+	record := k.record()
+	if t := k.due(record, &obs); t == nothing {
+		k.waits.Store(nil)
+		return unleased
+	} else if k.waits.Load() == nil {
+		k.wait(t, record, false, nil)
+	}
+	_, err := k.move(ctx, false)
+	return err
+}
+
+func (k *Keeper) record() *state.PrimaryRecord { return k.o.Group.Primary() }
+
+func (k *Keeper) keep(n Note) {
+	if n != k.note {
+		k.note = n
+		k.told.Store(&n)
+		k.o.Keep(n)
+	}
+}
+
+// remember notes what a look shows.
+func (k *Keeper) remember(r *state.PrimaryRecord, obs *state.Observation) {
+	n := k.note
+	switch {
+	case !obs.Reachable, r.Switching():
+		return
+	case r != nil && r.Node != k.o.Node, r == nil && len(obs.Sources) > 0:
+		n.Open, n.Sourced, n.Held, n.Leased = false, false, false, nil
+	case obs.Writable():
+		if (!n.Open || n.Leased != nil) && r != nil {
+			k.startAsConfigured()
+		}
+		n.Leased = nil
+		n.Open, n.Sourced, n.Async, n.Held = true, len(obs.Sources) > 0, !obs.SemiSync.On, false
+	case k.shut(obs):
+		n.Open, n.Held = false, true
+	}
+	if obs.Shut {
+		n.Reopened = state.Stamp{}
+	}
+	n.Opens = n.Opens && obs.Writable() && r != nil && r.Node != k.o.Node
+	n.Stopped = n.Stopped && obs.Source() != nil
+	if src := obs.Source(); r.Stage() != "" && src != nil && src.UUID != "" && src.UUID != r.Switch.FromServer {
+		n.Followed = r.Switch.Begun
+	}
+	k.keep(n)
+}
+
+// shut says that somebody has closed the server on purpose.
+func (k *Keeper) shut(obs *state.Observation) bool {
+	leased := k.o.Holder.Armed() != nil || k.note.Leased != nil
+	return obs.Shut && !(leased && k.o.Holder.Fenced())
+}
+
+func (k *Keeper) startAsConfigured() {
+	if k.o.Holder.Armed() != nil {
+		return
+	}
+	if err := k.o.Manager.StartAsConfigured(); err != nil {
+		k.o.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
+	}
+}
+
+// task is what a node has to do for its role.
+type task int
+
+const (
+	nothing       task = iota
+	giveUp             // a switch that nobody makes any more
+	takeOver           // as a switch has left it to this node
+	reopen             // a primary that was started closed
+	withdraw           // one that was opened in a switch, though an operator has named another
+	follow             // the primary that a switch has made
+	acknowledge        // as before mysqld was started
+	yield              // a primary that is being failed over, or was replaced under its lease
+	stopReceiving      // from a primary that is being failed over
+	retire             // the events of one that was
+)
+
+// due is what the record asks of a server that was seen so.
+func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
+	named, ending := r != nil && r.Node == k.o.Node, r.Stage() == state.StageEnding
+	startedClosed := !obs.Writable() && !k.shut(obs) && !k.note.Held && (len(obs.Sources) == 0 || k.note.Sourced)
+	switch {
+	case named && (r.Stage() == state.StageClosing || ending && obs.Reachable && r.Server == obs.ServerUUID):
+		return giveUp
+	case r != nil && (ending || !named) && k.o.Holder.Armed() != nil && k.o.Holder.MayBeOpen():
+		return yield
+	case !obs.Reachable, k.o.Leaving():
+		return nothing
+	case ending && !named && receivesFrom(r.Server, obs) && !(k.note.Stopped && mustKeepReceiving(obs)):
+		return stopReceiving
+	case ending:
+		return nothing
+	case named && r.Stage() == state.StageOpening:
+		return takeOver
+	case r != nil && !named && k.note.Opens && obs.Writable():
+		return withdraw
+	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switched() || r.Lease != nil || k.note.Leased != nil || k.o.Opens()),
+		r == nil && startedClosed && k.note.Open && k.o.Opens():
+		return reopen
+	case named, r == nil, r.Stage() == state.StageClosing:
+		return nothing
+	case k.note.Stopped:
+		return follow
+	case !r.Switched(), obs.Writable():
+		return nothing
+	case r.FailedOver() != nil && r.Switch.From == k.o.Node && k.note.Retired != r.Switch.Begun:
+		return retire
+	case len(obs.Sources) == 0 && !obs.Shut && k.o.Manager.MayLack(obs.StartedAt): // the loop finds out whether it has crashed
+		return nothing
+	case r.Switch.GivenUp == "" && k.note.Followed != r.Switch.Begun && leftBehind(r.Switch, obs):
+		return follow
+	case slices.Contains(r.Switch.Acknowledge, k.o.Node) && obs.Source() != nil && !state.SameStart(k.note.Acknowledges.Time, obs.StartedAt):
+		return acknowledge
+	}
+	return nothing
+}
+
+// wait tells what keeps a task from being done.
+func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
+	var c state.Condition
+	rival, kept := errors.AsType[rivalError](err)
+	hold, held := errors.AsType[heldBack](err)
+	switch {
+	case held:
+		c, err = hold.Condition, nil
+	case kept:
+		c, err = state.Condition{ID: state.KeptClosed, Node: string(rival)}, nil
+	case t == reopen && k.o.Holder.Fenced():
+		c.ID = state.Fenced
+	case t == reopen:
+		c.ID = state.Unopened
+	case t == stopReceiving:
+		c = r.Switch.Condition()
+	case t == giveUp, t == takeOver:
+		if c = r.Switch.Condition(); open && err != nil && !errors.Is(err, watchdog.ErrNoQuorum) {
+			c.Object = k.o.Node
+		}
+	default: // the loop names a replica that is left behind
+		k.waits.Store(nil)
+		return
+	}
+	if err != nil {
+		c.Quoted = state.Short(err.Error())
+	}
+	k.waits.Store(&c)
+}
+
+// Move implements watchdog.Party.
+func (k *Keeper) Move(ctx context.Context) (opened time.Duration, err error) {
+	asked := time.Now()
+	err = k.inTurn(ctx, func(ctx context.Context) error {
+		at, err := k.move(context.WithoutCancel(ctx), true)
+		if !at.IsZero() {
+			opened = max(1, at.Sub(asked))
+		}
+		return err
+	})
+	return opened, err
+}
+
+// move does what is due by a majority's word and a look of this moment, and says when that has opened
+// the server. prompted says that the old primary has just asked all nodes.
+func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, partLimit)
+	defer cancel()
+	defer func() { k.acted = time.Now() }()
+	unconfirmed := k.confirm(ctx)
+	r, obs := k.record(), k.o.Server.Observe(ctx)
+	t := k.due(r, &obs)
+	if unconfirmed == nil && (t == takeOver || t == reopen) {
+		r, unconfirmed = k.armFor(ctx, r, &obs)
+	}
+	switch {
+	case t == nothing:
+	case t == yield: // for which nobody has to be asked
+		k.o.Holder.Close(ctx, "another node is being promoted")
+	case unconfirmed != nil && r != nil: // without a record nobody can have taken its place
+		err = unconfirmed
+	case t == giveUp:
+		why := "it was interrupted: the sidecar of " + k.o.Node + " restarted or lost quorum"
+		if r.FailedOver() != nil {
+			why = k.o.Node + " is back"
+		}
+		if err = k.giveUp(ctx, r, why); err == nil {
+			return k.move(ctx, prompted)
+		}
+	case t == takeOver:
+		opened, err = k.takeOver(ctx, r, &obs, prompted)
+	case t == reopen:
+		err = k.unrivalled(ctx)
+		if err == nil {
+			err = k.checkRestart(ctx, r, &obs)
+		}
+		if err == nil {
+			err = k.reopen(ctx, r, &obs)
+		}
+	case t == withdraw:
+		err = k.withdraw(ctx)
+	case t == follow:
+		defer k.hold()()
+		err = k.followOrLeave(ctx, r, &obs)
+	case t == acknowledge:
+		err = k.acknowledge(ctx, &obs)
+	case t == stopReceiving:
+		err = k.stopReceiving(ctx, &obs)
+	case t == retire:
+		if err = k.retire(ctx, r, &obs); err == nil {
+			return k.move(ctx, prompted)
+		}
+	}
+	if err == nil {
+		t = nothing
+	}
+	k.wait(t, r, obs.Writable() || !opened.IsZero(), err)
+	return opened, err
+}
+
+func (k *Keeper) confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	defer cancel()
+	return k.o.Group.Confirm(ctx)
+}
+
+// advance has the group record the next stage of r's switch, for a node's server, which takes the lease over.
+func (k *Keeper) advance(ctx context.Context, r *state.PrimaryRecord, node, server string, s state.Switch) error {
+	return k.propose(ctx, r, state.PrimaryRecord{Node: node, Server: server, Switch: &s, Lease: r.Lease})
+}
+
+func (k *Keeper) propose(ctx context.Context, r *state.PrimaryRecord, next state.PrimaryRecord) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	defer cancel()
+	return k.o.Group.Advance(ctx, r.Epoch, next)
+}
+
+// giveUp has the old primary stay. Where the next one was proposed, the group takes one of the two.
+func (k *Keeper) giveUp(ctx context.Context, r *state.PrimaryRecord, why string) error {
+	s := *r.Switch
+	s.Stage, s.GivenUp = state.StageOpening, state.Short(why)
+	if err := k.advance(ctx, r, r.Node, r.Server, s); !errors.Is(err, watchdog.ErrChanged) || k.record().Epoch == r.Epoch {
+		return err
+	}
+	return nil
+}
+
+// acknowledge gives a replica the side of semi-sync back that a switch has given it, whatever its
+// option file says.
+func (k *Keeper) acknowledge(ctx context.Context, obs *state.Observation) error {
+	anew, err := k.o.Server.Acknowledge(ctx)
+	if err == nil && anew && obs.Source().Receiver.Running != state.ThreadStopped {
+		defer k.hold()()
+		err = k.o.Server.Reconnect(ctx)
+	}
+	if n := k.note; err == nil {
+		n.Acknowledges = state.StampOf(obs.StartedAt)
+		k.keep(n)
+	}
+	return err
+}
+
+// answer is a node's.
+type answer[T any] struct {
+	is  T
+	err error
+}
+
+// each asks nodes side by side.
+func each[T any](nodes []string, ask func(node string) (T, error)) map[string]answer[T] {
+	answers := make([]answer[T], len(nodes))
+	var all sync.WaitGroup
+	for i, node := range nodes {
+		all.Go(func() { answers[i].is, answers[i].err = ask(node) })
+	}
+	all.Wait()
+	out := map[string]answer[T]{}
+	for i, node := range nodes {
+		out[node] = answers[i]
+	}
+	return out
+}

@@ -1,0 +1,140 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/healing/topology/promotion"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// Readiness says what would happen if the primary died now. It asks the other nodes and ranks them as a
+// failover does. The result is nil unless this node is the primary under policy.failover: auto.
+func (k *Keeper) Readiness(ctx context.Context) (*state.Readiness, error) {
+	r := k.record()
+	if r == nil || r.Node != k.o.Node || r.Switching() {
+		return nil, nil
+	}
+	if c := k.unleased.Load(); c != nil {
+		return &state.Readiness{Reason: c.Object, Fix: c.Way}, nil
+	}
+	if r.Lease == nil {
+		return nil, nil
+	}
+
+	forecast := newAttempt()
+	forecast.forecast = true
+	q, err := k.inquire(ctx, r, watchdog.SwitchOrder{}, forecast)
+	if err != nil {
+		return nil, err
+	}
+	return q.readiness(), nil
+}
+
+func (q *inquest) readiness() *state.Readiness {
+	for _, check := range []func() promotion.Finding{q.appliesAcknowledged, q.keepsQuorum, q.notHeldBack, q.hasCandidate, q.knowsAcknowledged, q.commitsWouldResume} {
+		if found := check(); found.Reason != "" {
+			return &state.Readiness{Reason: state.Short(found.Reason), Fix: found.Fix}
+		}
+	}
+
+	lease, next := q.record.Lease, q.ranking.Named(q.next)
+	ready := &state.Readiness{Ready: true, Candidates: slices.Sorted(slices.Values(q.ranking.Best().Names()))}
+	ready.Lossless = q.awaited() && lease.Holds(0) && !lease.ExposesWaitingCommits()
+	if holder := q.ranking.Present().First(acknowledgesOnly); holder != nil && q.awaited() {
+		why := cmp.Or(holder.NotApplying.Reason, holder.Withholds)
+		ready.Reason = "the failover would have to wait if the last commits had reached only " + holder.Name + ", because " + why
+		ready.Fix = holder.NotApplying.Fix
+	} else if len(next.Drawbacks) > 0 {
+		ready.Reason, ready.Fix = next.Drawbacks[0].Reason, next.Drawbacks[0].Fix
+	}
+	return ready
+}
+
+// acknowledgesOnly says that a replica acknowledges commits that it could not pass on.
+func acknowledgesOnly(r *promotion.Candidate) bool {
+	return r.Observation.SemiSync.Replica && (r.NotApplying.Reason != "" || r.Withholds != "")
+}
+
+func (q *inquest) keepsQuorum() promotion.Finding {
+	voters := q.voters()
+	silent := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return name == q.record.Node || q.said[name] != nil })
+	if left := len(voters) - 1 - len(silent); left > len(voters)/2 {
+		return promotion.Finding{}
+	}
+	names := strings.Join(silent, ", ")
+	return promotion.Finding{Reason: "no quorum would be left without " + q.record.Node + ", because the sidecar on " + names + " is unreachable",
+		Fix: "start resilver on " + names + ", or restore the network"}
+}
+
+func (q *inquest) notHeldBack() promotion.Finding {
+	if p, paused := q.pause(q.record.Node); paused {
+		return promotion.Finding{Reason: "resilver is paused by " + p.By, Fix: p.Cure()}
+	}
+	present := q.ranking.Present()
+	if len(present) > 0 && present.First(func(r *promotion.Candidate) bool { return !q.said[r.Name].Passive }) == nil {
+		return promotion.Finding{Reason: "no replica would begin it: each has policy.mode: observe or policy.failover: never",
+			Fix: "run `resilver config set policy.mode=heal policy.failover=auto`"}
+	}
+	return promotion.Finding{}
+}
+
+// appliesAcknowledged refuses if every acknowledged commit is only in relay logs that nobody applies.
+func (q *inquest) appliesAcknowledged() promotion.Finding {
+	acknowledging := q.ranking.Present().Where(func(r *promotion.Candidate) bool { return r.Observation.SemiSync.Replica })
+	stuck := acknowledging.Where(acknowledgesOnly)
+	if !q.awaited() || len(stuck) == 0 || len(stuck) < len(acknowledging) {
+		return promotion.Finding{}
+	}
+	why := cmp.Or(stuck[0].NotApplying.Reason, stuck[0].Withholds)
+	return promotion.Finding{Reason: "no lossless failover is possible: only " + strings.Join(stuck.Names(), ", ") + " acknowledges commits, and " + why,
+		Fix: cmp.Or(stuck[0].NotApplying.Fix, "bring another replica back")}
+}
+
+func (q *inquest) hasCandidate() promotion.Finding {
+	if _, why, _ := q.candidate(); why != "" {
+		return promotion.Finding{Reason: why, Fix: cmp.Or(q.ranking[0].Obstacle().Fix, "fix a replica; `resilver status` says how")}
+	}
+	if _, why, fix := q.rival(); why != "" {
+		return promotion.Finding{Reason: why, Fix: fix}
+	}
+	if _, why, _ := q.current(); why != "" {
+		return promotion.Finding{Reason: "it would need --lose: " + why, Fix: "get a replica up to date; `resilver status` says how"}
+	}
+	return promotion.Finding{}
+}
+
+func (q *inquest) knowsAcknowledged() promotion.Finding {
+	if missing := q.unproven(); q.awaited() && len(missing) >= q.record.Lease.Wants() {
+		names := strings.Join(missing, ", ")
+		return promotion.Finding{Reason: "it would need --lose: " + names + " is down or was just restarted, and may have acknowledged commits that no other replica has",
+			Fix: "start " + names + " if it is down"}
+	}
+	if at := q.record.Lease.Unwhole; !at.IsZero() && time.Since(at.Time) < againAfter {
+		return promotion.Finding{Reason: "a second failover is not automatic before " + state.StampOf(at.Add(againAfter)).String() + ", because not every node has replicated since the last one",
+			Fix: "get every replica and the former primary replicating again"}
+	}
+	return promotion.Finding{}
+}
+
+// commitsWouldResume does not count on a receiver that fails now: another source rarely fixes it.
+func (q *inquest) commitsWouldResume() promotion.Finding {
+	fails := func(name string) bool {
+		src := q.said[name].Observation.Source()
+		return src != nil && src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0
+	}
+	if fails(q.next) {
+		return promotion.Finding{Reason: q.next + " would have to catch up first, and its I/O thread fails", Fix: "fix " + q.next + "; `resilver status` says how"}
+	}
+
+	acknowledgers := slices.DeleteFunc(slices.Clone(q.ranking.Named(q.next).Acknowledgers), fails)
+	if lease := q.record.Lease; lease.SemiSync == nil || len(acknowledgers) >= lease.Wants() {
+		return promotion.Finding{}
+	}
+	return promotion.Finding{Reason: q.next + " would be promoted, but too few replicas would acknowledge its commits",
+		Fix: "get another replica replicating with semi-sync enabled; `resilver status` lists each replica's problem"}
+}

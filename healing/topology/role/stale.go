@@ -1,0 +1,81 @@
+package role
+
+import (
+	"sync"
+	"time"
+
+	"resilver/healing/topology/promotion"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// staleAfter separates what any asynchronous failover may lose, the primary's last moments, from
+// what a replica lacks because it had stopped receiving well before.
+const staleAfter = 10 * time.Second
+
+// primaryHistory remembers what the primary had executed during its last staleAfter of life.
+type primaryHistory struct {
+	mu      sync.Mutex
+	server  string
+	samples []executedAt // the oldest first
+}
+
+type executedAt struct {
+	at    time.Time
+	gtids string
+}
+
+// add takes the newest that has been heard of a primary; last may be nil.
+func (h *primaryHistory) add(server string, last *watchdog.LastSeen, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if server != h.server {
+		h.server, h.samples = server, nil
+	}
+	if last == nil {
+		return
+	}
+
+	at := now.Add(-last.Ago)
+	if n := len(h.samples); n > 0 && at.Sub(h.samples[n-1].at) < staleAfter/20 {
+		return
+	}
+	h.samples = append(h.samples, executedAt{at, last.Executed})
+	for len(h.samples) > 1 && at.Sub(h.samples[1].at) >= staleAfter {
+		h.samples = h.samples[1:]
+	}
+}
+
+// earlier is what the primary had executed staleAfter before it was last heard of; empty if unknown.
+func (h *primaryHistory) earlier(server string) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if n := len(h.samples); server != h.server || n == 0 || h.samples[n-1].at.Sub(h.samples[0].at) < staleAfter {
+		return ""
+	}
+	return h.samples[0].gtids
+}
+
+// findStale notes which old transactions even the most advanced replica lacks.
+func (q *inquest) findStale(c *counter, complete *promotion.Candidate) {
+	for _, t := range q.said {
+		q.stale = c.Union(q.stale, complete.Lacks(c, q.withoutCovered(c, t.Earlier), complete.Expected))
+	}
+}
+
+// current refuses a replica that is known to lack more than the primary's last moments.
+func (q *inquest) current() (seen, why, cure string) {
+	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on any replica to promote " + q.next + " and accept the data loss"
+	switch {
+	case q.stale != "":
+		return "stale", "replication had stopped or fallen behind at least " + state.Took(staleAfter) + " before the failure, and " + q.next + " lacks " + q.missingText(q.stale), cure
+	case q.awaited() && q.nextUnverified():
+		return "unverified", q.next + " crashed recently and may lack acknowledged rows, and no other replica is eligible", cure
+	}
+	return "yes", "", ""
+}
+
+func (q *inquest) nextUnverified() bool {
+	next := q.ranking.Named(q.next)
+	return next != nil && next.Unverified()
+}

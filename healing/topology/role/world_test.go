@@ -1,0 +1,771 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/healing/topology/fence"
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+)
+
+// world is modelled servers and their group, around real Keepers. Whatever one of these asks
+// is a step, before which a client writes wherever it can, and at which something may go wrong.
+type world struct {
+	t                      *testing.T
+	mu                     sync.Mutex
+	running                sync.WaitGroup
+	life                   context.Context
+	nodes                  []*node
+	record                 *state.PrimaryRecord
+	lease                  *watchdog.Holding
+	semiSync               bool
+	opens                  bool // policy.open_primary; db1's option file leaves it open otherwise
+	overruled              bool // by an operator, so that two may be open for a moment
+	written                int  // rows are numbered
+	acknowledged, archived rows
+	failsOver              time.Duration // policy.failover_after; 0: never
+	wants                  int           // acknowledgements
+	pauses                 []watchdog.Pause
+	failovers              int
+	born                   time.Time
+	story                  []string
+	// trouble is asked at each step; nil: there is none.
+	trouble func(n *node) mishap
+}
+
+// node is a server, and its sidecar.
+type node struct {
+	w    *world
+	name string
+
+	down, open, shut, locked   bool
+	started                    time.Time
+	startsClosed               bool // by its manager
+	rows, received, unanswered rows
+	source                     *node
+	halted, deaf               bool              // both threads are stopped, or the receiver alone
+	idle                       bool              // the applier alone is stopped
+	mariadb                    bool              // it discards its relay log when a thread is started while both are stopped
+	lock                       watchdog.LockKind // of a backup
+	priority                   int
+	noSuper                    bool // its sidecar may not start the scheduler
+	scheduler                  bool
+	awaits, acknowledges       bool
+	runsEvent                  bool
+	lossy                      bool      // a crash may cost it rows
+	stalled                    time.Time // until when it receives nothing
+	version                    int
+	conditions                 []state.Condition
+	duties                     func(*watchdog.Duties)
+	stays                      error
+	filters                    string
+
+	removed bool      // from the group, by an operator
+	sidecar *sidecar  // nil: it does not run
+	cut     time.Time // until when it reaches nobody
+	known   *state.PrimaryRecord
+	note    Note
+
+	machine
+}
+
+// sidecar is one process. One that was killed may run on here, and has no effect.
+type sidecar struct {
+	*node
+	keeper  *Keeper
+	end     context.CancelFunc
+	witness *fence.Witness
+}
+
+// mishap is what goes wrong at a step.
+type mishap struct {
+	name  string
+	to    func(w *world, at *node) // with the world's lock
+	pause time.Duration
+	// lost says that what is asked does not arrive, unanswered that its answer does not, and late
+	// that a proposal takes effect after its asker has given up.
+	lost, unanswered, late bool
+}
+
+var errLost = errors.New("no answer")
+
+// setting is how a world begins.
+type setting struct {
+	semiSync, opens bool
+	nodes, wants    int // 0: three, and one
+	failsOver       time.Duration
+}
+
+func newWorld(t *testing.T, is setting) *world {
+	semiSync, opens := is.semiSync, is.opens
+	ctx, cancel := context.WithCancel(t.Context())
+	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", Server: "db1", Epoch: 1}}
+	w.failsOver, w.wants, w.born = is.failsOver, max(1, is.wants), time.Now()
+	for i := range max(3, is.nodes) {
+		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704, scheduler: true})
+	}
+	db1 := w.nodes[0]
+	db1.open, db1.runsEvent, db1.awaits = true, true, semiSync
+	for _, n := range w.nodes[1:] {
+		n.source, n.acknowledges = db1, semiSync
+	}
+	t.Cleanup(func() { cancel(); w.running.Wait() })
+	w.with(func() {
+		for _, n := range w.nodes {
+			n.startSidecar()
+			n.startStandby()
+		}
+	})
+	time.Sleep(2 * time.Second)
+	if is.failsOver > 0 {
+		w.running.Go(w.goesOn)
+		time.Sleep(is.failsOver)
+	}
+	return w
+}
+
+func (w *world) with(do func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	do()
+	w.check()
+}
+
+// after does something later, unless the world has ended.
+func (w *world) after(d time.Duration, do func()) {
+	w.running.Go(func() {
+		select {
+		case <-time.After(d):
+			w.with(do)
+		case <-w.life.Done():
+		}
+	})
+}
+
+func (w *world) fail(format string, args ...any) {
+	if !w.t.Failed() {
+		w.t.Errorf("%s, after:\n%s", fmt.Sprintf(format, args...), strings.Join(w.story[max(0, len(w.story)-120):], "\n"))
+	}
+}
+
+func (w *world) named(name string) *node {
+	return w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name })]
+}
+
+func (w *world) which(is func(*node) bool) (names []string) {
+	for _, n := range w.nodes {
+		if is(n) {
+			names = append(names, n.name)
+		}
+	}
+	return names
+}
+
+// check is what must hold at every instant.
+func (w *world) check() {
+	if w.overruled {
+		return
+	}
+	if open := w.which((*node).serves); len(open) > 1 {
+		w.fail("%v are open", open)
+	}
+	if run := w.which(func(n *node) bool { return n.runsEvent && (w.failsOver == 0 || n.serves()) }); len(run) > 1 {
+		w.fail("%v run the event", run)
+	}
+	lossless := w.semiSync || w.failsOver == 0
+	if lack := w.which(func(n *node) bool { return n.serves() && lossless && !n.rows.hold(w.acknowledged) }); len(lack) > 0 {
+		w.fail("%v is open, and lacks acknowledged rows", lack)
+	}
+	if alone := w.which(func(n *node) bool { return n.open && w.semiSync && !n.awaits }); len(alone) > 0 {
+		w.fail("%v is open without semi-sync", alone)
+	}
+}
+
+// goOn has each replica apply and receive, and then a client write: replicas are always behind.
+func (w *world) goOn() {
+	for _, n := range w.nodes {
+		if n.runs() && n.source != nil && !n.halted && !n.idle && n.lock != watchdog.GlobalReadLock && !n.awaits && !n.slow.lasts() {
+			n.rows = n.rows.with(n.received)
+		}
+		if n.receives() {
+			n.received = n.received.with(n.source.rows)
+		}
+	}
+	for _, n := range w.nodes {
+		if !n.open || !n.runs() {
+			n.unanswered = nil
+			continue
+		}
+		have := w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() })
+		if len(have) >= w.wants {
+			w.acknowledged, n.unanswered = w.acknowledged.with(n.unanswered), nil
+		}
+		w.written++
+		row := rows{{n.name, w.written, w.written}}
+		if n.rows = n.rows.with(row); n.awaits {
+			n.unanswered = n.unanswered.with(row)
+		} else {
+			w.acknowledged = w.acknowledged.with(row)
+		}
+	}
+}
+
+func (n *node) receives() bool {
+	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts()
+}
+
+func (n *node) killServer(back time.Duration) {
+	if n.down {
+		return
+	}
+	n.down, n.open, n.locked, n.received, n.hung = true, false, false, nil, until{}
+	n.w.after(back, func() {
+		first := n == n.w.nodes[0]
+		n.down, n.shut, n.halted, n.deaf, n.started = false, false, false, false, time.Now()
+		n.open = first && !n.w.opens && !n.startsClosed
+		n.awaits, n.acknowledges = n.w.semiSync && first, n.w.semiSync && !first // by its option file
+	})
+}
+
+func (n *node) killSidecar(back time.Duration) {
+	if n.sidecar != nil {
+		n.sidecar.end()
+		n.sidecar, n.locked, n.frozen[0] = nil, false, until{}
+		n.w.after(back, n.startSidecar)
+	}
+}
+
+func (n *node) startSidecar() {
+	ctx, end := context.WithCancel(n.w.life)
+	s := &sidecar{node: n, end: end}
+	holder := n.newHolder(ctx, false)
+	s.witness = fence.NewWitness(group{s}.Primary)
+	s.keeper = New(Options{
+		Holder: holder, Witness: s.witness, FailsOver: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
+		Unverified: func(context.Context, state.Observation) (c state.Condition, err error) {
+			n.w.with(func() { c = state.State{Conditions: n.conditions}.Get(state.CrashUnverified) })
+			return c, nil
+		},
+		Passive: func() bool { return false }, Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
+		Node: n.name, Priority: n.priority, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
+		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },
+		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
+		Look: func() {}, Confirmed: func(time.Time) {}, Note: n.note, Logger: slog.New(slog.DiscardHandler),
+		Keep: func(note Note) {
+			n.w.with(func() {
+				if n.sidecar == s {
+					n.note = note
+				}
+			})
+		},
+	})
+	n.sidecar = s
+	n.w.running.Go(func() { _ = s.keeper.Run(ctx) })
+	n.w.running.Go(func() { _ = holder.Run(ctx) })
+	n.w.running.Go(func() {
+		_ = s.witness.Run(ctx, n.name, func(ctx context.Context, node string) bool { return process{n, ctx, false}.Knock(ctx, node) == nil })
+	})
+	n.w.running.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(time.Second) {
+			var obs state.Observation
+			n.thaws(false)
+			n.w.with(func() {
+				if n.w.goOn(); n.inTouch() {
+					n.known = n.w.record
+				}
+				obs = n.look()
+			})
+			s.keeper.Seen(obs)
+		}
+	})
+}
+
+func (n *node) reaches() bool {
+	return n.sidecar != nil && time.Now().After(n.cut) && !n.severed.lasts() && !n.stands(false)
+}
+
+func (w *world) members() []string { return w.which(func(n *node) bool { return !n.removed }) }
+
+func (n *node) inTouch() bool {
+	return n.reaches() && len(n.w.which((*node).reaches)) > len(n.w.members())/2 && !n.w.nodes[0].election.lasts()
+}
+
+// edition is that of this release's reports.
+var edition = new(state.Memory).Report(state.State{}, nil, state.Observation{}, state.Observation{}, time.Time{}).Edition
+
+func (n *node) view() state.View {
+	v := state.View{Self: n.name, Nodes: map[string]state.NodeView{}}
+	n.w.with(func() {
+		for _, other := range n.w.nodes {
+			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{Edition: edition, Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
+				Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
+		}
+	})
+	return v
+}
+
+func (n *node) look() state.Observation {
+	if n.down {
+		return state.Observation{At: time.Now(), Err: "down", Trouble: state.TroubleDown}
+	}
+	if !n.runs() {
+		return state.Observation{At: time.Now(), Err: "hung", Trouble: state.TroubleHung}
+	}
+	obs := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", VersionNumber: n.version, ServerUUID: n.name, StartedAt: n.started,
+		ReadOnly: !n.open, Opened: n.open && n.shut, Shut: !n.open && n.shut, LogBin: true, LogUpdates: true, Executed: n.rows.String(),
+		Attached: n.w.which(func(r *node) bool { return r.source == n && r.receives() })}
+	obs.SemiSync = state.SemiSync{On: n.awaits, Wants: n.w.wants, Replica: n.acknowledges && n.receives(),
+		Clients: len(n.w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() }))}
+	if n.mariadb {
+		obs.Flavor = "mariadb"
+	}
+	if n.source != nil {
+		runs := state.ThreadStatus{Running: state.ThreadRunning}
+		if n.halted {
+			runs.Running = state.ThreadStopped
+		}
+		receives := runs
+		if n.deaf {
+			receives.Running = state.ThreadStopped
+		}
+		if n.idle {
+			runs.Running = state.ThreadStopped
+		}
+		obs.Sources = []state.SourceStatus{{UUID: n.source.name, Retrieved: n.received.String(), Filters: n.filters, Receiver: receives, Applier: runs, AutoPosition: true, Lag: state.Lag{Known: true}}}
+	}
+	return obs
+}
+
+func (n *node) peerState(obs state.Observation) (p watchdog.PeerState) {
+	n.w.with(func() {
+		p = watchdog.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Report: state.Report{Reachable: true, Conditions: n.conditions}}
+	})
+	return p
+}
+
+// step is one thing that a sidecar asks for.
+func (s *sidecar) step(what string, do func() error) (err error) {
+	var m mishap
+	s.w.with(func() {
+		if s.w.trouble != nil && s.node.sidecar == s {
+			m = s.w.trouble(s.node)
+		}
+		if s.w.story = slices.Compact(append(s.w.story, strings.TrimSpace(s.name+" "+what+" "+strings.ToUpper(m.name)))); m.to != nil {
+			m.to(s.w, s.node)
+		}
+	})
+	time.Sleep(time.Millisecond + m.pause)
+	s.thaws(false)
+	s.w.with(func() {
+		switch s.w.goOn(); {
+		case s.node.sidecar != s, m.lost:
+			err = errLost
+		case m.late && strings.HasPrefix(what, "proposes"):
+			err = errLost
+			s.w.after(500*time.Millisecond, func() { _ = do() })
+		default:
+			if err = do(); m.unanswered {
+				err = errLost
+			}
+		}
+	})
+	return err
+}
+
+// sql is a step at its server.
+func (s *sidecar) sql(what string, do func() error) error {
+	return s.step(what, func() error {
+		if !s.runs() {
+			return errors.New("server is down")
+		}
+		return do()
+	})
+}
+
+func (s *sidecar) set(what string, do func()) error {
+	return s.sql(what, func() error { do(); return nil })
+}
+
+func (s *sidecar) Observe(context.Context) (obs state.Observation) {
+	if err := s.step("looks", func() error { obs = s.look(); return nil }); err != nil {
+		return state.Observation{At: time.Now(), Err: err.Error()}
+	}
+	return obs
+}
+
+var nightly = state.Event{Schema: "shop", Name: "nightly"}
+
+func (s *sidecar) Duties(context.Context) (d watchdog.Duties, err error) {
+	err = s.set("reads its duties", func() {
+		if d = (watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: s.scheduler}); s.awaits {
+			d.SemiSync = map[string]string{"timeout": "60000", "wait_for_replica_count": strconv.Itoa(s.w.wants)}
+		}
+		if s.runsEvent {
+			d.Events = []state.Event{nightly}
+		}
+		if s.duties != nil {
+			s.duties(&d)
+		}
+	})
+	return d, err
+}
+
+func (s *sidecar) GTIDBeyond(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+	return rowsOf(set).without(rowsOf(primary.Executed)).String(), nil
+}
+
+func (s *sidecar) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	return rowsOf(a).with(rowsOf(b)).String(), nil
+}
+
+func (s *sidecar) PromotionLock(context.Context) (lock watchdog.Lock, err error) {
+	s.w.with(func() { lock.Kind = s.lock })
+	return lock, nil
+}
+
+// SkippedPosition finds nothing, because the model has no position apart from its rows.
+func (s *sidecar) SkippedPosition(context.Context) (watchdog.SkippedPosition, error) {
+	return watchdog.SkippedPosition{}, nil
+}
+
+func (s *sidecar) StartScheduler(context.Context) error {
+	return s.sql("starts its scheduler", func() error {
+		if s.scheduler = s.scheduler || !s.noSuper; !s.scheduler {
+			return errors.New("access denied")
+		}
+		return nil
+	})
+}
+
+func (s *sidecar) Position(context.Context) (position string, err error) {
+	err = s.set("reads its position", func() { position = s.rows.String() })
+	return position, err
+}
+
+func (s *sidecar) Await(_ context.Context, position string, within time.Duration) error {
+	for began, has := time.Now(), false; time.Since(began) < within; time.Sleep(time.Since(began)) {
+		if err := s.set("waits", func() { has = s.rows.hold(rowsOf(position)) }); has || err != nil {
+			return err
+		}
+	}
+	return errors.New("it still lacks rows")
+}
+
+// closed is a session, which ends with its server.
+type closed struct {
+	*sidecar
+	of time.Time
+}
+
+func (s *sidecar) Resign(context.Context) (watchdog.Resigned, error) {
+	c := closed{sidecar: s}
+	err := s.set("closes", func() { s.open, s.shut, s.locked, c.of = false, true, true, s.started })
+	if err != nil {
+		c.Release(s.w.life)
+	}
+	return c, err
+}
+
+func (c closed) Position(context.Context) (position string, err error) {
+	err = c.sql("reads its last position", func() error {
+		if position = c.rows.String(); c.open || !c.started.Equal(c.of) {
+			return errors.New("it is closed no more")
+		}
+		return nil
+	})
+	return position, err
+}
+
+func (c closed) Release(context.Context) { c.w.with(func() { c.locked = false }) }
+
+func (s *sidecar) OpenToWriters(_ context.Context, semiSync map[string]string, may func() error) error {
+	var session time.Time
+	if err := s.set("is about to open", func() { session = s.started }); err != nil {
+		return err
+	}
+	if err := may(); err != nil {
+		return err
+	}
+	return s.sql("opens", func() error {
+		if !session.Equal(s.started) {
+			return errors.New("its session has ended")
+		}
+		s.open, s.shut, s.awaits = true, true, s.awaits || semiSync != nil
+		return nil
+	})
+}
+
+func (s *sidecar) RunEvents(_ context.Context, events []state.Event, run bool) error {
+	return s.sql("alters events", func() error {
+		if len(events) > 0 && s.runsEvent != run {
+			if !s.open && s.w.failsOver == 0 {
+				return errors.New("it is read-only")
+			}
+			s.runsEvent = run
+		}
+		return nil
+	})
+}
+
+func (s *sidecar) Acknowledge(context.Context) (anew bool, err error) {
+	err = s.sql("acknowledges", func() error {
+		if s.open {
+			return errors.New("it is open")
+		}
+		anew, s.awaits, s.acknowledges = !s.acknowledges, false, true
+		return nil
+	})
+	return anew, err
+}
+
+func (s *sidecar) StopReplica(context.Context) error {
+	return s.set("stops replication", func() { s.halted = true })
+}
+
+func (s *sidecar) ResetSource(context.Context) error {
+	return s.set("removes its source", func() { s.source, s.received, s.deaf = nil, nil, false })
+}
+
+func (s *sidecar) StopReceiver(context.Context) error {
+	return s.set("stops its receiver", func() { s.deaf = true })
+}
+
+func (s *sidecar) Reconnect(context.Context) error {
+	return s.set("connects anew", func() { s.startsThread(); s.deaf = false })
+}
+
+// startsThread comes before any start of a replication thread.
+func (n *node) startsThread() {
+	if n.mariadb && (n.halted || n.idle && n.deaf) {
+		n.received = nil
+	}
+}
+
+func (s *sidecar) StartApplier(context.Context) error {
+	return s.set("starts both threads", func() { s.startsThread(); s.halted, s.deaf, s.idle = false, false, false })
+}
+
+func (s *sidecar) Process(context.Context, state.Observation) (p service.Identity, err error) {
+	err = s.set("finds its process", func() { p = s.process() })
+	return p, err
+}
+
+func (s *sidecar) MayStartClosed(context.Context, state.Observation) (bool, error) { return true, nil }
+
+func (s *sidecar) MayLack(time.Time) (may bool) {
+	s.w.with(func() { may = s.lossy })
+	return may
+}
+
+func (s *sidecar) StartClosed() error {
+	return s.step("is to start closed", func() error { s.startsClosed = true; return nil })
+}
+
+func (s *sidecar) StartsClosed() (closed bool) {
+	s.w.with(func() { closed = s.startsClosed })
+	return closed
+}
+
+func (s *sidecar) StartAsConfigured() error {
+	return s.step("is to start as configured", func() error { s.startsClosed = false; return nil })
+}
+
+func (s *sidecar) Prepare(context.Context, string) error {
+	return s.sql("prepares", func() error { return s.stays })
+}
+
+func (s *sidecar) Repoint(_ context.Context, primary string, how watchdog.Repointing) error {
+	return s.sql("follows "+primary, func() error {
+		p := s.w.named(primary)
+		if !p.runs() || !p.reaches() || !s.reaches() {
+			return watchdog.ErrNotYet
+		}
+		if s.full.lasts() {
+			s.halted = true
+			return errors.New("it has stopped its threads, and got no further")
+		}
+		var kept rows
+		if how.KeepErrant && s.source != nil {
+			kept = rowsOf(state.WrittenOn(s.rows.String(), s.name))
+		}
+		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received).without(kept)) {
+			return errors.New("it cannot")
+		}
+		s.source, s.halted, s.deaf, s.idle, s.received = p, false, false, how.LeaveApplierStopped, nil
+		return nil
+	})
+}
+
+// group is the group as a sidecar has it.
+type group struct{ *sidecar }
+
+func (g group) Primary() (r *state.PrimaryRecord) {
+	g.w.with(func() { r = g.known })
+	return r
+}
+
+func (g group) State() (s watchdog.LeaseState) {
+	g.w.with(func() {
+		s = watchdog.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
+	})
+	return s
+}
+
+func (g group) Confirm(context.Context) error {
+	return g.step("confirms", func() error {
+		if !g.inTouch() {
+			return watchdog.ErrNoQuorum
+		}
+		g.known = g.w.record
+		return nil
+	})
+}
+
+func (g group) Advance(_ context.Context, was uint64, next state.PrimaryRecord) error {
+	return g.step(fmt.Sprint("proposes ", next.Node, " ", next.Stage()), func() error {
+		if !g.inTouch() {
+			return watchdog.ErrNoQuorum
+		}
+		if g.known = g.w.record; g.known.Epoch != was {
+			return watchdog.ErrChanged
+		}
+		if next.Epoch = was + 1; g.known.Stage() == state.StageEnding && next.Node != g.known.Node {
+			g.w.failovers++
+		}
+		g.w.record, g.known = &next, &next
+		return nil
+	})
+}
+
+func (group) YieldLeadership(context.Context) error { return nil }
+
+// peers are the others as a sidecar asks them, and party is one of them.
+type (
+	peers struct{ *sidecar }
+	party struct {
+		from *sidecar
+		to   *node
+	}
+)
+
+func (p peers) Party(node string) watchdog.Party { return party{p.sidecar, p.w.named(node)} }
+
+func (p peers) State(ctx context.Context, node string) (watchdog.PeerState, error) {
+	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Keeper) (watchdog.PeerState, error) { return k.o.Self(ctx), nil })
+}
+
+// call is a message there, and one back.
+func call[A any](p party, what string, ask func(*Keeper) (A, error)) (answer A, err error) {
+	var to *sidecar
+	passes := func() error {
+		if !p.from.reaches() || !p.to.reaches() || to != nil && to != p.to.sidecar {
+			return errLost
+		}
+		to = p.to.sidecar
+		return nil
+	}
+	if err := p.from.step("asks "+p.to.name+" for "+what, passes); err != nil {
+		return answer, err
+	}
+	got, failed := ask(to.keeper)
+	if err := p.from.step("hears "+p.to.name, passes); err != nil {
+		return answer, err
+	}
+	return got, failed
+}
+
+func (p party) Switch(context.Context, watchdog.SwitchOrder) (watchdog.Switched, error) {
+	return watchdog.Switched{}, errors.New("only an operator asks for that")
+}
+
+func (p party) Standing(ctx context.Context, next string) (watchdog.Standing, error) {
+	return call(p, "its standing", func(k *Keeper) (watchdog.Standing, error) { return k.Standing(ctx, next) })
+}
+
+func (p party) Await(ctx context.Context, position string, within time.Duration) error {
+	_, err := call(p, "a position", func(k *Keeper) (bool, error) { return true, k.Await(ctx, position, within) })
+	return err
+}
+
+func (p party) Move(ctx context.Context) (time.Duration, error) {
+	return call(p, "its part", func(k *Keeper) (time.Duration, error) { return k.Move(ctx) })
+}
+
+func (p party) Testify(ctx context.Context) (watchdog.Testimony, error) {
+	return call(p, "its testimony", func(k *Keeper) (watchdog.Testimony, error) { return k.Testify(ctx) })
+}
+
+func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
+	_, err := call(p, "a fetch", func(k *Keeper) (bool, error) { return true, k.Fetch(ctx, epoch, from) })
+	return err
+}
+
+// keeperOf is that of a node; nil where its sidecar does not run.
+func (w *world) keeperOf(name string) (k *Keeper) {
+	w.with(func() {
+		if s := w.named(name).sidecar; s != nil {
+			k = s.keeper
+		}
+	})
+	return k
+}
+
+// switches is an operator's order.
+func (w *world) switches(o watchdog.SwitchOrder) (watchdog.Switched, error) {
+	var r *state.PrimaryRecord
+	w.with(func() { r = w.record })
+	k := w.keeperOf(r.Node)
+	if o.Epoch, o.By = r.Epoch, "ann"; k == nil {
+		return watchdog.Switched{}, errLost
+	}
+	return k.Switch(w.life, o)
+}
+
+// amiss says how the cluster is not whole; empty: it is.
+func (w *world) amiss() string {
+	p := w.named(w.record.Node)
+	others := w.which(func(n *node) bool {
+		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != w.semiSync || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > 2)
+	})
+	switch {
+	case w.record.Switching():
+		return "the switch is at " + string(w.record.Stage())
+	case !p.open || p.source != nil || !p.runsEvent || p.locked:
+		return fmt.Sprintf("%s: open %t, has a source %t, runs the event %t", p.name, p.open, p.source != nil, p.runsEvent)
+	case w.failsOver > 0 && w.record.Lease == nil:
+		return "the primary has no lease"
+	case !p.rows.with(w.archived).hold(w.acknowledged):
+		return "acknowledged rows are nowhere: " + w.acknowledged.without(p.rows.with(w.archived)).String()
+	case len(others) > 0:
+		return fmt.Sprint(others, " do not follow as they should")
+	}
+	return ""
+}
+
+// settles wants a whole cluster once nothing goes wrong any more, and names its primary.
+func (w *world) settles() (primary string) {
+	w.with(func() { w.trouble = nil })
+	for began := time.Now(); ; time.Sleep(5 * time.Second) {
+		var amiss string
+		w.with(func() {
+			primary, amiss = w.record.Node, w.amiss()
+			if amiss != "" && time.Since(began) > 3*time.Minute {
+				w.fail("%s", amiss)
+			}
+		})
+		if w.t.Failed() || amiss == "" && time.Since(began) > 30*time.Second {
+			return primary
+		}
+	}
+}

@@ -1,3 +1,0 @@
-// Package witness remembers what the primary had executed, and notices where a
-// primary has less than that.
-package witness

@@ -1,0 +1,204 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// Live is the current state of one node's server.
+type Live struct {
+	SemiSync   state.SemiSync
+	Privileged []string // see watchdog.Duties
+	Grantees   []string
+}
+
+// InitRplRole is the key of MariaDB's init_rpl_role among a node's settings.
+const InitRplRole = "init_rpl_role"
+
+// minSemiSyncTimeout leaves an operator time to bring a replica back before the primary falls back
+// to asynchronous replication.
+const minSemiSyncTimeout = time.Hour
+
+// requirement is a server setting that a lossless failover depends on.
+type requirement struct {
+	names    []string // of the variable, in the spellings of all engines and plugins
+	want     string
+	accepts  func(value string) bool // nil: only want is accepted
+	risk     string                  // of any other value
+	semiSync bool                    // checked only if the cluster uses semi-sync
+	static   bool                    // changing it needs a restart
+}
+
+// sourceVariable returns the spellings of a variable of semi-sync's source side.
+func sourceVariable(suffix string) []string {
+	return []string{"rpl_semi_sync_source_" + suffix, "rpl_semi_sync_master_" + suffix}
+}
+
+var (
+	sourceEnabled = requirement{names: sourceVariable("enabled"), accepts: func(string) bool { return true }} // resilver turns it on at promotion
+
+	requirements = []requirement{
+		sourceEnabled,
+		{names: sourceVariable("timeout"), want: "36000000", accepts: longTimeout, semiSync: true,
+			risk: "After that many milliseconds without a replica, a primary acknowledges writes that no replica has"},
+		{names: sourceVariable("wait_point"), want: "AFTER_SYNC", semiSync: true,
+			risk: "Clients can read rows that no replica has yet, and that a failover loses"},
+		{names: []string{"rpl_semi_sync_source_wait_no_replica", "rpl_semi_sync_master_wait_no_slave"}, want: "ON", semiSync: true,
+			risk: "When its replicas disconnect, a primary acknowledges writes that no replica has"},
+		{names: []string{"sync_binlog"}, want: "1",
+			risk: "A power failure can remove acknowledged transactions from the binary log"},
+		{names: []string{"innodb_flush_log_at_trx_commit"}, want: "1", accepts: func(v string) bool { return v == "1" || v == "3" }, // MariaDB's 3 flushes more often
+			risk: "A crash or power failure can remove acknowledged transactions from the tables"},
+		{names: []string{InitRplRole}, want: "MASTER", static: true,
+			risk: "Crash recovery truncates the binary log, which can remove acknowledged transactions"},
+	}
+)
+
+func longTimeout(value string) bool {
+	ms, err := strconv.ParseUint(value, 10, 64)
+	return err == nil && ms >= uint64(minSemiSyncTimeout.Milliseconds())
+}
+
+// find returns the variable's name and value on a server; the name is empty if the server lacks it.
+func (r requirement) find(settings map[string]string) (name, value string) {
+	for _, name := range r.names {
+		if value, has := settings[name]; has {
+			return name, value
+		}
+	}
+	return "", ""
+}
+
+func (r requirement) met(value string) bool {
+	if r.accepts != nil {
+		return r.accepts(value)
+	}
+	return strings.EqualFold(value, r.want)
+}
+
+func (r requirement) fix(name, nodes string) string {
+	line := name + "=" + r.want
+	if r.static {
+		return fmt.Sprintf("on %s, set `%s` in the option file and restart mysqld", nodes, quote.Shell(line))
+	}
+	option := line
+	if r.semiSync {
+		option = "loose_" + line // mysqld must still start without the plugin
+	}
+	return fmt.Sprintf("on %s, run `SET GLOBAL %s` and add `%s` to the option file", nodes, quote.Shell(line), quote.Shell(option))
+}
+
+// primary is the name of the primary, empty if it is not known.
+func (facts *Facts) primary() string { return cmp.Or(facts.Failover.Primary, facts.Role.Primary) }
+
+// durability warns about everything that lets a failover lose acknowledged writes, and reports
+// whether all conditions for a lossless failover hold. A cluster with neither automatic failover
+// nor semi-sync expects no such guarantee, and gets no warnings.
+func (f *Findings) durability(facts Facts, settings map[string]map[string]string) bool {
+	primary := facts.primary()
+	live, answered := facts.Live[primary]
+	semiSync := live.SemiSync.On || facts.Failover.Lease != nil && facts.Failover.Lease.SemiSync != nil
+	if !semiSync && !facts.Failover.Auto {
+		return false
+	}
+	before := len(*f)
+	if answered {
+		f.semiSyncState(primary, live.SemiSync, settings[primary])
+	} else if semiSync {
+		f.Warn("semi-sync", "the semi-sync state of the primary "+primary+" could not be read", "run `resilver doctor` on "+primary)
+	}
+	for _, r := range requirements {
+		if semiSync || !r.semiSync {
+			f.require(r, settings)
+		}
+	}
+	if !semiSync {
+		return false
+	}
+	f.promotable(facts, settings)
+	if len(*f) > before {
+		return false
+	}
+	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover", primary, list(slices.Sorted(maps.Keys(settings))))
+	return true
+}
+
+// semiSyncState checks that commits on the primary wait for replicas right now.
+func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map[string]string) {
+	const id = "semi-sync"
+	enabled, _ := sourceEnabled.find(settings)
+	replicaSide := "rpl_semi_sync_replica_enabled"
+	if strings.Contains(enabled, "master") {
+		replicaSide = "rpl_semi_sync_slave_enabled"
+	}
+	connect := fmt.Sprintf("on each replica, run `SET GLOBAL %[1]s=ON; STOP REPLICA IO_THREAD; START REPLICA IO_THREAD` and add `loose_%[1]s=ON` to the option file", replicaSide)
+	switch {
+	case !is.On:
+		fix := fmt.Sprintf("%s; then run `SET GLOBAL %s=ON` on %s", connect, quote.Shell(cmp.Or(enabled, sourceEnabled.names[0])), primary)
+		if enabled == "" {
+			fix = "on every node, " + loadPlugins + "; " + fix
+		}
+		f.Warn(id, "semi-sync is off on the primary "+primary+". A failover loses the acknowledged writes that no replica has received", fix)
+	case is.Lapsed:
+		f.Warn(id, "semi-sync has timed out on the primary "+primary+", which now replicates asynchronously. A failover can lose acknowledged writes",
+			"semi-sync resumes when a semi-sync replica has caught up. If `resilver status` shows no fault: "+connect)
+	case is.Clients < is.Wants:
+		f.Warn(id, fmt.Sprintf("the primary %s has %d connected semi-sync replicas and needs %d. Commits block until the semi-sync timeout, and are unprotected after it", primary, is.Clients, is.Wants),
+			"if `resilver status` shows no fault: "+connect)
+	}
+}
+
+const loadPlugins = "add `plugin_load_add=semisync_source.so` and `plugin_load_add=semisync_replica.so` to the option file and restart mysqld"
+
+// require warns once for each wrong value of a setting, naming the nodes that have it.
+func (f *Findings) require(r requirement, settings map[string]map[string]string) {
+	nodes := map[string][]string{} // by "name is value"
+	for _, node := range slices.Sorted(maps.Keys(settings)) {
+		if name, value := r.find(settings[node]); name != "" && !r.met(value) {
+			nodes[name+" is "+value] = append(nodes[name+" is "+value], node)
+		}
+	}
+	for _, wrong := range slices.Sorted(maps.Keys(nodes)) {
+		name, _, _ := strings.Cut(wrong, " ")
+		f.Warn("durability", fmt.Sprintf("%s on %s. %s", wrong, list(nodes[wrong]), r.risk), r.fix(name, list(nodes[wrong])))
+	}
+}
+
+// promotable warns about nodes whose semi-sync settings could not be checked.
+func (f *Findings) promotable(facts Facts, settings map[string]map[string]string) {
+	nodes := []string{facts.Node}
+	for _, p := range facts.Peers {
+		if p.Node != "" {
+			nodes = append(nodes, p.Node)
+		}
+	}
+	for _, node := range nodes {
+		if settings[node] == nil {
+			f.add("durability", admin.Warn, node, "the durability settings of "+node+" could not be read", "run `resilver doctor` on "+node)
+		} else if name, _ := sourceEnabled.find(settings[node]); name == "" {
+			f.add("durability", admin.Warn, node, node+" reports no semi-sync source settings: the plugin is not loaded, or its resilver is an older release",
+				"upgrade resilver on "+node+"; if it lacks the plugin, "+loadPlugins)
+		}
+	}
+}
+
+// privileged names the connected accounts that bypass MariaDB's read_only.
+func (f *Findings) privileged(facts Facts) {
+	for _, node := range slices.Sorted(maps.Keys(facts.Live)) {
+		if accounts := facts.Live[node].Privileged; len(accounts) > 0 {
+			f.add("read-only-bypass", admin.Warn, node,
+				fmt.Sprintf("read_only does not stop these accounts, which are connected to %s: %s. They can write to a replica or a former primary, and such writes never reach the primary", node, strings.Join(accounts, ", ")),
+				fmt.Sprintf("run `%s` on %s, then reconnect these clients", watchdog.RevokeReadOnlyBypass(facts.Live[node].Grantees), cmp.Or(facts.primary(), "the primary")))
+		}
+	}
+}

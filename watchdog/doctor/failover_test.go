@@ -1,0 +1,42 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+func TestFailover(t *testing.T) {
+	leased := func(timeout string) Failover {
+		l := &state.WriteLease{After: 10 * time.Second}
+		if timeout != "" {
+			l.SemiSync = map[string]string{"timeout": timeout}
+		}
+		return Failover{Auto: true, StandsBy: true, Lease: l}
+	}
+	marks := []string{"account orchestrator"}
+	for _, c := range []struct {
+		is      Failover
+		verdict watchdog.Verdict
+		says    string
+	}{
+		{Failover{}, watchdog.Pass, "never"},
+		{Failover{Marks: marks}, watchdog.Pass, "account orchestrator"},
+		{Failover{Auto: true, StandsBy: true, Marks: marks}, admin.Warn, "account orchestrator"},
+		{Failover{Auto: true, StandsBy: true}, admin.Warn, "has not acquired the primary lease"},
+		{Failover{Auto: true}, admin.Warn, "no fence process is running on db2"},
+		{leased(""), watchdog.Pass, "without semi-sync"},
+		{leased("7000"), admin.Warn, "may lose acknowledged writes"},
+		{leased("10000"), watchdog.Pass, "no acknowledged write is lost"},
+	} {
+		var f Findings
+		f.failover("db2", c.is, true)
+		if curable(t, c.says, f); f[len(f)-1].Verdict != c.verdict || !strings.Contains(f[len(f)-1].Text, c.says) {
+			t.Errorf("%+v: %+v", c.is, f)
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package doctor
+
+import (
+	"cmp"
+	"slices"
+
+	"resilver/watchdog"
+)
+
+// decided are guards by which an operator keeps a node from being healed.
+var decided = []string{"node-excluded", "paused"}
+
+// causes are guards that leave much unknown where they do not pass.
+var causes = []string{"role-known", "server", "primary-alive"}
+
+// measured are guards whose reason does not say what was seen.
+var measured = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
+
+// guards judges what a rebuild's guards say of a node that is asked for one now.
+// Where one cause leaves much unknown, that is reported once.
+func (f *Findings) guards(node string, all []watchdog.Guard, skip ...string) {
+	cause := slices.IndexFunc(all, func(g watchdog.Guard) bool { return g.Verdict != watchdog.Pass && slices.Contains(causes, g.ID) })
+	waits := slices.ContainsFunc(all, func(g watchdog.Guard) bool { return g.ID == "donor-not-backuping" && g.Verdict == watchdog.Fail })
+	said := map[string]bool{}
+	for _, g := range all {
+		switch {
+		case slices.Contains(skip, g.ID):
+		case g.Verdict == watchdog.Pass:
+			f.Pass(g.ID, "%s", g.Value)
+		case said[g.Reason], g.ID == "donor" && waits:
+		case g.Verdict == watchdog.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
+		case g.PassesByItself(), slices.Contains(decided, g.ID):
+			said[g.Reason] = true
+			f.Warn(g.ID, g.Reason, cmp.Or(g.Cure, cureOf(g.ID, node)))
+		default:
+			said[g.Reason] = true
+			text := g.Reason
+			if g.Verdict == watchdog.Unknown {
+				text = "could not be checked: " + text
+			} else if slices.Contains(measured, g.ID) {
+				text += " (" + g.Value + "; required: " + g.Want + ")"
+			}
+			cure := cmp.Or(here[g.ID], g.Cure, cureOf(g.ID, node))
+			if g.ID == "lease" {
+				cure = noQuorum
+			}
+			f.Fail(g.ID, text, cure)
+		}
+	}
+}
+
+// here are cures that can say more than the manual, beside what was found.
+var here = map[string]string{
+	"donor":        "fix the problem reported for one of the donor candidates; run `resilver doctor` on that node for details",
+	"keep-serving": "heal the other nodes, or lower policy.keep_serving",
+}
+
+// noQuorum is against a lease of which nothing is known.
+const noQuorum = "start the unreachable sidecars to restore quorum (a majority of all nodes); if most hosts are permanently lost, see `resilver node remove --help`"
+
+// cureOf is what ends a guard's refusal, or more.
+func cureOf(id, node string) string { return cmp.Or(here[id], watchdog.CureOn(id, node)) }
+
+// size is the one limit that an operator's rebuild passes by.
+func (f *Findings) size(node string, bytes, limit int64) {
+	if limit > 0 && bytes > limit {
+		f.Fail("size", "a clone would exceed policy.max_bytes, so resilver will not rebuild "+node+" automatically", cureOf("size", node))
+	}
+}

@@ -1,0 +1,264 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// Facts are what the daemon knows, or has asked for.
+type Facts struct {
+	Node    string
+	Socket  string // of its mysqld
+	Observe bool   // policy.mode is observe
+	Quorum  bool
+	Role    state.RoleVerdict
+	Server  state.Observation
+	State   state.State
+	// Grants are the statements that give the sidecar's account what it lacks.
+	Grants    []string
+	Repairs   []string // those without which single rows are not repaired
+	Compares  []string // those without which rows are not compared with the primary's
+	Alone     bool     // mysqld listens where no other machine reaches it
+	GrantsErr string
+	Lacks     []string         // what keeps others from copying this server
+	Unit      []Lack           // what mysqld's unit lacks
+	Sockets   []string         // units that start a dead server for ever
+	Closes    []string         // what has the server come up read-only the next time
+	Opens     bool             // nothing does
+	Reopens   bool             // its sidecar opens it then, while it is the primary
+	Guards    []watchdog.Guard // of a rebuild; none of the primary
+	Unproven  string           // that no copy was rehearsed here on this series of servers
+	Waits     bool             // for that, before a copy heals this node by itself
+	Bytes     int64            // of the copy
+	MaxBytes  int64            // policy.max_bytes; 0: no limit
+	Failover  Failover
+	Live      map[string]Live // by node, of those that answered
+	Peers     []Peer
+	Ignored   []Ignored
+	Files     []admin.NodeConfig // of all nodes, where something is ignored
+	Settings  map[string]string  // of this node's server; nil: not known
+}
+
+// Lack is what is amiss, and what ends that where it is known.
+type Lack struct{ What, Cure string }
+
+// Judge says what the facts mean for the node.
+func Judge(facts Facts) Findings {
+	var f Findings
+	f.server(facts)
+	f.unit(facts)
+	if facts.Observe {
+		f.Warn("mode", "policy.mode is observe, so automatic healing is off", cureOf("mode", facts.Node))
+	}
+	if facts.Role.Role == state.RolePrimary {
+		f.Pass("role", "%s is the primary, which is never rebuilt: %s", facts.Node, facts.Role.Why)
+		f.nextStart(facts)
+		if !facts.Quorum {
+			f.Fail("lease", "no quorum: a majority of the sidecars must be reachable for any rebuild", noQuorum)
+		}
+	} else {
+		f.replica(facts)
+	}
+	settings := map[string]map[string]string{}
+	if facts.Settings != nil {
+		settings[facts.Node] = facts.Settings
+	}
+	for _, p := range facts.Peers {
+		f.peer(facts.Node, p, facts.Quorum)
+		if p.Said != nil && p.Said.Err == "" {
+			settings[p.Node] = p.Said.Settings
+		}
+	}
+	f.failover(facts.Node, facts.Failover, f.durability(facts, settings))
+	f.privileged(facts)
+	f.logins(facts)
+	f.settings(settings)
+	for _, setting := range facts.Ignored {
+		f.ignored(setting, facts)
+	}
+	return f
+}
+
+// nextStart is whether the primary comes up closed, and is opened then.
+func (f *Findings) nextStart(facts Facts) {
+	const opens = "run `resilver config set policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role"
+	switch {
+	case len(facts.Closes) > 0 && facts.Reopens:
+		f.Pass("next-start", "%s starts read-only, and resilver makes it writable once a quorum confirms that it is the primary", facts.Node)
+	case len(facts.Closes) > 0:
+		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+list(facts.Closes), opens)
+	case facts.Opens:
+		cure := "add " + closing(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
+		if !facts.Reopens {
+			cure = opens + "; then " + cure
+		}
+		f.Warn("next-start", "after its next restart, "+facts.Node+" will be writable immediately, even if another node is the primary by then (split brain)", cure)
+	}
+}
+
+// closing is the option that keeps writers out.
+func closing(facts Facts) string {
+	if facts.Server.Flavor == "mariadb" {
+		return "read_only"
+	}
+	return superReadOnly
+}
+
+// server is whether mysqld answers, and lets the sidecar and its donors do their work.
+func (f *Findings) server(facts Facts) {
+	switch s := facts.Server; {
+	case len(facts.Grants) > 0: // perhaps why it seems not to answer
+		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+grant(facts, facts.Grants)+";")
+	case !s.Reachable:
+		fix := cmp.Or(facts.State.MachineWay(facts.Node), s.Trouble.WayOut(facts.Node))
+		f.Fail("server", facts.unanswered().Say().Detail, fix)
+	case facts.GrantsErr != "":
+		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr, "compare them with the output of `resilver grants` on "+facts.Node)
+	default:
+		f.Pass("rights", "the sidecar's account has the required privileges")
+	}
+	f.rows(facts)
+	if !facts.Server.Reachable {
+		return
+	}
+	f.Pass("server", "mysqld %s is responding", facts.Server.Version)
+	if facts.Alone {
+		f.Warn("bind-address", "mysqld listens only on "+facts.Server.Address+", so no replica could connect after a failover to "+facts.Node,
+			"on "+facts.Node+", set bind_address in the option file and restart mysqld")
+	}
+	for _, lack := range facts.Lacks {
+		if len(facts.Grants) == 0 { // else it may only not be known, for a right that was named already
+			f.Warn("copied-from", facts.Node+" cannot be a donor: "+lack, "on "+facts.Node+", "+readiesDonor(facts.Server.Flavor))
+		}
+	}
+	if against := facts.State.Against(state.Give); len(against) > 0 && against[0].Is(state.OfData) {
+		f.Warn("copied-from", facts.Node+" is not used as a donor: "+facts.State.Says(against[0]), cmp.Or(against[0].CureOn(facts.Node), "run `resilver status` for details"))
+	} else if len(facts.Lacks) == 0 {
+		f.Pass("copied-from", "%s can be a donor for other nodes", facts.Node)
+	}
+}
+
+// unanswered is the state of a server that has not answered just now; what its machine tells only
+// the last pass knows.
+func (facts *Facts) unanswered() state.State {
+	if facts.State.Is(state.OfMachine) {
+		return facts.State
+	}
+	s := state.Shown(facts.Server)
+	s.Conditions[0].Path, s.Conditions[0].Quoted = facts.Socket, lastWords(facts.Server.Err)
+	return s
+}
+
+// rows is whether the sidecar may compare and repair single rows.
+func (f *Findings) rows(facts Facts) {
+	const compared = "scans cannot compare the replicas' rows with the primary's"
+	switch {
+	case len(facts.Repairs) > 0:
+		what, other := "row repair is unavailable, so a single missing row causes a full rebuild", "; or set `repair.max_rows: 0`"
+		if len(facts.Compares) > 0 {
+			what, other = what+", and "+compared, ""
+		}
+		f.Warn("repair", what+": the sidecar's account lacks "+lacked(facts.Repairs), "run as the database root user on "+facts.Node+": "+grant(facts, facts.Repairs)+other)
+	case len(facts.Compares) > 0:
+		f.Warn("scan", compared+": the sidecar's account lacks "+lacked(facts.Compares),
+			"run as the database root user on "+facts.Node+": "+grant(facts, facts.Compares)+"; or set `scan.every: 0s`")
+	}
+}
+
+// grant gives the rights to this server alone: replicated, they would stop every
+// replica that lacks the account.
+func grant(facts Facts, statements []string) string {
+	list := append([]string{"SET sql_log_bin=0"}, statements...)
+	if facts.Settings[superReadOnly] == "ON" {
+		list = slices.Concat([]string{"SET GLOBAL super_read_only=OFF"}, list, []string{"SET GLOBAL super_read_only=ON"})
+	}
+	return strings.Join(list, "; ")
+}
+
+// lacked are the rights that the statements would give.
+func lacked(grants []string) string {
+	var out []string
+	for _, g := range grants {
+		rights, _, _ := strings.Cut(strings.TrimPrefix(g, "GRANT "), " TO ")
+		out = append(out, strings.Replace(rights, " ON ", " on ", 1))
+	}
+	return strings.Join(out, "; ")
+}
+
+// readiesDonor is what ends what keeps others from copying a server.
+func readiesDonor(flavor string) string {
+	const account = "run `resilver install` to create the donor account (`resilver grants --role donor` prints the SQL)"
+	if flavor == "mariadb" {
+		return account + "; if the backup tool is missing, install the mariadb-backup package"
+	}
+	return account + " and load the plugins; or add the reported line to the option file and restart mysqld"
+}
+
+// unit is whether mysqld's manager is fit for a rebuild.
+func (f *Findings) unit(facts Facts) {
+	for _, lack := range facts.Unit {
+		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.What, cmp.Or(lack.Cure, cureOf("service", facts.Node)))
+	}
+	for _, socket := range facts.Sockets {
+		f.Warn("socket", fmt.Sprintf("if mysqld fails to start, %s would restart it endlessly, and mysqld would appear to hang", socket),
+			fmt.Sprintf("on %s, run `resilver install` to make systemd drop pending connections (FlushPending=yes), or run `systemctl disable --now %s`", facts.Node, quote.Shell(socket)))
+	}
+}
+
+// replica is whether the guards would let this node be healed if it broke now.
+func (f *Findings) replica(facts Facts) {
+	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "provision" && g.Verdict == watchdog.Pass }) {
+		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
+	} else if way := facts.State.MachineWay(facts.Node); facts.Server.Reachable && way != "" {
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Say().Detail, way)
+	} else if facts.Server.Reachable && !facts.State.Replicates() {
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Says(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
+	}
+	f.writable(facts)
+	switch {
+	case facts.Unproven == "" || !facts.Server.Reachable:
+	case facts.Waits && facts.State.Is(state.NeedsCopy):
+		f.Fail("series", facts.Unproven+": resilver will not rebuild "+facts.Node+" automatically", "run `resilver rebuild --follow` on "+facts.Node+"; once that succeeds, later rebuilds are automatic")
+	default:
+		f.Warn("series", facts.Unproven+": no clone has been test-started on "+facts.Node, "run "+watchdog.ProvesHow+" on "+facts.Node)
+	}
+	skip := []string{"mode", "fixable-by-rebuild", "broken-long-enough"}
+	if !facts.Server.Reachable {
+		skip = append(skip, "server", "service", "source-account") // which ends with it
+	}
+	if facts.Server.Writable() && len(facts.Server.Sources) == 0 {
+		skip = append(skip, "starts-read-only") // it may be the primary, which that would close
+	}
+	if len(facts.Unit) > 0 {
+		skip = append(skip, "service")
+	}
+	for _, g := range facts.Guards {
+		if len(facts.Grants) > 0 && g.Verdict == watchdog.Unknown && g.ID != "lease" && !slices.Contains(causes, g.ID) {
+			skip = append(skip, g.ID)
+		}
+	}
+	f.guards(facts.Node, facts.Guards, skip...)
+	f.size(facts.Node, facts.Bytes, facts.MaxBytes)
+}
+
+// writable is whether clients can write to a replica now, or after its next start.
+func (f *Findings) writable(facts Facts) {
+	if facts.Role.Role != state.RoleReplica || !facts.Server.Reachable {
+		return
+	}
+	mariadb, option := facts.Server.Flavor == "mariadb", closing(facts)
+	if facts.Server.Writable() {
+		f.Warn("read-only", "the replica "+facts.Node+" is writable", "run on "+facts.Node+": SET GLOBAL "+option+"=ON")
+	}
+	said := mariadb && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == watchdog.Fail })
+	if facts.Opens && !said {
+		f.Warn("next-start", "after its next restart, the replica "+facts.Node+" will be writable", "add "+option+"=ON to the option file on "+facts.Node)
+	}
+}

@@ -1,0 +1,157 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/admin"
+)
+
+// Peer is what was learnt of another node by asking it.
+type Peer struct {
+	Node  string            // empty: an address of cluster.join that was never heard
+	Alive bool              // by gossip
+	Ways  []watchdog.Way    // to it
+	Older bool              // its sidecar does not know the question
+	Err   string            // why it gave no answer
+	Said  *watchdog.Checkup // nil: no answer
+	// Login is this node's at its server, LoginHere its own at this node's; nil: there was no call for one.
+	Login, LoginHere *watchdog.Login
+	// Asked and Answered are by this node's clock.
+	Asked, Answered time.Time
+}
+
+// maxSkew is how far clocks may be apart.
+const maxSkew = 2 * time.Second
+
+func (f *Findings) peer(self string, p Peer, quorum bool) {
+	closed := !slices.ContainsFunc(p.Ways, func(w watchdog.Way) bool { return w.Err == "" || w.Open })
+	if p.Node == "" || !p.Alive || closed && p.Said == nil {
+		f.silent(self, p, quorum)
+		return
+	}
+	ways := f.ways(self, p.Node, p.Node, p.Ways)
+	switch {
+	case p.Older:
+		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
+			"upgrade resilver on "+p.Node+" and restart its sidecar")
+		return
+	case p.Said == nil:
+		if ways {
+			f.add("ports", admin.Warn, p.Node, fmt.Sprintf("%s did not respond: %s", p.Node, p.Err), fmt.Sprintf("see `journalctl -u resilver` on %s", p.Node))
+		}
+		return
+	}
+	if back := f.ways(p.Node, self, p.Node, p.Said.Ways); back && ways {
+		f.add("ports", watchdog.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.Ways)), "")
+	}
+	if p.Said.Err != "" {
+		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Said.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
+	}
+	ahead, unsure := skew(p)
+	if off := ahead.Abs() - unsure; off > maxSkew {
+		word := "ahead of"
+		if ahead < 0 {
+			word = "behind"
+		}
+		f.add("clock", admin.Warn, p.Node, fmt.Sprintf("the clock of %s is %s %s that of %s", p.Node, ahead.Abs().Round(100*time.Millisecond), word, self),
+			"check time synchronization with `timedatectl` on both hosts")
+		return
+	}
+	f.add("clock", watchdog.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
+}
+
+// skew is how far the other's clock is ahead, and how wrong that may be: half of
+// the time that the messages were on their way.
+func skew(p Peer) (ahead, unsure time.Duration) {
+	travelled := p.Answered.Sub(p.Asked) - p.Said.Time.Sub(p.Said.Asked.Time)
+	half := max(0, travelled/2)
+	return p.Said.Time.Add(half).Sub(p.Answered), half
+}
+
+// ways notes the ports that are closed on the way from one node to another, and
+// says whether none is.
+func (f *Findings) ways(from, to, about string, ways []watchdog.Way) bool {
+	fine := true
+	for _, w := range ways {
+		if w.Err == "" {
+			continue
+		}
+		fine = false
+		verdict := admin.Warn // reports travel by way of others, too
+		if w.Port == watchdog.PortPeer {
+			verdict = watchdog.Fail
+		}
+		f.add("ports", verdict, about, fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, w.Port, to, w.Net, w.Address, why(w)), opens(w, from, to))
+	}
+	return fine
+}
+
+// why is the end of an error, which says what happened.
+func why(w watchdog.Way) string {
+	for _, timeout := range []string{"i/o timeout", "deadline exceeded", "timed out"} {
+		if strings.Contains(w.Err, timeout) {
+			return "no response"
+		}
+	}
+	return lastWords(w.Err)
+}
+
+// lastWords are those of the kernel, where a connection was refused.
+func lastWords(err string) string {
+	if i := strings.LastIndex(err, "connect: "); i >= 0 {
+		return err[i+len("connect: "):]
+	}
+	return err
+}
+
+// opens is what to do about a way that is closed.
+func opens(w watchdog.Way, from, to string) string {
+	_, port, _ := net.SplitHostPort(w.Address)
+	switch {
+	case strings.Contains(w.Err, "refused"):
+		return fmt.Sprintf("nothing is listening on that port; start resilver on %s, and check cluster.bind, cluster.advertise and cluster.%s_port", to, w.Port)
+	case w.Open && w.Port == watchdog.PortPeer:
+		return "run `resilver certs show` on " + from + " and " + to + ", and check that the same CA issued both certificates"
+	case w.Open:
+		return "use the same cluster.name and the same key in cluster.gossip_key_file on " + from + " and " + to
+	}
+	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, w.Net, to)
+}
+
+// silent is a node whose sidecar is not there.
+func (f *Findings) silent(self string, p Peer, quorum bool) {
+	who := "the sidecar on " + p.Node + " is unreachable"
+	there := p.Node
+	if p.Node == "" {
+		there = p.Ways[0].Address
+		who = "no sidecar has ever responded at " + there + ", which is in cluster.join"
+	}
+	cure := fmt.Sprintf("see `systemctl status resilver` on %s", there)
+	if i := slices.IndexFunc(p.Ways, func(w watchdog.Way) bool { return w.Err != "" }); i >= 0 {
+		who += ": " + why(p.Ways[i])
+		cure = opens(p.Ways[i], self, there)
+	}
+	cure += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
+	verdict := admin.Warn
+	if !quorum {
+		verdict = watchdog.Fail
+	}
+	f.add("peers", verdict, p.Node, who, cure)
+}
+
+// ports are the ways that work, such as tcp 7374, tcp 7373 and udp 7373.
+func ports(ways []watchdog.Way) string {
+	var out []string
+	for _, w := range ways {
+		_, port, _ := net.SplitHostPort(w.Address)
+		out = append(out, w.Net+" "+port)
+	}
+	return list(out)
+}

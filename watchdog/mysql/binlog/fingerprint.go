@@ -1,0 +1,82 @@
+package binlog
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"path/filepath"
+
+	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/sys/safefile"
+)
+
+// Fingerprint identifies one transaction by its place in the binary logs and by its bytes. Unlike a
+// GTID, it does not match another transaction after the logs were reset or truncated by a crash.
+type Fingerprint struct {
+	GTID   string `json:"gtid"`
+	File   string `json:"file"` // without its directory
+	At     int64  `json:"at"`
+	Length int64  `json:"length"`
+	SHA256 string `json:"sha256"`
+}
+
+// FingerprintOf reads a transaction that was found in binary logs.
+func FingerprintOf(t Transaction) (Fingerprint, error) {
+	part := t.Events[0]
+	sum, err := digestOf(part)
+	return Fingerprint{GTID: t.GTID, File: filepath.Base(part.File), At: part.At, Length: part.Length, SHA256: sum}, err
+}
+
+// Matches reports whether the logs still hold the transaction. purged means that its file is gone.
+func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
+	sum, err := digestOf(Part{filepath.Join(filepath.Dir(l.at(l.Basename)), f.File), f.At, f.Length})
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, true, nil
+	}
+	return err == nil && sum == f.SHA256, false, err
+}
+
+func digestOf(p Part) (string, error) {
+	f, err := safefile.Open(p.File)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, io.NewSectionReader(f, p.At, p.Length)); err != nil {
+		return "", err
+	}
+	return hex.EncodeToString(sum.Sum(nil)), nil
+}
+
+var errHeadRead = errors.New("the head of the log was read")
+
+// Purged returns the set of all transactions before the oldest log. It reads only that log's first events.
+func (l Logs) Purged() (string, error) {
+	files, err := l.files()
+	if err != nil {
+		return "", fmt.Errorf("list logs: %w", err)
+	}
+	if len(files) == 0 {
+		return "", errors.New("list logs: no logs found")
+	}
+	set, whole := "", false
+	_, err = walk(files[0], false, math.MaxInt64, func(e event) error {
+		if e.kind != rowlog.PreviousGTIDsEvent && e.kind != rowlog.GTIDListEvent {
+			return nil
+		}
+		set, whole = headOf(e)
+		return errHeadRead
+	})
+	switch {
+	case err != nil && !errors.Is(err, errHeadRead):
+		return "", err
+	case !whole:
+		return "", fmt.Errorf("%s does not begin with a GTID set", files[0])
+	}
+	return set, nil
+}

@@ -1,0 +1,113 @@
+package binlog
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"resilver/watchdog/mysql/rowlog"
+)
+
+// scan is what one file tells.
+type scan struct {
+	file  string
+	ext   extent
+	names map[int64]string // the wanted transactions, by where they begin
+	head  *string          // the set of all before it, nil where it has none
+}
+
+// look reads the names of a log's transactions. Only the last file of a log may be cut off.
+func look(path string, relay, last bool, want func(gtid string) bool) (scan, error) {
+	s, sums := scan{file: path, names: map[int64]string{}}, false
+	var err error
+	s.ext, err = walk(path, relay, math.MaxInt64, func(e event) error {
+		if sums && !e.sealed && e.kind != rowlog.FormatEvent { // that one changes as the log is closed
+			return fmt.Errorf("the event at position %d is damaged", e.at)
+		}
+		switch e.kind {
+		case rowlog.FormatEvent:
+			sums = checksumBytes(e.body) > 0
+		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
+			name := rowlog.Name(e.kind, e.server, e.body)
+			if name == "" {
+				return fmt.Errorf("the transaction at position %d has no GTID", e.at)
+			}
+			if want(name) {
+				s.names[e.at] = name
+			}
+		case rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
+			if e.kind == rowlog.GTIDListEvent && relay { // it is the source's
+				return nil
+			}
+			text, known := headOf(e)
+			if s.head = &text; !known {
+				return fmt.Errorf("the GTID set at position %d is truncated", e.at)
+			}
+		}
+		return nil
+	})
+	if err == nil && s.ext.torn && !last {
+		err = errors.New(path + " is truncated but is not the newest log")
+	}
+	if err != nil {
+		return s, fmt.Errorf("read a log: %w", err)
+	}
+	return s, nil
+}
+
+// headOf is the set of all before a log, as its first events have it.
+func headOf(e event) (set string, known bool) {
+	defer func() {
+		if recover() != nil { // it is shorter than it says
+			known = false
+		}
+	}()
+	if e.kind == rowlog.GTIDListEvent {
+		return listOf(e.body), true
+	}
+	return setOf(e.body), true
+}
+
+// listOf is MariaDB's: the last transaction of each writer in each domain.
+func listOf(b []byte) string {
+	var all []string
+	for n := binary.LittleEndian.Uint32(b) & (1<<28 - 1); n > 0; n-- {
+		domain, server, last := b[4:], b[8:], b[12:]
+		all = append(all, fmt.Sprintf("%d-%d-%d", binary.LittleEndian.Uint32(domain), binary.LittleEndian.Uint32(server), binary.LittleEndian.Uint64(last)))
+		b = b[16:]
+	}
+	return strings.Join(all, ",")
+}
+
+// setOf is MySQL's: the intervals of each server, and where there are any of each of its tags.
+func setOf(b []byte) (text string) {
+	number := binary.LittleEndian.Uint64
+	servers, tags := number(b), b[7] != 0
+	if tags {
+		servers = servers << 8 >> 16
+	}
+	last := ""
+	for b = b[8:]; servers > 0; servers-- {
+		id := rowlog.UUID(b)
+		if b = b[16:]; id != last {
+			text += "," + id
+		}
+		if last = id; tags {
+			length := int(b[0] >> 1)
+			if length > 0 {
+				text += ":" + string(b[1:1+length])
+			}
+			b = b[1+length:]
+		}
+		intervals := number(b)
+		for b = b[8:]; intervals > 0; intervals-- {
+			if text += fmt.Sprintf(":%d", number(b)); number(b[8:]) > number(b)+1 {
+				text += fmt.Sprintf("-%d", number(b[8:])-1)
+			}
+			b = b[16:]
+		}
+	}
+	return strings.TrimPrefix(text, ",")
+}

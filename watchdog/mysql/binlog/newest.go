@@ -1,0 +1,76 @@
+package binlog
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"resilver/watchdog/sys/safefile"
+)
+
+// headerSize is the first event's time and the magic number before it.
+const headerSize = 8
+
+// Newest names the log that is written now, and when it was begun: by both it is
+// seen that logs were removed and are numbered anew.
+func (l Logs) Newest() (string, error) {
+	files, err := l.files()
+	if err != nil {
+		return "", fmt.Errorf("find the newest log: %w", err)
+	}
+	if len(files) == 0 {
+		return "", errors.New("find the newest log: no logs found")
+	}
+	newest, err := begun(files[len(files)-1])
+	if err != nil {
+		return "", fmt.Errorf("inspect the newest log: %w", err)
+	}
+	return newest, nil
+}
+
+func begun(path string) (string, error) {
+	f, err := safefile.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	head := make([]byte, headerSize)
+	if _, err := io.ReadFull(f, head); err != nil {
+		return "", err
+	}
+	return filepath.Base(path) + "@" + hex.EncodeToString(head[4:]), nil
+}
+
+// GoesOn says that a log that was the newest is still there, so that the logs
+// were not reset since: a transaction is what it was then.
+func (l Logs) GoesOn(newest string) bool {
+	name, _, _ := strings.Cut(newest, "@")
+	is, err := begun(filepath.Join(filepath.Dir(l.at(l.Basename)), name))
+	return err == nil && is == newest
+}
+
+// ResetSince says that the logs are known to have been reset since one was the newest. That it has
+// expired does not say so.
+func (l Logs) ResetSince(newest string) bool {
+	name, _, _ := strings.Cut(newest, "@")
+	if is, err := begun(filepath.Join(filepath.Dir(l.at(l.Basename)), name)); err == nil {
+		return is != newest
+	}
+	now, err := l.Newest()
+	return err == nil && BegunAgain(newest, now)
+}
+
+// BegunAgain says that logs were numbered anew between two answers of Newest.
+func BegunAgain(was, now string) bool {
+	wasFile, wasBegun, ok1 := strings.Cut(was, "@")
+	nowFile, nowBegun, ok2 := strings.Cut(now, "@")
+	before, err1 := number(wasFile)
+	after, err2 := number(nowFile)
+	if !ok1 || !ok2 || err1 != nil || err2 != nil || strings.TrimSuffix(wasFile, filepath.Ext(wasFile)) != strings.TrimSuffix(nowFile, filepath.Ext(nowFile)) {
+		return false
+	}
+	return after < before || after == before && wasBegun != nowBegun
+}

@@ -1,0 +1,190 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// begun runs statements in a session of db's and leaves the last one running;
+// the session's number, and how the last one ended.
+func (n *node) begun(t *testing.T, db *sql.DB, statements ...string) (id uint64, ended <-chan error) {
+	t.Helper()
+	conn, err := db.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := conn.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id); err != nil {
+		t.Fatal(err)
+	}
+	last := len(statements) - 1
+	for _, s := range statements[:last] {
+		if _, err := conn.ExecContext(t.Context(), s); err != nil {
+			t.Fatalf("%s: %v", s, err)
+		}
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := conn.ExecContext(context.Background(), statements[last])
+		done <- err
+	}()
+	t.Cleanup(func() {
+		_, _ = n.root.Exec(fmt.Sprintf("KILL %d", id)) // it may have been ended
+		discard(conn)
+	})
+	return id, done
+}
+
+// aged waits until the statements that sleep have lasted for long enough to be in
+// the way.
+func (n *node) aged(t *testing.T) {
+	t.Helper()
+	until(t, "the statements to last", func() bool {
+		return n.value(t, fmt.Sprintf("SELECT COUNT(*) > 0 AND MIN(PROCESSLIST_TIME) >= %d FROM performance_schema.threads WHERE PROCESSLIST_STATE = 'User sleep'", int(lasting.Seconds()))) == "1"
+	})
+}
+
+// as are sessions of an account without a password.
+func (n *node) as(t *testing.T, account string) *sql.DB {
+	t.Helper()
+	db, err := n.sessions(account)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+// answers says that a plain SELECT does so at once.
+func (n *node) answers(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	began, rows := time.Now(), 0
+	if err := n.root.QueryRowContext(ctx, "SELECT COUNT(*) FROM t.a").Scan(&rows); err != nil {
+		t.Errorf("a plain SELECT hangs: %v", err)
+	}
+	t.Logf("a plain SELECT took %s", time.Since(began))
+}
+
+// What lasts and would survive the closing is named; what is short, harmless, or
+// would be ended, is not.
+func TestBlockers(t *testing.T) {
+	healthy(t)
+	lab.source.must(t, "CREATE USER plain@localhost", "CREATE USER keeper@localhost", "CREATE ROLE keeps", "GRANT CONNECTION_ADMIN ON *.* TO keeps", "GRANT keeps TO keeper@localhost",
+		"GRANT SELECT, LOCK TABLES ON t.* TO plain@localhost, keeper@localhost", "GRANT BACKUP_ADMIN ON *.* TO plain@localhost")
+	healthy(t)
+	t.Run("sessions", blockers)
+	lab.source.must(t, "DROP USER plain@localhost, keeper@localhost", "DROP ROLE keeps")
+	healthy(t)
+}
+
+func blockers(t *testing.T) {
+	n := lab.replica
+	plain, keeper := n.as(t, "plain"), n.as(t, "keeper")
+	want := map[uint64]string{}
+	for _, c := range []struct {
+		db         *sql.DB
+		statements []string
+		want       string
+	}{
+		{n.root, []string{"SELECT 'hush', SLEEP(60) FROM t.a LIMIT 1"}, "a statement (SELECT)"},
+		{keeper, []string{"SELECT SLEEP(60) FROM t.a LIMIT 1"}, "a statement (SELECT)"},
+		{n.root, []string{"LOCK TABLES t.a READ", "DO 1"}, "locked tables"},
+		{n.root, []string{"HANDLER t.a OPEN", "DO 1"}, "locked tables"},
+		{plain, []string{"LOCK INSTANCE FOR BACKUP", "DO 1"}, "a backup lock"},
+		{plain, []string{"SELECT SLEEP(60) FROM t.a LIMIT 1"}, ""},
+		{plain, []string{"LOCK TABLES t.a READ", "DO 1"}, ""},
+		{n.root, []string{"DO SLEEP(60)"}, ""},
+		{n.root, []string{"BEGIN", "SELECT * FROM t.a", "DO 1"}, ""},
+	} {
+		if id, _ := n.begun(t, c.db, c.statements...); c.want != "" {
+			want[id] = c.want
+		}
+	}
+	n.aged(t)
+	list, err := n.own.Blockers(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, h := range list {
+		if want[h.ID] != h.Doing || strings.Contains(h.String(), "hush") {
+			t.Errorf("%s; wanted %q", h, want[h.ID])
+		}
+		delete(want, h.ID)
+	}
+	if len(want) > 0 {
+		t.Errorf("not named: %v", want)
+	}
+}
+
+// A short statement is no blocker, nor is a short lock.
+func TestShortStatementsDoNotHinder(t *testing.T) {
+	healthy(t)
+	lab.replica.begun(t, lab.replica.root, "SELECT SLEEP(3) FROM t.a LIMIT 1")
+	lab.replica.begun(t, lab.replica.root, "LOCK TABLES t.a READ", "DO SLEEP(1)", "UNLOCK TABLES")
+	if list, err := lab.replica.own.Blockers(t.Context()); err != nil || len(list) > 0 {
+		t.Errorf("%v, %v", list, err)
+	}
+}
+
+// Closing that was given up leaves no reader waiting behind a flush.
+func TestCloseToClientsGivesUpBeforeTheLock(t *testing.T) {
+	healthy(t)
+	n := lab.replica
+	id, ended := n.begun(t, n.root, "SELECT SLEEP(20) FROM t.a LIMIT 1")
+	n.aged(t)
+	before, err := n.own.Openness(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	c, err := n.own.CloseToClients(t.Context(), before)
+	if err == nil {
+		_ = c.Undo(t.Context())
+	}
+	if err == nil || !strings.Contains(err.Error(), "a statement (SELECT)") || time.Since(began) > 3*time.Second {
+		t.Errorf("after %s: %v", time.Since(began), err)
+	}
+	n.answers(t)
+	select {
+	case err := <-ended:
+		t.Errorf("the statement was ended: %v", err)
+	default:
+	}
+	n.must(t, fmt.Sprintf("KILL %d", id))
+	healthy(t)
+}
+
+// What begins between the last look and the lock is ended, and the lock is had.
+func TestLateStatementsAreEnded(t *testing.T) {
+	healthy(t)
+	n, ctx := lab.replica, t.Context()
+	lock, err := n.own.session(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, query := n.begun(t, n.root, "SELECT SLEEP(30) FROM t.a LIMIT 1")
+	n.begun(t, n.root, "LOCK TABLES t.a READ", "DO 1")
+	until(t, "both to be in the way", func() bool {
+		list, err := in(ctx, n.own, func(ss *session) ([]Blocker, error) { return ss.version.blockers(ctx, ss) })
+		return err == nil && len(list) == 2
+	})
+	c := &Closed{server: n.own, lock: lock}
+	began := time.Now()
+	if err := c.flushPast(ctx); err != nil {
+		t.Error(err)
+	}
+	if took := time.Since(began); took > 3*time.Second {
+		t.Errorf("the lock took %s", took)
+	}
+	if err := <-query; err != nil && errno(err) != 1317 { // ER_QUERY_INTERRUPTED; SLEEP may just end
+		t.Errorf("its session was ended, not the statement: %v", err)
+	}
+	n.answers(t)
+	c.Release()
+	healthy(t)
+}

@@ -1,0 +1,289 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/big"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+)
+
+// A node is asked for chunks as of one position: it opens a snapshot that it
+// knows the executed set of, and reads in it for a while only, so that the
+// server need not keep old rows for long.
+const (
+	walkFor     = time.Second     // no chunk is begun later in a snapshot
+	chunkLimit  = 8 * time.Second // of one chunk at the primary
+	copyLimit   = 2 * time.Minute // of one chunk in a copy, whose server is small
+	packetLeast = 1 << 20         // of max_allowed_packet: a row's columns, the long ones hashed, are put together
+)
+
+// errNoTable is a table that is not there, or no base table.
+var errNoTable = errors.New("no such table")
+
+// ComparableTables lists the tables of user schemas that can be compared,
+// with about how many bytes each holds, and those that cannot. Needs SELECT and
+// REFERENCES on *.*.
+// Views, sequences and schema mysql, with its accounts, are in neither list: their rows are never compared.
+func (s *Server) ComparableTables(ctx context.Context) (tables []watchdog.TableSize, out []watchdog.LeftOut, err error) {
+	rows, err := in(ctx, s, func(ss *session) (answer, error) {
+		if err := ss.mayCompare(ctx); err != nil {
+			return nil, err
+		}
+		return ss.queryWithin(ctx, slowLimit, "list tables to compare", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, TABLE_TYPE AS type,
+			COALESCE(ENGINE, '') AS engine, COALESCE(DATA_LENGTH, 0) AS bytes FROM information_schema.TABLES
+			WHERE TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW', 'SEQUENCE', 'TEMPORARY')
+			AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2`)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, r := range rows {
+		t := watchdog.TableSize{TableName: watchdog.TableName{Schema: r.text("db"), Table: r.text("name")}, Bytes: int64(r.int("bytes"))}
+		switch kind, engine := r.text("type"), r.text("engine"); {
+		case kind != "BASE TABLE":
+			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
+		case engine != "InnoDB":
+			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
+		default:
+			tables = append(tables, t)
+		}
+	}
+	return tables, out, rows.err()
+}
+
+// mayCompare refuses a session that would not see everything, or not in full.
+func (ss *session) mayCompare(ctx context.Context) error {
+	for _, right := range []string{"SELECT", "REFERENCES"} {
+		if err := ss.mustHold(ctx, right); err != nil {
+			return fmt.Errorf("compare tables: %w; `resilver grants` prints the required GRANT statements", err)
+		}
+	}
+	r, err := ss.one(ctx, "read max_allowed_packet", "SELECT @@SESSION.max_allowed_packet AS n")
+	if err != nil {
+		return err
+	}
+	if n := r.int("n"); r.err() == nil && n < packetLeast {
+		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows; set it to at least %d", n, packetLeast)
+	}
+	return r.err()
+}
+
+// Checksums walks as it is told, in one snapshot, and says what executed set
+// that is as of. A chunk has at most rows rows, 0: as many as take a short
+// while. It needs no lock. On MySQL a transaction that ends while the snapshot
+// is taken may be in it and not yet in the set (2 batches of 40 under 150
+// commits a second, 9.7.4): a difference counts only when it is found again
+// and again. Where the very first chunk takes too long the error is
+// watchdog.ErrTooSlow.
+func (s *Server) Checksums(ctx context.Context, order watchdog.ChecksumOrder) (out watchdog.Checksums, err error) {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return out, err
+	}
+	defer ss.drop() // whatever happens, the snapshot goes with the session
+	if err := ss.mayCompare(ctx); err != nil {
+		return out, err
+	}
+	if order.Primary {
+		if err := ss.mustBeReplica(ctx); !errors.Is(err, errPromoted) {
+			return out, errors.Join(watchdog.ErrNotPrimary, err)
+		}
+	}
+	if order.Later {
+		if err = ss.beginSnapshot(ctx); err == nil {
+			out.Position, err = ss.version.reached(ctx, ss)
+		}
+	} else {
+		out.Position, err = ss.snapshot(ctx)
+	}
+	if err != nil {
+		return out, err
+	}
+	began := time.Now()
+	defer func() { out.Seconds = time.Since(began).Seconds() }()
+	span := walkFor
+	if order.Span > 0 {
+		span = min(span, time.Duration(order.Span*float64(time.Second)))
+	}
+	until := began.Add(span)
+	hash := order.Hash
+	if hash != watchdog.HashCRC && hash != watchdog.HashBefore { // it is of a later release, which knows the first one
+		hash = ""
+	}
+	var l *layout
+	for i, w := range order.Walks {
+		if order.Data && sizeOf(out.Chunks) > dataEnough {
+			return out, nil
+		}
+		through := false
+		if l, err = ss.layoutAfter(ctx, l, w.TableName, hash); err == nil {
+			through, err = ss.walk(ctx, l, w, order, until, &out)
+		}
+		if missing(err) { // dropped since
+			through, err = true, nil
+		}
+		if err != nil && ctx.Err() == nil && (i > 0 || len(out.Chunks) > 0) {
+			return out, nil // of the rest a later snapshot will tell, or the error of that table alone
+		}
+		if err != nil || !through {
+			return out, err
+		}
+		out.Ended = i + 1
+	}
+	return out, nil
+}
+
+// missing says that a table has gone (ER_NO_SUCH_TABLE).
+func missing(err error) bool { return errors.Is(err, errNoTable) || errno(err) == 1146 }
+
+// walk goes on along one table until its end or until, and says whether it is
+// through.
+func (ss *session) walk(ctx context.Context, l *layout, w watchdog.Walk, order watchdog.ChecksumOrder, until time.Time, out *watchdog.Checksums) (through bool, err error) {
+	if order.Data {
+		if err := l.writable(); err != nil {
+			return false, fmt.Errorf("%w: %w", watchdog.ErrNoRows, err)
+		}
+	}
+	if order.Rows > 0 {
+		l.rows = min(l.rows, order.Rows)
+	}
+	if len(l.key) == 0 {
+		if w.After != nil || w.Upto != nil {
+			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, watchdog.ErrOtherKey)
+		}
+		large, err := ss.largerThan(ctx, l, wholeBytes)
+		if err == nil && large {
+			out.LeftOut = append(out.LeftOut, watchdog.LeftOut{Table: w.String(), Reason: noKey})
+		}
+		if err != nil || large {
+			return err == nil, err
+		}
+		w.Single = true
+	}
+	after := w.After
+	if w.Random {
+		if after, err = ss.somewhere(ctx, l); err != nil {
+			return false, err
+		}
+	}
+	for {
+		if time.Now().After(until) {
+			return false, nil
+		}
+		var upto watchdog.Key
+		if !w.Single {
+			if upto, err = ss.nth(ctx, l, after, w.Upto); err != nil {
+				return false, err
+			}
+		}
+		last := upto == nil
+		if last {
+			upto = w.Upto
+		}
+		c, err := ss.sum(ctx, chunkLimit, l, after, upto)
+		if err == nil && order.Data {
+			c.Data, err = ss.data(ctx, chunkLimit, l, after, upto)
+		}
+		if err != nil {
+			return false, err
+		}
+		out.Chunks, out.Bytes = append(out.Chunks, c), out.Bytes+c.Rows*int64(l.length)
+		if last || w.Random {
+			return true, nil
+		}
+		after = upto
+	}
+}
+
+func (ss *session) largerThan(ctx context.Context, l *layout, bytes int64) (bool, error) {
+	r, err := ss.one(ctx, "read the size of a table",
+		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", l.Schema, l.Table)
+	if err != nil {
+		return false, err
+	}
+	return int64(r.int("answer")) > bytes, r.err()
+}
+
+// nth is the key of the last row of the chunk after a key, nil where there are
+// not so many rows until the last one.
+func (ss *session) nth(ctx context.Context, l *layout, after, last watchdog.Key) (watchdog.Key, error) {
+	from, err := l.where(after, last)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := ss.within(ctx, chunkLimit, "find the end of a chunk of "+l.String(),
+		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keys(), from, l.ascending(), l.rows-1))
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	return l.keyOf(rows[0])
+}
+
+// sum reads one chunk. A sum of hashes is one of rows in any order, and two
+// changes of the same kind do not cancel each other as they would in an XOR.
+func (ss *session) sum(ctx context.Context, limit time.Duration, l *layout, after, upto watchdog.Key) (watchdog.Chunk, error) {
+	c := watchdog.Chunk{TableName: l.TableName, After: after, Upto: upto, Shape: l.shape, Hash: l.hash}
+	from, err := l.where(after, upto)
+	if err != nil {
+		return c, err
+	}
+	rows, err := ss.within(ctx, limit, "read a chunk of "+l.String(), "SELECT COUNT(*) AS n, COALESCE(SUM("+l.hashed+"), 0) AS total"+from)
+	if err != nil {
+		return c, err
+	}
+	c.Rows, c.Sum = int64(rows[0].int("n")), rows[0].text("total")
+	return c, rows[0].err()
+}
+
+// somewhere is a key, or the first part of one, to begin a random chunk after:
+// of numbers any between the first and the last; of other keys that of one of
+// the first rows or of the last ones. Nil: the beginning.
+func (ss *session) somewhere(ctx context.Context, l *layout) (watchdog.Key, error) {
+	if len(l.key) == 0 {
+		return nil, nil
+	}
+	first := quote.Identifier(l.key[0].name)
+	if l.key[0].kind != wholeNumber {
+		return ss.end(ctx, l)
+	}
+	rows, err := ss.within(ctx, chunkLimit, "find the key range of "+l.String(),
+		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", first, first, l.from()))
+	if err != nil {
+		return nil, err
+	}
+	low, ok := new(big.Int).SetString(integerPart(rows[0].text("low")), 10)
+	high, also := new(big.Int).SetString(integerPart(rows[0].text("high")), 10)
+	if !ok || !also || rows[0].err() != nil {
+		return nil, rows[0].err()
+	}
+	// From below the first on, or its row could never be the first of a chunk.
+	span := new(big.Int).Sub(high, low)
+	at := new(big.Int).Mul(span, big.NewInt(rand.Int64N(1<<53))) //nolint:gosec // a sample, no secret
+	return watchdog.Key{at.Rsh(at, 53).Add(at, low).Sub(at, big.NewInt(1)).String()}, nil
+}
+
+// integerPart is a decimal without its fraction.
+func integerPart(text string) string {
+	before, _, _ := strings.Cut(text, ".")
+	return before
+}
+
+// end begins at the first rows or, as often, at the last.
+func (ss *session) end(ctx context.Context, l *layout) (watchdog.Key, error) {
+	if rand.IntN(2) == 0 { //nolint:gosec // a sample, no secret
+		return nil, nil
+	}
+	descending := l.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })
+	rows, err := ss.within(ctx, chunkLimit, "find the last rows of "+l.String(),
+		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keys(), l.from(), descending, l.rows))
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	return l.keyOf(rows[0])
+}

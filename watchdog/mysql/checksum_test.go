@@ -1,0 +1,368 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os/user"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/sys/testtier"
+)
+
+func TestChecksums(t *testing.T) {
+	testtier.Integration(t)
+	checksums(t, &lab.pair)
+}
+
+func TestMariaDBChecksums(t *testing.T) { checksums(t, mariaPair(t)) }
+
+// compared are tables with every kind of column and of key.
+var compared = map[string]string{
+	"ints":    "a INT, b INT UNSIGNED, v INT, f FLOAT, d DOUBLE, PRIMARY KEY (b, a)",
+	"texts":   "k VARCHAR(20) CHARACTER SET latin1 COLLATE latin1_swedish_ci, v INT, t LONGTEXT, PRIMARY KEY (k)",
+	"wide":    "k VARCHAR(20) CHARACTER SET utf16, d DATE, v INT, n VARCHAR(20) NULL, PRIMARY KEY (d, k)",
+	"bytes":   "k VARBINARY(16), v INT, b LONGBLOB, PRIMARY KEY (k)",
+	"times":   "k TIMESTAMP(6) NOT NULL DEFAULT '2000-01-01', m DECIMAL(20,5), v INT, y YEAR, c TIME(3), PRIMARY KEY (k, m)",
+	"odd":     "id BIGINT PRIMARY KEY AUTO_INCREMENT, v INT, e ENUM('', 'x', 'y'), s SET('p', 'q'), b BIT(17), j JSON, g GEOMETRY, w INT AS (v * 2) VIRTUAL, z INT AS (v + 1) STORED",
+	"keyless": "v INT, n VARCHAR(20) NULL",
+	"enums":   "e ENUM('z', 'a', 'm') PRIMARY KEY, v INT",
+	"kinds":   "e ENUM('z', 'a', 'it''s, m'), s SET('p', 'q'), b BIT(9), f FLOAT, d DOUBLE, v INT, PRIMARY KEY (e, s, b, f, d)",
+}
+
+func fillCompared(t *testing.T, p *pair) {
+	list := []string{"CREATE DATABASE cmp", "USE cmp"}
+	for name, columns := range compared {
+		list = append(list, "CREATE TABLE "+name+" ("+columns+")")
+	}
+	for i := range 60 {
+		list = append(list,
+			fmt.Sprintf("INSERT INTO ints VALUES (%d, %d, 0, %d.1, %d.3)", i-30, i%7, i, i),
+			fmt.Sprintf("INSERT INTO texts VALUES ('k%d %c', 0, 'text %d')", i, 'a'+i%5, i),
+			fmt.Sprintf("INSERT INTO wide VALUES ('é%d', '2020-01-%02d', 0, '')", i, 1+i%28),
+			fmt.Sprintf("INSERT INTO bytes VALUES (UNHEX('%04x00'), 0, REPEAT(X'00ff', 50))", i*7),
+			fmt.Sprintf("INSERT INTO times VALUES ('2020-01-%02d 10:00:00.%06d', -%d.5, 0, 2000, '-10:00:00.5')", 1+i%28, i, i),
+			fmt.Sprintf(`INSERT INTO odd (v, e, s, b, j, g) VALUES (0, 'x', 'p', %d, '{"a": %d}', ST_GeomFromText('POINT(%d 2)'))`, i, i, i),
+			fmt.Sprintf("INSERT INTO kinds VALUES (%d, %d, %d, %d.1, -%d.7, 0)", 1+i%3, i%4, i%5, i%2, i),
+			fmt.Sprintf("INSERT INTO keyless VALUES (%d, 'a')", i%3))
+	}
+	p.source.must(t, append(list, "INSERT INTO enums VALUES ('z', 1), ('a', 2), ('m', 3)")...)
+}
+
+// everywhere are walks through all of them.
+func everywhere() []watchdog.Walk {
+	var out []watchdog.Walk
+	for name := range compared {
+		out = append(out, watchdog.Walk{TableName: watchdog.TableName{Schema: "cmp", Table: name}})
+	}
+	return out
+}
+
+func checksums(t *testing.T, p *pair) {
+	source, private := comparePair(t, p)
+	silences(t, p, source, private)
+	writes := writing(t, p)
+	// Each batch is of a later position, and read while more is written; a
+	// difference counts when it is there at five.
+	const rounds = 4
+	before, again := "", 0
+	for i := range rounds {
+		writes.goOn(t)
+		batch := ask(t, source, everywhere(), 7)
+		if (batch.Ended == 0 || len(batch.Chunks) < 5) && !ranOutOfTime(batch) {
+			t.Fatalf("round %d: %d of %d walks, %d chunks", i, batch.Ended, len(compared), len(batch.Chunks))
+		}
+		if batch.Position == before {
+			t.Fatalf("round %d: nothing was written since %s", i, before)
+		}
+		before = batch.Position
+		differ := writes.pausedFor(func() []watchdog.Chunk { return differing(t, private, batch) })
+		for range 4 {
+			if len(differ) > 0 {
+				again++
+				writes.goOn(t)
+				batch := ask(t, source, exactly(differ), 0)
+				differ = writes.pausedFor(func() []watchdog.Chunk { return differing(t, private, batch) })
+			}
+		}
+		if len(differ) > 0 {
+			t.Fatalf("round %d: %+v", i, differ)
+		}
+	}
+	writes.stop()
+	t.Logf("%d rounds under %d transactions; %d times something was asked again", rounds, writes.done.Load(), again)
+	for _, hash := range []string{"", watchdog.HashBefore} {
+		older, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: everywhere(), Hash: hash})
+		if differ := differing(t, private, older); err != nil || len(differ) > 0 || older.Chunks[0].Hash != hash {
+			t.Errorf("as a node of an older release asks, by %q: %+v, %v", hash, differ, err)
+		}
+	}
+	planted(t, p, source, private)
+	randomChunks(t, source, private)
+	refusedKeys(t, source)
+	exchanged(t, p, source)
+}
+
+// comparePair is the source, and a private server on a copy of its replica
+// that is ready to follow it.
+func comparePair(t *testing.T, p *pair) (source, private *Server) {
+	t.Helper()
+	maria, flavor := p != &lab.pair, "mysql"
+	me, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := GrantsOptions{Flavor: flavor, Version: p.source.version, Account: AccountSidecar, Name: "compares", OSUser: me.Username, Checksum: true}
+	if maria {
+		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(ownPassword)
+	}
+	statements, err := Grants(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	own := Options{User: "compares", Password: o.Password}
+	p.source.must(t, statements...)
+	fillCompared(t, p)
+	t.Cleanup(func() { // the test's context has ended
+		if err := execAll(p.source.root, "DROP DATABASE cmp", "DROP USER compares@localhost"); err != nil {
+			t.Error(err)
+		}
+	})
+	p.healthy(t)
+	config, err := p.replica.own.SourceConfig(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.Password = pw(replPassword)
+
+	p.replica.stop()
+	n, err := newPrivate(p)
+	if err := errors.Join(err, p.replica.start()); err != nil {
+		t.Fatal(err)
+	}
+	if maria {
+		p.replica.must(t, "SET GLOBAL read_only=ON")
+	} else {
+		p.replica.must(t, "SET GLOBAL super_read_only=ON")
+	}
+	t.Cleanup(n.kill)
+	quiet := map[bool][]string{false: {"--skip-replica-start", "--skip-log-bin", "--performance-schema=OFF", "--super-read-only=OFF"}, true: {"--skip-slave-start", "--sync-binlog=0", "--innodb-flush-log-at-trx-commit=0"}}[maria]
+	if err := n.start(append([]string{"--skip-networking", "--server-id=77"}, quiet...)...); err != nil {
+		t.Fatal(err)
+	}
+	own.Socket = p.source.socket
+	source = open(t, own)
+	own.Socket = n.socket
+	private = open(t, own)
+	if err := p.source.own.FollowTo(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotPrivate) {
+		t.Errorf("a server on the network was to follow: %v", err)
+	}
+	if _, err := p.source.own.Checksums(t.Context(), watchdog.ChecksumOrder{}); !errors.Is(err, ErrDenied) {
+		t.Errorf("an account without SELECT compares: %v", err)
+	}
+	if err := private.PrepareToFollow(t.Context(), config); err != nil {
+		t.Fatal(err)
+	}
+	plantedAt = n
+	return source, private
+}
+
+// silences: a copy that does not answer for a while still follows; one that does
+// not for too long has stalled. To be sent twice does no harm.
+func silences(t *testing.T, p *pair, source, private *Server) {
+	impatient := open(t, Options{User: private.o.User, Password: private.o.Password, Socket: private.o.Socket, Timeout: 200 * time.Millisecond})
+	p.source.must(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
+	position := ask(t, source, nil, 0).Position
+	done := make(chan error, 1)
+	freeze(t, plantedAt, func() {
+		if err := impatient.FollowTo(t.Context(), "", position, 500*time.Millisecond); !errors.Is(err, ErrStalled) {
+			t.Errorf("it does not answer at all: %v", err)
+		}
+		go func() { done <- impatient.FollowTo(t.Context(), "", position, 30*time.Second) }()
+		select {
+		case err := <-done:
+			t.Errorf("it gave up: %v", err)
+			done <- nil
+		case <-time.After(time.Second):
+		}
+	})
+	if err := <-done; err != nil {
+		t.Errorf("after a silence: %v", err)
+	}
+	p.source.must(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
+	f := following{s: private, position: ask(t, source, nil, 0).Position}
+	defer f.leave()
+	var err error
+	if f.ss, err = private.session(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if _, err := f.send(t.Context()); err != nil {
+			t.Errorf("sent twice: %v", err)
+		}
+	}
+	if err := private.FollowTo(t.Context(), "", f.position, 30*time.Second); err != nil {
+		t.Error(err)
+	}
+}
+
+// plantedAt is the private server of the test that runs.
+var plantedAt *node
+
+func newPrivate(p *pair) (*node, error) {
+	var n *node
+	var err error
+	if p == &lab.pair {
+		n, err = newNode("compared", 77)
+	} else {
+		n, err = newMaria("maria-compared", 77)
+	}
+	if err == nil {
+		err = copyTree(p.replica.datadir, n.datadir)
+	}
+	return n, err
+}
+
+// writers change all tables from several sessions until they are told to stop.
+type writers struct {
+	pause sync.RWMutex // keeps each transaction from beginning
+	done  atomic.Int64 // transactions
+	seen  int64        // those of them before the last pause ended
+	stop  func()
+}
+
+// pausedFor does something while no client writes: a copy has only to catch up.
+func (w *writers) pausedFor(do func() []watchdog.Chunk) []watchdog.Chunk {
+	w.pause.Lock()
+	defer w.pause.Unlock()
+	w.seen = w.done.Load()
+	return do()
+}
+
+// goOn waits until something was written since the last pause.
+func (w *writers) goOn(t *testing.T) {
+	t.Helper()
+	until(t, "a client to write", func() bool { return w.done.Load() > w.seen })
+}
+
+func writing(t *testing.T, p *pair) *writers {
+	ctx, cancel := context.WithCancel(t.Context())
+	var wait sync.WaitGroup
+	w := &writers{}
+	changes := []string{
+		"UPDATE cmp.ints SET v = v + 1 WHERE b = %d", "UPDATE cmp.texts SET v = v + 1, t = REPEAT('é', v) WHERE k LIKE 'k%d%%'",
+		"UPDATE cmp.wide SET v = v + 1, n = NULL WHERE d = '2020-01-1%d'", "UPDATE cmp.bytes SET v = v + 1, b = REPEAT('x', %d) ORDER BY k LIMIT 5",
+		"UPDATE cmp.times SET v = v + %d LIMIT 9", "UPDATE cmp.odd SET v = v + 1, b = v WHERE id %% 7 = %d", "UPDATE cmp.keyless SET v = %d LIMIT 3",
+		"UPDATE cmp.enums SET v = v + %d", "INSERT INTO cmp.odd (v) VALUES (%d)", "DELETE FROM cmp.odd WHERE id > 60 AND v = %d ORDER BY id DESC LIMIT 1",
+	}
+	for range 4 {
+		wait.Go(func() {
+			pace := time.NewTicker(5 * time.Millisecond) // a copy must be able to follow
+			defer pace.Stop()
+			for ctx.Err() == nil {
+				<-pace.C
+				if err := w.change(ctx, p.source.root, changes); err != nil && ctx.Err() == nil && errno(err) != 1213 && errno(err) != 1205 {
+					t.Errorf("write: %v", err)
+					return
+				}
+			}
+		})
+	}
+	w.stop = func() { cancel(); wait.Wait() }
+	t.Cleanup(w.stop)
+	return w
+}
+
+// change is one transaction.
+func (w *writers) change(ctx context.Context, on *sql.DB, changes []string) error {
+	w.pause.RLock()
+	defer w.pause.RUnlock()
+	tx, err := on.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	for range 3 {
+		if _, err := tx.ExecContext(ctx, fmt.Sprintf(changes[rand.IntN(len(changes))], rand.IntN(7))); err != nil {
+			_ = tx.Rollback()
+			return err
+		}
+	}
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	w.done.Add(1)
+	return nil
+}
+
+func ask(t *testing.T, s *Server, walks []watchdog.Walk, rows int) watchdog.Checksums {
+	t.Helper()
+	batch, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: walks, Rows: rows, Hash: watchdog.HashCRC})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return batch
+}
+
+// ranOutOfTime says that a snapshot has reached its time limit, as on a busy machine.
+func ranOutOfTime(batch watchdog.Checksums) bool { return batch.Seconds >= walkFor.Seconds() }
+
+// askAll continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
+func askAll(t *testing.T, s *Server, walks []watchdog.Walk, rows int) (all watchdog.Checksums) {
+	t.Helper()
+	deadline := time.Now().Add(time.Minute)
+	for left := slices.Clone(walks); len(left) > 0; {
+		if time.Now().After(deadline) {
+			t.Fatalf("%d tables are still unread after a minute", len(left))
+		}
+		batch := ask(t, s, left, rows)
+		all.Position = batch.Position
+		all.Chunks = append(all.Chunks, batch.Chunks...)
+		all.Ended += batch.Ended
+
+		if left = left[batch.Ended:]; len(left) == 0 {
+			break
+		}
+		if !ranOutOfTime(batch) {
+			t.Fatalf("the snapshot ended after only %.2f s, at %s", batch.Seconds, left[0].TableName)
+		}
+		if n := len(batch.Chunks); n > 0 && batch.Chunks[n-1].TableName == left[0].TableName {
+			left[0].After = batch.Chunks[n-1].Upto
+		}
+	}
+	return all
+}
+
+// differing has the copy follow to the batch's position, and are its chunks
+// that are not the same there.
+func differing(t *testing.T, private *Server, batch watchdog.Checksums) []watchdog.Chunk {
+	t.Helper()
+	if err := private.FollowTo(t.Context(), "", batch.Position, 30*time.Second); err != nil {
+		t.Fatal(err)
+	}
+	own, err := private.Sums(t.Context(), batch.Chunks)
+	if err != nil || len(own) != len(batch.Chunks) {
+		t.Fatal(len(own), err)
+	}
+	var out []watchdog.Chunk
+	for i, c := range batch.Chunks {
+		if !c.Same(own[i]) {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+func exactly(chunks []watchdog.Chunk) []watchdog.Walk {
+	var out []watchdog.Walk
+	for _, c := range chunks {
+		out = append(out, watchdog.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true})
+	}
+	return out
+}

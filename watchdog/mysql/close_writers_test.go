@@ -1,0 +1,72 @@
+package mysql
+
+import (
+	"errors"
+	"testing"
+
+	"resilver/watchdog/sys/testtier"
+)
+
+func TestCloseToWriters(t *testing.T) {
+	testtier.Integration(t)
+	n := ownServer(t, "former")
+	n.closesToWriters(t, "super_read_only")
+}
+
+func TestMariaDBCloseToWriters(t *testing.T) {
+	n := mariaNode(t, "former", 7)
+	if err := errors.Join(n.fill(), n.start()); err != nil {
+		t.Fatal(err)
+	}
+	n.closesToWriters(t, "read_only")
+}
+
+// closesToWriters closes a server that was merely started, whoever is at work there, and
+// none that a statement has opened or closed.
+func (n *node) closesToWriters(t *testing.T, variable string) {
+	ctx := t.Context()
+	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE TABLE t.b (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost")
+	for _, work := range [][]string{{"START TRANSACTION", "INSERT INTO t.a VALUES (1)"}, {"LOCK TABLES t.b WRITE", "INSERT INTO t.b VALUES (1)"}} {
+		app, err := n.as(t, "app").Conn(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer app.Close()
+		for _, text := range work {
+			if _, err := app.ExecContext(ctx, text); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if err := n.own.CloseToWriters(ctx, false); err != nil {
+		t.Fatal(err)
+	}
+	if got := n.value(t, "SELECT @@GLOBAL.read_only + @@GLOBAL."+variable); got != "2" {
+		t.Errorf("it is not closed: %s", got)
+	}
+	if left := n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'"); left != "0" {
+		t.Errorf("%s clients go on", left)
+	}
+	if err := n.own.CloseToWriters(ctx, false); err != nil || n.value(t, "SELECT @@GLOBAL.read_only") != "1" {
+		t.Errorf("closed again, it is open: %v", err)
+	}
+	n.must(t, "SET GLOBAL read_only=OFF")
+	if err := n.own.CloseToWriters(ctx, false); !errors.Is(err, errOpened) || n.value(t, "SELECT @@GLOBAL.read_only") != "0" {
+		t.Errorf("a server that is promoted was closed: %v", err)
+	}
+}
+
+// TestReplicasStayAttached: ending the sessions of clients leaves replication alone.
+func TestReplicasStayAttached(t *testing.T) {
+	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
+		p.healthy(t)
+		const dump = "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'"
+		before := p.source.value(t, dump)
+		if err := p.source.own.with(t.Context(), func(ss *session) error { return ss.endClients(t.Context()) }); err != nil {
+			t.Fatal(err)
+		}
+		if after := p.source.value(t, dump); after != before || before == "" {
+			t.Errorf("the replica's session was %s and is %s", before, after)
+		}
+	}
+}

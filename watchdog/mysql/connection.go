@@ -1,0 +1,190 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"strings"
+	"sync/atomic"
+
+	"github.com/go-sql-driver/mysql"
+
+	"resilver/config/secret"
+	"resilver/watchdog/series"
+	"resilver/watchdog/sys/unixhttp"
+)
+
+// line is a connection to the server that ends with Disconnect, whatever runs
+// over it. A context given to each statement would do the same, but wake the
+// driver and database/sql for every one: three times as much as a probe of an
+// idle cluster costs otherwise.
+type line struct {
+	*net.UnixConn
+	untie    func() bool
+	listener int // the process that listened when it was made; 0: not to be seen from here
+	ended    atomic.Bool
+}
+
+func (l *line) Close() error {
+	l.ended.Store(true)
+	l.untie()
+	return l.UnixConn.Close()
+}
+
+// dial connects to the socket for as long as the Server lives.
+func (s *Server) dial(ctx context.Context) (*line, error) {
+	if s.o.MayConnect != nil {
+		if err := s.o.MayConnect(ctx); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrDown, err)
+		}
+	}
+	var d net.Dialer
+	conn, err := d.DialContext(ctx, "unix", s.o.Socket)
+	if err != nil {
+		return nil, err
+	}
+	socket := conn.(*net.UnixConn) // a dialler of unix sockets makes no other
+	l := &line{UnixConn: socket, untie: context.AfterFunc(s.life, func() { _ = socket.Close() })}
+	if peer, err := unixhttp.Peer(socket); err == nil {
+		l.listener = int(peer.Pid)
+	}
+	if s.o.Knows != nil {
+		if err := s.o.Knows(l.listener); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+	}
+	return l, nil
+}
+
+// disguise makes a server another series', in tests alone; see mysql80.go.
+var disguise func(driver.Conn) driver.Conn
+
+// connector makes the driver's connections, and knows the line beneath each.
+type connector struct {
+	s    *Server
+	conf *mysql.Config
+}
+
+func (connector) Driver() driver.Driver { return mysql.MySQLDriver{} }
+
+// wrongPassword is ER_ACCESS_DENIED_ERROR.
+const wrongPassword = 1045
+
+func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
+	for _, password := range c.s.passwords() {
+		if conn, err = c.logIn(ctx, password); errno(err) != wrongPassword {
+			break
+		}
+	}
+	return conn, err
+}
+
+func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Conn, error) {
+	var l *line
+	conf := c.conf.Clone()
+	conf.Passwd = password.Reveal()
+	conf.DialFunc = func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
+		if l, err = c.s.dial(ctx); err != nil {
+			return nil, err
+		}
+		return l, nil
+	}
+	made, err := mysql.NewConnector(conf)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := made.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if disguise != nil {
+		conn = disguise(conn)
+	}
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	maps.DeleteFunc(c.s.identified, func(_ any, known identified) bool { return known.line.ended.Load() })
+	c.s.identified[conn] = identified{line: l}
+	return conn, nil
+}
+
+// identified is what never changes in the life of a connection.
+type identified struct {
+	line    *line
+	id      uint64 // CONNECTION_ID(); 0: not asked yet
+	version version
+}
+
+// Listener is the process that listens on the server's socket, as one that
+// answers now. The kernel knows it of each connection (SO_PEERCRED, unix(7)); one
+// made only to ask for it, and given up before a login, is a line in the server's
+// error log, and is for a server that answers no session. It is 0 where that process
+// cannot be seen from here.
+func (s *Server) Listener(ctx context.Context) (int, error) {
+	pid, err := in(ctx, s, func(ss *session) (int, error) {
+		_, err := ss.query(ctx, "ping mysqld", "SELECT 1")
+		return ss.line.listener, err
+	})
+	if err == nil {
+		return pid, nil
+	}
+	l, err := s.dial(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return l.listener, l.Close()
+}
+
+// identify asks a connection which one it is, and of what server: once, for as
+// long as it lives.
+func (s *Server) identify(ctx context.Context, conn *sql.Conn) (identified, error) {
+	var key any // the driver's own connection, by address
+	if err := conn.Raw(func(c any) error { key = c; return nil }); err != nil {
+		return identified{}, err
+	}
+	s.mu.Lock()
+	known := s.identified[key]
+	s.mu.Unlock()
+	if known.id != 0 {
+		return known, nil
+	}
+	var text, comment string
+	row := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID(), VERSION(), @@version_comment")
+	if err := row.Scan(&known.id, &text, &comment); err != nil {
+		return identified{}, err
+	}
+	var err error
+	if known.version, err = parseVersion(text, comment); err != nil {
+		return identified{}, err
+	}
+	if series.Has(known.version.flavor, known.version.number, series.Variable, logEngine) {
+		if err := refuseLogsIn(ctx, conn, logEngine); err != nil {
+			return identified{}, err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.identified[key] = known
+	return known, nil
+}
+
+// logEngine is the variable by which MariaDB keeps its binary log inside an engine: then
+// there is no index of its files, no position in them, and no BINLOG_GTID_POS.
+const logEngine = "binlog_storage_engine"
+
+// refuseLogsIn refuses a server whose binary log an engine keeps.
+func refuseLogsIn(ctx context.Context, conn *sql.Conn, variable string) error {
+	var engine string
+	err := conn.QueryRowContext(ctx, `SELECT GLOBAL_VALUE FROM information_schema.SYSTEM_VARIABLES
+		WHERE VARIABLE_NAME = ? AND GLOBAL_VALUE <> '' AND @@GLOBAL.log_bin`, strings.ToUpper(variable)).Scan(&engine)
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%w: its binary log is stored in %s, and resilver reads only file-based binary logs; the existing log cannot be converted, so first remove %s from the replicas' option files, restart them one by one, and promote one of them", ErrVersion, engine, variable)
+}

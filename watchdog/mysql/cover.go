@@ -1,0 +1,122 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// coverLimit bounds each statement of CoverGTIDs. An empty transaction does not wait for the global
+// read lock, but it does for a stalled disk, or for an applier that owns the same GTID.
+const coverLimit = 2 * time.Second
+
+// ErrNoAcknowledger means that a commit would wait for a semi-sync acknowledgement.
+var ErrNoAcknowledger = errors.New("a commit would wait for a semi-sync acknowledgement")
+
+// CoverGTIDs commits an empty transaction under each GTID of the set that the server lacks, so that
+// it never requests or applies the original. The caller must know that the originals change no data.
+// It works under super_read_only, and does nothing on MariaDB.
+func (s *Server) CoverGTIDs(ctx context.Context, set string) error {
+	if oneLine(set) == "" {
+		return nil
+	}
+	return s.with(ctx, func(ss *session) error {
+		if ss.version.flavor != flavorMySQL {
+			return nil
+		}
+		missing, err := ss.notExecuted(ctx, set)
+		if err != nil || missing == "" {
+			return err
+		}
+		if err := ss.mustCommitPromptly(ctx); err != nil {
+			return err
+		}
+
+		defer ss.drop() // no other statement may inherit sql_log_bin or gtid_next
+		if err := ss.exec(ctx, coverLimit, "enable the binary log", "SET SESSION sql_log_bin = 1"); err != nil {
+			return err
+		}
+		return eachGTID(missing, func(gtid string) error { return ss.commitEmpty(ctx, gtid) })
+	})
+}
+
+// notExecuted returns the part of a MySQL GTID set that the server lacks.
+func (ss *session) notExecuted(ctx context.Context, set string) (string, error) {
+	executed, err := ss.version.executed(ctx, ss)
+	if err != nil {
+		return "", err
+	}
+	set, executed, err = ss.sets("cover GTIDs", set, executed)
+	if err != nil {
+		return "", err
+	}
+	return ss.version.subtract(ctx, ss, set, executed)
+}
+
+// mustCommitPromptly refuses a semi-sync source with too few replicas. A commit that waits there
+// cannot be killed, and would occupy one of the sidecar's sessions. On a read-only server, such as a
+// former primary, the source side is turned off instead: its applier would wait in the same way.
+func (ss *session) mustCommitPromptly(ctx context.Context) error {
+	var obs state.Observation
+	if err := (mySQL{}).observeStatus(ctx, ss, &obs); err != nil {
+		return err
+	}
+	if semi := obs.SemiSync; semi.On && !semi.Lapsed && semi.Clients < max(semi.Wants, 1) {
+		if ss.mustBeReplica(ctx) != nil {
+			return fmt.Errorf("cover GTIDs: %w", ErrNoAcknowledger)
+		}
+		return ss.set(ctx, Setting{semi.SourceSwitch, "OFF"})
+	}
+	return nil
+}
+
+func (ss *session) commitEmpty(ctx context.Context, gtid string) error {
+	what := "commit an empty transaction as " + gtid
+	return ss.run(ctx, coverLimit,
+		statement{what, "SET SESSION gtid_next = ?", []any{gtid}},
+		statement{what: what, text: "BEGIN"},
+		statement{what: what, text: "COMMIT"})
+}
+
+// eachGTID visits every GTID of a MySQL set until visit fails.
+func eachGTID(set string, visit func(gtid string) error) error {
+	for ofServer := range strings.SplitSeq(set, ",") {
+		uuid, parts, _ := strings.Cut(ofServer, ":")
+		prefix := uuid
+		for part := range strings.SplitSeq(parts, ":") {
+			if gtidTag.MatchString(part) {
+				prefix = uuid + ":" + part
+				continue
+			}
+			first, last, err := intervalBounds(part)
+			if err != nil {
+				return err
+			}
+			for n := first; n <= last; n++ {
+				if err := visit(prefix + ":" + strconv.FormatUint(n, 10)); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// intervalBounds parses "7" or "7-9".
+func intervalBounds(interval string) (first, last uint64, err error) {
+	from, to, isRange := strings.Cut(interval, "-")
+	if !isRange {
+		to = from
+	}
+	first, firstErr := strconv.ParseUint(from, 10, 63)
+	last, lastErr := strconv.ParseUint(to, 10, 63)
+	if firstErr != nil || lastErr != nil {
+		return 0, 0, fmt.Errorf("%q is not an interval of GTIDs", interval)
+	}
+	return first, last, nil
+}

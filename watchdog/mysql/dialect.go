@@ -1,0 +1,178 @@
+package mysql
+
+import (
+	"context"
+	"time"
+
+	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/state"
+)
+
+// dialect is all in which MySQL and MariaDB differ: statements, what their
+// answers mean, and how GTID sets are counted. Everything else, deadlines and
+// order of steps above all, is the same for both. A method gets the session
+// that it is to speak in; none keeps anything.
+type dialect interface {
+	words() *words
+	logStatus() string // asks for the end of the binary log
+	// observers read all that an observation holds beside the version, one after
+	// the other; observeSources is one of them.
+	observers() []observer
+	observeSources(ctx context.Context, ss *session, obs *state.Observation) error
+
+	executed(ctx context.Context, ss *session) (string, error)
+	// reached is a position that has all that a session sees.
+	reached(ctx context.Context, ss *session) (string, error)
+	subtract(ctx context.Context, ss *session, a, b string) (string, error)
+	unite(ctx context.Context, ss *session, a, b string) (string, error)
+	subset(ctx context.Context, ss *session, a, b string) (bool, error)
+	// gone is what a server with the set now has lost of what it had.
+	gone(ctx context.Context, ss *session, was, now string) (string, error)
+	// beyond is the errant rule: what of set, held by the server of that id,
+	// the primary does not have.
+	beyond(ctx context.Context, ss *session, set string, id uint32, primary state.Observation) (string, error)
+	// past is the part of history that ends at position.
+	past(ctx context.Context, ss *session, position, history string) (string, error)
+	// lost is what no binary log of the server holds any more, loggedBefore what
+	// came before one of them; reaches says that a replica with that set needs
+	// nothing of it.
+	lost(ctx context.Context, ss *session) (string, error)
+	loggedBefore(ctx context.Context, ss *session, log string) (string, error)
+	reaches(ctx context.Context, ss *session, set, past string) (bool, error)
+	// before is what a server that has executed a set had executed before its own
+	// transactions, the first of which its logs have at a place.
+	before(ctx context.Context, ss *session, executed, own string, at rowlog.Place) (string, error)
+	// wholeSet refuses a text that is not a whole set of this flavour.
+	wholeSet(set string) error
+	// setExecuted makes set the executed set of a private server, logs and all,
+	// and returns what that must be now.
+	setExecuted(ctx context.Context, ss *session, set string) (string, error)
+
+	// openness is all but whether a receiver runs.
+	openness(ctx context.Context, ss *session) (Openness, error)
+	// shut keeps writers and clients out, as far as variables and kills can.
+	shut(ctx context.Context, ss *session, before Openness) error
+	shuts(now Openness) bool
+	// blockers are all sessions that the global read lock would wait for now, and
+	// backups; takeLock is the last step of closing.
+	blockers(ctx context.Context, ss *session) ([]Blocker, error)
+	takeLock(ctx context.Context, c *Closed) error
+	// reopening are the statements that open what before had open.
+	reopening(before Openness) []statement
+
+	// startsReadOnly is the obstacle to a next start that is read-only.
+	startsReadOnly(ctx context.Context, ss *session) (string, error)
+	// persistClosed changes nothing before note has what was said before.
+	persistClosed(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error)
+	openForClients(ctx context.Context, ss *session, before Persisted, wasOffline bool) error
+
+	sourceConfig(ctx context.Context, ss *session) (SourceConfig, error)
+	resetSource(ctx context.Context, ss *session) error
+	changeSource(c SourceConfig) (string, []any, error)
+	filters(ctx context.Context, ss *session, channel string) ([]Filter, error)
+	// snapshot begins a snapshot and returns its executed set; errBusy: try again.
+	snapshot(ctx context.Context, ss *session) (string, error)
+	// follow are the statements that have a replica stop at a position of its
+	// source, atPosition says whether it is there; halt stops it wherever it is.
+	follow(channel, position string) []statement
+	atPosition(ctx context.Context, ss *session, position string) (bool, error)
+	// escaped says that a replica has applied what comes after a position.
+	escaped(ctx context.Context, ss *session, position string) (bool, error)
+	halt(channel string) statement
+	// failed tells the transaction at which the applier has stopped from others, gtid
+	// being what the observation says; including is the position with a list of them,
+	// where all before them is applied.
+	failed(ctx context.Context, ss *session, gtid string, f *failure) error
+	// setFilter sets one filter of a stopped channel; an empty rule removes it.
+	setFilter(channel string, f Filter) (statement, error)
+
+	disableEvents(ctx context.Context, ss *session) (int, error)
+	leftToSource() string // the status of an event on a replica
+	// initial says that an account is one of those that an initialised server has.
+	initial(user, host, hostname string) bool
+	missingForDonor(ctx context.Context, ss *session, account string) ([]string, error)
+}
+
+// observer reads a part of an observation.
+type observer func(ctx context.Context, ss *session, obs *state.Observation) error
+
+// words are the statements, and parts of them, that differ in their words only.
+type words struct {
+	stopReceiver, startReceiver string
+	stopReplica, startReplica   string // of all channels
+	startChannel                string // of one, a placeholder
+	discardRelayLogs            string // of one, a placeholder; its source is asked by GTID again
+	delayAgain                  string // of one, seconds and name; empty where the delay stays by itself
+	status                      string // of all channels
+
+	protection   string // see Protection
+	byStatement  string // an expression: a statement has set read_only since the server's start
+	closes       string // the variable that keeps writers out
+	lockFirst    string // before that is set; empty: not needed
+	sessions     string // the table of all sessions
+	stuckCommit  string // commits that wait for an acknowledgement, the longest first
+	events       string // those that are enabled, or those that are not: a placeholder
+	setAtRunTime string // variables that a statement has set, and no file
+
+	dataBytes   string // the size of what a copy carries
+	encrypted   string // tablespaces, and settings that encrypt logs
+	notCopied   string // which tables a copy brings over empty or not at all
+	elsewhere   string // tablespaces outside the datadir
+	tableIDs    string // the table with InnoDB's ids
+	directories string // tables of other engines with a directory of their own; empty: there are none
+
+	repairs     []string // rights that a repair of rows needs
+	sees        []string // rights without which lists of objects are cut short in silence
+	objects     string   // beyond commonObjects
+	definitions string   // beyond commonDefinitions
+	ownTables   string   // of an initialised server, beyond commonTables
+
+	own []string // tables of schema mysql that Extensions have
+
+	paths []string // variables that name a place on disk also where their value is empty or relative to the datadir
+}
+
+// statement is one statement that changes something, and what it does.
+type statement struct {
+	what, text string
+	args       []any
+}
+
+// run executes statements one after the other, each within limit.
+func (ss *session) run(ctx context.Context, limit time.Duration, list ...statement) error {
+	for _, st := range list {
+		if err := ss.exec(ctx, limit, st.what, st.text, st.args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// in runs a question to the server in a session of its own.
+func in[T any](ctx context.Context, s *Server, ask func(ss *session) (T, error)) (T, error) {
+	ss, err := s.session(ctx)
+	if err != nil {
+		var none T
+		return none, err
+	}
+	defer ss.close()
+	return ask(ss)
+}
+
+// inPrivate is in for a private server. One that other machines could reach is
+// refused: what follows would be wrong on the live one.
+func inPrivate[T any](ctx context.Context, s *Server, what string, ask func(ss *session) (T, error)) (T, error) {
+	return in(ctx, s, func(ss *session) (T, error) {
+		if err := ss.mustBePrivate(ctx); err != nil {
+			var none T
+			return none, named(what, err)
+		}
+		return ask(ss)
+	})
+}
+
+// with is in for what has no answer.
+func (s *Server) with(ctx context.Context, act func(ss *session) error) error {
+	_, err := in(ctx, s, func(ss *session) (struct{}, error) { return struct{}{}, act(ss) })
+	return err
+}

@@ -1,0 +1,122 @@
+package mysql
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+func TestRepairDisturbed(t *testing.T) {
+	testtier.Integration(t)
+	repairDisturbed(t, &lab.pair)
+}
+
+func TestMariaDBRepairDisturbed(t *testing.T) { repairDisturbed(t, mariaPair(t)) }
+
+// repairDisturbed: somebody else starts replication while rows are replaced, and mysqld
+// is restarted while the replica is on its way to a position.
+func repairDisturbed(t *testing.T, p *pair) {
+	source, replica := repairer(t, p)
+	table := watchdog.TableName{Schema: "cmp", Table: "d"}
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.d (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.d VALUES (1, 1), (2, 1), (3, 1)")
+	p.healthy(t)
+	p.behind(t, "UPDATE cmp.d SET v = 0")
+	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: table}}, Data: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := replica.ApplyTo(t.Context(), "", batch.Position, 20*time.Second); err != nil {
+		t.Fatal(err)
+	}
+
+	release := p.replica.holds(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
+	ended := make(chan error, 1)
+	goesOn := func() {
+		t.Helper()
+		select {
+		case err := <-ended:
+			t.Fatalf("it has ended already: %v", err)
+		default:
+		}
+	}
+	go func() {
+		_, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, func(Mended, string) error { return nil })
+		ended <- err
+	}()
+	until(t, "rows to be waited for", func() bool {
+		goesOn()
+		return p.replica.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DELETE FROM `cmp`%'") == "1"
+	})
+	p.source.must(t, "UPDATE cmp.d SET v = 7 WHERE id = 3")
+	if err := replica.StartReplica(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	until(t, "a newer row", func() bool { return p.replica.value(t, "SELECT v FROM cmp.d WHERE id = 3") == "7" })
+	release()
+	if err := <-ended; !errors.Is(err, ErrPosition) {
+		t.Errorf("older rows are written over newer ones: %v", err)
+	}
+	if v := p.replica.value(t, "SELECT v FROM cmp.d WHERE id = 3"); v != "7" {
+		t.Errorf("the newer row is %s", v)
+	}
+
+	release = p.replica.holds(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
+	p.source.must(t, "UPDATE cmp.d SET v = 8 WHERE id = 1")
+	position, err := source.Executed(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { ended <- replica.ApplyTo(t.Context(), "", position, 30*time.Second) }()
+	until(t, "the applier to wait", func() bool {
+		goesOn()
+		time.Sleep(150 * time.Millisecond) // asked more often, InnoDB answers with what it said before
+		return p.replica.value(t, "SELECT COUNT(*) FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'") == "1"
+	})
+	p.replica.end()
+	release()
+	if err := p.replica.start(map[bool]string{true: "--read-only=ON", false: "--super-read-only=ON"}[p.replica.maria]); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-ended; err != nil && !errors.Is(err, ErrPosition) {
+		t.Errorf("after a restart: %v", err)
+	}
+	if err := replica.StartReplica(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	p.healthy(t)
+	runs := following{s: replica, position: batch.Position, live: true, sent: true} // and somebody has started it since
+	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
+		t.Errorf("it is past the position, and runs: %v", err)
+	}
+	if obs := p.replica.own.Observe(t.Context()); obs.Source().Applier.Running != state.ThreadStopped {
+		t.Error("it would stop later on, by itself")
+	}
+	if err := replica.StartReplica(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// holds locks rows until it is released.
+func (n *node) holds(t *testing.T, query string) (release func()) {
+	t.Helper()
+	if !n.maria {
+		n.must(t, "SET GLOBAL super_read_only = OFF")
+	}
+	tx, err := n.root.Begin()
+	if err == nil {
+		_, err = tx.Exec(query)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !n.maria {
+		n.must(t, "SET GLOBAL super_read_only = ON")
+	}
+	release = func() { _ = tx.Rollback() }
+	t.Cleanup(release) // or later tests would wait for a lock that nobody knows of
+	return release
+}

@@ -1,0 +1,75 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+)
+
+// MissingForDonor says, one line each, what this server lacks to be copied
+// from by account@localhost, an AccountClone on MySQL and an AccountBackup on
+// MariaDB; nothing means that it can be. Whether the account maps to the right
+// system user shows only when it logs in.
+func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string, error) {
+	return in(ctx, s, func(ss *session) ([]string, error) { return ss.version.missingForDonor(ctx, ss, account) })
+}
+
+func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
+	r, err := ss.one(ctx, "look for the donor's account", `SELECT
+		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'clone' AND PLUGIN_STATUS = 'ACTIVE') AS clone,
+		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'auth_socket' AND PLUGIN_STATUS = 'ACTIVE') AS socket,
+		(SELECT plugin FROM mysql.user WHERE User = ? AND Host = 'localhost') AS plugin,
+		(SELECT account_locked = 'Y' FROM mysql.user WHERE User = ? AND Host = 'localhost') AS locked,
+		(SELECT COUNT(*) FROM mysql.global_grants WHERE USER = ? AND HOST = 'localhost' AND PRIV = 'BACKUP_ADMIN') AS allowed`,
+		account, account, account)
+	if err != nil {
+		return nil, err
+	}
+	var missing []string
+	if !r.yes("clone") {
+		missing = append(missing, "the clone plugin is not active: plugin_load_add=mysql_clone.so")
+	}
+	if !r.yes("socket") {
+		missing = append(missing, "the auth_socket plugin is not active: plugin_load_add=auth_socket.so")
+	}
+	switch plugin := r.text("plugin"); {
+	case r.null("plugin"):
+		missing = append(missing, fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account))
+	case plugin != "auth_socket":
+		missing = append(missing, fmt.Sprintf("the account %s@localhost is identified by %s, not by auth_socket", account, plugin))
+	case r.yes("locked"):
+		missing = append(missing, fmt.Sprintf("the account %s@localhost is locked: ALTER USER … ACCOUNT UNLOCK", account))
+	case !r.yes("allowed"):
+		missing = append(missing, fmt.Sprintf("the account %s@localhost lacks BACKUP_ADMIN", account))
+	}
+	return missing, r.err()
+}
+
+// backupRights are what mariadb-backup --slave-info needs, by the bit that
+// stands for each in mysql.global_priv (privilege.h, the same since 10.5). Of
+// the last two the tool finds out only after it has copied everything (tried).
+var backupRights = []struct {
+	name string
+	bit  uint
+}{{"RELOAD", 6}, {"PROCESS", 8}, {"BINLOG MONITOR", 20}, {"SLAVE MONITOR", 38}}
+
+func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
+	rows, err := ss.query(ctx, "look for the donor's account", `SELECT CAST(JSON_VALUE(Priv, '$.access') AS UNSIGNED) AS access,
+		Priv LIKE '%"unix_socket"%' AS socket FROM mysql.global_priv WHERE User = ? AND Host = 'localhost'`, account)
+	if err != nil {
+		return nil, err
+	}
+	if len(rows) == 0 {
+		return []string{fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account)}, nil
+	}
+	var missing []string
+	if !rows[0].yes("socket") {
+		missing = append(missing, fmt.Sprintf("the account %s@localhost is not identified by unix_socket", account))
+	}
+	access := rows[0].unsigned("access")
+	for _, r := range backupRights {
+		if access&(1<<r.bit) == 0 {
+			missing = append(missing, fmt.Sprintf("the account %s@localhost lacks %s", account, r.name))
+		}
+	}
+	return missing, rows[0].err()
+}

@@ -1,0 +1,110 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"resilver/watchdog/sys/testtier"
+)
+
+// semiSyncMariaDB is a primary whose commits wait for a replica that does not exist.
+func semiSyncMariaDB(t *testing.T) *node {
+	t.Helper()
+	n := mariaNode(t, "fence", 9)
+	if err := errors.Join(n.fill(), n.start()); err != nil {
+		t.Fatal(err)
+	}
+	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "INSERT INTO t.a VALUES (0)",
+		"CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost", "FLUSH BINARY LOGS",
+		"SET GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC, GLOBAL rpl_semi_sync_master_timeout = 3600000, GLOBAL rpl_semi_sync_master_enabled = ON")
+	t.Cleanup(n.kill)
+	return n
+}
+
+// write starts concurrent inserts, and counts those that receive an OK.
+func write(t *testing.T, n *node, writers int) *atomic.Int32 {
+	t.Helper()
+	acknowledged := new(atomic.Int32)
+	for i := range writers {
+		db := n.as(t, "app")
+		go func() {
+			if _, err := db.ExecContext(t.Context(), fmt.Sprintf("INSERT INTO t.a VALUES (%d)", i+1)); err == nil {
+				acknowledged.Add(1)
+			}
+		}()
+	}
+	until(t, "all writers are in their commit", func() bool {
+		return n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'INSERT%'") == fmt.Sprint(writers)
+	})
+	time.Sleep(200 * time.Millisecond)
+	return acknowledged
+}
+
+func fenceWithin(t *testing.T, n *node) error {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	return n.own.Fence(ctx)
+}
+
+func TestMariaDBWithWaitingCommits(t *testing.T) {
+	testtier.Integration(t)
+	n, ctx := semiSyncMariaDB(t), t.Context()
+	acknowledged := write(t, n, 8)
+	for range maxSessions + 1 {
+		if _, err := n.own.Structure(ctx); !errors.Is(err, ErrCommitsWait) {
+			t.Fatalf("Structure: %v", err)
+		}
+		if obs := n.own.Observe(ctx); !obs.Reachable || obs.SemiSync.Waiting == 0 {
+			t.Fatalf("Observe: %+v", obs)
+		}
+	}
+	if _, err := n.own.Duties(ctx); err != nil {
+		t.Errorf("Duties: %v", err)
+	}
+	_, shutdown := n.own.PrepareShutdown(ctx)
+	for name, err := range map[string]error{"Fence": fenceWithin(t, n), "CloseToWriters": n.own.CloseToWriters(ctx, true), "PrepareShutdown": shutdown} {
+		if !errors.Is(err, ErrCommitsWait) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if got := acknowledged.Load(); got > 0 {
+		t.Errorf("%d commits were acknowledged without a replica", got)
+	}
+}
+
+func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
+	testtier.Integration(t)
+	n := semiSyncMariaDB(t)
+	app, ended := n.as(t, "app"), make(chan error, 1)
+	go func() { _, err := app.ExecContext(t.Context(), "UPDATE t.a SET id = 1 + SLEEP(60)"); ended <- err }()
+	until(t, "the statement runs", func() bool {
+		return n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'") == "1"
+	})
+	if err := fenceWithin(t, n); err != nil || n.value(t, "SELECT @@GLOBAL.read_only") != "1" {
+		t.Fatalf("the server is not read-only: %v", err)
+	}
+	if <-ended == nil {
+		t.Error("the statement was acknowledged")
+	}
+}
+
+// TestFenceWithWaitingCommits: MySQL becomes read-only without being killed, and no client receives an OK.
+func TestFenceWithWaitingCommits(t *testing.T) {
+	testtier.Integration(t)
+	n := ownServer(t, "fence")
+	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
+		"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
+		"SET GLOBAL rpl_semi_sync_source_timeout = 3600000", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
+	acknowledged := write(t, n, 8)
+	if err := fenceWithin(t, n); err != nil || n.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
+		t.Fatalf("the server is not read-only: %v", err)
+	}
+	if got := acknowledged.Load(); got > 0 {
+		t.Errorf("%d commits were acknowledged without a replica", got)
+	}
+}

@@ -1,0 +1,82 @@
+package mysql
+
+import (
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestFill: a row that the log has in part comes from the primary, as it is there now; and
+// none comes where that has removed it since.
+func TestFill(t *testing.T) {
+	testtier.Integration(t)
+	partOfRow(t, &lab.pair)
+}
+
+func TestMariaDBFill(t *testing.T) { partOfRow(t, mariaPair(t)) }
+
+func partOfRow(t *testing.T, p *pair) {
+	source, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, a INT, b VARCHAR(9), d DOUBLE)", "INSERT INTO cmp.t VALUES (1, 1, 'x', 0.1), (5, 5, 'y', 1e-300), (9, 9, 'z', 3)")
+	p.healthy(t)
+	p.behind(t, "DELETE FROM cmp.t WHERE id IN (5, 9)")
+	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE id = 5", "UPDATE cmp.t SET b = 'now' WHERE id = 5", "UPDATE cmp.t SET a = 7 WHERE id = 9",
+		"DELETE FROM cmp.t WHERE id = 9", "SET SESSION binlog_row_image = FULL")
+	for _, gone := range []bool{false, true} {
+		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+		kept := ""
+		keep := func(_ Mended, text string) error { kept += text; return nil }
+		done, err := replica.RestoreRows(t.Context(), 0, func(_ RestoredRows, text string) error { return keep(Mended{}, text) })
+		if err != nil || len(done.Wanted) != 1 || done.Added > 0 || done.Removed > 0 {
+			t.Fatalf("%+v, %v", done, err)
+		}
+		batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: done.Wanted, Data: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = replica.Fill(t.Context(), batch.Chunks, keep)
+		if gone {
+			if err == nil || !strings.Contains(err.Error(), "no longer exists on the primary") {
+				t.Errorf("of a row that was removed since: %v", err)
+			}
+			p.behind(t, "INSERT INTO cmp.t VALUES (9, 9, 'z', 3)")
+		} else if err != nil || !strings.Contains(kept, "'now'") {
+			t.Fatalf("%v: %s", err, kept)
+		}
+		if err := replica.StartApplier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.same(t, "cmp")
+}
+
+// TestMariaDBFillByWord: of an address or a uuid the log has bytes, and the primary is asked by
+// its text.
+func TestMariaDBFillByWord(t *testing.T) {
+	p := mariaPair(t)
+	source, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (u UUID, i INET6, a INT, b INT, PRIMARY KEY (u, i))",
+		"INSERT INTO cmp.t VALUES ('123e4567-e89b-12d3-a456-426655440000', '::ffff:192.0.2.1', 1, 1), ('123e4567-e89b-12d3-a456-426655440000', '::1', 1, 1)")
+	p.healthy(t)
+	p.behind(t, "DELETE FROM cmp.t WHERE i <> '::1'")
+	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+	done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil })
+	if err != nil || len(done.Wanted) != 1 {
+		t.Fatalf("%+v, %v", done, err)
+	}
+	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: done.Wanted, Data: true, Hash: watchdog.HashCRC})
+	if err == nil {
+		_, err = replica.Fill(t.Context(), batch.Chunks, func(Mended, string) error { return nil })
+	}
+	if err == nil {
+		err = replica.StartApplier(t.Context())
+	}
+	if err != nil {
+		t.Fatalf("%+v: %v", done, err)
+	}
+	p.same(t, "cmp")
+}

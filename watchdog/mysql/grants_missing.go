@@ -1,0 +1,87 @@
+package mysql
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"resilver/config/quote"
+)
+
+// MissingRights are the statements that give the sidecar's own account what it
+// lacks of Grants, one for each place that rights are given on; checksum is that
+// of GrantsOptions. What a partial revoke takes away is missing, too.
+func (s *Server) MissingRights(ctx context.Context, checksum, repair bool) ([]string, error) {
+	return in(ctx, s, func(ss *session) ([]string, error) {
+		want := sidecarGrants
+		if ss.version.flavor == flavorMariaDB {
+			want = mariadbGrants
+		}
+		if checksum || repair {
+			want = append(slices.Clone(want), checksumGrant)
+		}
+		if repair {
+			want = append(want, repairGrants[ss.version.flavor])
+		}
+		return ss.lacking(ctx, want)
+	})
+}
+
+// lacking are the statements that give this account what it lacks of these rights.
+func (ss *session) lacking(ctx context.Context, want []grant) ([]string, error) {
+	rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
+	if err != nil {
+		return nil, err
+	}
+	var lines []string
+	for _, r := range rows {
+		for _, cell := range r.cells {
+			lines = append(lines, cell.String)
+		}
+	}
+	return lacking(ofSeries(want, ss.version.flavor, ss.version.number), lines, quote.Literal(ss.s.o.User)+"@'localhost'"), nil
+}
+
+// lacking are the statements that would add what the lines of SHOW GRANTS do not
+// have of what is wanted.
+func lacking(want []grant, lines []string, who string) (out []string) {
+	for _, line := range lines {
+		if rest, revoked := strings.CutPrefix(line, "REVOKE "); revoked {
+			rights, _, _ := strings.Cut(rest, " FROM ")
+			out = append(out, "GRANT "+rights+" TO "+who)
+		}
+	}
+	var places []string
+	missing := map[string][]string{}
+	for _, g := range want {
+		for right := range strings.SplitSeq(g.privileges, ", ") {
+			if slices.ContainsFunc(lines, func(line string) bool { return gives(line, right, g.on) }) {
+				continue
+			}
+			if missing[g.on] == nil {
+				places = append(places, g.on)
+			}
+			missing[g.on] = append(missing[g.on], right)
+		}
+	}
+	for _, on := range places {
+		out = append(out, "GRANT "+strings.Join(missing[on], ", ")+" ON "+on+" TO "+who)
+	}
+	return out
+}
+
+// gives says that a line of SHOW GRANTS gives a right on a place, such as
+// mysql.event: there, on its schema, or everywhere.
+func gives(line, right, on string) bool {
+	if holds(line, right) {
+		return true
+	}
+	schema, _, _ := strings.Cut(on, ".")
+	for _, place := range []string{on, schema + ".*"} {
+		given := strings.Replace(strings.ReplaceAll(line, "`", ""), " ON "+place+" TO ", " ON *.* TO ", 1)
+		if place != "*.*" && !strings.Contains(line, " ON *.* TO ") && holds(given, right) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,48 @@
+package mysql
+
+import (
+	"log/slog"
+	"slices"
+	"testing"
+	"time"
+
+	"resilver/config/secret"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestInstall: an administrator makes accounts in one server alone, also where nobody
+// may write, and it is as closed afterwards as it was.
+func TestInstall(t *testing.T) {
+	testtier.Integration(t)
+	n := lab.replica
+	healthy(t) // what other tests have left is applied
+	ctx := t.Context()
+	root, err := Open(Options{Socket: n.socket, User: "root", Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = root.Disconnect() })
+	n.must(t, "SET GLOBAL super_read_only=ON")
+	before, err := root.Executed(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	account := GrantsOptions{Flavor: "mysql", Account: AccountSidecar, Name: "equipped", Password: secret.New("it's a secret")}
+	if err := root.Install(ctx, Installation{Accounts: []GrantsOptions{account}, Globals: map[string]string{"super_read_only": "ON"}}); err != nil {
+		t.Fatal(err)
+	}
+	as, err := Open(Options{Socket: n.socket, User: "equipped", Password: account.Password, Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = as.Disconnect() })
+	obs := as.Observe(ctx)
+	if !obs.Reachable || !obs.SuperReadOnly || obs.Executed != before {
+		t.Errorf("afterwards the account sees %+v; before, the server had %s", obs, before)
+	}
+	missing, err := root.InactivePlugins(ctx)
+	if err != nil || slices.Contains(missing, "auth_socket") {
+		t.Errorf("inactive plugins: %v, %v", missing, err)
+	}
+	n.locally(t, "DROP USER equipped@localhost")
+}

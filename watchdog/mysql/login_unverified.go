@@ -1,0 +1,106 @@
+package mysql
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/binary"
+	"io"
+	"net"
+	"slices"
+
+	"github.com/go-sql-driver/mysql"
+)
+
+// unverified is TLS to a source whose certificate only the server can verify: MariaDB does
+// from 11.4 on without a CA, by the password, and until then sends nothing but hashes. The
+// driver sends the password itself to whoever asks for it over TLS. So TLS is begun here,
+// unknown to the driver, and keyless above sees and holds back what it writes.
+//
+// The request for TLS is one packet more than the driver counts: until the login is over,
+// numbers of packets are one higher on the wire.
+type unverified struct {
+	net.Conn
+	conf      *tls.Config
+	plaintext bool // will do where the source offers no TLS
+
+	offered uint16 // the capabilities in the greeting
+	secured bool
+	in      bool   // the login is over, or goes on without TLS: packets pass as they are
+	rest    []byte // of the packet that is being read
+}
+
+// clientMySQL is a capability by whose lack MariaDB is told from MySQL.
+const clientMySQL = 1
+
+// Sizes in the protocol, in bytes.
+const (
+	headerSize     = 4        // a packet's length, and its number
+	sslRequestSize = 32       // the beginning of an answer to the greeting
+	largestLogin   = 16 << 10 // of a packet before the login is over
+)
+
+func (u *unverified) Read(b []byte) (int, error) {
+	if len(u.rest) == 0 {
+		if u.in {
+			return u.Conn.Read(b)
+		}
+		packet, err := u.packet()
+		if err != nil {
+			return 0, err
+		}
+		if u.secured {
+			packet[3]--
+		} else {
+			u.offered = capabilities(packet[headerSize:])
+		}
+		u.rest = packet
+	}
+	n := copy(b, u.rest)
+	u.rest = u.rest[n:]
+	return n, nil
+}
+
+func (u *unverified) packet() ([]byte, error) {
+	packet := make([]byte, headerSize)
+	if _, err := io.ReadFull(u.Conn, packet); err != nil {
+		return nil, err
+	}
+	size := binary.LittleEndian.Uint32(packet) & 0xffffff
+	if size > largestLogin {
+		return nil, mysql.ErrMalformPkt
+	}
+	packet = append(packet, make([]byte, size)...)
+	_, err := io.ReadFull(u.Conn, packet[headerSize:])
+	return packet, err
+}
+
+// capabilities are the lower ones of a greeting: behind version, connection id, and the
+// first 8 bytes of the challenge with their end.
+func capabilities(greeting []byte) uint16 {
+	const at = 4 + 8 + 1
+	if _, rest, _ := bytes.Cut(greeting, []byte{0}); len(rest) >= at+2 {
+		return binary.LittleEndian.Uint16(rest[at:])
+	}
+	return 0
+}
+
+// Write takes whole packets, as the driver writes them.
+func (u *unverified) Write(b []byte) (int, error) {
+	offers := u.offered&clientSSL != 0
+	if u.in = u.in || b[3] == 0 || !offers && u.plaintext; u.in { // a command begins with number 0
+		return u.Conn.Write(b)
+	}
+	if !offers {
+		return 0, mysql.ErrNoTLS
+	}
+	packet := slices.Clone(b)
+	if !u.secured {
+		packet[headerSize+1] |= clientSSL >> 8
+		if _, err := u.Conn.Write(slices.Concat([]byte{sslRequestSize, 0, 0, packet[3]}, packet[headerSize:][:sslRequestSize])); err != nil {
+			return 0, err
+		}
+		u.Conn, u.secured = tls.Client(u.Conn, u.conf), true
+	}
+	packet[3]++
+	return u.Conn.Write(packet)
+}

@@ -1,0 +1,36 @@
+package mysql
+
+import (
+	"testing"
+	"time"
+)
+
+// Closing would end a backup unasked, whoever runs it; readers are no blocker,
+// and the look leaves nothing behind.
+func TestMariaDBBlockers(t *testing.T) {
+	p := mariaPair(t)
+	p.healthy(t)
+	n := p.replica
+	for _, c := range []struct {
+		statements []string
+		want       string
+	}{
+		{[]string{"BACKUP STAGE START", "DO 1"}, "a backup (BACKUP STAGE), or LOCK TABLES … WRITE"},
+		{[]string{"FLUSH TABLES WITH READ LOCK", "DO 1"}, "the global read lock"},
+		{[]string{"SELECT SLEEP(60) FROM t.a LIMIT 1"}, ""},
+		{[]string{"LOCK TABLES t.a READ", "DO 1"}, ""},
+	} {
+		t.Run(c.statements[0], func(t *testing.T) {
+			n.begun(t, n.root, c.statements...)
+			began := time.Now()
+			list, err := n.own.Blockers(t.Context())
+			if err != nil || (len(list) > 0) != (c.want != "") || len(list) > 0 && list[0].Doing != c.want {
+				t.Errorf("%v, %v", list, err)
+			}
+			if took := time.Since(began); c.want == "" && took > time.Second {
+				t.Errorf("looked for %s", took)
+			}
+			t.Log(list)
+		})
+	}
+}

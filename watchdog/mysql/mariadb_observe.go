@@ -1,0 +1,172 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// identity stands in for the server_uuid that MariaDB does not have. Within a
+// cluster server_id must be unique in any case, a replica knows that of its
+// source and a source those of its replicas, so that it serves to find one by
+// the other. But an operator can change it at run time, and a copy has none of its
+// own: it comes from the option file.
+func identity(serverID int) string {
+	if serverID == 0 {
+		return ""
+	}
+	return "server-id:" + strconv.Itoa(serverID)
+}
+
+func (d mariaDB) observers() []observer {
+	return []observer{d.observeServer, d.observeSources, d.observeAttached}
+}
+
+// observeServer reads variables and status at once. wsrep_on is not there in
+// every build.
+func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
+	r, err := ss.one(ctx, "read variables and status", `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
+		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
+		@@GLOBAL.bind_address AS bind_address, @@GLOBAL.hostname AS hostname, @@GLOBAL.port AS port,
+		@@GLOBAL.read_only AS read_only, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
+		@@GLOBAL.log_slave_updates AS log_updates, @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos,
+		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
+		@@GLOBAL.rpl_semi_sync_master_wait_no_slave AS waits_alone, @@GLOBAL.rpl_semi_sync_slave_enabled AS replica_side,
+		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
+		`+mariadbWords.byStatement+` AS by_statement,
+		@@GLOBAL.max_connections AS most, clients, waits, waiting, through, acknowledges, uptime, connected
+		FROM (SELECT MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_CLIENTS', VARIABLE_VALUE, NULL)) AS clients,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS', VARIABLE_VALUE, NULL)) AS waits,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', VARIABLE_VALUE, NULL)) AS waiting,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_YES_TX', VARIABLE_VALUE, NULL)) AS through,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_SLAVE_STATUS', VARIABLE_VALUE, NULL)) AS acknowledges,
+			MAX(IF(VARIABLE_NAME = 'UPTIME', VARIABLE_VALUE, NULL)) AS uptime,
+			MAX(IF(VARIABLE_NAME = 'THREADS_CONNECTED', VARIABLE_VALUE, NULL)) AS connected FROM information_schema.GLOBAL_STATUS
+			WHERE VARIABLE_NAME IN ('RPL_SEMI_SYNC_MASTER_CLIENTS', 'RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', 'RPL_SEMI_SYNC_MASTER_YES_TX',
+				'RPL_SEMI_SYNC_SLAVE_STATUS', 'UPTIME', 'THREADS_CONNECTED')) AS status`)
+	if err != nil {
+		return err
+	}
+	id := r.int("server_id")
+	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), identity(id), r.text("datadir")
+	obs.Address, obs.GroupMember, obs.Domain = address(r), r.yes("galera"), r.text("own_domain")
+	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
+	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
+	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")
+	obs.Opened, obs.Shut = r.yes("by_statement") && !obs.ReadOnly, r.yes("by_statement") && obs.ReadOnly
+	// One acknowledgement is all that a source here ever waits for.
+	on := r.yes("semi_sync")
+	obs.SemiSync = state.SemiSync{On: on, Lapsed: on && !r.yes("waits"), Clients: r.int("clients"), Wants: 1, Waiting: r.int("waiting"), Through: r.int("through"),
+		Replica: r.yes("acknowledges"), SkipsWait: !r.yes("waits_alone"), ReplicaEnabled: r.yes("replica_side"),
+		SourceSwitch: "rpl_semi_sync_master_enabled", ReplicaSwitch: "rpl_semi_sync_slave_enabled"}
+	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
+	logged, replicated := r.set("state"), r.set("pos")
+	if r.null("uptime") {
+		r.fail(errors.New("no uptime in the result"))
+	}
+	if r.err() != nil {
+		return r.err()
+	}
+	obs.Executed, obs.Replicated = logged.plus(replicated).String(), replicated.String()
+	obs.Purged, err = d.purged(ctx, ss, logged, replicated, obs.LogBin)
+	return err
+}
+
+// observeSources reads every connection. It is refused without SLAVE MONITOR,
+// so an empty answer means that there is none.
+func (mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
+	rows, err := ss.status(ctx)
+	if err != nil {
+		return err
+	}
+	for _, r := range rows {
+		src := sourceStatus(r)
+		src.AutoPosition, src.Filters = r.text("Using_Gtid") != "No", mariadbFilterLine(r)
+		src.UUID = ss.s.proven.identity(src.Channel+"|"+src.Address(), r.int("Source_Server_Id"), connected(&src, r.text("Source_Log_File")))
+		received, applied := r.set("Gtid_IO_Pos"), r.set("Gtid_Replica_Pos")
+		src.Retrieved = received.String()
+		if src.Applier.Errno != 0 {
+			src.Applier.GTID = next(applied, received)
+		}
+		obs.Sources = append(obs.Sources, src)
+	}
+	return rows.err()
+}
+
+// connected says that the receiver has spoken with its present source: it
+// reads from it, or was told by it why not. "Yes" comes after it has asked the
+// source for its server_id. An error outlives CHANGE MASTER, and so proves
+// something only where that cannot have been since: it needs both threads
+// stopped, and takes the name of the source's log away.
+func connected(src *state.SourceStatus, log string) bool {
+	switch src.Receiver.Errno {
+	case 1236, 1593, 1595, 1597:
+		return log != "" || src.Applier.Running == state.ThreadRunning
+	}
+	return src.Receiver.Running == state.ThreadRunning
+}
+
+// provenSource remembers which server answered at a source's address. MariaDB
+// goes on showing the server_id of the last source that it was connected to
+// after it was told to use another (tried on 10.11), so that the number counts
+// only once the receiver has been connected since.
+type provenSource struct {
+	mu     sync.Mutex
+	source string // connection and address
+	id     int    // server_id
+}
+
+// identity is that of the source, empty where that is not proven.
+func (p *provenSource) identity(source string, id int, connected bool) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if connected {
+		p.source, p.id = source, id
+	}
+	if p.source != source || p.id != id {
+		return ""
+	}
+	return identity(id)
+}
+
+// next is the transaction that the applier stands at, which MariaDB does not
+// name: the one after what it has applied, where only one domain has more and
+// the same server wrote on. Empty where that is not so.
+func next(applied, received gtids) string {
+	ahead := received.minus(applied)
+	if len(ahead) != 1 {
+		return ""
+	}
+	for w := range ahead {
+		if n, ok := applied[w]; ok {
+			return gtids{w: n + 1}.String()
+		}
+	}
+	return ""
+}
+
+// mariadbFilterLine is all that keeps a part of the source's data out, in one
+// line. Replicate_Rewrite_DB is not there before 10.11: such a replica seems unfiltered.
+func mariadbFilterLine(r *row) string {
+	if _, ok := r.cells["Replicate_Rewrite_DB"]; ok {
+		return filterLine(r, append([]string{"Replicate_Rewrite_DB"}, idColumns...)...)
+	}
+	return filterLine(r, idColumns...)
+}
+
+// observeAttached is refused without REPLICATION MASTER ADMIN; it never
+// answers an unprivileged account with an empty list.
+func (mariaDB) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
+	rows, err := ss.query(ctx, "read attached replicas", "SHOW SLAVE HOSTS")
+	if err != nil {
+		return err
+	}
+	for _, r := range rows {
+		obs.Attached = append(obs.Attached, identity(r.int("Server_id")))
+	}
+	return rows.err()
+}

@@ -1,0 +1,93 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"resilver/watchdog"
+)
+
+// MayRepair says in words why this account cannot repair rows here, or not those at which
+// the applier has stopped; empty: it can, as far as is known.
+func (s *Server) MayRepair(ctx context.Context) (string, error) {
+	return in(ctx, s, func(ss *session) (string, error) {
+		if why, err := ss.mayNotWrite(ctx); why != "" || err != nil {
+			return why, err
+		}
+		r := restoring{ss: ss}
+		err := r.read(ctx, 0)
+		if err == nil || errors.Is(err, ErrRuns) || errors.Is(err, ErrHung) || errors.Is(err, ErrDown) {
+			return "", nil
+		}
+		return err.Error(), nil
+	})
+}
+
+// mayNotWrite says in words why no rows of a log can be written here: the account lacks
+// rights, or an event would always write too.
+func (ss *session) mayNotWrite(ctx context.Context) (string, error) {
+	var lacks []string
+	for _, right := range ss.version.words().repairs {
+		err := ss.mustHold(ctx, right)
+		if errors.Is(err, ErrDenied) {
+			lacks = append(lacks, right)
+		} else if err != nil {
+			return "", err
+		}
+	}
+	if len(lacks) == 0 {
+		next, err := ss.nextEvent(ctx)
+		return next.refusal(), err
+	}
+	return fmt.Sprintf("the account %s lacks %s on *.*; `resilver grants` prints the required GRANT statements", ss.s.o.User, strings.Join(lacks, ", ")), nil
+}
+
+// hinders says in words why the rows of a table cannot be repaired; empty: they can.
+func (ss *session) hinders(ctx context.Context, t watchdog.TableName) (string, error) {
+	l, err := ss.layoutOf(ctx, t, watchdog.HashCRC)
+	if errors.Is(err, errNoTable) {
+		kind, err := ss.scalar(ctx, "read the type of a table",
+			"SELECT COALESCE(MAX(REPLACE(LOWER(TABLE_TYPE), ' ', '-')), 'missing') AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
+		return fmt.Sprintf("%s cannot be compared: %s", t, kind), err
+	}
+	if err != nil {
+		return "", named(t.String(), err)
+	}
+	if err := l.writable(); err != nil {
+		return err.Error(), nil
+	}
+	n, err := ss.scalar(ctx, "read the engine of a table",
+		"SELECT COUNT(*) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND ENGINE = 'InnoDB'", t.Schema, t.Table)
+	if err == nil && n == "0" {
+		return t.String() + " is not an InnoDB table", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return ss.logChangesMore(ctx, t)
+}
+
+// mustTakeSQL refuses a table whose rows cannot be removed or written by SQL as they are
+// meant: something else would change, or an index depends on the time zone of who writes.
+func (ss *session) mustTakeSQL(ctx context.Context, l *layout) error {
+	if why, err := ss.sqlChangesMore(ctx, l.TableName); why != "" || err != nil {
+		return errors.Join(err, asError(why))
+	}
+	if is, err := ss.zoned(ctx, l); is || err != nil {
+		return errors.Join(err, fmt.Errorf("%s has an index that depends on the session time zone", l.TableName))
+	}
+	return nil
+}
+
+// CloseForRoot gives a server the super_read_only back that it had, after what has ended it
+// for a moment died.
+func (s *Server) CloseForRoot(ctx context.Context) error {
+	return s.retry(ctx, func(ss *session) error {
+		if ss.version.flavor != flavorMySQL {
+			return nil
+		}
+		return ss.exec(ctx, closeLimit, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
+	})
+}

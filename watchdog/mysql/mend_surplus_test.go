@@ -1,0 +1,48 @@
+package mysql
+
+import (
+	"errors"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestMendKeepsSurplus: rows that only the replica has stay, and so does a range in whose way
+// one of them stands; all others are repaired.
+func TestMendKeepsSurplus(t *testing.T) {
+	testtier.Integration(t)
+	p := &lab.pair
+	source, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20), (3, 30), (4, 40)")
+	p.healthy(t)
+	// A transaction of its own, which the source gets to know at the end.
+	p.replica.must(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "DROP TABLE IF EXISTS nowhere.t", "SET SESSION sql_log_bin = 0", "SET GLOBAL super_read_only = ON")
+	defer func() {
+		id := p.replica.value(t, "SELECT @@GLOBAL.server_uuid")
+		p.source.must(t, "SET gtid_next = '"+id+":1'", "BEGIN", "COMMIT", "SET gtid_next = 'AUTOMATIC'")
+	}()
+	p.behind(t, "DELETE FROM cmp.u WHERE id IN (1, 4)", "UPDATE cmp.u SET u = 0 WHERE id = 2", "INSERT INTO cmp.u VALUES (9, 10)")
+	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: watchdog.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ranges, text, err := replica.Hold(t.Context(), batch.Chunks)
+	var held watchdog.RowsDiffer
+	for _, r := range ranges {
+		held.Missing, held.Other, held.Surplus, held.Keys = held.Missing+r.Missing, held.Other+r.Other, held.Surplus+r.Surplus, append(held.Keys, r.Keys...)
+	}
+	if err != nil || held.Missing != 2 || held.Other != 1 || held.Surplus != 1 || len(held.Keys) != 3 || text == "" {
+		t.Errorf("%+v, %s, %v", held, text, err)
+	}
+	nothing := func(Mended, string) error { return nil }
+	if done, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, KeepSurplus, nothing); !errors.Is(err, ErrInTheWay) || done != (Mended{Removed: 1, Added: 2}) {
+		t.Errorf("%+v, %v", done, err)
+	}
+	if have := p.replica.value(t, "SELECT GROUP_CONCAT(id, ':', u ORDER BY id) FROM cmp.u"); have != "2:20,3:30,4:40,9:10" {
+		t.Errorf("the replica has %s", have)
+	}
+	if done, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, nothing); err != nil || done.Removed != 1 {
+		t.Errorf("%+v, %v", done, err)
+	}
+}

@@ -1,0 +1,200 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"resilver/watchdog"
+)
+
+// writeBytes is about how long one statement that writes rows gets.
+const writeBytes = 256 << 10
+
+// Sessions write into a read-only replica, in no binary log; values are taken as the
+// primary has them, and rows of other tables are left alone.
+var mendSettings = []statement{
+	{what: "configure the session for row repair", text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"},
+}
+
+func (m *mending) write(ctx context.Context) error {
+	replace := m.replace
+	if m.surplus == KeepSurplus {
+		replace = m.fitting
+	}
+	return m.ss.unlogged(ctx, nil, func(ctx context.Context) error {
+		if err := replace(ctx); err != nil {
+			return err
+		}
+		return m.stillAtPosition(ctx)
+	})
+}
+
+// unlogged changes rows of a replica in one transaction that is in no binary log, and after
+// more settings. It ends before an event of the server's own could write.
+func (ss *session) unlogged(ctx context.Context, more []statement, change func(context.Context) error) (err error) {
+	if ss.version.flavor == flavorMariaDB { // where a constraint may have come after its rows
+		more = append([]statement{{what: "disable CHECK constraints", text: "SET SESSION check_constraint_checks = 0"}}, more...)
+	}
+	if err := ss.run(ctx, closeLimit, append(mendSettings[:1:1], more...)...); err != nil {
+		return err
+	}
+	until, err := ss.betweenEvents(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	if err := ss.mustBeReplica(ctx); err != nil {
+		return err
+	}
+	reopen, err := ss.openForRoot(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, reopen()) }()
+	if err := ss.exec(ctx, closeLimit, "begin", "START TRANSACTION"); err != nil {
+		return err
+	}
+	if err := change(ctx); err != nil {
+		return errors.Join(err, ss.exec(context.WithoutCancel(ctx), copyLimit, "roll back", "ROLLBACK"))
+	}
+	return ss.exec(ctx, copyLimit, "commit", "COMMIT")
+}
+
+// stillAtPosition is asked once all rows are locked: until then somebody may have started
+// replication, or promoted this server, and have written newer ones.
+func (m *mending) stillAtPosition(ctx context.Context) error {
+	if err := m.ss.mustBeReplica(ctx); err != nil {
+		return err
+	}
+	there, err := m.ss.version.atPosition(ctx, m.ss, m.position)
+	if err == nil && !there {
+		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+	}
+	return err
+}
+
+// replace removes and adds. Where a row of another range still holds what is unique in one
+// to be added, it only removes: once all ranges have, nothing is in the way.
+func (m *mending) replace(ctx context.Context) error {
+	const savepoint = "removed"
+	if err := m.all(ctx, m.remove); err != nil {
+		return err
+	}
+	if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT "+savepoint); err != nil {
+		return err
+	}
+	err := m.all(ctx, m.add)
+	if errno(err) == 1062 { // ER_DUP_ENTRY
+		m.Added = 0
+		return m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
+	}
+	if err != nil {
+		return err
+	}
+	return m.all(ctx, m.equal)
+}
+
+// fitting replaces all ranges but for those in whose way a row stands that the replica keeps:
+// they stay as they are.
+func (m *mending) fitting(ctx context.Context) error {
+	for {
+		fits, err := m.tryAll(ctx)
+		if err != nil {
+			return err
+		}
+		if len(fits) == len(m.changes) {
+			return m.all(ctx, m.equal)
+		}
+		if err := m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
+			return err
+		}
+		m.changes, m.Mended = fits, Mended{}
+		for i := range fits {
+			m.Removed, m.Added = m.Removed+len(fits[i].gone), m.Added+len(fits[i].new)
+		}
+	}
+}
+
+// tryAll replaces all ranges, and returns those whose rows could be added.
+func (m *mending) tryAll(ctx context.Context) (fits []change, err error) {
+	if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT untouched"); err != nil {
+		return nil, err
+	}
+	if err := m.all(ctx, m.remove); err != nil {
+		return nil, err
+	}
+	for _, ch := range m.changes {
+		if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT ranges"); err != nil {
+			return nil, err
+		}
+		err := m.add(ctx, ch)
+		if errno(err) == 1062 {
+			m.inTheWay = err
+			err = m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
+		} else if err == nil {
+			fits = append(fits, ch)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return fits, nil
+}
+
+func (m *mending) all(ctx context.Context, do func(context.Context, change) error) error {
+	for _, ch := range m.changes {
+		if err := do(ctx, ch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *mending) remove(ctx context.Context, ch change) error {
+	return m.each(ctx, "remove rows of "+ch.String(), "DELETE FROM "+ch.name()+" WHERE ", " OR ", ch.gone, ch.is)
+}
+
+func (m *mending) add(ctx context.Context, ch change) error {
+	return m.each(ctx, "add rows to "+ch.String(), "INSERT INTO "+ch.name()+" ("+ch.names()+") VALUES ", ", ", ch.new, ch.values)
+}
+
+// equal holds what the range has now against what the primary had.
+func (m *mending) equal(ctx context.Context, ch change) error {
+	if surplus := len(ch.only) + ch.more; surplus > 0 {
+		own, more, err := m.own(ctx, ch.layout, ch.chunk)
+		if err == nil && (len(without(ch.chunk.Data, own)) > 0 || len(own)+more != len(ch.chunk.Data)+surplus) {
+			err = fmt.Errorf("%w: %s", ErrNotEqual, ch.TableName)
+		}
+		return err
+	}
+	own, err := m.ss.sum(ctx, copyLimit, ch.layout, ch.chunk.After, ch.chunk.Upto)
+	if err == nil && !own.Same(ch.chunk) {
+		err = fmt.Errorf("%w: %s", ErrNotEqual, ch.TableName)
+	}
+	return err
+}
+
+// each writes rows, as many with one statement as fit.
+func (m *mending) each(ctx context.Context, what, begin, between string, rows []watchdog.Row, of func(watchdog.Row) (string, error)) error {
+	text := ""
+	for i, row := range rows {
+		part, err := of(row)
+		if err != nil {
+			return err
+		}
+		if text != "" {
+			text += between
+		}
+		text += part
+		if len(text) < writeBytes && i < len(rows)-1 {
+			continue
+		}
+		if err := m.ss.exec(ctx, copyLimit, what, begin+text); err != nil {
+			return err
+		}
+		text = ""
+	}
+	return nil
+}

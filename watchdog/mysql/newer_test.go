@@ -1,0 +1,87 @@
+package mysql
+
+import (
+	"database/sql"
+	"errors"
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/series"
+	"resilver/watchdog/state"
+)
+
+// TestMariaDBOfTheFuture: a server that calls itself newer than any known is
+// looked at, closed and opened like any other. (MariaDB says what it is told to.)
+func TestMariaDBOfTheFuture(t *testing.T) {
+	n := mariaNode(t, "newer", 8, "version=13.0.1-MariaDB", "read_only=ON", "skip_networking=ON")
+	if err := n.fill(); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.start(); err != nil {
+		t.Fatal(err)
+	}
+	obs := n.own.Observe(t.Context())
+	if newer, _ := (watchdog.Proven{}).Lacks(&obs); !obs.Reachable || obs.VersionNumber != 130001 || !strings.Contains(newer, "newer") || !obs.ReadOnly {
+		t.Fatalf("%s: %+v", obs.Err, obs)
+	}
+	mariaStaysKnown(t, n)
+}
+
+// TestLogsInAnEngine: where an engine keeps the binary log, the server is refused by name.
+// No server here can do that: another variable stands for the one that says so.
+func TestLogsInAnEngine(t *testing.T) {
+	conn, err := mariaPair(t).source.root.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	if err := refuseLogsIn(t.Context(), conn, logEngine); err != nil {
+		t.Errorf("a classical one: %v", err)
+	}
+	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "stored in InnoDB") || troubleOf(err) != state.TroubleVersion {
+		t.Errorf("kept stored in InnoDB: %v", err)
+	}
+	if !series.Has(flavorMariaDB, 120302, series.Variable, logEngine) || series.Has(flavorMariaDB, 110809, series.Variable, logEngine) {
+		t.Error("servers that may do that are not asked, or others are")
+	}
+}
+
+// TestReadOnlyHasMoreWords: MariaDB 12 has them. Taken for OFF they would make a
+// replica a primary.
+func TestReadOnlyHasMoreWords(t *testing.T) {
+	for value, want := range map[string]bool{"0": false, "OFF": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true} {
+		r := &row{cells: map[string]sql.NullString{"read_only": {String: value, Valid: true}}}
+		if got := r.readOnly("read_only"); got != want {
+			t.Errorf("%s: %t", value, got)
+		}
+	}
+}
+
+// TestRetryCountOfAConnection: MariaDB 12 has one, which a rebuilt replica gets again; older
+// ones are not told of it. No server here has it: its column is added to a real status.
+func TestRetryCountOfAConnection(t *testing.T) {
+	p := mariaPair(t)
+	p.healthy(t)
+	status, err := in(t.Context(), p.replica.own, func(ss *session) (*row, error) { return onlySource(ss.status(t.Context())) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	column := statusNames.Replace("Master_Retry_Count")
+	for shown, want := range map[string]int{"": 0, "10": 10, "100000": 100000, "0": endless, "18446744073709551615": endless} {
+		if delete(status.cells, column); shown != "" {
+			status.cells[column] = sql.NullString{String: shown, Valid: true}
+		}
+		c, err := mariadbConnection(status)
+		if c = c.Patient(flavorMariaDB); err != nil || c.RetryCount != want {
+			t.Errorf("%q is taken for %d: %v", shown, c.RetryCount, err)
+		}
+		for version, knows := range map[int]bool{110809: false, 120001: true} {
+			text, args, err := mariaDB{version}.changeSource(c)
+			before, _, told := strings.Cut(text, "MASTER_RETRY_COUNT = ?")
+			if err != nil || told != (knows && want > 0) || told && args[strings.Count(before, "?")] != want {
+				t.Errorf("%q, to %d: %s: %v", shown, version, text, err)
+			}
+		}
+	}
+}

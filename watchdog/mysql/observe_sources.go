@@ -1,0 +1,170 @@
+package mysql
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// statusNames gives the columns of MariaDB's status the names of MySQL's, too.
+var statusNames = strings.NewReplacer("Master", "Source", "Slave", "Replica", "Connection_name", "Channel_Name")
+
+// status reads the status of all channels.
+func (ss *session) status(ctx context.Context) (answer, error) {
+	rows, err := ss.query(ctx, "read replica status", ss.version.words().status)
+	for _, r := range rows {
+		for name, cell := range r.cells {
+			r.cells[statusNames.Replace(name)] = cell
+		}
+	}
+	return rows, err
+}
+
+// sourceStatus is what both engines tell of a channel.
+func sourceStatus(r *row) state.SourceStatus {
+	return state.SourceStatus{
+		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"), Log: r.text("Relay_Source_Log_File"),
+		Read: r.text("Source_Log_File") + ":" + r.text("Read_Source_Log_Pos"),
+		Receiver: state.ThreadStatus{Running: thread(r.text("Replica_IO_Running")),
+			State: r.text("Replica_IO_State"), Errno: r.int("Last_IO_Errno"), Message: r.text("Last_IO_Error")},
+		Applier: state.ThreadStatus{Running: thread(r.text("Replica_SQL_Running")),
+			State: r.text("Replica_SQL_Running_State"), Errno: r.int("Last_SQL_Errno"), Message: r.text("Last_SQL_Error")},
+		Delay: time.Duration(r.int("SQL_Delay")) * time.Second,
+		Lag: state.Lag{Behind: time.Duration(r.int("Seconds_Behind_Source")) * time.Second,
+			Known: !r.null("Seconds_Behind_Source")},
+	}
+}
+
+// observeSources reads every channel, and where one has an error its detail:
+// the words of the failing worker, which SHOW REPLICA STATUS does not have.
+// SHOW REPLICA STATUS is refused without REPLICATION CLIENT, and the tables
+// without SELECT on performance_schema, so an empty answer means no channel.
+func (mySQL) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
+	rows, err := ss.status(ctx)
+	if err != nil {
+		return err
+	}
+	failed := false
+	for _, r := range rows {
+		src := sourceStatus(r)
+		src.UUID, src.Retrieved = r.text("Source_UUID"), r.gtids("Retrieved_Gtid_Set")
+		src.AutoPosition, src.Filters = r.yes("Auto_Position"), filterLine(r, "Replicate_Rewrite_DB")
+		src.Applier.GTID = failedGTID(src.Applier.Message)
+		obs.Sources = append(obs.Sources, src)
+		failed = failed || src.Receiver.Errno != 0 || src.Applier.Errno != 0
+	}
+	if !failed || rows.err() != nil {
+		return rows.err()
+	}
+	return ss.explain(ctx, obs.Sources)
+}
+
+func thread(word string) state.Thread {
+	switch t := state.Thread(strings.ToLower(word)); t {
+	case state.ThreadRunning, state.ThreadStopped, state.ThreadConnecting:
+		return t
+	case "preparing": // MariaDB: connected, and asking the source for its settings
+		return state.ThreadConnecting
+	}
+	return state.ThreadUnknown
+}
+
+// filterLine is the replication filters of a channel in one line: those that
+// every version shows, and more.
+func filterLine(r *row, more ...string) string {
+	var set []string
+	for _, name := range append([]string{"Replicate_Do_DB", "Replicate_Ignore_DB", "Replicate_Do_Table",
+		"Replicate_Ignore_Table", "Replicate_Wild_Do_Table", "Replicate_Wild_Ignore_Table"}, more...) {
+		if v := r.text(name); v != "" {
+			set = append(set, name+"="+v)
+		}
+	}
+	return strings.Join(set, "; ")
+}
+
+// detail is one error as the performance schema words it.
+type detail struct {
+	place, channel, message, applying string
+	errno                             int
+	at                                time.Time
+}
+
+// explain gives the errors the worker's text, the failed transaction and the
+// time. A row counts only where its number is the thread's, or the cause of it:
+// between two statements the threads may have been started again.
+func (ss *session) explain(ctx context.Context, sources []state.SourceStatus) error {
+	rows, err := ss.query(ctx, "read replication errors", `SELECT 'receiver' AS place, CHANNEL_NAME AS channel,
+			LAST_ERROR_NUMBER AS errno, LAST_ERROR_MESSAGE AS message, LAST_ERROR_TIMESTAMP AS at, '' AS applying
+			FROM performance_schema.replication_connection_status WHERE LAST_ERROR_NUMBER <> 0
+		UNION ALL SELECT 'applier', CHANNEL_NAME, LAST_ERROR_NUMBER, LAST_ERROR_MESSAGE, LAST_ERROR_TIMESTAMP,
+			APPLYING_TRANSACTION FROM performance_schema.replication_applier_status_by_worker WHERE LAST_ERROR_NUMBER <> 0`)
+	if err != nil {
+		return err
+	}
+	var details []detail
+	for _, r := range rows {
+		details = append(details, detail{place: r.text("place"), channel: r.text("channel"), errno: r.int("errno"),
+			message: r.text("message"), applying: r.text("applying"), at: r.stamp("at")})
+	}
+	if rows.err() != nil {
+		return rows.err()
+	}
+	// Of several workers the first to fail is the cause.
+	slices.SortStableFunc(details, func(a, b detail) int { return a.at.Compare(b.at) })
+	for i := range sources {
+		src := &sources[i]
+		refine(&src.Receiver, "receiver", src.Channel, details)
+		refine(&src.Applier, "applier", src.Channel, details)
+	}
+	return nil
+}
+
+// stoppedByAnother is what a worker says that stopped only because another one
+// had failed before it, where commits keep the source's order
+// (ER_REPLICA_WORKER_STOPPED_PREVIOUS_THD_ERROR). When it is the last to stop,
+// SHOW REPLICA STATUS shows it instead of the cause. interrupted is what the coordinator
+// says then, where it was just handing a transaction out: as of a damaged relay log
+// (ER_REPLICA_RELAY_LOG_READ_FAILURE; tried on 9.7.4).
+const (
+	stoppedByAnother = 3030
+	interrupted      = 13121
+)
+
+func refine(t *state.ThreadStatus, place, channel string, details []detail) {
+	for _, d := range details {
+		follows := (t.Errno == stoppedByAnother || t.Errno == interrupted) && d.errno != 0
+		if t.Errno == 0 || d.place != place || d.channel != channel || d.errno == stoppedByAnother || (d.errno != t.Errno && !follows) {
+			continue
+		}
+		t.Errno, t.Since = d.errno, state.StampOf(d.at)
+		if d.message != "" {
+			t.Message = d.message
+		}
+		if id := failedGTID(d.message); id != "" {
+			t.GTID = id
+		} else if isGTID(d.applying) {
+			t.GTID = d.applying
+		}
+		return
+	}
+}
+
+// A worker names the transaction it failed at; so does the coordinator's
+// generic text, in the same words. Tagged ones read uuid:tag:number.
+var (
+	failedAt = regexp.MustCompile(`failed executing transaction '([^']+)'`)
+	oneGTID  = regexp.MustCompile(`^[0-9a-fA-F-]{36}:([a-z_][a-z0-9_]*:)?[0-9]+$`)
+)
+
+func failedGTID(message string) string {
+	if m := failedAt.FindStringSubmatch(message); m != nil && isGTID(m[1]) {
+		return m[1]
+	}
+	return ""
+}
+
+func isGTID(text string) bool { return oneGTID.MatchString(text) }

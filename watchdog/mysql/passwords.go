@@ -1,0 +1,194 @@
+package mysql
+
+import (
+	"context"
+	"crypto/sha1" //nolint:gosec // see nativeHash
+	"errors"
+	"fmt"
+	"slices"
+
+	"resilver/config/quote"
+	"resilver/config/secret"
+)
+
+// Identified gives an account its password in a statement that may get into the binary log.
+// MySQL writes a hash there by itself; MariaDB writes what it is told.
+func Identified(flavor string, password secret.Secret) string {
+	if flavor != flavorMariaDB {
+		return " IDENTIFIED BY " + quote.Literal(password.Reveal())
+	}
+	return " IDENTIFIED BY PASSWORD " + quote.Literal(nativeHash(password))
+}
+
+// nativeHash is a password as mysql_native_password keeps it.
+func nativeHash(password secret.Secret) string {
+	once := sha1.Sum([]byte(password.Reveal()))  //nolint:gosec // the plugin's choice
+	return fmt.Sprintf("*%X", sha1.Sum(once[:])) //nolint:gosec // the same
+}
+
+func anyHost(user string) string { return quote.Literal(user) + "@'%'" }
+
+// MakeAccount are the statements that make user@'%', or give it this password.
+func MakeAccount(flavor, user string, password secret.Secret) []string {
+	who := anyHost(user) + Identified(flavor, password)
+	return []string{"CREATE USER IF NOT EXISTS " + who, "ALTER USER " + who}
+}
+
+// MakeReplicationAccount are those, and the right to replicate. A second password goes, a
+// lock stays as it is.
+func MakeReplicationAccount(flavor, user string, password secret.Secret) []string {
+	out := MakeAccount(flavor, user, password)
+	if flavor != flavorMariaDB {
+		out = append(out, "ALTER USER "+anyHost(user)+" DISCARD OLD PASSWORD")
+	}
+	return append(out, "GRANT REPLICATION SLAVE ON *.* TO "+anyHost(user))
+}
+
+// ReplicationAccount is what a server has stored of an account at host '%'. Two are equal where
+// nothing has changed in between.
+type ReplicationAccount struct {
+	User       string
+	Exists     bool
+	Replicates bool // it has REPLICATION SLAVE
+
+	plugin           string
+	hash             secret.Secret
+	expired, overTLS bool
+}
+
+// ReplicationAccount reads it, with one statement.
+func (s *Server) ReplicationAccount(ctx context.Context, user string) (ReplicationAccount, error) {
+	return in(ctx, s, func(ss *session) (ReplicationAccount, error) {
+		rows, err := ss.query(ctx, "read the replication account", `SELECT plugin, authentication_string AS hash, password_expired AS expired,
+			Repl_slave_priv AS replicates, ssl_type AS tls FROM mysql.user WHERE User = ? AND Host = '%'`, user)
+		if err != nil || len(rows) == 0 {
+			return ReplicationAccount{User: user}, err
+		}
+		r := rows[0]
+		return ReplicationAccount{User: user, Exists: true, Replicates: r.text("replicates") == "Y",
+			plugin: r.text("plugin"), hash: secret.New(r.text("hash")), expired: r.text("expired") == "Y", overTLS: r.text("tls") != ""}, r.err()
+	})
+}
+
+// What MySQL answers to a login only once the password was right: the account is locked, or the
+// server in offline_mode. And to one that has to get another: it has expired, or takes none.
+var (
+	pastPassword = []uint16{3118, 3032}
+	notPassword  = []uint16{wrongPassword, 1862, 1698}
+)
+
+// HasPassword says whether that is the account's password. Where MySQL keeps it in an unusual
+// form that takes a login over the socket, which an account that wants a certificate never lets in.
+func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password secret.Secret) (bool, error) {
+	if !a.Exists || a.expired {
+		return false, nil
+	}
+	flavor, err := in(ctx, s, func(ss *session) (string, error) { return ss.version.flavor, nil })
+	if err != nil || flavor == flavorMariaDB {
+		return a.plugin == "mysql_native_password" && a.hash.Reveal() == nativeHash(password), err
+	}
+	if is, known := hashOf(a.hash.Reveal(), password.Reveal()); known {
+		return is, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.o.Timeout)
+	defer cancel()
+	conf := driverConfig(Options{Socket: s.o.Socket, User: a.User})
+	conf.Params = nil // it may set none of them
+	if a.overTLS {    // REQUIRE SSL holds for the socket too
+		conf.TLSConfig = "preferred"
+	}
+	conn, err := connector{s, conf}.logIn(ctx, password)
+	switch {
+	case err == nil:
+		_ = conn.Close()
+		return true, nil
+	case slices.Contains(pastPassword, errno(err)):
+		return true, nil
+	case slices.Contains(notPassword, errno(err)):
+		return false, nil
+	}
+	return false, named("log in as "+a.User, scrub(s.classify(err), password))
+}
+
+// WriteReplicationAccount runs MakeReplicationAccount through the binary log. It refuses a server
+// that is closed to writers, which would let this account write all the same on MariaDB.
+func (s *Server) WriteReplicationAccount(ctx context.Context, user string, password secret.Secret) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.drop() // nobody else gets a session that is logged
+	if err := ss.exec(ctx, closeLimit, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
+		return err
+	}
+	for _, text := range MakeReplicationAccount(ss.version.flavor, user, password) {
+		switch err := ss.mustBeReplica(ctx); {
+		case err == nil:
+			return errors.New("write the account " + user + ": the server is read-only")
+		case !errors.Is(err, errPromoted):
+			return err
+		}
+		if err := ss.identifies(ctx, "write the account "+user, text); err != nil {
+			return scrub(err, password)
+		}
+	}
+	return nil
+}
+
+// SetOwnPassword changes that of the Server's own account, in this server alone.
+func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) error {
+	return s.with(ctx, func(ss *session) error {
+		text := "ALTER USER " + quote.Literal(s.o.User) + "@'localhost'" + Identified(ss.version.flavor, password)
+		return scrub(ss.identifies(ctx, "change the password of the sidecar's account", text), password)
+	})
+}
+
+// identifies runs a statement that may have Identified in it. MariaDB takes no hash while a
+// plugin checks passwords, unless it is told to; its appliers always do.
+func (ss *session) identifies(ctx context.Context, what, text string) error {
+	refusals := []uint16{1290, 1396} // ER_OPTION_PREVENTS_STATEMENT; ALTER USER makes ER_CANNOT_USER of it (10.11)
+	err := ss.exec(ctx, closeLimit, what, text)
+	if ss.version.flavor != flavorMariaDB || !slices.Contains(refusals, errno(err)) {
+		return err
+	}
+	strict, unknown := ss.scalar(ctx, "read strict_password_validation", "SELECT @@GLOBAL.strict_password_validation AS answer")
+	if unknown != nil || !isYes(strict) { // it is refused for something else
+		return errors.Join(err, unknown)
+	}
+	err = ss.run(ctx, closeLimit, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
+	ctx = context.WithoutCancel(ctx)
+	return errors.Join(err, ss.s.with(ctx, func(ss *session) error {
+		return ss.exec(ctx, closeLimit, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
+	}))
+}
+
+// SessionsOf are the ids of the sessions that are logged in by that name, those of replicas too.
+func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) {
+	return in(ctx, s, func(ss *session) ([]uint64, error) {
+		rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.words().sessions+" WHERE USER = ?", user)
+		if err != nil {
+			return nil, err
+		}
+		var ids []uint64
+		for _, r := range rows {
+			ids = append(ids, r.unsigned("id"))
+		}
+		return ids, rows.err()
+	})
+}
+
+// EndSessions kills them; one that has gone by itself is fine.
+func (s *Server) EndSessions(ctx context.Context, ids []uint64) error {
+	const noSuchThread = 1094
+	return s.with(ctx, func(ss *session) error {
+		for _, id := range ids {
+			if err := ss.exec(ctx, closeLimit, "kill a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// LacksRight says that a statement was refused for a right that the Server's account has not.
+func LacksRight(err error) bool { return slices.Contains([]uint16{1044, 1227, 1410}, errno(err)) }

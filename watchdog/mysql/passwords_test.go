@@ -1,0 +1,51 @@
+package mysql
+
+import (
+	"testing"
+
+	"resilver/config/secret"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestHasPassword: what keeps an account out for another reason is not taken for another password,
+// nor the other way round. One that has expired is to be given anew.
+func TestHasPassword(t *testing.T) {
+	testtier.Integration(t)
+	password := secret.New("it's kept")
+	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
+		n, flavor := p.replica, flavorMySQL
+		if n.maria {
+			flavor = flavorMariaDB
+		}
+		check := func(when string, want bool) {
+			t.Helper()
+			a, err := n.own.ReplicationAccount(t.Context(), "kept")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for tried, want := range map[secret.Secret]bool{password: want, secret.New("another"): false} {
+				if has, err := n.own.HasPassword(t.Context(), a, tried); has != want || err != nil {
+					t.Errorf("%s, %s: has %q: %t, %v", flavor, when, tried.Reveal(), has, err)
+				}
+			}
+		}
+		check("missing", false)
+		n.locally(t, MakeReplicationAccount(flavor, "kept", password)...)
+		check("made", true)
+		if !n.maria {
+			n.must(t, "SET GLOBAL offline_mode = ON")
+			check("offline", true)
+			n.must(t, "SET GLOBAL offline_mode = OFF")
+		}
+		n.locally(t, "ALTER USER kept ACCOUNT LOCK")
+		check("locked", true)
+		n.locally(t, "ALTER USER kept ACCOUNT UNLOCK", "ALTER USER kept PASSWORD EXPIRE")
+		check("expired", false)
+		n.locally(t, MakeReplicationAccount(flavor, "kept", password)...)
+		check("made again", true)
+		n.locally(t, "DROP USER kept")
+		if err := n.own.WriteReplicationAccount(t.Context(), "kept", password); err == nil || errno(err) != 0 {
+			t.Errorf("%s: a replica was told to write the account: %v", flavor, err)
+		}
+	}
+}

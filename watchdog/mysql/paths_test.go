@@ -1,0 +1,34 @@
+package mysql
+
+import (
+	"maps"
+	"testing"
+)
+
+// TestFillPaths: what servers without such options say, and where their files
+// were then.
+func TestFillPaths(t *testing.T) {
+	for name, c := range map[string]struct{ says, is map[string]string }{
+		"MariaDB by Debian": {
+			map[string]string{"datadir": "/d/", "pid_file": "/run/mysqld/mysqld.pid", "relay_log_basename": "", "relay_log_index": ""},
+			map[string]string{"datadir": "/d/", "pid_file": "/run/mysqld/mysqld.pid", "relay_log_basename": "/d/mysqld-relay-bin", "relay_log_index": "/d/mysqld-relay-bin.index"},
+		},
+		"MariaDB without options": {
+			map[string]string{"datadir": "/d/", "pid_file": "/d/db1.pid", "relay_log_basename": "", "relay_log_index": ""},
+			map[string]string{"datadir": "/d/", "pid_file": "/d/db1.pid", "relay_log_basename": "/d/db1-relay-bin", "relay_log_index": "/d/db1-relay-bin.index"},
+		},
+		"MariaDB, a pid file with dots": {
+			map[string]string{"datadir": "/d/", "pid_file": "/d/foo.bar.pid", "relay_log_basename": "", "relay_log_index": ""},
+			map[string]string{"datadir": "/d/", "pid_file": "/d/foo.bar.pid", "relay_log_basename": "/d/foo-relay-bin", "relay_log_index": "/d/foo-relay-bin.index"},
+		},
+		"MySQL, a relative pid file": {
+			map[string]string{"datadir": "/d/", "pid_file": "mysqld.pid", "relay_log_basename": "/d/db1-relay-bin", "relay_log_index": "/l/x.index"},
+			map[string]string{"datadir": "/d/", "pid_file": "/d/mysqld.pid", "relay_log_basename": "/d/db1-relay-bin", "relay_log_index": "/l/x.index"},
+		},
+		"never read": {nil, nil},
+	} {
+		if FillPaths(c.says); !maps.Equal(c.says, c.is) {
+			t.Errorf("%s: %v, wanted %v", name, c.says, c.is)
+		}
+	}
+}

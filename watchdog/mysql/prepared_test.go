@@ -1,0 +1,58 @@
+package mysql
+
+import (
+	"fmt"
+	"testing"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestPreparedGone: a transaction that XA PREPARE left open, and that somebody has ended
+// here, is missed when the source commits it.
+func TestPreparedGone(t *testing.T) {
+	testtier.Integration(t)
+	lab.preparedGone(t)
+}
+
+func TestMariaDBPreparedGone(t *testing.T) { mariaPair(t).preparedGone(t) }
+
+// leaves runs statements here alone, in a session that goes without ending what it began.
+func (n *node) leaves(t *testing.T, statements ...string) {
+	if !n.maria {
+		n.locally(t, statements...)
+		return
+	}
+	conn, err := n.root.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var session int
+	if err := conn.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&session); err != nil {
+		t.Fatal(err)
+	}
+	defer until(t, "the session to end, which holds what it has prepared", func() bool {
+		return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM information_schema.processlist WHERE id=%d", session)) == "0"
+	})
+	defer discard(conn)
+	for _, s := range append([]string{"SET SESSION sql_log_bin=0"}, statements...) {
+		if _, err := conn.ExecContext(t.Context(), s); err != nil {
+			t.Fatalf("%s: %v", s, err)
+		}
+	}
+}
+
+func (p *pair) preparedGone(t *testing.T) {
+	p.source.must(t, "DROP TABLE IF EXISTS t.xa", "CREATE TABLE t.xa (id INT PRIMARY KEY)")
+	prepare := []string{"XA START 'gone'", "INSERT INTO t.xa VALUES (1)", "XA END 'gone'", "XA PREPARE 'gone'"}
+	p.source.must(t, prepare...)
+	p.healthy(t)
+	p.replica.locally(t, "XA ROLLBACK 'gone'")
+	p.source.must(t, "XA COMMIT 'gone'")
+	if d := p.diagnosed(t, state.ClassDivergent, state.OtherOutcome); d.Errno != 1397 {
+		t.Errorf("%+v", d)
+	}
+	p.replica.leaves(t, prepare...)
+	p.replica.must(t, "START REPLICA")
+	p.healthy(t)
+}

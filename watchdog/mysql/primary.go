@@ -1,0 +1,178 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/watchdog"
+)
+
+// This file has a server become the primary, and cease to be.
+
+// Duties reads what the server does as the primary, or could.
+func (s *Server) Duties(ctx context.Context) (watchdog.Duties, error) {
+	return in(ctx, s, func(ss *session) (d watchdog.Duties, err error) {
+		if err = errors.Join(ss.semiSyncDuties(ctx, &d), ss.eventDuties(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
+			return d, err
+		}
+		err = ss.readOnlyBypassers(ctx, &d)
+		return d, err
+	})
+}
+
+// Position is all that the server has committed, as Await takes it.
+func (s *Server) Position(ctx context.Context) (string, error) {
+	return in(ctx, s, func(ss *session) (string, error) { return ss.position(ctx) })
+}
+
+func (ss *session) position(ctx context.Context) (string, error) {
+	if ss.version.flavor == flavorMariaDB { // whose executed set may name servers that a copy never heard of
+		return ss.version.reached(ctx, ss)
+	}
+	return ss.version.executed(ctx, ss)
+}
+
+// Await returns once the server has executed a position of another one, and names what it lacks
+// where that takes longer than within. It looks, as the servers' own functions that wait count only
+// what came by replication on MariaDB.
+func (s *Server) Await(ctx context.Context, position string, within time.Duration) error {
+	return s.with(ctx, func(ss *session) error {
+		for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, followPause/5) {
+			executed, err := ss.version.executed(ctx, ss)
+			if err != nil {
+				return err
+			}
+			want, have, err := ss.sets("wait for a position", position, executed)
+			if err != nil {
+				return err
+			}
+			lacks, err := ss.version.subtract(ctx, ss, want, have)
+			if err != nil || lacks == "" {
+				return err
+			}
+			if time.Since(began) >= within {
+				return fmt.Errorf("after %s it still lacks %s", within, lacks)
+			}
+			time.Sleep(pause)
+		}
+	})
+}
+
+// resigned is a primary that Resign has closed.
+type resigned struct{ ss *session }
+
+// Resign closes the primary to writers, and ends the sessions of its clients, who then look for the
+// next one. It ends no statement for that: where one is in the way for more than a moment it fails,
+// and the server may be closed or not.
+func (s *Server) Resign(ctx context.Context) (watchdog.Resigned, error) {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// The server gives up by itself, too: this process may not be there to kill the statement.
+	err = ss.exec(ctx, closeLimit, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*patient.Seconds()))
+	if lock := ss.version.words().lockFirst; err == nil && lock != "" {
+		err = ss.exec(ctx, patient, "take the global read lock", lock)
+	}
+	if closes := ss.version.words().closes; err == nil {
+		err = ss.exec(ctx, patient, "set "+closes, "SET GLOBAL "+closes+" = ON")
+	}
+	if err == nil {
+		err = ss.endClients(ctx)
+	}
+	if err == nil {
+		return resigned{ss}, nil
+	}
+	if ss.drop(); errors.Is(err, ErrHung) {
+		err = fmt.Errorf("%w%s", err, s.longest(ctx))
+	}
+	return nil, err
+}
+
+// longest names the client whose statement has run longest, as an end to a sentence.
+func (s *Server) longest(ctx context.Context) string {
+	rows, _ := in(ctx, s, func(ss *session) (answer, error) { // the failure is told in any case
+		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+clients+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
+	})
+	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
+	if len(rows) == 0 {
+		return why
+	}
+	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
+}
+
+func (r resigned) Position(ctx context.Context) (string, error) {
+	now, err := r.ss.version.openness(ctx, r.ss)
+	if err == nil && !now.SuperReadOnly {
+		err = errors.New("the server was made writable again outside resilver")
+	}
+	if err != nil {
+		return "", err
+	}
+	return r.ss.position(ctx)
+}
+
+// Release first ends who has come since: the lock may be all that holds their statements back.
+func (r resigned) Release(ctx context.Context) {
+	if err := r.ss.endClients(ctx); err != nil {
+		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
+	}
+	r.ss.drop()
+}
+
+// StopReceiver leaves the appliers running, and so the relay logs.
+func (s *Server) StopReceiver(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		return ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReplica+" IO_THREAD")
+	})
+}
+
+// StopReplica stops both threads of all channels.
+func (s *Server) StopReplica(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error { return ss.stopReplica(ctx) })
+}
+
+// OpenToWriters ends read_only, and super_read_only with it. Where semiSync is given, as Duties has
+// it, the source's side is turned on before; in one session, which a restart would end, and after
+// may has agreed, whose word is then for no later start.
+func (s *Server) OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error {
+	return s.with(ctx, func(ss *session) error {
+		if semiSync != nil {
+			if err := ss.awaitAcknowledgements(ctx, semiSync); err != nil {
+				return err
+			}
+		}
+		if err := may(); err != nil {
+			return err
+		}
+		return ss.exec(ctx, closeLimit, "turn off read_only", "SET GLOBAL read_only = OFF")
+	})
+}
+
+// toolAccounts and toolSchemas are how the names begin that the manuals of failover tools give theirs.
+var (
+	toolAccounts = []string{"orchestrator", "orc_", "maxscale", "repman", "replication-manager", "replication_manager", "xenon"}
+	toolSchemas  = []string{"orchestrator", "_pseudo_gtid_", "replication_manager_schema"}
+)
+
+// ToolMarks are signs that another tool may promote servers here: accounts that are connected, and schemas.
+func (s *Server) ToolMarks(ctx context.Context) ([]string, error) {
+	return in(ctx, s, func(ss *session) (marks []string, err error) {
+		look := func(what, query string, names []string) error {
+			rows, err := ss.query(ctx, "look for failover tools", query)
+			for _, r := range rows {
+				if name := r.text("name"); slices.ContainsFunc(names, func(begins string) bool { return strings.HasPrefix(name, begins) }) {
+					marks = append(marks, what+" "+name)
+				}
+			}
+			return errors.Join(err, rows.err())
+		}
+		err = errors.Join(look("account", "SELECT DISTINCT USER AS name FROM "+ss.version.words().sessions+" "+clients, toolAccounts),
+			look("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas))
+		return marks, err
+	})
+}

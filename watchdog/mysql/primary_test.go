@@ -1,0 +1,62 @@
+package mysql
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// TestMariaDBResigns with the sidecar's own rights: its events keep their definers, a role among them,
+// and an account that read_only does not hold writes nothing behind the position.
+func TestMariaDBResigns(t *testing.T) {
+	n, ctx := mariaNode(t, "resigns", 8), t.Context()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(errors.Join(n.fill(), n.start()))
+	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE ROLE jobs", "CREATE USER app@localhost", "GRANT ALL ON *.* TO app@localhost",
+		"CREATE DEFINER=jobs EVENT t.of_role ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE DEFINER=app@localhost EVENT t.of_app ON SCHEDULE EVERY 1 DAY DO SELECT 1",
+		"CREATE EVENT t.off ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 1")
+	const events = "SELECT GROUP_CONCAT(name, ' ', definer, ' ', status, ' ', character_set_client, ' ', @@gtid_binlog_pos ORDER BY name) FROM mysql.event"
+	before := n.value(t, events)
+	duties, err := n.own.Duties(ctx)
+	if err != nil || duties.Grant != "" || !slices.Equal(duties.Events, []state.Event{{Schema: "t", Name: "of_app"}, {Schema: "t", Name: "of_role"}}) {
+		t.Fatalf("%+v, %v", duties, err)
+	}
+	check(n.own.RunEvents(ctx, duties.Events, false))
+	if now, err := n.own.Duties(ctx); err != nil || len(now.Events) > 0 {
+		t.Errorf("%+v, %v", now, err)
+	}
+	check(n.own.RunEvents(ctx, duties.Events, true))
+	if after := n.value(t, events); after != before {
+		t.Errorf("they were %s, and are %s", before, after)
+	}
+
+	closed, err := n.own.Resign(ctx)
+	check(err)
+	position, err := closed.Position(ctx)
+	check(err)
+	app, err := n.as(t, "app").Conn(ctx)
+	check(err)
+	defer app.Close()
+	wrote := make(chan error, 1)
+	go func() { _, err := app.ExecContext(ctx, "INSERT INTO t.a VALUES (1)"); wrote <- err }()
+	time.Sleep(100 * time.Millisecond)
+	closed.Release(ctx)
+	if err := <-wrote; err == nil {
+		t.Error("a row was acknowledged")
+	}
+	if now, err := n.own.Position(ctx); now != position || err != nil || !n.own.Observe(ctx).Shut {
+		t.Errorf("it was at %s, and is at %s, %v", position, now, err)
+	}
+	check(n.own.Await(ctx, position, time.Second))
+	if n.own.Await(ctx, "0-8-1000", 0) == nil {
+		t.Error("it has what nobody wrote")
+	}
+}

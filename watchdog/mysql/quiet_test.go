@@ -1,0 +1,70 @@
+package mysql
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// TestQuietGuest: whatever is asked of a server, nothing of it stands in its
+// error log, however much that says: a connection that ends without a goodbye
+// does, and one that ends before a login even by default.
+func TestQuietGuest(t *testing.T) {
+	healthy(t)
+	lab.source.must(t, "SET GLOBAL log_error_verbosity = 3")
+	defer lab.source.must(t, "SET GLOBAL log_error_verbosity = DEFAULT")
+	lab.source.quiet(t, Options{User: "resilver"}, true)
+}
+
+func TestMariaDBQuietGuest(t *testing.T) {
+	p := mariaPair(t)
+	p.source.must(t, "SET GLOBAL log_warnings = 4")
+	defer p.source.must(t, "SET GLOBAL log_warnings = DEFAULT")
+	p.source.quiet(t, Options{User: "resilver", Password: pw(ownPassword)}, false)
+}
+
+func (n *node) quiet(t *testing.T, o Options, offersTLS bool) {
+	t.Helper()
+	log := filepath.Join(n.dir, "error.log")
+	before, err := os.ReadFile(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	number, err := os.ReadFile(filepath.Join(n.dir, "pid"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 5 {
+		o.Socket = n.socket
+		s := open(t, o)
+		for range 3 {
+			if obs := s.Observe(t.Context()); !obs.Reachable {
+				t.Fatal(obs.Err)
+			}
+			if pid, err := s.Listener(t.Context()); err != nil || strconv.Itoa(pid) != strings.TrimSpace(string(number)) {
+				t.Fatalf("process %d listens, %v, want %s", pid, err, number)
+			}
+		}
+		if err := s.Disconnect(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := SourceConfig{Host: "127.0.0.1", Port: n.port, User: "repl", Password: pw(replPassword), GetSourcePublicKey: true}
+	if err := TryLogin(t.Context(), c); err != nil {
+		t.Error(err)
+	}
+	c.GetSourcePublicKey = false
+	if offers, err := OffersTLS(t.Context(), c); err != nil || offers != offersTLS {
+		t.Errorf("offers TLS: %v, %v", offers, err)
+	}
+	n.must(t, "FLUSH ERROR LOGS")
+	after, err := os.ReadFile(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if said := string(after[len(before):]); strings.Contains(said, "Aborted") || strings.Contains(said, "communication") {
+		t.Errorf("its error log says:\n%s", said)
+	}
+}

@@ -1,0 +1,77 @@
+package mysql
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"resilver/watchdog/state"
+)
+
+// Reissuable is what of set, transactions that a copy lacks, the server could
+// number other transactions by, once it has that copy and writes under the
+// identity that it has now.
+//
+// MySQL numbers them by server_uuid, so it is all that is under this one: it
+// must get another. MariaDB numbers on from the largest of a domain, so it is
+// its own that are larger than any that the copy has in their domain.
+func Reissuable(set, copied string, self state.Observation) (string, error) {
+	if self.Flavor == flavorMariaDB {
+		return two(set, copied, func(a, b gtids) gtids {
+			out := gtids{}
+			for w, n := range a {
+				if until, _ := b.until(w.domain); w.server == self.ServerID && n > until {
+					out[w] = n
+				}
+			}
+			return out
+		})
+	}
+	set = oneLine(set)
+	if err := (mySQL{}).wholeSet(set); err != nil {
+		return "", err
+	}
+	var out []string
+	for one := range strings.SplitSeq(set, ",") {
+		if source, _, _ := strings.Cut(one, ":"); strings.EqualFold(source, self.ServerUUID) && source != "" {
+			out = append(out, one)
+		}
+	}
+	return strings.Join(out, ","), nil
+}
+
+// WayPast says how a MariaDB primary comes to have numbered as far as a set that is
+// Reissuable. In its own domain a number that is set by hand could be given twice, so there
+// it has to write on; in any other it never would.
+func WayPast(set string, primary state.Observation) (string, error) {
+	own, err := parseGTIDs(set)
+	if err != nil {
+		return "", err
+	}
+	has, err := parseGTIDs(primary.Executed)
+	if err != nil {
+		return "", err
+	}
+	var ways []string
+	waits := ""
+	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b writer) int { return int(a.domain) - int(b.domain) }) {
+		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
+		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && until > 0 {
+			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", own[w]-until, w.domain, loggedNothing)
+		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
+			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))
+		}
+	}
+	if len(ways) == 0 {
+		return "wait: this clears automatically " + waits, nil
+	}
+	way := "the primary writes to a different GTID domain, so run this once on the primary and then disconnect: " + strings.Join(ways, ", ") + "; no application may write to that domain in the meantime"
+	if waits != "" {
+		way += "; the rest clears " + waits
+	}
+	return way, nil
+}
+
+// loggedNothing gets a GTID, and changes neither data nor counters.
+const loggedNothing = "FLUSH QUERY CACHE"

@@ -1,0 +1,41 @@
+package mysql
+
+import (
+	"os/user"
+	"slices"
+	"testing"
+)
+
+// repairer is an account with the rights that a repair needs, on both nodes.
+func repairer(t *testing.T, p *pair) (source, replica *Server) {
+	t.Helper()
+	me, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := GrantsOptions{Flavor: "mysql", Version: p.source.version, Account: AccountSidecar, Name: "repairs", OSUser: me.Username, Repair: true}
+	if p != &lab.pair {
+		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(ownPassword)
+	}
+	statements, err := Grants(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.source.must(t, statements...)
+	t.Cleanup(func() {
+		if err := execAll(p.source.root, "DROP DATABASE cmp", "DROP USER repairs@localhost"); err != nil {
+			t.Error(err)
+		}
+	})
+	return open(t, Options{User: o.Name, Password: o.Password, Socket: p.source.socket}), open(t, Options{User: o.Name, Password: o.Password, Socket: p.replica.socket})
+}
+
+// behind changes a replica without its source, and past its binary log.
+func (p *pair) behind(t *testing.T, statements ...string) {
+	t.Helper()
+	begin, end := []string{"SET SESSION sql_log_bin = 0, sql_mode = ''"}, []string(nil)
+	if !p.replica.maria {
+		begin, end = append(begin, "SET GLOBAL super_read_only = OFF"), []string{"SET GLOBAL super_read_only = ON"}
+	}
+	p.replica.must(t, slices.Concat(begin, statements, end)...)
+}

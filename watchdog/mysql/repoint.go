@@ -1,0 +1,124 @@
+package mysql
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/watchdog/sys/retry"
+)
+
+// RepointOptions say how a replica goes on at its new source.
+type RepointOptions struct {
+	// LeaveApplierStopped starts only the receiver, which is enough to acknowledge commits.
+	LeaveApplierStopped bool
+	// HasErrant says that the server has GTIDs of its own that the new source lacks. MariaDB must
+	// then go on from the last transaction that it replicated.
+	HasErrant bool
+}
+
+// Repoint gives a read-only replica another source, also while a backup holds a lock on it. The relay
+// log may be discarded: the caller must know that the new source has everything in it.
+func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) error {
+	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
+		if err := ss.mustBeReplica(ctx); err != nil {
+			return err
+		}
+
+		var err error
+		if ss.version.flavor == flavorMariaDB {
+			err = ss.repointMariaDB(ctx, c, o)
+		} else {
+			err = ss.repointMySQL(ctx, c)
+		}
+		if err != nil {
+			return err
+		}
+
+		if o.LeaveApplierStopped {
+			return ss.exec(ctx, slowLimit, "start the I/O thread", ss.version.words().startReceiver)
+		}
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startChannel, c.Channel)
+	})
+}
+
+// repointMySQL changes the connection beside a running applier, which a backup's lock may block or
+// forbid to stop. An applier that has failed starts afresh, as its relay log may be damaged.
+func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
+	status, err := onlySource(ss.status(ctx))
+	if err != nil {
+		return err
+	}
+	if sourceStatus(status).Applier.Errno != 0 || !status.yes("Auto_Position") {
+		return ss.configure(ctx, c)
+	}
+
+	if err := ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReceiver); err != nil {
+		return err
+	}
+	err = ss.exec(ctx, slowLimit, "change replication source",
+		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = ?, SOURCE_PORT = ?, SOURCE_USER = ?, SOURCE_PASSWORD = ? FOR CHANNEL ?",
+		c.Host, c.Port, c.User, c.Password.Reveal(), c.Channel)
+	return scrub(err, c.Password)
+}
+
+// repointMariaDB has to stop both threads. It writes the position only if that changes, because the
+// write would wait for a global read lock.
+func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o RepointOptions) error {
+	if err := ss.stopDespiteLocks(ctx); err != nil {
+		return err
+	}
+	if err := ss.configure(ctx, c); err != nil || o.HasErrant {
+		return err
+	}
+
+	r, err := ss.one(ctx, "read the replication position", "SELECT @@GLOBAL.gtid_slave_pos AS replicated, @@GLOBAL.gtid_current_pos AS executed")
+	if err != nil {
+		return err
+	}
+	if r.set("replicated").String() == r.set("executed").String() {
+		return r.err()
+	}
+	return ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
+}
+
+// blockedAppliers are MariaDB's applier threads that wait for a metadata, table or row lock.
+const blockedAppliers = `SELECT ID AS id FROM information_schema.PROCESSLIST WHERE COMMAND IN ('Slave_SQL', 'Slave_worker')
+	AND (STATE LIKE 'Waiting for % lock' OR ID IN (SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'))`
+
+// blockedPoll is how long STOP SLAVE runs before each look for a blocked applier.
+const blockedPoll = 200 * time.Millisecond
+
+// stopDespiteLocks stops replication on MariaDB, where STOP SLAVE waits for as long as the applier
+// waits for a lock. A blocked applier thread is killed, and rolls its transaction back. The lock's
+// holder is never touched.
+func (ss *session) stopDespiteLocks(ctx context.Context) error {
+	watching, stopped := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for retry.Wait(watching, blockedPoll) == nil {
+			if err := ss.s.killBlockedAppliers(ctx); err != nil {
+				ss.s.o.Logger.Debug("cannot kill a blocked SQL thread", "error", err)
+			}
+		}
+	})
+	defer watcher.Wait()
+	defer stopped()
+	return ss.exec(ctx, stopLimit, "stop replica", ss.version.words().stopReplica)
+}
+
+func (s *Server) killBlockedAppliers(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		rows, err := ss.query(ctx, "look for a blocked SQL thread", blockedAppliers)
+		if err != nil {
+			return err
+		}
+		for _, r := range rows {
+			s.o.Logger.Warn("killing a SQL thread that is waiting for a lock, to repoint this replica", "thread", r.int("id"))
+			if err := ss.exec(ctx, closeLimit, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")); err != nil {
+				return err
+			}
+		}
+		return rows.err()
+	})
+}

@@ -1,0 +1,167 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/rowlog"
+)
+
+// atOnce is how many rows one statement looks for.
+const atOnce = 200
+
+// missing are the rows that were at the primary, and are not here with the same unique
+// values.
+func (st *rowState) missing(ctx context.Context, ss *session) (out []expected, err error) {
+	for from := 0; from < len(st.there); from += atOnce {
+		some := st.there[from:min(from+atOnce, len(st.there))]
+		parts := make([]string, 0, len(some))
+		for i, e := range some {
+			parts = append(parts, fmt.Sprintf("(SELECT %d AS n FROM %s WHERE %s FOR UPDATE)", i, st.name(), e.condition))
+		}
+		rows, err := ss.queryWithin(ctx, copyLimit, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
+		if err != nil {
+			return nil, err
+		}
+		found := map[int]bool{}
+		for _, r := range rows {
+			found[r.int("n")] = true
+		}
+		for i, e := range some {
+			if !found[i] {
+				out = append(out, e)
+			}
+		}
+	}
+	return out, nil
+}
+
+// inTheWay are the rows that hold a value which no row had at the primary, or another one;
+// and the keys of those of which the log says nothing else. All: also by keys that take the whole
+// table to be read.
+func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []watchdog.Row, others []watchdog.Key, err error) {
+	missing, err := st.missing(ctx, ss)
+	if err != nil {
+		return nil, nil, err
+	}
+	sound := map[string]bool{} // rows that are as they were at the primary hold what is theirs
+	for _, e := range st.there {
+		sound[e.keys[0]] = true
+	}
+	ways := map[int][]string{}
+	for k, values := range st.absent {
+		ways[k] = append(ways[k], values...)
+	}
+	for _, e := range missing {
+		sound[e.keys[0]] = false
+		for k, is := range e.keys {
+			if is != "" {
+				ways[k] = append(ways[k], is)
+			}
+		}
+	}
+	seen := map[string]bool{}
+	for k, key := range st.unique {
+		// No index finds a row by such a key: five million short rows take a second, and copyLimit bounds it.
+		if key.hashed && !all {
+			continue
+		}
+		for left := ways[k]; len(left) > 0; left = left[min(atOnce, len(left)):] {
+			from := " FROM " + st.name() + " FORCE INDEX (" + quote.Identifier(key.name) + ") WHERE (" + strings.Join(left[:min(atOnce, len(left))], ") OR (") + ")"
+			if key.hashed {
+				keys, err := ss.queryWithin(ctx, copyLimit, "look for rows of "+st.String(), "SELECT "+st.keys()+from)
+				if err != nil {
+					return nil, nil, err
+				}
+				if from, err = st.exactly(keys); err != nil {
+					return nil, nil, err
+				}
+			}
+			locked, err := ss.queryWithin(ctx, copyLimit, "lock rows of "+st.String(), "SELECT 1 AS n"+from+" FOR UPDATE")
+			if err != nil {
+				return nil, nil, err
+			}
+			if len(locked) == 0 {
+				continue
+			}
+			rows, err := ss.rowsOf(ctx, copyLimit, st.layout, from)
+			if err != nil {
+				return nil, nil, err
+			}
+			for _, row := range rows {
+				is, err := st.is(row)
+				if err != nil {
+					return nil, nil, err
+				}
+				is = is[1 : len(is)-1]
+				if seen[is] || sound[is] {
+					continue
+				}
+				seen[is] = true
+				out = append(out, row)
+				if !st.named["0 "+is] {
+					others = append(others, st.keyFrom(row))
+				}
+			}
+		}
+	}
+	return out, others, nil
+}
+
+// exactly names the rows of some keys, and none without any.
+func (st *rowState) exactly(keys answer) (from string, err error) {
+	all := []string{"FALSE"}
+	for _, r := range keys {
+		key, err := st.keyOf(r)
+		if err != nil {
+			return "", err
+		}
+		is, err := st.at(key)
+		if err != nil {
+			return "", err
+		}
+		all = append(all, is)
+	}
+	return st.from() + " WHERE (" + strings.Join(all, " OR ") + ")", nil
+}
+
+// keyIn is the key of a row of the log.
+func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (key watchdog.Key, err error) {
+	for _, at := range st.unique[0].columns {
+		c := st.all[at]
+		text, _, err := image.Text(at, c.unsigned)
+		if err != nil {
+			return nil, err
+		}
+		value := c.padded(*text)
+		if c.kind == wordValue { // of which it has the bytes
+			if value, err = c.literal(value); err == nil {
+				value, err = ss.scalar(ctx, "convert a value to text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		key = append(key, value)
+	}
+	return key, nil
+}
+
+// alone is the range that ends with a key, and holds none of the other rows here.
+func (st *rowState) alone(ctx context.Context, ss *session, key watchdog.Key) (watchdog.Walk, error) {
+	walk := watchdog.Walk{TableName: st.TableName, Single: true, Upto: key}
+	before, err := st.bound("<", key)
+	if err != nil {
+		return walk, err
+	}
+	rows, err := ss.queryWithin(ctx, copyLimit, "look for the preceding row", "SELECT "+st.keys()+st.from()+" WHERE "+before+
+		" ORDER BY "+st.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
+	if err != nil || len(rows) == 0 {
+		return walk, err
+	}
+	walk.After, err = st.keyOf(rows[0])
+	return walk, err
+}

@@ -1,0 +1,108 @@
+package mysql
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestRestoreHardValues: rows that are lost come back to the last bit, whatever their types
+// are.
+func TestRestoreHardValues(t *testing.T) {
+	testtier.Integration(t)
+	restoresHardValues(t, &lab.pair, flavorMySQL)
+}
+
+func TestMariaDBRestoreHardValues(t *testing.T) {
+	restoresHardValues(t, mariaPair(t), flavorMariaDB)
+}
+
+func restoresHardValues(t *testing.T, p *pair, flavor string) {
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp")
+	rows := 0
+	for i, h := range hard {
+		if h.only != "" && h.only != flavor {
+			continue
+		}
+		name := fmt.Sprintf("cmp.h%d", i)
+		list := values(h.values)
+		rows += len(list)
+		p.source.must(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT PRIMARY KEY, v "+h.definition+")",
+			"INSERT INTO "+name+" (v) VALUES ("+strings.Join(list, "), (")+")")
+		p.healthy(t)
+		p.behind(t, "DELETE FROM "+name)
+		p.source.must(t, "UPDATE "+name+" SET id = id + 100 ORDER BY id DESC")
+		if done, _ := p.restored(t, replica); done.Added != len(list) || done.Removed > 0 {
+			t.Errorf("%s: %+v of %d rows", h.definition, done, len(list))
+		}
+	}
+	p.same(t, "cmp")
+	t.Logf("%d rows", rows)
+}
+
+// keyed are columns of unique keys, with values that are easily taken for others.
+var keyed = []struct{ definition, values string }{
+	{"UUID", "'123e4567-e89b-12d3-a456-426655440000', '00000000-0000-0000-0000-000000000001', '00000000-0000-7000-8000-000000000002'"},
+	{"INET4", "'0.0.0.0', '192.0.2.1', '255.255.255.255'"}, {"INET6", "'::', '::ffff:192.0.2.1', '2001:db8::1'"},
+	{"BIGINT UNSIGNED", "0, 18446744073709551615, 9223372036854775808"}, {"BIGINT", "-9223372036854775808, -1, 0"}, {"MEDIUMINT", "-8388608, 8388607, -1"}, {"TINYINT UNSIGNED", "255, 128, 0"},
+	{"DECIMAL(30,10)", "-0.0000000001, 12345678901234567890.1234567891, 0"}, {"DECIMAL(9,0)", "-999999999, 999999999, 0"}, {"YEAR", "0, 1901, 2155"},
+	{"DATE", "'0000-00-00', '2024-02-29', '9999-12-31'"}, {"TIME(3)", "'-838:59:59', '838:59:59', '-0:00:00.001', '-1:00:00.5'"}, {"TIME", "'-838:59:59', '00:00:01'"},
+	{"DATETIME(6)", "'0000-00-00', '2024-00-10', '9999-12-31 23:59:59.999999'"}, {"TIMESTAMP(2) NULL", "'1970-01-01 00:00:01.25', '2038-01-19 03:14:07'"},
+	{"BINARY(5)", "'', 'a', X'00FF00'"}, {"VARBINARY(300)", "'', 'a ', X'00FF00'"}, {"CHAR(9) CHARACTER SET utf16", "'a', 'é', ''"},
+	{"VARCHAR(9) CHARACTER SET sjis", "_utf8mb4 X'E8A1A8', '\\\\'"}, {"VARCHAR(300) CHARACTER SET latin1", "_utf8mb4 X'C3A4', ''''"}, {"ENUM('','a','b')", "1, 2, 3"}, {"SET('a','b')", "1, 2, 3"},
+	{"BIT(33)", "0, 1, 8589934591"}, {"DOUBLE", "0.1, -1.5e300, 5e-324"}, {"FLOAT", "0.1, 16777217, 1e-45"},
+}
+
+// TestRestoreKeys: rows that are there are found by what is unique in them, of any type.
+func TestRestoreKeys(t *testing.T) {
+	testtier.Integration(t)
+	restoresKeys(t, &lab.pair)
+}
+
+func TestMariaDBRestoreKeys(t *testing.T) { restoresKeys(t, mariaPair(t)) }
+
+func restoresKeys(t *testing.T, p *pair) {
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp")
+	var lost, written []string
+	for i, k := range keyed {
+		if i < 3 && !p.replica.maria {
+			continue
+		}
+		for j, keys := range []string{"PRIMARY KEY (id), UNIQUE (v)", "UNIQUE (id), PRIMARY KEY (v)"} {
+			name := fmt.Sprintf("cmp.k%d_%d", i, j)
+			p.source.must(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT, v "+strings.TrimSuffix(k.definition, " NULL")+" NOT NULL, w INT, "+keys+")",
+				"INSERT INTO "+name+" (v) VALUES ("+strings.Join(values(k.values), "), (")+")")
+			lost, written = append(lost, "DELETE FROM "+name+" WHERE id = 2"), append(written, "UPDATE "+name+" SET w = 1")
+		}
+	}
+	p.healthy(t)
+	p.behind(t, lost...)
+	p.source.must(t, written...)
+	if done, kept := p.restored(t, replica); done.Added != len(lost) || done.Removed > 0 {
+		t.Errorf("of %d tables: %+v\n%s", len(lost), done, kept)
+	}
+	p.same(t, "cmp")
+}
+
+// TestRestoreGeneratedKey: the key that MySQL has generated for a table is one, also where the
+// server does not show it.
+func TestRestoreGeneratedKey(t *testing.T) {
+	testtier.Integration(t)
+	p := &lab.pair
+	_, replica := repairer(t, p)
+	const shows = "SET GLOBAL show_gipk_in_create_table_and_information_schema = "
+	p.replica.must(t, shows+"OFF")
+	defer p.replica.must(t, shows+"ON")
+	p.source.must(t, "CREATE DATABASE cmp", "SET SESSION sql_generate_invisible_primary_key = ON", "CREATE TABLE cmp.t (v INT)", "SET SESSION sql_generate_invisible_primary_key = OFF", "INSERT INTO cmp.t VALUES (1), (2)")
+	p.healthy(t)
+	p.behind(t, "DELETE FROM cmp.t WHERE my_row_id = 1")
+	p.source.must(t, "UPDATE cmp.t SET v = 3 WHERE v = 1")
+	if done, kept := p.restored(t, replica); done != (Mended{Added: 1}) {
+		t.Errorf("%+v\n%s", done, kept)
+	}
+	p.same(t, "cmp")
+}

@@ -1,0 +1,170 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sort"
+	"strconv"
+	"time"
+)
+
+// KeepsUntil says when this server will purge the binary log in which a replica
+// with that executed set must go on reading, and for how long it keeps a log. The
+// zero time: no log that the replica needs is ever purged by itself, or not yet,
+// since the newest one never is. The beginning of 1970: it is gone already.
+//
+// The time is the earliest: a server purges when it begins a new log, and keeps
+// what a connected replica reads.
+func (s *Server) KeepsUntil(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
+	err = s.with(ctx, func(ss *session) error {
+		until, kept, err = ss.keepsUntil(ctx, oneLine(executed))
+		return named("determine binary log retention", err)
+	})
+	return until, kept, err
+}
+
+func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
+	if err := ss.version.wholeSet(executed); err != nil {
+		return until, 0, err
+	}
+	gone, err := ss.version.lost(ctx, ss)
+	if err != nil {
+		return until, 0, err
+	}
+	rule, err := ss.purging(ctx)
+	if err != nil {
+		return until, 0, err
+	}
+	if has, err := ss.version.reaches(ctx, ss, executed, gone); err != nil || !has {
+		return time.Unix(0, 0), rule.age, err
+	}
+	if !rule.any() {
+		return until, 0, nil
+	}
+	logs, err := ss.queryBinlog(ctx, "list binary logs", "SHOW BINARY LOGS")
+	if err != nil {
+		return until, 0, err
+	}
+	needed, err := ss.firstNeeded(ctx, logs, executed)
+	if err != nil || needed >= len(logs)-1 {
+		return until, 0, err
+	}
+	return rule.purges(logs, needed, time.Now())
+}
+
+// firstNeeded is the place of the log that holds the first transaction that is not
+// in executed: the last one before which there is none.
+func (ss *session) firstNeeded(ctx context.Context, logs answer, executed string) (int, error) {
+	var failed error
+	next := sort.Search(len(logs)-1, func(i int) bool {
+		if failed != nil {
+			return true
+		}
+		before, err := ss.version.loggedBefore(ctx, ss, logs[i+1].text("Log_name"))
+		has := false
+		if err == nil {
+			has, err = ss.version.reaches(ctx, ss, executed, before)
+		}
+		failed = err
+		return !has
+	})
+	return next, failed
+}
+
+// purging are a server's rules for removing logs by itself; zero: no such rule.
+type purging struct {
+	base  string        // path of all logs, without their numbers
+	age   time.Duration // since a log was last written to
+	bytes uint64        // of all logs together
+}
+
+func (p purging) any() bool { return p.age > 0 || p.bytes > 0 }
+
+// purging asks for variables of which no version has all. (MySQL reference 9.7;
+// MariaDB 10.11 and 11.8 by their --help: there days are the same rule as seconds.)
+func (ss *session) purging(ctx context.Context) (purging, error) {
+	rows, err := ss.query(ctx, "read the binary log retention settings", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
+		'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'max_binlog_total_size',
+		'binlog_space_limit', 'slave_connections_needed_for_purge')`)
+	if err != nil {
+		return purging{}, err
+	}
+	is := map[string]string{}
+	for _, r := range rows {
+		is[r.text("Variable_name")] = r.text("Value")
+	}
+	p := purging{base: is["log_bin_basename"]}
+	if auto, there := is["binlog_expire_logs_auto_purge"]; there && !isYes(auto) {
+		return p, rows.err()
+	}
+	if wants, _ := strconv.Atoi(is["slave_connections_needed_for_purge"]); wants > 0 {
+		attached, err := ss.query(ctx, "read attached replicas", "SHOW SLAVE HOSTS")
+		if err != nil || len(attached) < wants {
+			return p, err
+		}
+	}
+	seconds, _ := strconv.ParseFloat(is["binlog_expire_logs_seconds"], 64)
+	if days, _ := strconv.ParseFloat(is["expire_logs_days"], 64); seconds == 0 { // rounded, where both are one rule
+		seconds = days * 24 * 60 * 60
+	}
+	p.age = time.Duration(seconds * float64(time.Second))
+	for _, name := range []string{"max_binlog_total_size", "binlog_space_limit"} {
+		if n, _ := strconv.ParseUint(is[name], 10, 64); n > 0 {
+			p.bytes = n
+		}
+	}
+	return p, rows.err()
+}
+
+// purges says when the log at that place, which is not the newest, is removed.
+func (p purging) purges(logs answer, place int, now time.Time) (until time.Time, kept time.Duration, err error) {
+	written := func(place int) (time.Time, error) {
+		info, err := os.Stat(filepath.Join(filepath.Dir(p.base), filepath.Base(logs[place].text("Log_name"))))
+		if err != nil {
+			return time.Time{}, fmt.Errorf("inspect a binary log: %w", err)
+		}
+		return info.ModTime(), nil
+	}
+	if p.age > 0 {
+		at, err := written(place)
+		if err != nil {
+			return until, 0, err
+		}
+		until, kept = at.Add(p.age), p.age
+	}
+	if p.bytes > 0 {
+		began, err := written(0)
+		if err != nil {
+			return until, 0, err
+		}
+		since, from := uint64(0), uint64(0) // written since the oldest log was closed, and from the needed one on
+		for i, r := range logs {
+			size := r.unsigned("File_size")
+			if i > 0 {
+				since += size
+			}
+			if i >= place {
+				from += size
+			}
+		}
+		if full, all, ok := fills(p.bytes, from, since, now.Sub(began)); ok && (until.IsZero() || now.Add(full).Before(until)) {
+			until, kept = now.Add(full), all
+		}
+	}
+	return until, kept, logs.err()
+}
+
+// fills says how long it takes until logs of that size reach the limit, and how
+// long empty ones would, where so much was written in the time given.
+func fills(limit, size, written uint64, in time.Duration) (full, all time.Duration, known bool) {
+	if written == 0 || in <= 0 {
+		return 0, 0, false
+	}
+	const longest = 100 * 365 * 24 * time.Hour // which a Duration can hold
+	takes := func(bytes float64) time.Duration {
+		return time.Duration(min(bytes/float64(written)*float64(in), float64(longest)))
+	}
+	return takes(max(float64(limit)-float64(size), 0)), takes(float64(limit)), true
+}

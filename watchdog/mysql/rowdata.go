@@ -1,0 +1,82 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+)
+
+// How much of rows one answer holds, in bytes: no walk is begun after the one, and no
+// chunk may have more than the other.
+const (
+	dataEnough = 4 << 20
+	dataMost   = 8 << 20
+)
+
+// writable says why the rows of a table cannot be carried over.
+func (l *layout) writable() error {
+	if len(l.key) == 0 {
+		return fmt.Errorf("%s has no primary key usable for chunking", l.TableName)
+	}
+	for _, c := range l.columns {
+		if c.kind == unknownKind {
+			return fmt.Errorf("%s has a column %s of an unsupported type", l.TableName, c.name)
+		}
+	}
+	return nil
+}
+
+// data reads the rows of a range.
+func (ss *session) data(ctx context.Context, limit time.Duration, l *layout, after, upto watchdog.Key) ([]watchdog.Row, error) {
+	if err := l.writable(); err != nil {
+		return nil, err
+	}
+	from, err := l.where(after, upto)
+	if err != nil {
+		return nil, err
+	}
+	return ss.rowsOf(ctx, limit, l, from)
+}
+
+// rowsOf reads the rows of a table that from names.
+func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, from string) ([]watchdog.Row, error) {
+	var reads, lengths []string
+	for i, c := range l.columns {
+		reads = append(reads, fmt.Sprintf("%s AS c%d", c.reads(), i))
+		lengths = append(lengths, "COALESCE(LENGTH("+quote.Identifier(c.name)+"), 0)")
+	}
+	what := "read rows of " + l.String()
+	size, err := ss.within(ctx, limit, what, "SELECT COALESCE(SUM("+strings.Join(lengths, " + ")+"), 0) AS size"+from)
+	if err != nil {
+		return nil, err
+	}
+	if n := size[0].int("size"); 2*n > dataMost || size.err() != nil { // as digits they take twice the room
+		return nil, fmt.Errorf("%s: %w: %d bytes", what, watchdog.ErrTooLarge, n)
+	}
+	rows, err := ss.within(ctx, limit, what, "SELECT "+strings.Join(reads, ", ")+from+" ORDER BY "+l.ascending())
+	if err != nil {
+		return nil, err
+	}
+	out := make([]watchdog.Row, 0, len(rows))
+	for _, r := range rows {
+		row := make(watchdog.Row, len(l.columns))
+		for i := range l.columns {
+			if name := fmt.Sprintf("c%d", i); !r.null(name) {
+				row[i] = new(r.text(name))
+			}
+		}
+		out = append(out, row)
+	}
+	return out, rows.err()
+}
+
+func sizeOf(chunks []watchdog.Chunk) (n int) {
+	for i := range chunks {
+		n += chunks[i].Size()
+	}
+	return n
+}

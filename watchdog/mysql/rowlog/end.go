@@ -1,0 +1,89 @@
+package rowlog
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"resilver/watchdog/sys/safefile"
+)
+
+// longestEnd is more than the event by which a server closes a log can have: it names the
+// next file.
+const longestEnd = 4 << 10
+
+// Closed says that a server has closed a log itself: one whose last event is another was open
+// when the server crashed, or still is. Of an encrypted one of MySQL's only its server can tell:
+// that is ErrEncrypted.
+func Closed(path string) (bool, error) {
+	f, err := safefile.Open(path)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	head := make([]byte, len(Magic))
+	if _, err := f.ReadAt(head, 0); err != nil {
+		return false, nil //nolint:nilerr // made, and nothing was written yet
+	}
+	if err := Begins(head); err != nil {
+		return false, fmt.Errorf("%s: %w", path, err)
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return false, err
+	}
+	tail := make([]byte, min(info.Size(), longestEnd))
+	if _, err := f.ReadAt(tail, info.Size()-int64(len(tail))); err != nil {
+		return false, err
+	}
+	if format := encryptedFormat(f); format != nil {
+		return closedEncrypted(format, tail, filepath.Base(path)), nil
+	}
+	for at := range max(0, len(tail)-HeadSize+1) {
+		head := tail[at:]
+		if (head[TypeAt] == StopEvent || head[TypeAt] == RotateEvent) && binary.LittleEndian.Uint32(head[LengthAt:]) == uint32(len(head)) &&
+			binary.LittleEndian.Uint32(head[EndAt:]) == uint32(info.Size()) { //nolint:gosec // servers write no more of it either
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// encryptedFormat is the first event of an encrypted log of MariaDB's, which is plain, as is
+// the next one; nil for any other log.
+func encryptedFormat(f io.ReaderAt) []byte {
+	start := make([]byte, longestEnd)
+	n, _ := f.ReadAt(start, int64(len(Magic))) // what is not there says nothing
+	if n < HeadSize {
+		return nil
+	}
+	length := int(binary.LittleEndian.Uint32(start[LengthAt:]))
+	if length < HeadSize || length+HeadSize > n || start[length+TypeAt] != StartEncryptionEvent {
+		return nil
+	}
+	return start[:length]
+}
+
+// closedEncrypted goes by what is plain in such a log: a flag of its first event, and the length
+// of every other. The flag alone would not do: a server that cuts a log short after a crash, as
+// a replica of semi-sync, clears it too.
+func closedEncrypted(format, tail []byte, name string) bool {
+	const inUse = 1
+	summed := format[len(format)-checksumSize-1] != 0 // the algorithm
+	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(EndLengths(name, summed), func(length int) bool {
+		return length <= len(tail) && int(binary.LittleEndian.Uint32(tail[len(tail)-length+LengthAt:])) == length
+	})
+}
+
+// EndLengths are the lengths that the event can have by which a server closes the log of a name,
+// with a checksum or without: it stops, or names the next log, which may have one more digit.
+func EndLengths(name string, summed bool) []int {
+	const position = 8
+	stop := HeadSize
+	if summed {
+		stop += checksumSize
+	}
+	return []int{stop + position + len(name), stop, stop + position + len(name) + 1}
+}

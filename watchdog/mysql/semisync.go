@@ -1,0 +1,140 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"resilver/watchdog"
+)
+
+// The sides of semi-sync, by the names that MySQL has for their variables since 8.0.26.
+const (
+	sourceSide  = "rpl_semi_sync_source_"
+	replicaSide = "rpl_semi_sync_replica_"
+)
+
+// waitsBy are the settings of the source's side that say what an acknowledged commit is worth.
+// With wait_point AFTER_COMMIT, MariaDB's default, others may read a row that a failover then loses.
+var waitsBy = []string{"timeout", "wait_for_replica_count", "wait_no_replica", "wait_point"}
+
+var oldNames = strings.NewReplacer("master", "source", "slave", "replica")
+
+func todaysName(variable string) string { return oldNames.Replace(strings.ToLower(variable)) }
+
+// semiSync are the variables that the server has, by today's names.
+type semiSync map[string]Setting
+
+func (ss *session) semiSync(ctx context.Context) (semiSync, error) {
+	rows, err := ss.query(ctx, "read semi-sync", `SHOW GLOBAL VARIABLES LIKE 'rpl\\_semi\\_sync\\_%'`)
+	out := semiSync{}
+	for _, r := range rows {
+		out[todaysName(r.text("Variable_name"))] = Setting{r.text("Variable_name"), r.text("Value")}
+	}
+	return out, errors.Join(err, rows.err())
+}
+
+// set gives a variable a value, where the server has it with another.
+func (v semiSync) set(ctx context.Context, ss *session, name, value string) (changed bool, err error) {
+	is, has := v[name]
+	if !has || is.Value == value {
+		return false, nil
+	}
+	return true, ss.set(ctx, Setting{is.Name, value})
+}
+
+func (ss *session) semiSyncDuties(ctx context.Context, d *watchdog.Duties) error {
+	v, err := ss.semiSync(ctx)
+	d.Awaits, d.Acknowledges = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
+	if d.Acknowledging = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
+		return err
+	}
+	d.SemiSync = map[string]string{}
+	for _, name := range waitsBy {
+		if is, has := v[sourceSide+name]; has {
+			d.SemiSync[name] = is.Value
+		}
+	}
+	return err
+}
+
+// isSafer reports whether a server's own value of a setting in waitsBy protects acknowledged
+// commits better than the value that comes with the primary role.
+func isSafer(name, own, inherited string) bool {
+	switch name {
+	case "wait_point":
+		return strings.EqualFold(own, "after_sync")
+	case "wait_no_replica":
+		return isYes(own)
+	}
+	a, errOwn := strconv.ParseUint(own, 10, 64)
+	b, errInherited := strconv.ParseUint(inherited, 10, 64)
+	return errOwn == nil && errInherited == nil && a > b
+}
+
+// replicaCountWait is how long a new primary waits for enough replicas to keep its own, larger
+// wait_for_replica_count. The wait adds to the write downtime.
+const replicaCountWait = 2 * time.Second
+
+// replicasConnect reports whether count semi-sync replicas are connected within replicaCountWait.
+func (ss *session) replicasConnect(ctx context.Context, count string) (bool, error) {
+	want, err := strconv.Atoi(count)
+	if err != nil {
+		return false, err
+	}
+	for deadline := time.Now().Add(replicaCountWait); ; time.Sleep(20 * time.Millisecond) {
+		rows, err := ss.query(ctx, "count semi-sync replicas", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%\\_clients'`)
+		connected := 0
+		for _, r := range rows {
+			connected = r.int("Value")
+		}
+		if err = errors.Join(err, rows.err()); err != nil || connected >= want || time.Now().After(deadline) {
+			return connected >= want, err
+		}
+	}
+}
+
+// awaitAcknowledgements enables the source side of semi-sync. Each setting gets the safer of the
+// server's own value and the given one. The exception is a larger wait_for_replica_count that the
+// connected replicas cannot meet: it would block every commit, so the given count is used.
+func (ss *session) awaitAcknowledgements(ctx context.Context, settings map[string]string) error {
+	v, err := ss.semiSync(ctx)
+	for _, name := range waitsBy {
+		value, given := settings[name]
+		if !given || err != nil {
+			continue
+		}
+		own := v[sourceSide+name].Value
+		keep := isSafer(name, own, value)
+		if keep && name == "wait_for_replica_count" {
+			keep, err = ss.replicasConnect(ctx, own)
+		}
+		if !keep && err == nil {
+			_, err = v.set(ctx, ss, sourceSide+name, value)
+		}
+	}
+	if err == nil {
+		_, err = v.set(ctx, ss, sourceSide+"enabled", "ON")
+	}
+	return err
+}
+
+// Acknowledge turns the source's side of a closed server off, for which its applier would wait, and
+// the replica's on, which counts from the receiver's next start: anew says that it was off.
+func (s *Server) Acknowledge(ctx context.Context) (anew bool, err error) {
+	return in(ctx, s, func(ss *session) (bool, error) {
+		v, err := ss.semiSync(ctx)
+		if err == nil { // else clients whose commits wait would be told that a replica has them
+			err = ss.mustBeReplica(ctx)
+		}
+		if err == nil {
+			_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
+		}
+		if err != nil {
+			return false, err
+		}
+		return v.set(ctx, ss, replicaSide+"enabled", "ON")
+	})
+}

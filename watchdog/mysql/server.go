@@ -1,0 +1,160 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+
+	"resilver/config/secret"
+)
+
+// maxSessions bounds the sessions in the server: one observes, one acts, one
+// may hold the global read lock, and one is spare. Statements that hang keep
+// theirs. One more is opened, and closed at once, to kill such a statement.
+const maxSessions = 4
+
+// idleSessions are kept open between probes.
+const idleSessions = 2
+
+// farewell is how long statements under way may take to end by themselves when
+// the Server does.
+const farewell = 200 * time.Millisecond
+
+// Options says how to reach a server.
+type Options struct {
+	Socket   string        // path of its unix socket
+	User     string        // an account of Grants, or root on a scratch server
+	Password secret.Secret // empty for auth_socket
+	Timeout  time.Duration // of one ordinary statement; those known to be slow have their own
+	// Passwords stand in for Password where that changes while the server runs. They are asked
+	// for at each new connection, and tried in order while they are denied. It may be nil.
+	Passwords func() []secret.Secret
+	// MayConnect is asked before each connection; an error is a server that is
+	// down, and to be left so. It may be nil.
+	MayConnect func(context.Context) error
+	// Knows is told which process listens, 0 where it cannot be seen from here, before
+	// anything is sent to it; an error keeps the login to us. It may be nil.
+	Knows  func(pid int) error
+	Logger *slog.Logger
+}
+
+// Server is one mysqld. It may be used by several goroutines at once.
+type Server struct {
+	o     Options
+	db    *sql.DB // sessions that work
+	kills *sql.DB // one short session at a time that kills
+
+	life context.Context // ends with Disconnect
+	end  context.CancelFunc
+	late sync.WaitGroup // statements under way, given up or not
+
+	proven provenSource // which server the source is, on MariaDB
+
+	mu         sync.Mutex
+	opening    int // attempts at a session under way
+	gone       bool
+	identified map[any]identified // by the driver's connection, those that are open
+}
+
+// Open prepares a Server. It does not connect: each method does when called,
+// and says so if it cannot.
+func Open(o Options) (*Server, error) {
+	switch {
+	case o.Socket == "":
+		return nil, errors.New("open server: no socket")
+	case o.User == "":
+		return nil, errors.New("open server: no user")
+	case o.Timeout <= 0:
+		return nil, errors.New("open server: timeout must be positive")
+	case o.Logger == nil:
+		return nil, errors.New("open server: no logger")
+	}
+	s := &Server{o: o, identified: map[any]identified{}}
+	connector := connector{s, driverConfig(o)}
+	s.db, s.kills = sql.OpenDB(connector), sql.OpenDB(connector)
+	s.db.SetMaxOpenConns(maxSessions)
+	s.db.SetMaxIdleConns(idleSessions)
+	s.db.SetConnMaxIdleTime(time.Minute)
+	s.db.SetConnMaxLifetime(time.Minute) // a session keeps the rights it had when it began
+	s.kills.SetMaxOpenConns(1)
+	s.kills.SetMaxIdleConns(-1)
+	s.life, s.end = context.WithCancel(context.Background())
+	return s, nil
+}
+
+// driverConfig makes sessions that write no binary log, speak English and
+// UTC, and quote in one known way whatever the server's sql_mode is.
+func driverConfig(o Options) *mysql.Config {
+	c := mysql.NewConfig()
+	c.Net, c.Addr = "unix", o.Socket
+	c.User = o.User
+	c.InterpolateParams = true // CHANGE REPLICATION SOURCE cannot be prepared
+	c.Logger = &mysql.NopLogger{}
+	c.ConnectionAttributes = "program_name:resilver"
+	c.Params = map[string]string{
+		"sql_log_bin":       "0",
+		"sql_mode":          "''",
+		"time_zone":         "'+00:00'",
+		"lc_messages":       "'en_US'",
+		"autocommit":        "1",
+		"lock_wait_timeout": "60",
+	}
+	return c
+}
+
+// passwords are those to log in with, in order: one at least, which may be empty.
+func (s *Server) passwords() []secret.Secret {
+	if s.o.Passwords != nil {
+		if all := s.o.Passwords(); len(all) > 0 {
+			return all
+		}
+	}
+	return []secret.Secret{s.o.Password}
+}
+
+// begin counts a statement, or an attempt at a session, as under way.
+func (s *Server) begin(session bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.gone:
+		return fmt.Errorf("%w: disconnected", ErrDown)
+	case session && s.opening >= maxSessions:
+		return fmt.Errorf("%w: earlier connection attempts are still hanging", ErrHung)
+	case session:
+		s.opening++
+	}
+	s.late.Add(1)
+	return nil
+}
+
+// Disconnect ends all sessions, and with them their statements and locks.
+func (s *Server) Disconnect() error {
+	s.mu.Lock()
+	s.gone = true
+	s.mu.Unlock()
+	// Those that are idle say goodbye, and those that soon will be: a server
+	// logs each that just goes. Sessions of a server that went first end with an
+	// error that says nothing.
+	if err := errors.Join(s.db.Close(), s.kills.Close()); err != nil {
+		s.o.Logger.Debug("disconnect", "error", err)
+	}
+	hangs := time.AfterFunc(farewell, s.end)
+	defer hangs.Stop()
+	s.late.Wait()
+	s.end()
+	return nil
+}
+
+// renew closes the idle sessions, so that the next one begins anew: a session
+// keeps the rights that its account had when it began.
+func (s *Server) renew() {
+	s.db.SetMaxIdleConns(0)
+	s.db.SetMaxIdleConns(idleSessions)
+}

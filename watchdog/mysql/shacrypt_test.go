@@ -1,0 +1,15 @@
+package mysql
+
+import "testing"
+
+// TestShaCrypt: as `openssl passwd -5` has it. A real server's hashes are in TestAccountsAreKept.
+func TestShaCrypt(t *testing.T) {
+	for _, c := range [][3]string{
+		{"Hello world!", "saltstring", "5B8vYYiY.CVt1RlTTf8KbXBH3hsxY/GNooZaBBGWEc5"},
+		{"a password that is longer than thirty-two bytes", "x", "cZ6jkEUE2jDcNW7KIq0nqfElIRino7r2Y3EBURdmi13"},
+	} {
+		if got := shaCrypt([]byte(c[0]), []byte(c[1]), 5000); got != c[2] {
+			t.Errorf("%q is %s", c[0], got)
+		}
+	}
+}

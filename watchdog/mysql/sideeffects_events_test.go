@@ -1,0 +1,116 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestRepairOpensToNoEvent: MySQL's super_read_only is off while rows are written. An event of
+// the replica's own that would run then is a reason to write none, and no other is.
+func TestRepairOpensToNoEvent(t *testing.T) {
+	testtier.Integration(t)
+	p := &lab.pair
+	_, replica := repairer(t, p)
+	users := "plain@localhost, harmless@localhost, admin@localhost, 'by role'@localhost"
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)",
+		"CREATE USER "+users, "GRANT ALL ON cmp.* TO plain@localhost, 'by role'@localhost", "GRANT CONNECTION_ADMIN ON *.* TO admin@localhost",
+		"GRANT harmless@localhost TO plain@localhost", "GRANT admin@localhost TO 'by role'@localhost")
+	t.Cleanup(func() {
+		if err := errors.Join(execAll(p.source.root, "DROP USER "+users), execAll(p.replica.root, "SET GLOBAL event_scheduler = ON")); err != nil {
+			t.Error(err)
+		}
+	})
+	p.healthy(t)
+	wroteNothing := p.wroteNothing(t)
+	for _, c := range []struct {
+		definer, schedule string
+		more              string // made before
+		may               bool
+	}{
+		{definer: "root@localhost", schedule: "EVERY 1 DAY STARTS '2037-01-01'", may: true},
+		{definer: "root@localhost", schedule: "EVERY '1:30' HOUR_MINUTE STARTS NOW() + INTERVAL 30 MINUTE", may: true},
+		{definer: "root@localhost", schedule: "AT '2037-01-01'", may: true},
+		{definer: "plain@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND", may: true}, // whom read_only keeps out
+		{definer: "root@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND"},
+		{definer: "'by role'@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND"},
+		{definer: "root@localhost", schedule: "AT NOW() + INTERVAL 2 SECOND"},
+		{definer: "plain@localhost", schedule: "AT NOW() + INTERVAL 2 SECOND"}, // which is dropped then, and that is logged
+		{definer: "plain@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND", more: "CREATE PROCEDURE cmp.strong() DELETE FROM cmp.t"},
+	} {
+		name := c.schedule + " of " + c.definer + " " + c.more
+		if c.more != "" {
+			p.behind(t, c.more)
+		}
+		p.behind(t, "CREATE DEFINER = "+c.definer+" EVENT cmp.own ON SCHEDULE "+c.schedule+" DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
+		p.source.must(t, "UPDATE cmp.t SET v = v + 1")
+		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+		if why, err := replica.MayRepair(t.Context()); err != nil || (why == "") != c.may || !c.may && !strings.Contains(why, "event cmp.own") {
+			t.Errorf("%s: %q, %v", name, why, err)
+		}
+		if !c.may {
+			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || Passes(err) {
+				t.Errorf("%s: %+v, %v", name, done, err)
+			}
+			p.replica.must(t, "SET GLOBAL event_scheduler = OFF") // as the reason says
+		}
+		p.restored(t, replica)
+		p.same(t, "cmp")
+		p.replica.must(t, "SET GLOBAL event_scheduler = OFF")
+		p.behind(t, "DROP EVENT cmp.own")
+		p.replica.must(t, "SET GLOBAL event_scheduler = ON")
+		wroteNothing(name)
+	}
+}
+
+// wroteNothing returns the check that the replica has no transactions of its own from now on;
+// other tests of this pair have left it some.
+func (p *pair) wroteNothing(t *testing.T) func(when string) {
+	own := func() string {
+		return p.replica.value(t, "SELECT COALESCE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, CONCAT(@@GLOBAL.server_uuid, '[^,]*')), '')")
+	}
+	before := own()
+	return func(when string) {
+		t.Helper()
+		if now := own(); now != before {
+			t.Fatalf("%s: the replica has transactions of its own: %q, before %q", when, now, before)
+		}
+	}
+}
+
+// TestRepairWaitsForEvents: writing ends long before an event is due, and begins again after it.
+func TestRepairWaitsForEvents(t *testing.T) {
+	testtier.Integration(t)
+	p := &lab.pair
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
+	p.healthy(t)
+	wroteNothing := p.wroteNothing(t)
+	p.behind(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
+	due := time.Now().Add(13 * time.Second)
+	p.source.must(t, "UPDATE cmp.t SET v = 2")
+	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+	err := replica.with(t.Context(), func(ss *session) error {
+		defer ss.drop()
+		return ss.unlogged(t.Context(), nil, func(ctx context.Context) error {
+			return ss.exec(ctx, copyLimit, "take long", "DO SLEEP(60)")
+		})
+	})
+	if left := time.Until(due); !Passes(err) || left < 3*time.Second || p.replica.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
+		t.Errorf("%s before the event: %v", left, err)
+	}
+	if why, err := replica.MayRepair(t.Context()); why != "" || err != nil {
+		t.Errorf("%q, %v", why, err)
+	}
+	p.restored(t, replica)
+	if time.Now().Before(due) {
+		t.Error("rows were written right before an event was due")
+	}
+	p.same(t, "cmp")
+	wroteNothing("repaired")
+}

@@ -1,0 +1,206 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+// applies is how a replica applies rows of a log, and whether a repair may write some then.
+type applies struct {
+	setting, value string
+	may            bool
+}
+
+// ways are all in which this one can.
+func (p *pair) ways(t *testing.T) []applies {
+	if !p.replica.maria {
+		return []applies{{may: true}}
+	}
+	t.Cleanup(func() { p.strictly(t) })
+	const triggers = "slave_run_triggers_for_rbr"
+	return []applies{{triggers, "NO", true}, {triggers, "YES", true}, {triggers, "LOGGING", true}, {triggers, "ENFORCE", false}, {"slave_exec_mode", "IDEMPOTENT", false}}
+}
+
+func (p *pair) apply(t *testing.T, how applies) {
+	t.Helper()
+	if how.setting != "" {
+		p.strictly(t)
+		p.replica.must(t, "SET GLOBAL "+how.setting+" = "+how.value)
+	}
+}
+
+func (p *pair) strictly(t *testing.T) {
+	t.Helper()
+	if err := execAll(p.replica.root, "SET GLOBAL slave_run_triggers_for_rbr = NO", "SET GLOBAL slave_exec_mode = STRICT"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLostRowsRunNoTriggers(t *testing.T) {
+	testtier.Integration(t)
+	lostRowsRunNoTriggers(t, &lab.pair)
+}
+
+func TestMariaDBLostRowsRunNoTriggers(t *testing.T) { lostRowsRunNoTriggers(t, mariaPair(t)) }
+
+// lostRowsRunNoTriggers: a row that is written back does not run the replica's own triggers,
+// or stays away, for a reason that is said before.
+func lostRowsRunNoTriggers(t *testing.T, p *pair) {
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp")
+	for _, how := range p.ways(t) {
+		p.source.must(t, "DROP DATABASE cmp", "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)", "INSERT INTO cmp.t VALUES (1, 1)")
+		p.healthy(t)
+		p.behind(t, "CREATE TRIGGER cmp.own AFTER INSERT ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)", "DELETE FROM cmp.t")
+		p.source.must(t, "UPDATE cmp.t SET v = 2")
+		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+		p.apply(t, how)
+		repair, err := replica.MayRepair(t.Context())
+		undo, err2 := replica.MayUndo(t.Context(), []Changed{{TableName: watchdog.TableName{Schema: "cmp", Table: "t"}}})
+		if err := errors.Join(err, err2); err != nil || (repair == "") != how.may || repair != undo || !how.may && !strings.Contains(repair, how.setting) {
+			t.Errorf("%+v: %q, %q, %v", how, repair, undo, err)
+		}
+		if !how.may {
+			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {
+				t.Errorf("%+v: %+v", how, done)
+			}
+			p.strictly(t)
+		}
+		p.restored(t, replica)
+		p.same(t, "cmp")
+	}
+}
+
+func TestRemovedRowsRunNoTriggers(t *testing.T) {
+	testtier.Integration(t)
+	removedRowsRunNoTriggers(t, &lab.pair)
+}
+
+func TestMariaDBRemovedRowsRunNoTriggers(t *testing.T) { removedRowsRunNoTriggers(t, mariaPair(t)) }
+
+// removedRowsRunNoTriggers: a row that is in the way stays where its removal would run a trigger.
+func removedRowsRunNoTriggers(t *testing.T, p *pair) {
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
+	p.healthy(t)
+	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)", "CREATE TRIGGER cmp.own AFTER DELETE ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
+	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
+	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
+	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || !strings.Contains(err.Error(), "trigger own") {
+		t.Errorf("%+v, %v", done, err)
+	}
+	p.behind(t, "DROP TRIGGER cmp.own")
+	p.restored(t, replica)
+	p.same(t, "cmp")
+}
+
+func TestWrittenRowsLeaveOthersAlone(t *testing.T) {
+	testtier.Integration(t)
+	writtenRowsLeaveOthersAlone(t, &lab.pair)
+}
+
+func TestMariaDBWrittenRowsLeaveOthersAlone(t *testing.T) {
+	writtenRowsLeaveOthersAlone(t, mariaPair(t))
+}
+
+// writtenRowsLeaveOthersAlone: no row of another table changes with those that are written,
+// changed and removed, by SQL or as a log has them, neither by a foreign key nor by a trigger.
+func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, ts TIMESTAMP(6) DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6), v INT)",
+		"CREATE TABLE cmp.goes (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE CASCADE ON UPDATE CASCADE)",
+		"CREATE TABLE cmp.empties (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE SET NULL ON UPDATE SET NULL)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
+	at := p.endOfLog(t)
+	p.source.must(t, "INSERT INTO cmp.t VALUES (1, '2026-01-01', 1)", "UPDATE cmp.t SET id = 2, ts = '2026-01-02'", "INSERT INTO cmp.t VALUES (3, '2026-01-03', 3)", "DELETE FROM cmp.t WHERE id = 3")
+	p.healthy(t)
+	var made []rowlog.Change
+	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) { made = append(made, tx.Changes...); return true, nil }); err != nil || len(made) != 4 {
+		t.Fatal(len(made), err)
+	}
+	format, err := rowlog.Format(at.File)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.behind(t, "INSERT INTO cmp.goes VALUES (1, 2)", "INSERT INTO cmp.empties VALUES (1, 2)")
+	has := func(when, want string) {
+		t.Helper()
+		if have := p.replica.value(t, `SELECT CONCAT_WS(' ', (SELECT GROUP_CONCAT(id, '@', DATE(ts)) FROM cmp.t), (SELECT GROUP_CONCAT(p) FROM cmp.goes), (SELECT GROUP_CONCAT(p) FROM cmp.empties), (SELECT COUNT(*) FROM cmp.log))`); have != want {
+			t.Errorf("%s: %s, want %s", when, have, want)
+		}
+	}
+	write := func(what func(ss *session) error) error {
+		return replica.with(t.Context(), func(ss *session) error {
+			defer ss.drop()
+			return ss.unlogged(t.Context(), ss.writingRows(format), func(context.Context) error { return what(ss) })
+		})
+	}
+	if err := write(func(ss *session) error { return ss.exec(t.Context(), copyLimit, "remove", "DELETE FROM cmp.t") }); err != nil {
+		t.Fatal(err)
+	}
+	has("removed by SQL", "2 2 0")
+	p.behind(t, "INSERT INTO cmp.t VALUES (2, '2026-01-02', 1)")
+	for _, event := range []string{"INSERT", "UPDATE", "DELETE"} {
+		p.behind(t, "CREATE TRIGGER cmp.own_"+event+" AFTER "+event+" ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
+	}
+	for _, how := range p.ways(t) {
+		p.apply(t, how)
+		if err := write(func(ss *session) error { return ss.writeLogged(t.Context(), rowlog.Inverse(made)) }); (err == nil) != how.may {
+			t.Errorf("%+v: %v", how, err)
+		} else if err != nil {
+			has(how.value+" refused", "2@2026-01-02 2 2 0")
+			continue
+		}
+		has(how.value+" taken back", "2 2 0")
+		if err := write(func(ss *session) error { return ss.writeLogged(t.Context(), made) }); err != nil {
+			t.Errorf("%+v: %v", how, err)
+		}
+		has(how.value+" made anew", "2@2026-01-02 2 2 0")
+	}
+}
+
+// endOfLog is where the source will write its next transaction.
+func (p *pair) endOfLog(t *testing.T) (at rowlog.Place) {
+	t.Helper()
+	if err := p.source.own.with(t.Context(), func(ss *session) error {
+		r, err := ss.one(t.Context(), "read the end of the log", ss.version.logStatus())
+		if err == nil {
+			at = rowlog.Place{File: r.text("File"), At: int64(r.int("Position"))}
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	at.File = filepath.Join(filepath.Dir(p.source.value(t, "SELECT @@GLOBAL.log_bin_basename")), at.File)
+	return at
+}
+
+// TestMariaDBHistoryStays: a table with versions of its rows would keep what a repair removes
+// and writes as a part of their history.
+func TestMariaDBHistoryStays(t *testing.T) {
+	p := mariaPair(t)
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT) WITH SYSTEM VERSIONING")
+	p.healthy(t)
+	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)")
+	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
+	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
+	if why, err := replica.MayRepair(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
+		t.Errorf("%q, %v", why, err)
+	}
+	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {
+		t.Errorf("%+v", done)
+	}
+	p.behind(t, "DELETE FROM cmp.t")
+	if err := replica.StartApplier(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	p.healthy(t)
+}

@@ -1,0 +1,105 @@
+package mysql
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"resilver/watchdog/sys/testtier"
+)
+
+// notCarried are files of a datadir that no copy brings, or that each server
+// makes anew: logs, temporary tablespaces, the doublewrite buffer.
+var notCarried = regexp.MustCompile(`^(binlog\.|ib_logfile|aria_log|ibtmp|#innodb_redo|#innodb_temp|#ib_.*dblwr)`)
+
+// TestSizeOfManySmallTables: most of a small table's file is not in whole
+// extents, and counts all the same.
+func TestSizeOfManySmallTables(t *testing.T) {
+	testtier.Integration(t)
+	for engine, start := range map[string]func(*testing.T) *node{"mysql": emptyMySQL, "mariadb": emptyMariaDB} {
+		t.Run(engine, func(t *testing.T) {
+			n := start(t)
+			list := []string{"CREATE DATABASE small"}
+			for i := range 400 {
+				list = append(list, fmt.Sprintf("CREATE TABLE small.t%d (id INT PRIMARY KEY, v INT, KEY (v)) ENGINE=InnoDB", i))
+			}
+			n.must(t, list...)
+			said, err := n.own.DataBytes(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			is := carried(t, n.datadir)
+			t.Logf("%d bytes on disk, the server says %d", is, said)
+			if off := said - is; off < -is/50 || off > is/50 {
+				t.Errorf("the server says %d bytes, %d are on disk", said, is)
+			}
+		})
+	}
+}
+
+// carried is what the data take on disk.
+func carried(t *testing.T, dir string) (sum int64) {
+	t.Helper()
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if notCarried.MatchString(e.Name()) {
+			if e.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
+		}
+		info, err := os.Lstat(path)
+		if err == nil && info.Mode().IsRegular() {
+			sum += (info.Size() + 4095) / 4096 * 4096
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sum
+}
+
+func emptyMySQL(t *testing.T) *node {
+	t.Helper()
+	n, err := newNode("sizes", 7, "--skip-log-bin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.own.Disconnect(); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.root.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.open(Options{User: "root"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := copyTree(filepath.Join(lab.dir, "template"), n.datadir); err != nil {
+		t.Fatal(err)
+	}
+	return started(t, n)
+}
+
+func emptyMariaDB(t *testing.T) *node {
+	t.Helper()
+	n := mariaNode(t, "sizes", 8, "skip_networking=ON")
+	if err := n.fill(); err != nil {
+		t.Fatal(err)
+	}
+	return started(t, n)
+}
+
+func started(t *testing.T, n *node) *node {
+	t.Helper()
+	if err := n.start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(n.kill)
+	return n
+}

@@ -1,0 +1,84 @@
+package mysql
+
+import (
+	"context"
+
+	"resilver/watchdog"
+)
+
+// SkippedPosition reports whether a MariaDB replica's gtid_slave_pos is past what its binary log has.
+// The result is zero if it is not, or if the log is filtered.
+//
+// The caller must rule out the other causes of a short log: a crash, replication filters, and
+// log_slave_updates=OFF.
+func (s *Server) SkippedPosition(ctx context.Context) (watchdog.SkippedPosition, error) {
+	const what = "compare the replication position with the binary log"
+	return in(ctx, s, func(ss *session) (none watchdog.SkippedPosition, err error) {
+		// The applier logs a transaction before it advances the position, so the position is read first.
+		position, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+		if err != nil {
+			return none, err
+		}
+		logged, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_binlog_state AS answer")
+		if err != nil {
+			return none, err
+		}
+		strict, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_strict_mode AS answer")
+		if err != nil {
+			return none, err
+		}
+		skipped, err := findSkip(logged, position, strict == "1")
+		if err != nil || skipped == none {
+			return none, err
+		}
+
+		status, err := ss.queryBinlog(ctx, what, ss.version.logStatus())
+		if err != nil || len(status) == 0 { // no row without a binary log
+			return none, err
+		}
+		if status[0].text("Binlog_Do_DB") != "" || status[0].text("Binlog_Ignore_DB") != "" {
+			return none, nil
+		}
+		return skipped, status.err()
+	})
+}
+
+// findSkip trusts gtid_slave_pos for a domain and server_id that the binary log lacks, because a
+// replica that was restored from a backup begins that way.
+func findSkip(binlogState, slavePos string, strict bool) (none watchdog.SkippedPosition, err error) {
+	logged, err := parseGTIDs(binlogState)
+	if err != nil {
+		return none, err
+	}
+	position, err := parseGTIDs(slavePos)
+	if err != nil {
+		return none, err
+	}
+
+	skipped := false
+	for w, claimed := range position {
+		if last, inLog := logged[w]; inLog && last < claimed {
+			position[w], skipped = last, true
+		}
+	}
+	if !skipped {
+		return none, nil
+	}
+
+	return watchdog.SkippedPosition{
+		Applied:        logged.plus(position).String(),
+		Correct:        position.String(),
+		StrictConflict: strict && logIsAhead(logged, position),
+	}, nil
+}
+
+// logIsAhead says that the binary log has a GTID past the position, or in a domain that the position
+// lacks. With gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
+func logIsAhead(logged, position gtids) bool {
+	for w, n := range logged {
+		if reached, _ := position.until(w.domain); reached < n {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,137 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"resilver/watchdog"
+)
+
+// snapshotFor is how long a snapshot with a known set is tried for.
+const snapshotFor = 4 * time.Second
+
+// errBusy means that no snapshot could be taken whose set is known.
+var errBusy = errors.New("transactions commit too fast to determine the snapshot's GTID set")
+
+// snapshot begins a transaction and returns the executed set that it sees.
+func (ss *session) snapshot(ctx context.Context) (string, error) {
+	deadline := time.Now().Add(snapshotFor)
+	for {
+		set, err := ss.version.snapshot(ctx, ss)
+		if !errors.Is(err, errBusy) || time.Now().After(deadline) {
+			return set, named("take a snapshot", err)
+		}
+		if err := ss.exec(ctx, closeLimit, "end a snapshot", "ROLLBACK"); err != nil {
+			return "", err
+		}
+	}
+}
+
+// beginSnapshot starts a transaction that sees what is committed now, whatever the
+// server's isolation level is.
+func (ss *session) beginSnapshot(ctx context.Context) error {
+	return ss.run(ctx, closeLimit, statement{what: "set the isolation level", text: "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"},
+		statement{what: "begin a snapshot", text: "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"})
+}
+
+// snapshot: nothing tells the set of a snapshot. It is known where the set was
+// the same before and after; but for a transaction that is just being added to
+// the set, and is in the snapshot already.
+func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
+	before, err := d.executed(ctx, ss)
+	if err != nil {
+		return "", err
+	}
+	if err := ss.beginSnapshot(ctx); err != nil {
+		return "", err
+	}
+	after, err := d.executed(ctx, ss)
+	if err == nil && before != after {
+		err = errBusy
+	}
+	return after, err
+}
+
+// snapshot: the server keeps the place in its binary log that belongs to a
+// snapshot (Binlog_snapshot_file, Binlog_snapshot_position), which is in step
+// with it, where gtid_binlog_pos was not in 1211 of 1471 (10.11).
+func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
+	if err := ss.beginSnapshot(ctx); err != nil {
+		return "", err
+	}
+	const what = "read the binary log position of a snapshot"
+	rows, err := ss.query(ctx, what, "SHOW STATUS LIKE 'Binlog_snapshot_%'")
+	if err != nil {
+		return "", err
+	}
+	place := map[string]string{}
+	for _, r := range rows {
+		place[r.text("Variable_name")] = r.text("Value")
+	}
+	file, at := place["Binlog_snapshot_file"], place["Binlog_snapshot_position"]
+	if _, err := strconv.ParseUint(at, 10, 64); err != nil || file == "" {
+		return "", errors.New("the snapshot has no binary log position: log_bin must be on")
+	}
+	if set, err := ss.endOfLog(ctx, file, at); err != nil || set != "" {
+		return set, err
+	}
+	r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS(?, "+at+") AS answer", file)
+	if err != nil {
+		return "", err
+	}
+	if r.null("answer") {
+		return "", fmt.Errorf("%w; it also cannot be read from %s, which may have an event larger than max_allowed_packet", errBusy, file)
+	}
+	return r.gtids("answer"), r.err()
+}
+
+func (d mySQL) reached(ctx context.Context, ss *session) (string, error) { return d.executed(ctx, ss) }
+
+// reached: a transaction is in the binary log before anybody sees it. A replica may have none.
+func (mariaDB) reached(ctx context.Context, ss *session) (string, error) {
+	return ss.scalar(ctx, "read gtid_binlog_pos", "SELECT IF(@@GLOBAL.gtid_binlog_pos = '', @@GLOBAL.gtid_slave_pos, @@GLOBAL.gtid_binlog_pos) AS answer")
+}
+
+// endOfLog is the executed set at a place in the binary log, where that still ends there;
+// empty where it does not. BINLOG_GTID_POS reads all of the log before the place.
+func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error) {
+	ends := func() (bool, error) {
+		rows, err := ss.queryBinlog(ctx, "read the end of the binary log", ss.version.logStatus())
+		if err != nil || len(rows) == 0 {
+			return false, err
+		}
+		r := rows[0]
+		return r.text("File") == file && r.text("Position") == at, r.err()
+	}
+	if there, err := ends(); err != nil || !there {
+		return "", err
+	}
+	set, err := ss.scalar(ctx, "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
+	if err != nil {
+		return "", err
+	}
+	if there, err := ends(); err != nil || !there { // the set may be of a later end
+		return "", err
+	}
+	return set, nil
+}
+
+// within runs a statement of a snapshot and lets go of the table's metadata
+// lock, which it would otherwise keep until the snapshot ends, with every ALTER
+// TABLE and all that comes after one waiting for it.
+func (ss *session) within(ctx context.Context, limit time.Duration, what, text string) (answer, error) {
+	if err := ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT chunk"); err != nil {
+		return nil, err
+	}
+	rows, err := ss.queryWithin(ctx, limit, what, text)
+	if errors.Is(err, ErrHung) {
+		err = fmt.Errorf("%w: %w", watchdog.ErrTooSlow, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return rows, ss.exec(ctx, closeLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT chunk")
+}

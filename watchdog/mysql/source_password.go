@@ -1,0 +1,185 @@
+package mysql
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// An applier gets drainLimit to apply what its relay logs have, before the source is asked for it.
+const (
+	drainLimit = time.Second
+	drainPace  = 10 * time.Millisecond
+)
+
+// Sources are the channels as Observe has them, for one statement where none has an error.
+func (s *Server) Sources(ctx context.Context) ([]state.SourceStatus, error) {
+	return in(ctx, s, func(ss *session) ([]state.SourceStatus, error) { return ss.sources(ctx) })
+}
+
+func (ss *session) sources(ctx context.Context) ([]state.SourceStatus, error) {
+	var obs state.Observation
+	err := ss.version.observeSources(ctx, ss, &obs)
+	return obs.Sources, err
+}
+
+func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
+	switch all, err := ss.sources(ctx); {
+	case err != nil:
+		return state.SourceStatus{}, err
+	case len(all) == 0:
+		return state.SourceStatus{}, ErrNotReplica
+	case len(all) > 1:
+		return state.SourceStatus{}, ErrManySources
+	default:
+		return all[0], nil
+	}
+}
+
+// SetSourcePassword gives a replica the password of c, which is its own source, and has it connect
+// anew. All else of its configuration stays, and so do its threads: but one that had stopped with
+// an error is started, as the change wipes the error out. It does not end half-way with ctx.
+//
+// MariaDB takes a password only while both threads stand, and both engines throw their relay logs
+// away where they do. So it is refused unless those are applied, or the source has what they hold.
+func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
+	ctx = context.WithoutCancel(ctx)
+	var was state.SourceStatus
+	var touched, closed bool
+	err := s.with(ctx, func(ss *session) (err error) {
+		if was, err = ss.source(ctx); err != nil {
+			return err
+		}
+		if was.Host != c.Host || was.Port != c.Port || was.User != c.User || stoppedByHand(was.Receiver) {
+			return errors.New("replication was stopped or reconfigured manually in the meantime")
+		}
+		closed = ss.mustBeReplica(ctx) == nil
+		applies := was.Applier.Running != state.ThreadStopped
+		if !applies { // once the receiver stands too, MariaDB starts none without throwing them away
+			if err := ss.mayDropRelayLogs(ctx, c, 0); err != nil {
+				return err
+			}
+		}
+		touched = true
+		return ss.changePassword(ctx, c, applies)
+	})
+	if !touched {
+		return err
+	}
+	// In another session: that one is lost if a statement has hung.
+	return errors.Join(scrub(err, c.Password), s.with(ctx, func(ss *session) error {
+		if closed {
+			if err := ss.mustBeReplica(ctx); err != nil {
+				return err
+			}
+		}
+		start := ss.version.words().startReplica
+		if stoppedByHand(was.Applier) {
+			start = ss.version.words().startReceiver
+		}
+		return ss.exec(ctx, slowLimit, "start replica", start)
+	}))
+}
+
+func stoppedByHand(t state.ThreadStatus) bool {
+	return t.Running == state.ThreadStopped && t.Errno == 0 && t.Message == ""
+}
+
+// changePassword stops what must stand for it, and starts nothing.
+func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies bool) error {
+	const what = "change the replication password"
+	words := ss.version.words()
+	if err := ss.exec(ctx, stopLimit, "stop the I/O thread", words.stopReceiver); err != nil {
+		return err
+	}
+	if ss.version.flavor != flavorMariaDB {
+		now, err := ss.source(ctx)
+		if err == nil && now.Halted() {
+			err = ss.mayDropRelayLogs(ctx, c, 0)
+		}
+		if err != nil {
+			return err
+		}
+		return ss.exec(ctx, slowLimit, what, "CHANGE REPLICATION SOURCE TO SOURCE_PASSWORD = ? FOR CHANNEL ?", c.Password.Reveal(), c.Channel)
+	}
+	if applies {
+		if err := ss.mayDropRelayLogs(ctx, c, drainLimit); err != nil {
+			return err
+		}
+		if err := ss.exec(ctx, stopLimit, "stop replica", words.stopReplica); err != nil {
+			return err
+		}
+	}
+	return ss.exec(ctx, slowLimit, what, "CHANGE MASTER ? TO MASTER_PASSWORD = ?", c.Channel, c.Password.Reveal())
+}
+
+// mayDropRelayLogs says why they must stay: nil where all in them is applied within patience, or
+// the source can send it again.
+func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patience time.Duration) error {
+	var src state.SourceStatus
+	var executed, waiting string
+	err := retry.Until(ctx, patience, drainPace, func() (_ bool, err error) {
+		if src, err = ss.source(ctx); err != nil {
+			return true, err
+		}
+		if executed, err = ss.version.executed(ctx, ss); err == nil {
+			waiting, err = ss.version.subtract(ctx, ss, src.Retrieved, executed)
+		}
+		return err != nil || waiting == "", err
+	})
+	switch {
+	case err != nil:
+		return err
+	case !src.AutoPosition:
+		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
+	case waiting == "":
+		return nil
+	}
+	has, before, err := sourceLogs(ctx, c, ss.version.flavor, src.Log)
+	var there, reached bool
+	if err == nil {
+		there, err = ss.version.subset(ctx, ss, waiting, has)
+	}
+	if err == nil {
+		reached, err = ss.version.subset(ctx, ss, before, executed)
+	}
+	if err == nil && (!there || !reached) {
+		err = errors.New("the source's binary logs do not contain all of them")
+	}
+	return named("this would discard relay logs with unapplied transactions ("+waiting+")", err)
+}
+
+// sourceLogs asks the source, as its replica would log in, what it has executed, and what came
+// before the binary logs that it is known to have. MariaDB lists its logs to no replica, but
+// answers for the one that the applier stands in.
+func sourceLogs(ctx context.Context, c SourceConfig, flavor, log string) (has, before string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	defer cancel()
+	text := "SELECT @@GLOBAL.gtid_executed, @@GLOBAL.gtid_purged"
+	if flavor == flavorMariaDB {
+		text = "SELECT @@GLOBAL.gtid_binlog_state, BINLOG_GTID_POS(" + quote.Literal(log) + ", 4)"
+	}
+	_, err = login(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
+		rows, err := q.QueryContext(ctx, text, nil)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = rows.Close() }()
+		cells := make([]driver.Value, 2)
+		if err := rows.Next(cells); err != nil {
+			return err
+		}
+		if cells[1] == nil {
+			return fmt.Errorf("it has no binary log %q", log)
+		}
+		has, before = oneLine(fmt.Sprintf("%s", cells[0])), oneLine(fmt.Sprintf("%s", cells[1]))
+		return nil
+	})
+	return has, before, named("query the source", scrub(err, c.Password))
+}

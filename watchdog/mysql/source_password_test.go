@@ -1,0 +1,39 @@
+package mysql
+
+import (
+	"testing"
+
+	"resilver/config/quote"
+	"resilver/config/secret"
+	"resilver/watchdog/state"
+)
+
+// TestSetSourcePassword: a replica that its source refuses since the account has another password
+// goes on with that, and with all else as it was.
+func TestSetSourcePassword(t *testing.T) {
+	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
+		before := p.healthy(t)
+		for _, password := range []string{"it's another", replPassword} {
+			p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(password))
+			if err := p.replica.own.Reconnect(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			until(t, "the source to refuse its replica", func() bool {
+				obs := p.replica.own.Observe(t.Context())
+				return obs.Source() != nil && obs.Source().Receiver.Errno == 1045
+			})
+			c, err := p.replica.own.SourceConfig(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.Password = secret.New(password)
+			if err := p.replica.own.SetSourcePassword(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+			after := p.healthy(t)
+			if was, is := before.Source(), after.Source(); is.Address() != was.Address() || is.User != was.User || is.AutoPosition != was.AutoPosition || is.Applier.Running != state.ThreadRunning {
+				t.Errorf("the source was %+v, and is %+v", was, is)
+			}
+		}
+	}
+}

@@ -1,0 +1,182 @@
+package mysql
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"resilver/config/quote"
+	"resilver/config/quote/quotetest"
+	"resilver/watchdog"
+	"resilver/watchdog/sys/testtier"
+)
+
+func TestSQLFiles(t *testing.T) {
+	testtier.Integration(t)
+	n := scratch(t, "files", "--event-scheduler=OFF")
+	path, err := filepath.Abs("../../.servers/mysql/bin/mysql")
+	if found, wrong := exec.LookPath("mysql"); wrong == nil {
+		path, err = found, nil
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.comesBack(t, path)
+}
+
+func TestMariaDBSQLFiles(t *testing.T) {
+	n := mariaNode(t, "files", 3, "skip_networking=ON")
+	if err := errors.Join(n.fill(), n.start()); err != nil {
+		t.Fatal(err)
+	}
+	path, _, err := mariaProgram("mariadb")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.comesBack(t, path)
+}
+
+// comesBack: objects and rows whose names and values are commands to a server or to its
+// client come back from the files that say how they were, as they were, and nothing else
+// is run. A program that its client would read otherwise is left to the operator.
+func (n *node) comesBack(t *testing.T, client string) {
+	n.must(t, "CREATE USER 'w\\\\x'@'%' IDENTIFIED BY 'white'")
+	mark := filepath.Join(n.dir, "touched")
+	var schemas []string
+	for _, name := range slices.Concat(quotetest.Nasty(), []string{
+		"a\\\nb", "a\\", "\\! touch touched", "x\n\\! touch touched\ny", "x\nsystem touch touched\ny", "x\ndelimiter //\ny", "// y", "`", "``; x", "a\r\nb", "\r", "--\x01 y", "select", "'", "\x1a",
+	}) {
+		if strings.ContainsFunc(name, func(r rune) bool { return r == utf8.RuneError || r > 0xffff }) {
+			continue // servers write others in their place
+		}
+		q, text := quote.Identifier(name), quote.Literal(name)
+		if _, err := n.root.Exec("CREATE DATABASE " + q); err != nil {
+			t.Logf("no schema can have the name %q: %v", name, err)
+			continue
+		}
+		schemas = append(schemas, name)
+		n.must(t, "CREATE TABLE "+q+"."+q+" ("+q+" VARBINARY(200) DEFAULT "+text+" COMMENT "+text+", id INT PRIMARY KEY, INDEX "+q+" ("+q+")) COMMENT "+text,
+			"INSERT INTO "+q+"."+q+" VALUES ("+text+", 1), (NULL, 2)",
+			"CREATE VIEW "+q+"."+quote.Identifier("v"+name)+" AS SELECT "+text+" AS seen FROM "+q+"."+q,
+			"CREATE TRIGGER "+q+"."+q+" BEFORE INSERT ON "+q+"."+q+" FOR EACH ROW SET @x = "+text,
+			"CREATE EVENT "+q+"."+q+" ON SCHEDULE EVERY 1 DAY DISABLE COMMENT "+text+" DO SET @x = "+text,
+			"CREATE PROCEDURE "+q+"."+q+"() BEGIN SELECT "+text+"; SELECT 2 /* http://x */; END")
+	}
+	n.must(t, "USE `db1`", "CREATE PROCEDURE db1.ends() SELECT 1 -- x", "CREATE PROCEDURE db1.commands() SELECT 1 delimiter ,\nsource ran\nFROM t",
+		"CREATE PROCEDURE db1.hidden() SELECT 1 --\x01 \\! touch touched\n",
+		"SET sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES'", "CREATE PROCEDURE db1.modes() SELECT '\\', '; CREATE DATABASE injected; #'", "SET sql_mode = DEFAULT")
+	objects, rows, byHand := n.written(t, schemas)
+	before := n.everything(t, schemas)
+	for _, s := range schemas {
+		n.must(t, "DROP DATABASE "+quote.Identifier(s))
+	}
+	n.must(t, "DROP USER 'w\\\\x'@'%'")
+	if err := os.WriteFile(filepath.Join(n.dir, "ran"), []byte("CREATE DATABASE injected;\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{objects, rows} {
+		cmd := owned(exec.Command(client, "--no-defaults", "--socket="+n.socket, "--user=root"))
+		cmd.Dir, cmd.Stdin = n.dir, strings.NewReader(text)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%v: %s", err, out)
+		}
+	}
+	after := n.everything(t, schemas)
+	for _, one := range before {
+		if !slices.Contains(after, one) && !slices.Contains(byHand, one) {
+			t.Errorf("lost: %q", one)
+		}
+	}
+	for _, one := range after {
+		if !slices.Contains(before, one) {
+			t.Errorf("new: %q", one)
+		}
+	}
+	t.Logf("%d objects and rows, %d to be made by hand", len(before), len(byHand))
+	if _, err := os.Stat(mark); err == nil {
+		t.Error("a program was run")
+	}
+}
+
+// written are the files of all objects and rows, and the programs that are only shown.
+func (n *node) written(t *testing.T, schemas []string) (objects, rows string, byHand []string) {
+	t.Helper()
+	all, err := n.own.Objects(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := mending{}
+	for _, o := range ToMake(all) {
+		if !slices.Contains(schemas, o.Schema) && o.Schema != `w\x` {
+			continue
+		}
+		text, err := n.own.Definition(t.Context(), o)
+		if err != nil {
+			t.Errorf("%q: %v", o, err)
+		}
+		if strings.Contains(text, "-- run this manually") {
+			byHand = append(byHand, o.String())
+		}
+		objects += quote.Comment(o.String()) + text + "\n"
+		if o.Kind != "table" {
+			continue
+		}
+		ch, err := in(t.Context(), n.own, func(ss *session) (c change, err error) {
+			defer ss.drop()
+			if err := ss.beginSnapshot(t.Context()); err != nil {
+				return c, err
+			}
+			if c.layout, err = ss.layoutOf(t.Context(), watchdog.TableName{Schema: o.Schema, Table: o.Name}, watchdog.HashCRC); err == nil {
+				c.gone, err = ss.data(t.Context(), copyLimit, c.layout, nil, nil)
+			}
+			return c, err
+		})
+		if err != nil {
+			t.Fatalf("%q: %v", o, err)
+		}
+		ch.new = ch.gone
+		m.changes = append(m.changes, ch)
+	}
+	if rows, err = m.text(); err != nil {
+		t.Fatal(err)
+	}
+	return objects, MendedHead + rows, byHand
+}
+
+// everything is what the server has, a line for each object and row.
+func (n *node) everything(t *testing.T, schemas []string) (out []string) {
+	t.Helper()
+	objects, err := n.own.Objects(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, o := range objects {
+		out = append(out, o.String())
+		if o.Kind != "table" || !slices.Contains(schemas, o.Schema) {
+			continue
+		}
+		_, err := in(t.Context(), n.own, func(ss *session) (struct{}, error) {
+			defer ss.drop()
+			if err := ss.beginSnapshot(t.Context()); err != nil {
+				return struct{}{}, err
+			}
+			l, err := ss.layoutOf(t.Context(), watchdog.TableName{Schema: o.Schema, Table: o.Name}, watchdog.HashCRC)
+			if err != nil {
+				return struct{}{}, err
+			}
+			rows, err := ss.data(t.Context(), copyLimit, l, nil, nil)
+			out = append(out, fmt.Sprintf("%q %s %q", o, l.shape, rows))
+			return struct{}{}, err
+		})
+		if err != nil {
+			t.Fatalf("%q: %v", o, err)
+		}
+	}
+	return out
+}

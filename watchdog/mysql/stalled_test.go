@@ -1,0 +1,124 @@
+package mysql
+
+import (
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testtier"
+)
+
+// wire is a connection between two servers that can go dead without a word.
+type wire struct {
+	net.Listener
+	to   string
+	dead atomic.Bool // of connections made until now
+	open sync.WaitGroup
+}
+
+func wireTo(t *testing.T, port int) *wire {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := &wire{Listener: l, to: fmt.Sprintf("127.0.0.1:%d", port)}
+	out.open.Go(out.accept)
+	t.Cleanup(func() { _ = l.Close(); out.open.Wait() })
+	return out
+}
+
+func (l *wire) accept() {
+	for {
+		near, err := l.Accept()
+		if err != nil {
+			return
+		}
+		far, err := net.Dial("tcp", l.to)
+		if err != nil {
+			_ = near.Close()
+			continue
+		}
+		first := !l.dead.Load() // later ones get through
+		pass := func(to, from net.Conn) {
+			defer func() { _, _ = near.Close(), far.Close() }()
+			b := make([]byte, 1<<16)
+			for {
+				n, err := from.Read(b)
+				if err != nil {
+					return
+				}
+				if first && l.dead.Load() {
+					continue
+				}
+				if _, err := to.Write(b[:n]); err != nil {
+					return
+				}
+			}
+		}
+		l.open.Go(func() { pass(near, far) })
+		l.open.Go(func() { pass(far, near) })
+	}
+}
+
+// TestStalled: a receiver whose connection is dead runs, and says that nothing is amiss. What
+// the primary has tells otherwise, and connecting anew ends it.
+func TestStalled(t *testing.T) {
+	testtier.Integration(t)
+	for name, c := range map[string]struct {
+		pair  *pair
+		words *words
+		turn  string
+	}{
+		"MySQL":   {&lab.pair, &mysqlWords, "CHANGE REPLICATION SOURCE TO SOURCE_PORT=%d"},
+		"MariaDB": {mariaPair(t), &mariadbWords, "CHANGE MASTER TO MASTER_PORT=%d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := c.pair
+			p.healthy(t)
+			turn := func(port int) {
+				p.replica.must(t, c.words.stopReplica, fmt.Sprintf(c.turn, port), c.words.startReplica)
+			}
+			l := wireTo(t, p.source.port)
+			turn(l.Addr().(*net.TCPAddr).Port)
+			defer func() { turn(p.source.port); p.healthy(t) }()
+			p.healthy(t)
+
+			var m state.Memory
+			var s state.State
+			var d state.Diagnosis
+			look := func(after time.Duration) {
+				primary := p.source.own.Observe(t.Context())
+				in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, Stable: time.Second},
+					View: state.View{Self: "db2", Nodes: map[string]state.NodeView{
+						"db1": {Alive: true, Heard: true, Report: state.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
+						"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
+					}}}
+				s, m = state.Assess(m, in, time.Now().Add(after))
+				d = state.Diagnose("db2", s, nil)
+			}
+			look(0)
+			l.dead.Store(true)
+			p.source.must(t, "UPDATE t.a SET v=CONCAT(v, '+') WHERE id=1")
+			look(0)
+			if d.Class != state.ClassHealthy {
+				t.Errorf("at once: %s, %s", d.Class, d.Detail)
+			}
+			if look(31 * time.Second); d.Reason != state.Stalled || s.Turn.Cures[0] != state.RungRestart {
+				t.Fatalf("after half a minute: %s/%s, %s", d.Class, d.Reason, d.Detail)
+			}
+			if err := p.replica.own.RestartReplica(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			p.healthy(t)
+			until(t, "the lag to be gone after a new connection", func() bool { // MySQL names a transaction a moment longer than it takes
+				look(33 * time.Second)
+				return s.Lag.Behind == 0
+			})
+		})
+	}
+}

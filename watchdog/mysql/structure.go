@@ -1,0 +1,84 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"resilver/watchdog"
+)
+
+// structureLimit is for a server with several 100,000 tables.
+const structureLimit = 100 * time.Second
+
+// Structure reads what was made by SQL in user schemas, and how it is
+// defined. Needs the rights of Objects. It takes long where there are many
+// tables.
+// Not read, and so never compared: how views are defined, partitions, table options, and accounts.
+func (s *Server) Structure(ctx context.Context) (watchdog.Structure, error) {
+	const what = "read the schema definitions"
+	return in(ctx, s, func(ss *session) (watchdog.Structure, error) {
+		out := watchdog.Structure{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Defined: map[watchdog.Definition]string{}}
+		if err := ss.mustSeeAll(ctx, what); err != nil {
+			return out, err
+		}
+		rows, err := ss.queryWithin(ctx, structureLimit, what, "SELECT kind, db, tab, name, hash FROM ("+commonDefinitions+ss.version.words().definitions+
+			") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'")
+		if err != nil {
+			return out, err
+		}
+		columns, err := ss.queryWithin(ctx, structureLimit, what, columns)
+		if err != nil {
+			return out, err
+		}
+		for _, r := range columns {
+			out.Defined[watchdog.Definition{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
+		}
+		for _, r := range rows {
+			d := watchdog.Definition{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
+			out.Defined[d] = r.text("hash")
+		}
+		for d := range out.Defined { // columns do not say whose they are
+			if d.Kind == "view" || d.Kind == "sequence" {
+				delete(out.Defined, watchdog.Definition{Kind: "table", Schema: d.Schema, Name: d.Name})
+			}
+		}
+		id, err := ss.one(ctx, what, "SELECT @@GLOBAL.server_id AS id")
+		if err != nil {
+			return out, err
+		}
+		out.ServerID = uint32(id.unsigned("id"))
+		status, err := ss.queryBinlog(ctx, what, ss.version.logStatus())
+		if err != nil {
+			return out, err
+		}
+		for _, r := range status { // none without a binary log
+			out.Logged, out.Unlogged = schemasOf(r.text("Binlog_Do_DB")), schemasOf(r.text("Binlog_Ignore_DB"))
+		}
+		out.Executed, err = ss.version.executed(ctx, ss)
+		return out, errors.Join(err, columns.err(), rows.err(), id.err(), status.err())
+	})
+}
+
+func schemasOf(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+}
+
+// columns of a table count in their order. MySQL can give a replica's table a key
+// that the source's lacks (my_row_id, the first column): it counts as not there.
+const columns = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS tab,
+		CRC32(CONCAT_WS('|', COLUMN_NAME, DATA_TYPE, IS_NULLABLE, COALESCE(COLUMN_DEFAULT, '-'), CHARACTER_MAXIMUM_LENGTH,
+			NUMERIC_PRECISION, NUMERIC_SCALE, DATETIME_PRECISION, COLLATION_NAME, COLUMN_TYPE LIKE '%unsigned%',
+			IF(DATA_TYPE IN ('enum', 'set'), COLUMN_TYPE, ''), EXTRA LIKE '%auto_increment%', GENERATION_EXPRESSION)) AS hash
+	FROM information_schema.COLUMNS WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')
+		AND TABLE_SCHEMA NOT LIKE '#mysql50#%' AND NOT (COLUMN_NAME = 'my_row_id' AND EXTRA LIKE '%INVISIBLE%')
+	ORDER BY TABLE_SCHEMA, TABLE_NAME, ORDINAL_POSITION`
+
+// commonDefinitions are read alike from both engines, beside the columns.
+const commonDefinitions = `SELECT 'schema' AS kind, SCHEMA_NAME AS db, '' AS tab, '' AS name, '' AS hash FROM information_schema.SCHEMATA
+	UNION ALL SELECT IF(TABLE_TYPE = 'SEQUENCE', 'sequence', 'view'), TABLE_SCHEMA, '', TABLE_NAME, ''
+		FROM information_schema.TABLES WHERE TABLE_TYPE IN ('VIEW', 'SEQUENCE')
+	UNION ALL SELECT 'trigger', TRIGGER_SCHEMA, EVENT_OBJECT_TABLE, TRIGGER_NAME,
+		CRC32(CONCAT_WS('|', ACTION_TIMING, EVENT_MANIPULATION, ACTION_STATEMENT)) FROM information_schema.TRIGGERS `

@@ -1,0 +1,80 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// StuckCommits names a commit that has waited for an acknowledgement for longer than
+// a few seconds: a copy of this server would wait for it, without a word of its own.
+func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]string, error) {
+	if !obs.SemiSync.On {
+		return nil, nil
+	}
+	return in(ctx, s, func(ss *session) ([]string, error) {
+		rows, err := ss.query(ctx, "look for waiting commits", ss.version.words().stuckCommit, int(lasting.Seconds()))
+		if err != nil || len(rows) == 0 {
+			return nil, err
+		}
+		r := rows[0]
+		text := fmt.Sprintf("the commit of session %d (%s) has waited %s for a semi-sync acknowledgement and would block a clone; connect a semi-sync replica, or turn semi-sync off on the donor",
+			r.unsigned("id"), r.text("user"), time.Duration(r.int("seconds"))*time.Second)
+		return []string{text}, rows.err()
+	})
+}
+
+// ErrCommitsWait means that an action was refused because commits are waiting for a replica.
+var ErrCommitsWait = errors.New("commits are waiting for a semi-sync acknowledgement")
+
+// ackState is the live state of semi-sync on a source.
+type ackState struct {
+	active       bool // commits wait for a replica: semi-sync is enabled and has not timed out
+	waiting      int  // sessions that wait now
+	acknowledged int  // commits so far
+}
+
+func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
+	rows, err := ss.query(ctx, "read semi-sync status", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%'`)
+	for _, r := range rows {
+		switch todaysName(r.text("Variable_name")) {
+		case sourceSide + "status":
+			a.active = isYes(r.text("Value"))
+		case sourceSide + "wait_sessions":
+			a.waiting = r.int("Value")
+		case sourceSide + "yes_tx":
+			a.acknowledged = r.int("Value")
+		}
+	}
+	return a, errors.Join(err, rows.err())
+}
+
+// stallLimit is how long commits may wait without any acknowledgement before they count as stalled.
+const stallLimit = 500 * time.Millisecond
+
+// commitsFlow returns ErrCommitsWait if commits wait and none is acknowledged within stallLimit.
+func (ss *session) commitsFlow(ctx context.Context) error {
+	first, err := ss.ackState(ctx)
+	for now, began := first, time.Now(); err == nil && now.waiting > 0 && now.acknowledged == first.acknowledged; now, err = ss.ackState(ctx) {
+		if time.Since(began) > stallLimit {
+			return ErrCommitsWait
+		}
+		time.Sleep(stallLimit / 50)
+	}
+	return err
+}
+
+// queryBinlog runs a statement that takes the binary log's mutex, such as SHOW BINARY LOGS. MariaDB
+// holds that mutex while commits queue behind one that waits for an ACK. The statement then cannot be
+// killed and would occupy one of the few sessions, so it is not sent while commits are stalled.
+func (ss *session) queryBinlog(ctx context.Context, what, text string) (answer, error) {
+	if ss.version.flavor == flavorMariaDB {
+		if err := ss.commitsFlow(ctx); err != nil {
+			return nil, named(what, err)
+		}
+	}
+	return ss.query(ctx, what, text)
+}

@@ -1,0 +1,106 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/watchdog"
+)
+
+// onlyAtOnce is how many rows are read at a time of those that may be here alone.
+const onlyAtOnce = 1000
+
+// OnlyHere hands write the rows of ranges whose keys the primary's answer does not have, as
+// statements that give them to it, a few at a time. Nothing is changed.
+func (s *Server) OnlyHere(ctx context.Context, there []watchdog.Chunk, write func(rows int, text string) error) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.drop() // with its snapshot
+	if err := ss.beginSnapshot(ctx); err != nil {
+		return err
+	}
+	var l *layout
+	for _, c := range there {
+		if l, err = ss.layoutAfter(ctx, l, c.TableName, c.Hash); err != nil {
+			return err
+		}
+		if l.shape != c.Shape {
+			return fmt.Errorf("%s has different columns on the primary", c.TableName)
+		}
+		if err := ss.onlyIn(ctx, l, c, write); err != nil {
+			return fmt.Errorf("read the extra rows of %s: %w", c.TableName, err)
+		}
+	}
+	return nil
+}
+
+// LastKey is that of the last row of a table, nil where it has none.
+func (s *Server) LastKey(ctx context.Context, t watchdog.TableName) (watchdog.Key, error) {
+	return in(ctx, s, func(ss *session) (watchdog.Key, error) {
+		l, err := ss.layoutOf(ctx, t, watchdog.HashCRC)
+		if err == nil {
+			err = l.writable()
+		}
+		if err != nil {
+			return nil, err
+		}
+		rows, err := ss.query(ctx, "find the last row of "+l.String(),
+			"SELECT "+l.keys()+l.from()+" ORDER BY "+l.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
+		if err != nil || len(rows) == 0 {
+			return nil, err
+		}
+		return l.keyOf(rows[0])
+	})
+}
+
+// onlyIn goes along a range by the replica's own keys.
+func (ss *session) onlyIn(ctx context.Context, l *layout, c watchdog.Chunk, write func(int, string) error) error {
+	there := map[string]bool{}
+	for _, row := range c.Data {
+		there[fmt.Sprintf("%q", l.keyFrom(row))] = true
+	}
+	paged := *l
+	paged.rows = min(l.rows, onlyAtOnce)
+	for after, last := c.After, false; !last; {
+		upto, err := ss.nth(ctx, &paged, after, c.Upto)
+		if err != nil {
+			return err
+		}
+		if last = upto == nil; last {
+			upto = c.Upto
+		}
+		rows, err := ss.data(ctx, copyLimit, l, after, upto)
+		if errors.Is(err, watchdog.ErrTooLarge) && paged.rows > 1 {
+			paged.rows, last = (paged.rows+9)/10, false
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var text strings.Builder
+		n := 0
+		for _, row := range rows {
+			if there[fmt.Sprintf("%q", l.keyFrom(row))] {
+				continue
+			}
+			one, err := l.gives(row)
+			if err != nil {
+				return err
+			}
+			text.WriteString(one)
+			n++
+		}
+		if n > 0 {
+			if err := write(n, text.String()); err != nil {
+				return err
+			}
+		}
+		after = upto
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"resilver/watchdog"
+)
+
+// Trace says how the rows of tables are found again later, under whatever name.
+func (s *Server) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
+	return in(ctx, s, func(ss *session) ([]watchdog.Traced, error) {
+		ids, err := ss.tableIDs(ctx, 0)
+		if err != nil {
+			return nil, err
+		}
+		newest := uint64(0)
+		for i, is := range ids {
+			if is.building { // it takes the place of its table when that statement ends
+				break
+			}
+			newest = ids[i].id
+		}
+		out := make([]watchdog.Traced, len(tables))
+		for i, t := range tables {
+			out[i] = watchdog.Traced{TableName: t, Newest: newest}
+			for _, is := range ids {
+				if !is.building && is.name == fileName(t) {
+					out[i].IDs = append(out[i].IDs, is.id)
+				}
+			}
+		}
+		return out, nil
+	})
+}
+
+// Find says which tables have the rows now that others had. Where some are not found any more,
+// because their table was rebuilt, partitioned otherwise or dropped, they may be in one of that
+// name, or in any made since, which are newer.
+func (s *Server) Find(ctx context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, err error) {
+	err = s.with(ctx, func(ss *session) error {
+		rows, err := ss.queryWithin(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`)
+		if err != nil {
+			return err
+		}
+		named := map[string][]watchdog.TableName{}
+		for _, r := range rows {
+			t := watchdog.TableName{Schema: r.text("db"), Table: r.text("name")}
+			named[fileName(t)] = append(named[fileName(t)], t)
+		}
+		from := uint64(1) << 63
+		for _, t := range traced {
+			from = slices.Min(append([]uint64{from, t.Newest + 1}, t.IDs...))
+		}
+		ids, err := ss.tableIDs(ctx, from)
+		if err != nil {
+			return err
+		}
+		for _, t := range traced {
+			left := len(t.IDs)
+			for _, is := range ids {
+				if slices.Contains(t.IDs, is.id) {
+					found, left = append(found, named[is.name]...), left-1
+				}
+			}
+			if left == 0 && len(t.IDs) > 0 {
+				continue
+			}
+			same := named[fileName(t.TableName)]
+			if found = append(found, same...); len(t.IDs) == 0 && len(same) > 0 { // an older release has noted it
+				continue
+			}
+			for _, is := range ids {
+				if is.id > t.Newest {
+					newer = append(newer, named[is.name]...)
+				}
+			}
+		}
+		return rows.err()
+	})
+	found = sorted(found)
+	newer = slices.DeleteFunc(sorted(newer), func(t watchdog.TableName) bool { return slices.Contains(found, t) })
+	return found, newer, err
+}
+
+func sorted(tables []watchdog.TableName) []watchdog.TableName {
+	slices.SortFunc(tables, func(a, b watchdog.TableName) int { return strings.Compare(a.String(), b.String()) })
+	return slices.Compact(tables)
+}
+
+// tableID is what InnoDB knows a table by, or a partition.
+type tableID struct {
+	id       uint64
+	name     string // as fileName has it
+	building bool   // by a statement that has not ended
+}
+
+// tableIDs lists those from one id on, the oldest first.
+func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error) {
+	rows, err := ss.queryWithin(ctx, slowLimit, "read the ids of tables", fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.words().tableIDs, from))
+	if err != nil {
+		return nil, err
+	}
+	out := make([]tableID, 0, len(rows))
+	for _, r := range rows {
+		whole, _, _ := strings.Cut(r.text("name"), "#") // of a partition
+		out = append(out, tableID{r.unsigned("id"), encoded.ReplaceAllStringFunc(whole, func(code string) string {
+			if len(code) == 5 && code < "@0080" {
+				return code
+			}
+			return "?"
+		}), strings.HasSuffix(whole, "/")})
+	}
+	return out, rows.err()
+}
+
+// encoded is a character in a file's name: by its number, or by the server's own table of letters.
+var encoded = regexp.MustCompile("@([0-9a-f]{4}|..)")
+
+// fileName is how InnoDB names a table: as its files are, but for the letters beyond ASCII, which
+// are all alike here.
+func fileName(t watchdog.TableName) string {
+	var b strings.Builder
+	for i, part := range []string{t.Schema, t.Table} {
+		if i > 0 {
+			b.WriteByte('/')
+		}
+		for _, c := range part {
+			switch {
+			case c >= 0x80:
+				b.WriteByte('?')
+			case c == '_', '0' <= c && c <= '9', 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z':
+				b.WriteRune(c)
+			default:
+				fmt.Fprintf(&b, "@%04x", c)
+			}
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,99 @@
+package mysql
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/sys/testtier"
+)
+
+func TestTrace(t *testing.T) {
+	testtier.Integration(t)
+	traces(t, &lab.pair)
+}
+
+func TestMariaDBTrace(t *testing.T) { traces(t, mariaPair(t)) }
+
+// traces: rows are found wherever statements have put them, and where that cannot be told, every
+// table is named that may have them.
+func traces(t *testing.T, p *pair) {
+	server, _ := repairer(t, p)
+	for _, c := range []struct{ statements, want string }{
+		{"", "cmp.o"},
+		{"RENAME TABLE cmp.o TO cmp.old", "cmp.old"},
+		{"RENAME TABLE cmp.o TO cmp.old; CREATE TABLE cmp.o LIKE cmp.old", "cmp.old"},
+		{"RENAME TABLE cmp.o TO `cmp-ä`.`o €.1/2#p`", "cmp-ä.o €.1/2#p"},
+		{"ALTER TABLE cmp.o FORCE", "cmp.o"},
+		{"RENAME TABLE cmp.o TO cmp.old; ALTER TABLE cmp.old FORCE; CREATE TABLE cmp.o LIKE cmp.old", "cmp.o cmp.old"},
+		{"ALTER TABLE cmp.parts EXCHANGE PARTITION p0 WITH TABLE cmp.o", "cmp.parts"},
+		{"CREATE TABLE cmp.o2 LIKE cmp.o; INSERT INTO cmp.o2 SELECT * FROM cmp.o; RENAME TABLE cmp.o TO cmp.o1, cmp.o2 TO cmp.o; DROP TABLE cmp.o1", "cmp.o"},
+		{"DROP TABLE cmp.o", ""},
+	} {
+		p.source.must(t, "DROP DATABASE IF EXISTS cmp", "DROP DATABASE IF EXISTS `cmp-ä`", "CREATE DATABASE cmp", "CREATE DATABASE `cmp-ä`",
+			"CREATE TABLE cmp.o (id INT PRIMARY KEY)", "CREATE TABLE cmp.oo (id INT PRIMARY KEY)",
+			"CREATE TABLE cmp.parts (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (10), PARTITION p1 VALUES LESS THAN (20))")
+		traced, err := server.Trace(t.Context(), []watchdog.TableName{{Schema: "cmp", Table: "o"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, text := range strings.Split(c.statements, "; ") {
+			if text != "" {
+				p.source.must(t, text)
+			}
+		}
+		found, newer, err := server.Find(t.Context(), traced)
+		var names []string
+		for _, n := range append(found, newer...) {
+			names = append(names, n.String())
+		}
+		if got := strings.Join(names, " "); err != nil || got != c.want {
+			t.Errorf("%s: %q, want %q; %v", c.statements, got, c.want, err)
+		}
+	}
+	parts := watchdog.TableName{Schema: "cmp", Table: "parts"}
+	traced, err := server.Trace(t.Context(), []watchdog.TableName{parts})
+	if err != nil || len(traced[0].IDs) != 2 {
+		t.Fatalf("%+v, %v", traced, err)
+	}
+	p.source.must(t, "CREATE TABLE cmp.new (id INT PRIMARY KEY)", "ALTER TABLE cmp.parts EXCHANGE PARTITION p1 WITH TABLE cmp.oo")
+	if found, _, err := server.Find(t.Context(), traced); err != nil || !slices.Equal(found, []watchdog.TableName{{Schema: "cmp", Table: "oo"}, parts}) {
+		t.Errorf("%v, %v", found, err)
+	}
+	whileBuilt(t, p, server)
+}
+
+// whileBuilt: a table that is just being rebuilt is found under the id that it gets.
+func whileBuilt(t *testing.T, p *pair, server *Server) {
+	p.source.must(t, "CREATE TABLE cmp.big (id INT AUTO_INCREMENT PRIMARY KEY, v INT)", "INSERT INTO cmp.big (v) VALUES (1), (2), (3), (4), (5), (6), (7), (8)")
+	for range 11 {
+		p.source.must(t, "INSERT INTO cmp.big (v) SELECT v FROM cmp.big")
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := p.source.root.ExecContext(t.Context(), "ALTER TABLE cmp.big ADD COLUMN w CHAR(200) NOT NULL DEFAULT 'x', ADD KEY (w, v), ADD KEY (v, w), FORCE, ALGORITHM = INPLACE, LOCK = NONE")
+		done <- err
+	}()
+	var all []watchdog.Traced
+	for ended := false; !ended; {
+		traced, err := server.Trace(t.Context(), []watchdog.TableName{{Schema: "cmp", Table: "big"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, traced...)
+		select {
+		case err := <-done:
+			if ended = true; err != nil {
+				t.Fatal(err)
+			}
+		default:
+		}
+	}
+	for i, traced := range all {
+		if found, newer, err := server.Find(t.Context(), []watchdog.Traced{traced}); err != nil || !slices.Contains(append(found, newer...), traced.TableName) {
+			t.Fatalf("look %d of %d: %+v is not found: %v, %v, %v", i+1, len(all), traced, found, newer, err)
+		}
+	}
+	t.Logf("looked %d times", len(all))
+}

@@ -1,0 +1,127 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Deadlines of statements that are known to be slow. STOP REPLICA was seen
+// to take 60.7 s where half a transaction is in the relay log.
+const (
+	slowLimit  = 30 * time.Second
+	stopLimit  = 90 * time.Second
+	closeLimit = 10 * time.Second // of each statement that closes or opens
+)
+
+// StartReplica starts both threads of all channels; that they started says
+// nothing of whether they keep running. Started already is fine.
+func (s *Server) StartReplica(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startReplica)
+	})
+}
+
+// StartApplier starts the appliers of all channels of a replica, and then the receivers:
+// MariaDB throws relay logs away where it starts both.
+func (s *Server) StartApplier(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		if err := ss.mustBeReplica(ctx); err != nil {
+			return err
+		}
+		start := ss.version.words().startReplica
+		return ss.run(ctx, slowLimit, statement{what: "start the SQL thread", text: start + " SQL_THREAD"}, statement{what: "start the I/O thread", text: start + " IO_THREAD"})
+	})
+}
+
+// Reconnect has the receivers of all channels connect to their sources anew, and at
+// once: they may have given up, or wait for their next retry.
+func (s *Server) Reconnect(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		words := ss.version.words()
+		if err := ss.exec(ctx, slowLimit, "stop the I/O thread", words.stopReplica+" IO_THREAD"); err != nil {
+			return err
+		}
+		return ss.exec(ctx, slowLimit, "start the I/O thread", words.startReplica+" IO_THREAD")
+	})
+}
+
+// RestartReplica has the receiver stop, and starts both threads of all channels. An
+// applier that runs is well, and to stop it may take a minute.
+func (s *Server) RestartReplica(ctx context.Context) error {
+	return s.again(ctx, " IO_THREAD", func(context.Context, *session) error { return nil })
+}
+
+// Refetch throws the relay logs of a channel away and has what is not applied sent
+// anew. What only they hold is lost: covered says, once nothing more arrives, that the
+// source has it, or why not. Replication goes on in either case.
+func (s *Server) Refetch(ctx context.Context, channel string, covered func(context.Context) error) error {
+	return s.again(ctx, "", func(ctx context.Context, ss *session) error {
+		if err := covered(ctx); err != nil {
+			return err
+		}
+		return ss.discardRelayLogs(ctx, channel)
+	})
+}
+
+// discardRelayLogs keeps the channel's delay, which MySQL forgets with its relay logs.
+func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
+	words := ss.version.words()
+	rows, err := ss.status(ctx)
+	if err != nil {
+		return err
+	}
+	if err := ss.exec(ctx, slowLimit, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.delayAgain == "" {
+		return err
+	}
+	for _, r := range rows {
+		if src := sourceStatus(r); src.Channel == channel && src.Delay > 0 {
+			return ss.exec(ctx, slowLimit, "restore the replication delay", words.delayAgain, int(src.Delay/time.Second), channel)
+		}
+	}
+	return nil
+}
+
+// errPromoted: a server that is promoted has its replication stopped on purpose.
+var errPromoted = errors.New("mysqld was made writable in the meantime, so resilver leaves replication stopped")
+
+// again stops threads that run, and starts both after what comes between. It does not
+// end half-way with ctx: the threads would look as if an operator had stopped them.
+func (s *Server) again(ctx context.Context, threads string, between func(context.Context, *session) error) error {
+	ctx = context.WithoutCancel(ctx)
+	return s.with(ctx, func(ss *session) error {
+		words := ss.version.words()
+		rows, err := ss.status(ctx)
+		if err != nil {
+			return err
+		}
+		// A STOP that stops nothing would count as an operator's; see Observation.StartsReplica.
+		if slices.ContainsFunc(rows, func(r *row) bool { src := sourceStatus(r); return !src.Halted() }) {
+			if err := ss.exec(ctx, stopLimit, "stop replica", words.stopReplica+threads); err != nil {
+				return err
+			}
+		}
+		failed := between(ctx, ss)
+		if err := ss.mustBeReplica(ctx); err != nil {
+			return errors.Join(failed, err)
+		}
+		return errors.Join(failed, ss.exec(ctx, slowLimit, "start replica", words.startReplica))
+	})
+}
+
+// Forgives is the setting by which this server's applier skips what it cannot
+// apply, empty where there is none. Its data may lack rows then, without an error.
+func (s *Server) Forgives(ctx context.Context) (string, error) {
+	return in(ctx, s, func(ss *session) (string, error) {
+		rows, err := ss.query(ctx, "read which errors the SQL thread ignores", `SHOW GLOBAL VARIABLES WHERE
+			Variable_name IN ('replica_skip_errors', 'slave_skip_errors') AND Value NOT IN ('', 'OFF') OR
+			Variable_name IN ('replica_exec_mode', 'slave_exec_mode') AND Value = 'IDEMPOTENT'`)
+		if err != nil || len(rows) == 0 {
+			return "", err
+		}
+		name, value := rows[0].text("Variable_name"), rows[0].text("Value")
+		return fmt.Sprintf("%s=%s", name, value), rows[0].err()
+	})
+}

@@ -1,0 +1,46 @@
+package mysql
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"resilver/watchdog"
+	"resilver/watchdog/sys/testtier"
+)
+
+// TestZonedIndex: rows are not written where an index depends on the session's time zone.
+func TestZonedIndex(t *testing.T) {
+	testtier.Integration(t)
+	zonedIndex(t, &lab.pair)
+}
+
+func TestMariaDBZonedIndex(t *testing.T) { zonedIndex(t, mariaPair(t)) }
+
+func zonedIndex(t *testing.T, p *pair) {
+	_, replica := repairer(t, p)
+	p.source.must(t, "CREATE DATABASE cmp")
+	for definition, want := range map[string]bool{
+		"d DATE AS (DATE(ts)) VIRTUAL, KEY (d)":                            true,
+		"d DATE AS (FROM_UNIXTIME(n)) VIRTUAL, KEY (d)":                    true,
+		"d INT, KEY x (d, (DATE(ts)))":                                     true,
+		"e DATE AS (DATE(ts)) VIRTUAL, d INT AS (DAY(e)) VIRTUAL, KEY (d)": true,
+		"d DATE AS (DATE(ts)) VIRTUAL":                                     false,
+		"d DATE AS (DATE(ts)) STORED, KEY (d)":                             false, // what is stored is compared
+		"d DATE AS (DATE(at)) VIRTUAL, KEY (d), KEY (ts)":                  false,
+		"d INT, KEY x (d, (n + 1))":                                        false,
+	} {
+		if p.replica.maria && (strings.Contains(definition, ", (") || strings.Contains(definition, "FROM_UNIXTIME")) {
+			continue // it has no such indexes
+		}
+		p.source.must(t, "DROP TABLE IF EXISTS cmp.z", "CREATE TABLE cmp.z (id INT PRIMARY KEY, ts TIMESTAMP(3) NULL, at DATETIME, n INT, "+definition+")")
+		p.healthy(t)
+		err := replica.with(t.Context(), func(ss *session) error {
+			l, err := ss.layoutOf(t.Context(), watchdog.TableName{Schema: "cmp", Table: "z"}, watchdog.HashCRC)
+			return errors.Join(err, ss.mustTakeSQL(t.Context(), l))
+		})
+		if is := err != nil && strings.Contains(err.Error(), "time zone"); is != want || err != nil && !is {
+			t.Errorf("%s: %v", definition, err)
+		}
+	}
+}

@@ -1,0 +1,287 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/state"
+)
+
+// followPause is how often a replica on its way to a position is looked at, once it has
+// taken so long: a single transaction takes a few milliseconds.
+const followPause = 50 * time.Millisecond
+
+// PrepareToFollow configures a private server to replicate as c says, and starts
+// nothing.
+func (s *Server) PrepareToFollow(ctx context.Context, c SourceConfig) error {
+	_, err := inPrivate(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) { return struct{}{}, ss.configure(ctx, c) })
+	return err
+}
+
+// FollowTo has a private server replicate exactly to a position of its source,
+// a set that it has executed a part of, and returns once it stands there. It
+// gives up after stall without progress, with ErrStalled; a server that does not
+// answer for a while makes none, and is asked again. An error of the applier is
+// an *ApplierError.
+func (s *Server) FollowTo(ctx context.Context, channel, position string, stall time.Duration) error {
+	f := following{s: s, channel: channel, position: position}
+	return f.run(ctx, stall)
+}
+
+// ApplyTo is FollowTo for a live replica, whose applier it stops first: that stands
+// there afterwards, or somewhere else with ErrPosition.
+func (s *Server) ApplyTo(ctx context.Context, channel, position string, stall time.Duration) error {
+	f := following{s: s, channel: channel, position: position, live: true}
+	return f.run(ctx, stall)
+}
+
+func (f *following) run(ctx context.Context, stall time.Duration) error {
+	defer f.leave()
+	last, at, pause := "", time.Now(), followPause/25
+	for {
+		there, seen, err := f.look(ctx)
+		switch {
+		case errors.Is(err, ErrHung), errors.Is(err, ErrDown):
+			f.leave()
+			f.sent = f.sent && !(f.live && errors.Is(err, ErrDown)) // it starts without a position to stop at
+			seen = err.Error()
+		case f.live && errors.Is(err, ErrPosition): // else it would stop later on, by itself
+			return errors.Join(err, f.halt(ctx))
+		case err != nil || there:
+			return err
+		case quote.News(&last, seen):
+			at = time.Now()
+		}
+		if time.Since(at) > stall {
+			return fmt.Errorf("replicate to a position: %w within %s: %s", ErrStalled, stall, seen)
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(pause):
+			pause = min(2*pause, followPause)
+		}
+	}
+}
+
+// following is a server on its way to a position.
+type following struct {
+	s                 *Server
+	channel, position string
+	live              bool
+	ss                *session // nil: to be opened anew
+	sent              bool     // on its way
+}
+
+// look says whether the server stands at its position, and where it was seen
+// otherwise. It is sent there first.
+func (f *following) look(ctx context.Context) (there bool, seen string, err error) {
+	if f.ss == nil {
+		if f.ss, err = f.s.session(ctx); err != nil {
+			return false, "", err
+		}
+	}
+	d := f.ss.version
+	if !f.sent {
+		if there, err = f.send(ctx); err != nil || there {
+			return there, "", err
+		}
+	}
+	stopped, seen, err := f.ss.progress(ctx)
+	if err == nil && !stopped && f.live { // it may run on for ever, as after a restart, or by an operator's START
+		var escaped bool
+		if escaped, err = d.escaped(ctx, f.ss, f.position); escaped {
+			err = ErrPosition
+		}
+	}
+	if err != nil || !stopped {
+		return false, seen, err
+	}
+	if there, err = d.atPosition(ctx, f.ss, f.position); err == nil && !there {
+		err = ErrPosition
+	}
+	return there, seen, err
+}
+
+// send starts the threads, where the server does not stand there already. To start a
+// private server's twice does nothing.
+func (f *following) send(ctx context.Context) (there bool, err error) {
+	d := f.ss.version
+	if f.live {
+		err = f.halt(ctx)
+	} else {
+		err = f.ss.mustBePrivate(ctx)
+	}
+	if err != nil {
+		return false, fmt.Errorf("replicate to a position: %w", err)
+	}
+	if err := d.wholeSet(f.position); err != nil || f.position == "" {
+		return false, errors.Join(fmt.Errorf("replicate to a position: %q is not a valid position", f.position), err)
+	}
+	if there, err = d.atPosition(ctx, f.ss, f.position); err != nil || there {
+		return there, err
+	}
+	err = f.ss.run(ctx, slowLimit, d.follow(f.channel, f.position)...)
+	if errno(err) == 1254 { // ER_SLAVE_WAS_RUNNING, an error on MariaDB alone
+		err = nil
+	}
+	f.sent = err == nil
+	return false, err
+}
+
+// halt stops a live replica, where it is still one.
+func (f *following) halt(ctx context.Context) error {
+	if err := f.ss.mustBeReplica(ctx); err != nil {
+		return err
+	}
+	return f.ss.run(ctx, stopLimit, f.ss.version.halt(f.channel))
+}
+
+// mustBeReplica refuses a server that was promoted.
+func (ss *session) mustBeReplica(ctx context.Context) error {
+	r, err := ss.one(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
+	if err == nil {
+		err = r.err()
+	}
+	if err == nil && !r.readOnly("read_only") {
+		err = errPromoted
+	}
+	return err
+}
+
+// leave lets go of the session. One that is lost is closed elsewhere.
+func (f *following) leave() {
+	if f.ss != nil {
+		f.ss.close()
+	}
+	f.ss = nil
+}
+
+// ErrStalled means that a server on its way to a position made no progress.
+var ErrStalled = errors.New("no progress")
+
+// ErrPosition means that a server that was to stop at a position did not.
+var ErrPosition = errors.New("the server did not stop exactly at the requested replication position")
+
+// ApplierError is what kept a server from following its source.
+type ApplierError struct{ Reason string }
+
+func (e *ApplierError) Error() string {
+	return "the server cannot replicate from the primary: " + e.Reason
+}
+
+// progress says whether the applier has stopped, or else how far it is.
+func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err error) {
+	var obs state.Observation
+	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
+		return false, "", err
+	}
+	if len(obs.Sources) != 1 {
+		return false, "", fmt.Errorf("replicate to a position: %d channels", len(obs.Sources))
+	}
+	executed, err := ss.version.executed(ctx, ss)
+	if err != nil {
+		return false, "", err
+	}
+	src := obs.Sources[0]
+	stopped = src.Applier.Running == state.ThreadStopped
+	if src.Applier.Errno != 0 && stopped { // before, it is on its way to stop
+		return false, "", &ApplierError{fmt.Sprintf("error %d: %s", src.Applier.Errno, src.Applier.Message)}
+	}
+	if src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0 {
+		seen = fmt.Sprintf("I/O thread: error %d: %s", src.Receiver.Errno, src.Receiver.Message)
+	} else {
+		seen = src.Retrieved + " " + executed
+	}
+	return stopped, seen, nil
+}
+
+// follow starts the receiver once, and lets it run ahead.
+// MySQL 8.0 applies by a single thread under UNTIL SQL_AFTER_GTIDS, which takes longer behind a busy source.
+func (d mySQL) follow(channel, position string) []statement {
+	return []statement{
+		{"start the I/O thread", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},
+		{"start the SQL thread", "START REPLICA SQL_THREAD UNTIL SQL_AFTER_GTIDS = ? FOR CHANNEL ?", []any{position, channel}},
+	}
+}
+
+// halt is for a receiver that runs on.
+func (mySQL) halt(channel string) statement {
+	return statement{"stop the SQL thread", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
+}
+
+// atPosition leaves out what the server has committed by itself, which its source does not send.
+func (d mySQL) atPosition(ctx context.Context, ss *session, position string) (bool, error) {
+	executed, err := d.executed(ctx, ss)
+	if err != nil {
+		return false, err
+	}
+	there, err := ss.subset(ctx, position, executed)
+	if err != nil || !there {
+		return false, err
+	}
+	escaped, err := d.escaped(ctx, ss, position)
+	return !escaped, err
+}
+
+func (d mySQL) escaped(ctx context.Context, ss *session, position string) (bool, error) {
+	executed, err := d.executed(ctx, ss)
+	if err != nil {
+		return false, err
+	}
+	self, err := ss.one(ctx, "read server_uuid", "SELECT @@GLOBAL.server_uuid AS answer")
+	if err != nil {
+		return false, err
+	}
+	sent := slices.DeleteFunc(strings.Split(executed, ","), func(of string) bool { return strings.HasPrefix(of, self.text("answer")+":") })
+	within, err := ss.subset(ctx, strings.Join(sent, ","), position)
+	return !within, errors.Join(err, self.err())
+}
+
+// follow: the source stops sending at the position, so both threads are
+// started each time.
+func (mariaDB) follow(channel, position string) []statement {
+	return []statement{{"start replica", "START SLAVE ? UNTIL master_gtid_pos = ?", []any{channel, position}}}
+}
+
+func (mariaDB) halt(channel string) statement {
+	return statement{"stop replica", "STOP SLAVE ?", []any{channel}}
+}
+
+// atPosition: in each domain of the position gtid_slave_pos is there. A domain
+// that the source has no log of is not written to any more.
+func (mariaDB) atPosition(ctx context.Context, ss *session, position string) (bool, error) {
+	want, err := parseGTIDs(position)
+	if err != nil {
+		return false, err
+	}
+	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+	if err != nil {
+		return false, err
+	}
+	return r.set("answer").at(want), r.err()
+}
+
+func (mariaDB) escaped(ctx context.Context, ss *session, position string) (bool, error) {
+	want, err := parseGTIDs(position)
+	if err != nil {
+		return false, err
+	}
+	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+	if err != nil {
+		return false, err
+	}
+	have := r.set("answer")
+	for w := range want {
+		upto, _ := want.until(w.domain)
+		if n, _ := have.until(w.domain); n > upto {
+			return true, r.err()
+		}
+	}
+	return false, r.err()
+}

@@ -1,0 +1,224 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"resilver/watchdog"
+	"resilver/watchdog/mysql/rowlog"
+)
+
+// Changed is a table whose rows were changed, and what a log has of that.
+type Changed struct {
+	watchdog.TableName
+	Lacks    []int // columns that some of the rows there do not have
+	Cascades bool  // what foreign keys have changed with them is there, too
+}
+
+// Add takes one of the changes in.
+func (t *Changed) Add(c rowlog.Change) {
+	t.Cascades = t.Cascades && c.Table().Cascades
+	for _, i := range []*rowlog.Image{c.Before, c.After} {
+		if i == nil {
+			continue
+		}
+		for _, n := range i.Lacks() {
+			if !slices.Contains(t.Lacks, n) {
+				t.Lacks = append(t.Lacks, n)
+			}
+		}
+	}
+}
+
+// MayUndo says in words why changes of these tables' rows cannot be taken back by what a log
+// has of them; empty: they can. Foreign keys may have changed rows of schemas that
+// binlog_ignore_db, or binlog_do_db, keeps out of it.
+func (s *Server) MayUndo(ctx context.Context, tables []Changed) (string, error) {
+	return in(ctx, s, func(ss *session) (string, error) {
+		if len(tables) == 0 {
+			return "", nil
+		}
+		if why, err := ss.mayNotWrite(ctx); why != "" || err != nil {
+			return why, err
+		}
+		if ss.version.flavor == flavorMariaDB { // also of one phase, and in the log, where it has died right behind them
+			rows, err := ss.query(ctx, "list prepared transactions", "XA RECOVER")
+			if err != nil || len(rows) > 0 {
+				return "prepared transactions hold row locks: XA RECOVER lists them", err
+			}
+		}
+		for _, t := range tables {
+			n, err := ss.scalar(ctx, "read the engine of a table", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
+				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'`, t.Schema, t.Table)
+			if err != nil || n == "0" {
+				return t.String() + " is not an InnoDB table", err
+			}
+			n, err = ss.scalar(ctx, "read the foreign keys that reference a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+				WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
+				AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
+				AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, t.Schema, t.Table, t.Cascades)
+			if err != nil || n != "0" {
+				return "a foreign key cascades changes from " + t.String() + " to other rows, which the binary log may not record", err
+			}
+			if lacks, err := ss.lacks(ctx, t); lacks || err != nil {
+				return "the binary log lacks full row images for " + t.String() + " (binlog_row_image)", err
+			}
+			if why, err := ss.logChangesMore(ctx, t.TableName); why != "" || err != nil {
+				return why, err
+			}
+		}
+		return "", nil
+	})
+}
+
+// lacks says that a log does not have a column that is not made from others. MariaDB leaves those
+// out, and hidden ones, which come last.
+func (ss *session) lacks(ctx context.Context, t Changed) (bool, error) {
+	if len(t.Lacks) == 0 {
+		return false, nil
+	}
+	if err := ss.showKeys(ctx, watchdog.HashCRC); err != nil {
+		return false, err
+	}
+	rows, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS
+		WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.Schema, t.Table)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(t.Lacks, func(n int) bool { return n < len(rows) && !rows[n].yes("made") }), rows.err()
+}
+
+// errOnlyTried ends a transaction that is not to last.
+var errOnlyTried = errors.New("dry run")
+
+// ErrUnsure means that it cannot be told whether changes were taken back already.
+var ErrUnsure = errors.New("cannot tell whether the changes were already rolled back")
+
+// Undo takes changes back that this server has made, the last first, in one transaction that
+// is in no binary log; log is one of its files. The server is closed, and has executed just
+// that. again says that this may have been done before: then nothing changes any more.
+func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlog.Change, again bool) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	if again {
+		if err := s.tellsRows(ctx, changes); err != nil {
+			return err
+		}
+	}
+	format, err := rowlog.Format(log)
+	if err != nil {
+		return err
+	}
+	err = s.change(ctx, format, executed, rowlog.Inverse(changes), nil)
+	if !slices.Contains(rowErrors, int(errno(err))) {
+		return named("roll back changes", err)
+	}
+	// A row is not as the last change has left it: where all of them can be made anew, they
+	// are taken back already.
+	anew := s.change(ctx, format, executed, changes, errOnlyTried)
+	if errors.Is(anew, errOnlyTried) {
+		return nil
+	}
+	return fmt.Errorf("roll back changes: %w", errors.Join(err, anew))
+}
+
+// tellsRows refuses rows of a table that has no primary key: taken back twice, others of the
+// same values would change.
+func (s *Server) tellsRows(ctx context.Context, changes []rowlog.Change) error {
+	seen := map[watchdog.TableName]bool{}
+	return s.with(ctx, func(ss *session) error {
+		for _, c := range changes {
+			t := tableOf(c)
+			if seen[t] {
+				continue
+			}
+			seen[t] = true
+			n, err := ss.scalar(ctx, "read the primary key of a table", `SELECT COUNT(*) AS answer FROM information_schema.STATISTICS
+				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND INDEX_NAME = 'PRIMARY'`, t.Schema, t.Table)
+			if err == nil && n == "0" {
+				err = fmt.Errorf("%w: %s has no primary key", ErrUnsure, t)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// change writes changes as a log has them. An end that is an error rolls them back.
+func (s *Server) change(ctx context.Context, format, executed string, changes []rowlog.Change, end error) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.drop() // with its settings, and what it has not committed
+	return ss.unlogged(ctx, ss.writingRows(format), func(ctx context.Context) error {
+		if err := ss.writeLogged(ctx, changes); err != nil {
+			return err
+		}
+		if err := ss.mustFollowNobody(ctx, executed); err != nil {
+			return err
+		}
+		return end
+	})
+}
+
+// mustFollowNobody refuses a server that was opened, or that has gone on from a set.
+func (ss *session) mustFollowNobody(ctx context.Context, executed string) error {
+	if err := ss.mustBeReplica(ctx); err != nil {
+		return err
+	}
+	rows, err := ss.status(ctx)
+	if err != nil {
+		return err
+	}
+	now, err := ss.version.executed(ctx, ss)
+	if err == nil && (len(rows) > 0 || now != executed) {
+		err = fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrPosition)
+	}
+	return err
+}
+
+// Before is what a server that has executed a set had executed before its own transactions,
+// the first of which its logs have at a place.
+func (s *Server) Before(ctx context.Context, executed, own string, at rowlog.Place) (string, error) {
+	return in(ctx, s, func(ss *session) (string, error) { return ss.version.before(ctx, ss, executed, own, at) })
+}
+
+func (d mySQL) before(ctx context.Context, ss *session, executed, own string, _ rowlog.Place) (string, error) {
+	return d.subtract(ctx, ss, executed, own)
+}
+
+// before: the server knows what comes before a place in each domain. Of who wrote its own
+// nothing else is left.
+func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at rowlog.Place) (string, error) {
+	r, err := ss.one(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.At)
+	if err != nil {
+		return "", err
+	}
+	position := r.set("pos")
+	if r.null("pos") || r.err() != nil {
+		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
+	}
+	return two(executed, own, func(all, mine gtids) gtids {
+		for w := range mine {
+			delete(all, w)
+		}
+		return all.plus(position)
+	})
+}
+
+// SetBack makes a set all that this closed server has executed. Its binary logs go.
+func (s *Server) SetBack(ctx context.Context, executed, set string) error {
+	return s.with(ctx, func(ss *session) error {
+		if err := ss.mustFollowNobody(ctx, executed); err != nil {
+			return err
+		}
+		return ss.setGTIDExecuted(ctx, set)
+	})
+}

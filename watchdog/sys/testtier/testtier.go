@@ -1,0 +1,49 @@
+// Package testtier separates integration tests from the unit tests that `go test -short` runs.
+// Only tests import it.
+package testtier
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Integration leaves the test to `make integration`. Call it in a test that needs a database server,
+// an additional binary or a namespace, or that takes more than a few seconds.
+func Integration(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("integration test: run it without -short")
+	}
+}
+
+// ServerDir marks the test as an integration test and returns the directory into which `make lab`
+// unpacks an engine. The directory may not exist.
+func ServerDir(t testing.TB, engine string) string {
+	t.Helper()
+	Integration(t)
+
+	servers := filepath.Join(moduleRoot(t), ".servers")
+	// It is a link if mysqld's user cannot enter the repository.
+	if target, err := filepath.EvalSymlinks(servers); err == nil {
+		servers = target
+	}
+	return filepath.Join(servers, engine)
+}
+
+// moduleRoot returns the closest directory above the test's package that contains go.mod.
+func moduleRoot(t testing.TB) string {
+	t.Helper()
+
+	dir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ; dir != "/"; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			return dir
+		}
+	}
+	t.Fatal("no go.mod above the test's directory")
+	return ""
+}
