@@ -37,7 +37,7 @@ func TestNothingIsCopiedForAServerThatCannotBeClosed(t *testing.T) {
 			t.Errorf("%s: would act %t, %+v", name, d.WouldAct, g)
 		}
 	}
-	if rowOf("closable").asked&BeforeClosing == 0 {
+	if SpecOf("closable").CheckedAt&BeforeClosing == 0 {
 		t.Error("it is not asked again when the copy is ready")
 	}
 }

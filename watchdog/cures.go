@@ -16,8 +16,8 @@ type Cures []Record
 // maxCures bounds what is kept.
 const maxCures = 20
 
-// tried notes a try. Tries of one rung against one fault are one record.
-func (c Cures) tried(node string, r state.Rung, cause state.Cause, err error, now time.Time) Cures {
+// WithAttempt notes a try. Tries of one rung against one fault are one record.
+func (c Cures) WithAttempt(node string, r state.Rung, cause state.Cause, err error, now time.Time) Cures {
 	if len(c) == 0 || c[0].Outcome != "" || c[0].Method != string(r) {
 		c = slices.Insert(c.ended(Failed, "", now), 0, Record{
 			ID: now.UTC().Format("20060102T150405") + "-" + string(r), Node: node, Trigger: state.TriggerAuto, By: "resilver",
@@ -44,15 +44,15 @@ func (c Cures) ended(r Result, why string, now time.Time) Cures {
 	return c
 }
 
-// settled says what came of the last cure: replication is well again, or something
+// WithOutcome says what came of the last cure: replication is well again, or something
 // else is wrong, or is tried.
-func (c Cures) settled(s state.State, now time.Time) Cures {
+func (c Cures) WithOutcome(s state.State, now time.Time) Cures {
 	switch {
 	case len(c) == 0 || c[0].Outcome != "":
 		return c
 	case s.Replicates():
 		return c.ended(Healed, "", now)
-	case c[0].Method == string(state.RungFollow) && now.Sub(c[0].Started.Time) < followPause: // it was seen while its source was changed
+	case c[0].Method == string(state.RungFollow) && now.Sub(c[0].Started.Time) < RepointRetryDelay: // it was seen while its source was changed
 		return c
 	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Turn.Rung) == c[0].Method:
 		return c

@@ -72,8 +72,8 @@ func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 			t.Errorf("a donor is waited for whose copy has ended: %+v", g)
 		}
 	}
-	if d.WouldAct || !strings.Contains(guardIDs(Failing(d.Guards)), "lease ") {
-		t.Errorf("it would act: %v, failing %s", d.WouldAct, guardIDs(Failing(d.Guards)))
+	if d.WouldAct || !strings.Contains(IDsOf(Failing(d.Guards)), "lease ") {
+		t.Errorf("it would act: %v, failing %s", d.WouldAct, IDsOf(Failing(d.Guards)))
 	}
 	in.Lease.Heard = state.StampOf(now.Add(-5 * time.Second))
 	for _, g := range Failing(Decide(in, now).Guards) {

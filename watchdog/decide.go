@@ -80,7 +80,7 @@ func Decide(in Input, now time.Time) Decision {
 	if in.Rollback {
 		return decideRollback(in, now)
 	}
-	ownRole := in.ownRole()
+	ownRole := in.LocalRole()
 	d := Decision{Rung: rungFor(in)}
 	d.Donors = judgeDonors(in, ownRole, now)
 	if len(d.Donors) > 0 && d.Donors[0].Fit {
@@ -130,7 +130,7 @@ func Decide(in Input, now time.Time) Decision {
 	}
 	g.wipesFirst(d.Donors)
 	g.provisions()
-	d.Guards = overridden(g.out, in.granted())
+	d.Guards = overridden(g.out, in.Overrides())
 	switch { // no lease is without a donor
 	case d.Repairs:
 		d.Guards, d.Donor = spared(d.Guards, "for row repair"), cmp.Or(d.Donor, ownRole.Primary)
@@ -150,7 +150,7 @@ func Decide(in Input, now time.Time) Decision {
 
 func rungFor(in Input) state.Rung {
 	switch {
-	case in.mildly() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == state.RungFollow):
+	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == state.RungFollow):
 		return in.wayBack()
 	case in.Manual || in.Drill || in.Wiped != nil:
 		return state.RungRebuild
@@ -213,7 +213,7 @@ func systemic(in Input, now time.Time) []string {
 			found[node] = fmt.Sprintf("%s (%s since %s)", node, c.ID, c.Since)
 		}
 	}
-	primary := in.ownRole().Primary
+	primary := in.LocalRole().Primary
 	for name, n := range in.View.Nodes {
 		if n.Heard {
 			alike(name, in.View.StateOf(name, primary, in.Policy.Fresh))
@@ -241,7 +241,7 @@ func systemic(in Input, now time.Time) []string {
 	return out
 }
 
-func (in Input) ownRole() state.RoleVerdict { return OwnRoleOf(in.View, in.Wish, in.Policy) }
+func (in Input) LocalRole() state.RoleVerdict { return OwnRoleOf(in.View, in.Wish, in.Policy) }
 
 // OwnRoleOf is this node's role and primary. An empty node that is to be
 // provisioned has no role yet, and the primary is the one that it will follow.

@@ -89,7 +89,7 @@ func TestGuards(t *testing.T) {
 			in := broken()
 			c.spoil(&in)
 			d := Decide(in, now)
-			if got := strings.TrimSpace(guardIDs(Failing(d.Guards))); got != c.want {
+			if got := strings.TrimSpace(IDsOf(Failing(d.Guards))); got != c.want {
 				t.Errorf("failing guards %q, want %q", got, c.want)
 			}
 			if d.WouldAct != (c.want == "") {
@@ -157,8 +157,8 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 		in := broken()
 		in.Policy.KeepServing, in.View = 2, agreed()
 		change(in.View, "db3", lost)
-		if d := Decide(in, now); d.WouldAct || !strings.Contains(guardIDs(Failing(d.Guards)), "keep-serving") {
-			t.Errorf("%s: it would act, failing %q", name, guardIDs(Failing(d.Guards)))
+		if d := Decide(in, now); d.WouldAct || !strings.Contains(IDsOf(Failing(d.Guards)), "keep-serving") {
+			t.Errorf("%s: it would act, failing %q", name, IDsOf(Failing(d.Guards)))
 		}
 	}
 }
@@ -299,7 +299,7 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 		in.State = inState(state.LockWait)
 		c.spoil(&in)
 		d := Decide(in, now)
-		if got := guardIDs(Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Rung != state.RungRestart {
+		if got := IDsOf(Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Rung != state.RungRestart {
 			t.Errorf("%s: %s refused by %q, would act %t", c.name, d.Rung, got, d.WouldAct)
 		}
 	}
@@ -332,7 +332,7 @@ func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
 		cause := state.Cause{Class: state.ClassDivergent, Reason: state.RowMissing, Since: state.StampOf(began.Add(-c.since))}
 		in.Lease.History = []Record{{Node: "db3", Cause: cause, Started: state.StampOf(began.Add(-c.started)), Ended: state.StampOf(now), Outcome: Healed}}
 		d := Decide(in, now)
-		if got := strings.Contains(guardIDs(Failing(d.Guards)), "not-systemic"); got != c.want {
+		if got := strings.Contains(IDsOf(Failing(d.Guards)), "not-systemic"); got != c.want {
 			t.Errorf("fault %s, rebuild %s before this one: refused %t", c.since, c.started, got)
 		}
 	}
@@ -340,7 +340,7 @@ func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
 
 // TestSystemicWithAWrongClock: faults that began together did so whatever the other's clock says.
 func TestSystemicWithAWrongClock(t *testing.T) {
-	for _, off := range []time.Duration{day, -day} {
+	for _, off := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
 		for apart, want := range map[time.Duration]bool{30 * time.Second: true, time.Hour: false} {
 			for _, rebuilt := range []bool{false, true} {
 				in := broken()

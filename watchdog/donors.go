@@ -97,7 +97,7 @@ const begunBytes = 1 << 20
 func leftAlone(history []Record, donor string) (until time.Time, why string) {
 	inRow := 0
 	for _, r := range slices.Backward(history) { // the oldest first
-		alone, longest := 30*time.Minute, day
+		alone, longest := 30*time.Minute, 24*time.Hour
 		switch {
 		case r.Donor != donor || r.Method == MethodRepair:
 			continue

@@ -84,8 +84,8 @@ func (d Drills) try(ctx context.Context, said *string) (again bool) {
 		}
 		failing = []Guard{{ID: no.Guard, Verdict: Fail, Reason: no.Reason}}
 	}
-	if again = len(failing) > 0 && !slices.ContainsFunc(failing, func(g Guard) bool { return !g.WorthWaiting() }); again {
-		if ids := guardIDs(failing); ids != *said {
+	if again = len(failing) > 0 && !slices.ContainsFunc(failing, func(g Guard) bool { return !WorthWaiting(g) }); again {
+		if ids := IDsOf(failing); ids != *said {
 			d.Logger.Info("drill is waiting for safety checks", "guards", ids, "reason", failing[0].Reason)
 			*said = ids
 		}
@@ -95,7 +95,7 @@ func (d Drills) try(ctx context.Context, said *string) (again bool) {
 	if slices.ContainsFunc(failing, func(g Guard) bool { return g.ID == "not-primary" && g.Verdict == Fail }) {
 		level = slog.LevelInfo // the same schedule on every node
 	}
-	d.Logger.Log(ctx, level, "drill skipped", "guards", guardIDs(failing), "reason", firstReason(failing))
+	d.Logger.Log(ctx, level, "drill skipped", "guards", IDsOf(failing), "reason", firstReason(failing))
 	return false
 }
 

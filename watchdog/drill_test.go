@@ -93,7 +93,7 @@ func TestDrillGuards(t *testing.T) {
 		in := healthy()
 		c.spoil(&in)
 		d := Decide(in, now)
-		got := strings.Fields(guardIDs(Failing(d.Guards)))
+		got := strings.Fields(IDsOf(Failing(d.Guards)))
 		want := strings.Fields(c.want)
 		for _, id := range want {
 			if !slices.Contains(got, id) {
@@ -120,7 +120,7 @@ func TestDrillIsNotCharged(t *testing.T) {
 	in.Lease.Attempts = attemptsOf(in.Lease.History...)
 	in.Policy.KeepServing = 2
 	change(in.View, "db3", func(n *state.NodeView) { n.Progress = &state.Progress{ID: "d", Trigger: state.TriggerBackup} })
-	failing := strings.Fields(guardIDs(Failing(Decide(in, now).Guards)))
+	failing := strings.Fields(IDsOf(Failing(Decide(in, now).Guards)))
 	if !slices.Equal(failing, nil) && !slices.Equal(failing, []string{"donor"}) { // db3 itself is at work
 		t.Errorf("failing: %v", failing)
 	}

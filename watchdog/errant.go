@@ -27,7 +27,7 @@ type Strays struct {
 // does not name them then.
 func (s Strays) Spared() bool { return s.GTIDs != "" && s.Harmless && s.Waits == "" && s.Err == "" }
 
-func (s Strays) words() string {
+func (s Strays) Describe() string {
 	what := Few(s.What)
 	if s.Harmless {
 		what = "no data changes (" + what + ")"
@@ -41,7 +41,7 @@ func (s Strays) Doubt(primary string, since state.Stamp) *state.Condition {
 	if s.GTIDs == "" || s.Harmless && s.Err == "" {
 		return nil
 	}
-	what := s.words()
+	what := s.Describe()
 	if s.Err != "" {
 		what = s.GTIDs + "; their contents are unknown: " + s.Err
 	}
@@ -52,7 +52,7 @@ func (s Strays) Doubt(primary string, since state.Stamp) *state.Condition {
 // that is known; empty for none.
 func (f *Facts) errant() string {
 	if s := f.Strays; s.GTIDs != "" && s.Err == "" && (f.Errant.Text == s.GTIDs || f.Errant.Text == "" && s.Spared()) {
-		return s.words()
+		return s.Describe()
 	}
 	return f.Errant.Text
 }
@@ -77,7 +77,7 @@ func (g *guards) onlyHere() {
 		guard.Reason += "; " + f.Strays.Waits
 		guard.Cure = cmp.Or(f.Strays.WayOut, guard.Cure)
 	case g.in.Rejoin:
-		guard.Cure = rejoinFix(g.node(), g.ownRole.Primary)
+		guard.Cure = RejoinHint(g.node(), g.ownRole.Primary)
 	case g.in.Rollback:
 		guard.Cure = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + g.node() + "; see docs/errant.md"
 	}
@@ -99,7 +99,7 @@ func (g *guards) curable() bool {
 
 const noneErrant = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
 
-// rejoinFix is the advice for a node that errant transactions keep from rejoining.
-func rejoinFix(node, primary string) string {
+// RejoinHint is the advice for a node that errant transactions keep from rejoining.
+func RejoinHint(node, primary string) string {
 	return fmt.Sprintf("run `resilver rejoin` on %s to archive them for replay, roll them back and replicate from %s; `policy.errant: archive` does this automatically", node, primary)
 }

@@ -69,7 +69,7 @@ func TestErrantIsCurable(t *testing.T) {
 		in.State = inState(state.Errant)
 		in.Facts.Errant, in.Facts.Strays = c.errant, c.strays
 		d := Decide(in, now)
-		if got := guardIDs(Failing(d.Guards)); got != c.want || d.WouldAct != (c.want == "") {
+		if got := IDsOf(Failing(d.Guards)); got != c.want || d.WouldAct != (c.want == "") {
 			t.Errorf("%s: %q fail, want %q, would act %t", name, got, c.want, d.WouldAct)
 		}
 		in.Facts = nil

@@ -127,7 +127,7 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 	if f.Down != nil {
 		source = nil // as it was last seen
 	}
-	if c := cmp.Or(in.unloggedAt(primary), purging(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.State, source, now)); c.ID != "" {
+	if c := cmp.Or(in.unloggedAt(primary), PurgeWarning(PurgedAt(in.View, in.View.Self, in.Policy.Fresh), in.State, source, now)); c.ID != "" {
 		out = append(out, c.Detail())
 	}
 	if f.Extensions.Err != "" {

@@ -16,10 +16,10 @@ func CureOf(id string) string { return CureOn(id, affectedNode) }
 
 // CureOn is CureOf with the name of the node, because the advice is also shown on other hosts.
 func CureOn(id, node string) string {
-	row := rowOf(id)
-	cure := unlinked(row.cure)
-	if row.overridable && !row.byHand {
-		cure += fmt.Sprintf("; to skip this check, run `resilver rebuild --override %s` on {node}", id)
+	row := SpecOf(id)
+	cure := unlinked(row.Hint)
+	if row.Overridable && !row.SkippedIfManual {
+		cure += OverrideHint(id, "{node}")
 	}
 	return withNode(cure, node)
 }
@@ -30,8 +30,8 @@ const affectedNode = "the affected node"
 // withNode fills in the {node} placeholder of a fix.
 func withNode(fix, node string) string { return strings.ReplaceAll(fix, "{node}", node) }
 
-// passes says when a refusal ends by itself.
-func passes(at state.Stamp) string {
+// WaitHint says when a refusal ends by itself.
+func WaitHint(at state.Stamp) string {
 	if at.IsZero() {
 		return "wait: this clears automatically"
 	}
@@ -53,3 +53,11 @@ func unlinked(text string) string {
 }
 
 var link = regexp.MustCompile(`\[([^\]]+)\]\(([^)#]*)(?:#[^)]*)?\)`)
+
+// BreakerHint tells the operator how to close the circuit breaker.
+const BreakerHint = "find the cause in `resilver history`, then run `resilver ack`"
+
+// OverrideHint returns the end of a hint, which says how to skip a guard on a node.
+func OverrideHint(id, node string) string {
+	return fmt.Sprintf("; to skip this check, run `resilver rebuild --override %s` on %s", id, node)
+}

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// guardRow is what is fixed about a guard, whatever it finds.
-type guardRow struct {
-	id          string
-	want        string // what it asks for; a decision that knows the limit says that instead
-	overridable bool   // an operator may let it fail
-	byHand      bool   // his rebuild passes it without that
-	cheap       bool   // gossip and raft answer it: while it fails, no server is asked
-	asked       Moment // when
-	voids       bool   // where it fails, a finished copy is of no use any more
-	ofCopy      bool   // about what a copy takes: room, a donor that has all of it, a server that can be exchanged
-	ends        ending // of a refusal
-	passes      string // when it lets a rebuild begin, for the manual
-	cure        string // what ends a refusal, for the manual; an override is said by itself
+// GuardSpec is what is fixed about a guard, whatever it finds.
+type GuardSpec struct {
+	ID              string
+	Want            string // what it asks for; a decision that knows the limit says that instead
+	Overridable     bool   // an operator may let it fail
+	SkippedIfManual bool   // his rebuild passes it without that
+	Cheap           bool   // gossip and raft answer it: while it fails, no server is asked
+	CheckedAt       Moment // when
+	InvalidatesCopy bool   // where it fails, a finished copy is of no use any more
+	OnlyForCopy     bool   // about what a copy takes: room, a donor that has all of it, a server that can be exchanged
+	Clears          ending // of a refusal
+	PassesIf        string // when it lets a rebuild begin, for the manual
+	Hint            string // what ends a refusal, for the manual; an override is said by itself
 }
 
 // Moment is when a guard is asked; several of them are a set.
@@ -57,36 +57,36 @@ const (
 	someday                  // passes by itself, at its time
 )
 
-// rowOf is the guard's row; of an unknown one, a row that allows nothing.
-func rowOf(id string) guardRow {
+// SpecOf is the guard's row; of an unknown one, a row that allows nothing.
+func SpecOf(id string) GuardSpec {
 	for _, r := range guardTable {
-		if r.id == id {
+		if r.ID == id {
 			return r
 		}
 	}
-	return guardRow{id: id}
+	return GuardSpec{ID: id}
 }
 
-func idsWhere(is func(guardRow) bool) []string {
+func idsWhere(is func(GuardSpec) bool) []string {
 	var out []string
 	for _, r := range guardTable {
 		if is(r) {
-			out = append(out, r.id)
+			out = append(out, r.ID)
 		}
 	}
 	return out
 }
 
 // GuardIDs are the names of all guards.
-func GuardIDs() []string { return idsWhere(func(guardRow) bool { return true }) }
+func GuardIDs() []string { return idsWhere(func(GuardSpec) bool { return true }) }
 
 // Overridable are the names of the guards that an operator may let fail.
-func Overridable() []string { return idsWhere(func(r guardRow) bool { return r.overridable }) }
+func Overridable() []string { return idsWhere(func(r GuardSpec) bool { return r.Overridable }) }
 
 // Voiding is the first of these guards for which a finished copy is of no use any more; nil: none is.
 // What is merely not known costs no copy.
 func Voiding(gs []Guard) *Guard {
-	if i := slices.IndexFunc(gs, func(g Guard) bool { return g.Verdict == Fail && rowOf(g.ID).voids }); i >= 0 {
+	if i := slices.IndexFunc(gs, func(g Guard) bool { return g.Verdict == Fail && SpecOf(g.ID).InvalidatesCopy }); i >= 0 {
 		return &gs[i]
 	}
 	return nil
@@ -95,26 +95,26 @@ func Voiding(gs []Guard) *Guard {
 // Patience is how long a job asks what is not known, or may pass by itself soon.
 const Patience = 30 * time.Second
 
-// Patience is how long a job asks again for a guard that does not pass.
-func (g Guard) Patience() time.Duration {
+// RetryTimeout returns how long a job re-evaluates a guard that does not pass.
+func RetryTimeout(g Guard) time.Duration {
 	switch {
-	case g.WorthWaiting():
+	case WorthWaiting(g):
 		return Patience
-	case rowOf(g.ID).ends == atOnce:
+	case SpecOf(g.ID).Clears == atOnce:
 		return 5 * time.Second
 	}
 	return 0
 }
 
 // WorthWaiting says that a guard which does not pass may do so in a while by itself.
-func (g Guard) WorthWaiting() bool {
-	ends := rowOf(g.ID).ends
+func WorthWaiting(g Guard) bool {
+	ends := SpecOf(g.ID).Clears
 	return g.Verdict == Unknown || ends == partly || ends == shortly
 }
 
-// PassesByItself says that a guard's refusal needs nobody to end it.
-func (g Guard) PassesByItself() bool {
-	ends := rowOf(g.ID).ends
+// ClearsAutomatically says that a guard's refusal needs nobody to end it.
+func ClearsAutomatically(g Guard) bool {
+	ends := SpecOf(g.ID).Clears
 	return g.Verdict == Fail && (ends == shortly || ends == someday)
 }
 
@@ -129,7 +129,7 @@ type GuardText struct {
 func GuardTexts() []GuardText {
 	var out []GuardText
 	for _, r := range guardTable {
-		out = append(out, GuardText{r.id, r.passes, withNode(r.cure, affectedNode), r.overridable, r.asked})
+		out = append(out, GuardText{r.ID, r.PassesIf, withNode(r.Hint, affectedNode), r.Overridable, r.CheckedAt})
 	}
 	return out
 }

@@ -35,12 +35,12 @@ func (g *guards) pass(id, value string) *Guard { return g.put(id, Pass, value, "
 func (g *guards) unknown(id, reason string) *Guard { return g.put(id, Unknown, "unknown", reason) }
 
 func (g *guards) put(id string, v Verdict, value, reason string) *Guard {
-	row := rowOf(id)
+	row := SpecOf(id)
 	cure := ""
 	if v != Pass {
 		cure = CureOn(id, g.node())
 	}
-	g.out = append(g.out, Guard{id, v, value, row.want, reason, row.overridable, cure})
+	g.out = append(g.out, Guard{id, v, value, row.Want, reason, row.Overridable, cure})
 	return &g.out[len(g.out)-1]
 }
 
@@ -83,7 +83,7 @@ func (g *guards) mild() {
 	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(since.Time)), "the fault may be transient")
 	wait.Want = "until " + d.Due.String()
 	if wait.Verdict != Pass {
-		wait.Cure = passes(d.Due)
+		wait.Cure = WaitHint(d.Due)
 	}
 }
 
@@ -176,7 +176,7 @@ func (g *guards) fault() {
 	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may be transient")
 	long.Want = seconds(g.in.Policy.BrokenFor)
 	if long.Verdict != Pass {
-		long.Cure = passes(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
+		long.Cure = WaitHint(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
 	}
 	others := systemic(g.in, g.now)
 	g.add("not-systemic", len(others) == 0 || g.in.already(), orNone(others), "other replicas also diverged, so the cause is upstream: "+strings.Join(others, ", "))
@@ -303,7 +303,7 @@ func orText(s string) string {
 	return s
 }
 
-func guardIDs(gs []Guard) string {
+func IDsOf(gs []Guard) string {
 	ids := ""
 	for _, g := range gs {
 		ids += g.ID + " "

@@ -40,13 +40,13 @@ func (g *guards) budgets() {
 		case "budget-cluster":
 			rule.Want = fmt.Sprintf("fewer than %d per hour", b.Most)
 		}
-		rule.until(b.Until, self)
+		setWaitHint(rule, b.Until, self)
 	}
 }
 
-// until says when the refusal of an overridable guard passes by itself.
-func (g *Guard) until(at state.Stamp, node string) {
+// setWaitHint says when the refusal of an overridable guard passes by itself.
+func setWaitHint(g *Guard, at state.Stamp, node string) {
 	if g.Verdict != Pass && !at.IsZero() {
-		g.Cure = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", passes(at), g.ID, node)
+		g.Cure = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", WaitHint(at), g.ID, node)
 	}
 }

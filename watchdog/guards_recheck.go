@@ -33,7 +33,7 @@ type Recheck struct {
 // Ask returns the guards that are asked at these moments. Without Facts they are those that
 // Recheck, gossip and raft answer.
 func Ask(at Moment, in Input, now time.Time) []Guard {
-	g := guards{in: in, now: now, ownRole: in.ownRole()}
+	g := guards{in: in, now: now, ownRole: in.LocalRole()}
 	if in.Recheck != nil {
 		g.recheck()
 	}
@@ -46,7 +46,7 @@ func Ask(at Moment, in Input, now time.Time) []Guard {
 	if s := in.Recheck; in.Provision && s != nil && len(s.Self.Attached) > 0 { // the facts are older, and closing drops them
 		g.add("provision", false, "refused", "other servers replicate from "+g.node()+": "+Few(s.Self.Attached))
 	}
-	return slices.DeleteFunc(overridden(g.out, in.granted()), func(g Guard) bool { return rowOf(g.ID).asked&at == 0 })
+	return slices.DeleteFunc(overridden(g.out, in.Overrides()), func(g Guard) bool { return SpecOf(g.ID).CheckedAt&at == 0 })
 }
 
 func (g *guards) recheck() {

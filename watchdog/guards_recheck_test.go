@@ -59,7 +59,7 @@ func TestWhatIsAskedAgain(t *testing.T) {
 					in.Facts = nil
 				}
 				failing := Failing(Ask(at, in, now))
-				if strings.TrimSpace(guardIDs(failing)) != c.guard || (Voiding(failing) != nil) != c.voids {
+				if strings.TrimSpace(IDsOf(failing)) != c.guard || (Voiding(failing) != nil) != c.voids {
 					t.Errorf("%s, asked %s: %+v", name, at, failing)
 				}
 			}
@@ -81,19 +81,19 @@ func TestWhenAGuardIsAsked(t *testing.T) {
 		Waited | BeforeClosing: {"mode", "paused", "breaker", "not-delayed"},
 		Closed:                 {"nothing-lost"},
 	} {
-		if got := strings.Fields(guardIDs(Failing(Ask(at, in, now)))); !slices.Equal(got, want) {
+		if got := strings.Fields(IDsOf(Failing(Ask(at, in, now)))); !slices.Equal(got, want) {
 			t.Errorf("asked %s: %v refuse, want %v", at, got, want)
 		}
 	}
 	followed, full := rechecked(provisioning()), rechecked(wiping())
 	followed.Facts, followed.Recheck.Self.Attached, followed.Override = nil, []string{"u9"}, Overridable()
 	full.Facts.Need = 1 << 50
-	if got := guardIDs(Failing(append(Ask(BeforeClosing, followed, now), Ask(Closed, full, now)...))); got != "provision wipe-first " {
+	if got := IDsOf(Failing(append(Ask(BeforeClosing, followed, now), Ask(Closed, full, now)...))); got != "provision wipe-first " {
 		t.Errorf("an empty server that is followed, and a wipe without room: %s", got)
 	}
 	for id, in := range map[string]Input{"provision": rechecked(provisioning()), "wipe-first": rechecked(wiping())} {
 		in.Facts.Errant = AnswerOf("x:1", nil)
-		if got := guardIDs(Failing(Ask(Closed, in, now))); !strings.Contains(got, id) {
+		if got := IDsOf(Failing(Ask(Closed, in, now))); !strings.Contains(got, id) {
 			t.Errorf("guard %s is not asked of the closed server: %s", id, got)
 		}
 	}

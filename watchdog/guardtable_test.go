@@ -30,7 +30,7 @@ func TestGuardTableIsComplete(t *testing.T) {
 		}
 	}
 	for id := range weighed {
-		if rowOf(id).asked&first != first {
+		if SpecOf(id).CheckedAt&first != first {
 			t.Errorf("guard %s is in a plan, and its row does not say so", id)
 		}
 	}
@@ -38,16 +38,16 @@ func TestGuardTableIsComplete(t *testing.T) {
 		weighed[g.ID] = true
 	}
 	for _, r := range guardTable {
-		if !weighed[r.id] {
-			t.Errorf("guard %s is in the table, and no decision asks it", r.id)
+		if !weighed[r.ID] {
+			t.Errorf("guard %s is in the table, and no decision asks it", r.ID)
 		}
-		if r.passes == "" || r.cure == "" {
-			t.Errorf("the manual does not say when guard %s passes, or what ends its refusal", r.id)
+		if r.PassesIf == "" || r.Hint == "" {
+			t.Errorf("the manual does not say when guard %s passes, or what ends its refusal", r.ID)
 		}
-		if r.want == "" || r.cheap != looked[r.id] {
-			t.Errorf("guard %s: a look without facts asks it: %t; its row: %+v", r.id, looked[r.id], r)
+		if r.Want == "" || r.Cheap != looked[r.ID] {
+			t.Errorf("guard %s: a look without facts asks it: %t; its row: %+v", r.ID, looked[r.ID], r)
 		}
-		delete(weighed, r.id)
+		delete(weighed, r.ID)
 	}
 	if len(weighed) > 0 {
 		t.Errorf("guards without a row: %v", weighed)

@@ -105,7 +105,7 @@ func (p Pause) Cure() string {
 		cure = "run `resilver resume --node " + quote.Shell(p.Node) + "` on any node"
 	}
 	if !p.Until.IsZero() {
-		cure += ", or " + passes(p.Until)
+		cure += ", or " + WaitHint(p.Until)
 	}
 	return cure
 }
@@ -122,7 +122,7 @@ func (b Breaker) Cure() string {
 	if !b.Open {
 		return ""
 	}
-	return CureOf("breaker")
+	return BreakerHint + OverrideHint("breaker", affectedNode)
 }
 
 // MaxSkew is how far clocks may differ and still be taken as they are.

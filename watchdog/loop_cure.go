@@ -24,7 +24,7 @@ func (l *Loop) cure(ctx context.Context, d Decision) {
 	}
 	cause := s.Cause()
 	l.memory.Tried(d.Rung, now)
-	l.cures = l.cures.tried(l.o.Node, d.Rung, cause, err, now)
+	l.cures = l.cures.WithAttempt(l.o.Node, d.Rung, cause, err, now)
 	l.keepCures()
 	l.o.Logger.Info("recovery step attempted", "rung", d.Rung, "class", cause.Class, "reason", cause.Reason, "error", err)
 }
@@ -40,7 +40,7 @@ func patience(s state.State, now time.Time) time.Duration {
 
 // settleCure is called with each new state.
 func (l *Loop) settleCure(now time.Time) {
-	if after := l.cures.settled(l.state, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
+	if after := l.cures.WithOutcome(l.state, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
 		l.cures = after
 		l.keepCures()
 	}

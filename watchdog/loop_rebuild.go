@@ -26,7 +26,7 @@ func (l *Loop) due(d Decision, now time.Time) bool {
 
 // cheap are the failing guards that no server has to be asked for.
 func cheap(gs []Guard) []Guard {
-	return slices.DeleteFunc(Failing(gs), func(g Guard) bool { return !rowOf(g.ID).cheap })
+	return slices.DeleteFunc(Failing(gs), func(g Guard) bool { return !SpecOf(g.ID).Cheap })
 }
 
 // attempt gathers the facts, decides again and, if every guard passes, heals.
@@ -55,7 +55,7 @@ func (l *Loop) attempt(ctx context.Context) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if before, after := guardIDs(Failing(l.decision.Guards)), guardIDs(Failing(d.Guards)); before != after && !d.WouldAct {
+	if before, after := IDsOf(Failing(l.decision.Guards)), IDsOf(Failing(d.Guards)); before != after && !d.WouldAct {
 		l.o.Logger.Info("refused", "guards", after, "reason", firstReason(d.Guards))
 	}
 	l.decision, l.attempting = d, false
@@ -83,7 +83,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	if in.State.Turn.Follows != "" && !w.Rollback && !w.WipeFirst && !w.Provision {
 		w.Rejoin = true
 	}
-	if w.mildly() && !w.Rows { // mostly nothing is copied
+	if w.AvoidsCopy() && !w.Rows { // mostly nothing is copied
 		w.Rows = true
 		if d, order := l.Weigh(ctx, w); d.Rung == state.RungFollow || d.Rewinds {
 			return d, order
@@ -101,11 +101,11 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	}
 	in.Facts, in.Wish = &facts, w
 	in.Policy = in.Policy.Archiving(w.Archive)
-	in.Override = in.granted() // raft asks some of these guards again at the grant
+	in.Override = in.Overrides() // raft asks some of these guards again at the grant
 	d := Decide(in, time.Now())
 	return d, Order{
 		Decision: d, Wish: in.Wish,
-		Primary: in.ownRole().Primary,
+		Primary: in.LocalRole().Primary,
 		Cause:   in.State.Cause(),
 	}
 }

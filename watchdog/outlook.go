@@ -22,7 +22,7 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 		c = state.Condition{ID: state.TriedAgain, At: state.StampOf(l.notBefore), Quoted: state.Short(l.gaveUp)}
 	case c.ID == state.FollowsAt && !l.decision.Weighed && s.Has(state.OwnTransactions) && l.o.Policy().Errant != config.ErrantArchive:
 		// The check that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
-		c = state.Condition{ID: state.NotFollowing, Node: c.Node, Object: "errant", Way: rejoinFix(l.o.Node, c.Node)}
+		c = state.Condition{ID: state.NotFollowing, Node: c.Node, Object: "errant", Way: RejoinHint(l.o.Node, c.Node)}
 	case c.ID != "":
 	case s.Is(state.Closes):
 		c = l.closing()
@@ -37,7 +37,7 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 	}
 	logs := l.decision.Unlogged
 	if logs.ID == "" {
-		logs = purging(l.purged, s, l.obs.Source(), now)
+		logs = PurgeWarning(l.purged, s, l.obs.Source(), now)
 	}
 	return slices.DeleteFunc([]state.Condition{c, byWord, logs}, func(c state.Condition) bool { return c.ID == "" })
 }

@@ -128,7 +128,7 @@ func TestProvisionGuard(t *testing.T) {
 		c.spoil(&in)
 		in.Override = GuardIDs()
 		d := Decide(in, now)
-		got, want := strings.Fields(guardIDs(Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(IDsOf(Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {

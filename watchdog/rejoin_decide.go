@@ -14,8 +14,8 @@ type Rejoining struct {
 	Undo  Answer // why its own transactions cannot be taken back; asked where it has some
 }
 
-// mildly says that a copy is made only where nothing less does.
-func (w Wish) mildly() bool { return w.Rejoin && (!w.Manual || w.Archive) }
+// AvoidsCopy says that a copy is made only where nothing less does.
+func (w Wish) AvoidsCopy() bool { return w.Rejoin && (!w.Manual || w.Archive) }
 
 // own says that this node has transactions that the primary lacks, with data or without.
 func (f *Facts) own() bool { return f.Errant.Text != "" || f.Strays.GTIDs != "" }
@@ -32,13 +32,13 @@ func (in Input) wayBack() state.Rung {
 // if not, why.
 func (in Input) rewinds() (yes bool, whyNot string) {
 	f := in.Facts
-	if f == nil || !in.mildly() || f.Errant.Open() != "" {
+	if f == nil || !in.AvoidsCopy() || f.Errant.Open() != "" {
 		return false, ""
 	}
 	j := f.Rejoin
 	switch last := slices.IndexFunc(in.Lease.History, func(r Record) bool { return r.Node == in.View.Self && r.ID != in.Holding && r.Rebuilds() }); {
 	case j.Lacks.Text != "":
-		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.ownRole().Primary, in.View.Self, j.Lacks.Text)
+		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.LocalRole().Primary, in.View.Self, j.Lacks.Text)
 	case j.Crash.Text != "":
 		return false, j.Crash.Text
 	case !f.own():

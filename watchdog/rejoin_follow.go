@@ -20,11 +20,11 @@ func (l *Loop) Follow(ctx context.Context, o Order) error {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cures = l.cures.tried(l.o.Node, state.RungFollow, cause, err, now)
+	l.cures = l.cures.WithAttempt(l.o.Node, state.RungFollow, cause, err, now)
 	l.cures[0].Trigger, l.cures[0].By = o.Trigger, o.By
 	l.keepCures()
 	if err != nil {
-		l.notBefore = now.Add(followPause)
+		l.notBefore = now.Add(RepointRetryDelay)
 	}
 	if err == nil {
 		l.o.Logger.Info("now replicating from the primary", "primary", o.Primary)
@@ -32,5 +32,5 @@ func (l *Loop) Follow(ctx context.Context, o Order) error {
 	return err
 }
 
-// followPause is how long the next try waits after one that failed.
-const followPause = 15 * time.Second
+// RepointRetryDelay is how long the next try waits after one that failed.
+const RepointRetryDelay = 15 * time.Second

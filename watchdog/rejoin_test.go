@@ -90,7 +90,7 @@ func TestTheMildestWayBack(t *testing.T) {
 		in.State = leftFor(2*time.Minute, in.View, in.Lease, obs, true)
 		c.but(&in)
 		d := Decide(in, now)
-		if refused := strings.TrimSpace(guardIDs(Failing(d.Guards))); d.Rung != c.rung || d.Rewinds != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
+		if refused := strings.TrimSpace(IDsOf(Failing(d.Guards))); d.Rung != c.rung || d.Rewinds != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
 			t.Errorf("%s: %s, rewinds %t, acts %t, refused by %q", name, d.Rung, d.Rewinds, d.WouldAct, refused)
 		}
 		if own := in.Facts != nil && in.Facts.Errant.Text+in.Facts.Strays.GTIDs != ""; d.Own != own { // by which a replica of the primary may rejoin

@@ -36,7 +36,7 @@ func (in Input) repairs() (yes bool, whyNot string) {
 // again before anything is copied.
 func spared(gs []Guard, why string, but ...string) []Guard {
 	for i := range gs {
-		if g := &gs[i]; g.Verdict != Pass && rowOf(g.ID).ofCopy && !slices.Contains(but, g.ID) {
+		if g := &gs[i]; g.Verdict != Pass && SpecOf(g.ID).OnlyForCopy && !slices.Contains(but, g.ID) {
 			g.Verdict, g.Cure = Pass, ""
 			g.Reason = "not needed " + why + ": " + g.Reason
 		}

@@ -67,9 +67,9 @@ func PurgedAt(v state.View, node string, fresh time.Duration) state.Stamp {
 	return primary.Purges[node]
 }
 
-// purging is what follows from that for a node in this state, with this source; it has no id
+// PurgeWarning is what follows from that for a node in this state, with this source; it has no id
 // where it has come to it already.
-func purging(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) state.Condition {
+func PurgeWarning(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) state.Condition {
 	going, gone := state.LogsGoing, state.LogsGone
 	if src != nil && src.Receiver.Running == state.ThreadRunning {
 		going, gone = state.UnappliedGoing, state.UnappliedGone

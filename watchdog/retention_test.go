@@ -95,6 +95,7 @@ func TestPurgesAreTold(t *testing.T) {
 
 // TestSoonestPurges: a report names few nodes, those that are due first.
 func TestSoonestPurges(t *testing.T) {
+	now := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 	all := map[string]time.Time{}
 	for i := range 20 {
 		all[fmt.Sprintf("db%d", i)] = now.Add(time.Duration(20-i) * time.Hour)

@@ -64,7 +64,7 @@ func TestRollbackGuards(t *testing.T) {
 		in := returning()
 		c.spoil(&in)
 		d := Decide(in, now)
-		got, want := strings.Fields(guardIDs(Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(IDsOf(Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
@@ -91,7 +91,7 @@ func TestRollbackIsTheOperatorsAlone(t *testing.T) {
 	in.Facts.Errant = Answer{Asked: true, Text: "uuid-db2:1"}
 	in.Facts.Aside.Purged = Answer{Asked: true, Text: "uuid-db1:5"}
 	in.Facts.Local.Objects = []string{"table a.b"}
-	if got := guardIDs(Failing(Decide(in, now).Guards)); got != "errant retention " {
+	if got := IDsOf(Failing(Decide(in, now).Guards)); got != "errant retention " {
 		t.Errorf("failing with every override: %s", got)
 	}
 }

@@ -162,7 +162,7 @@ func (n *simServer) look() {
 	}
 	in := Input{State: n.state, View: view, Lease: LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
 	d := Decide(in, s.now)
-	n.refused = guardIDs(Failing(d.Guards))
+	n.refused = IDsOf(Failing(d.Guards))
 	switch {
 	case d.Rung.Mild() && d.WouldAct:
 		n.mend(d.Rung, ownRole.Primary)

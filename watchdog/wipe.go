@@ -28,10 +28,10 @@ type Wipe struct {
 	Login  Answer // why its login at the source did not succeed
 }
 
-// granted are the overridden guards; on a wiped node also those that protect data
+// Overrides are the overridden guards; on a wiped node also those that protect data
 // which are no longer there. The breaker is not among them: it opened for what
 // happened since.
-func (in Input) granted() []string {
+func (in Input) Overrides() []string {
 	if in.Wiped == nil {
 		return in.Override
 	}

@@ -71,7 +71,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		c.spoil(&in)
 		in.Override = GuardIDs()
 		d := Decide(in, now)
-		got, want := strings.Fields(guardIDs(Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(IDsOf(Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
@@ -156,7 +156,7 @@ func TestWipedIsRebuilt(t *testing.T) {
 		in.Wiped = &Wiped{Rebuild: "r1", By: "ann"}
 		c.spoil(&in)
 		d := Decide(in, now)
-		got, want := strings.Fields(guardIDs(Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(IDsOf(Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {

@@ -61,7 +61,7 @@ func (r *Rebuild) ask(ctx context.Context, at watchdog.Moment, all bool) error {
 			return err
 		}
 		failing := watchdog.Failing(gs)
-		if len(failing) == 0 || slices.ContainsFunc(failing, func(g watchdog.Guard) bool { return time.Since(began) >= g.Patience() }) {
+		if len(failing) == 0 || slices.ContainsFunc(failing, func(g watchdog.Guard) bool { return time.Since(began) >= watchdog.RetryTimeout(g) }) {
 			return r.noteGuards(at, gs)
 		}
 		r.waitFor(failing[0].ID+": "+failing[0].Reason, failing[0].Cure)

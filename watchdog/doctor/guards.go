@@ -29,7 +29,7 @@ func (f *Findings) guards(node string, all []watchdog.Guard, skip ...string) {
 			f.Pass(g.ID, "%s", g.Value)
 		case said[g.Reason], g.ID == "donor" && waits:
 		case g.Verdict == watchdog.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
-		case g.PassesByItself(), slices.Contains(decided, g.ID):
+		case watchdog.ClearsAutomatically(g), slices.Contains(decided, g.ID):
 			said[g.Reason] = true
 			f.Warn(g.ID, g.Reason, cmp.Or(g.Cure, cureOf(g.ID, node)))
 		default:

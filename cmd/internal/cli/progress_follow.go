@@ -84,7 +84,7 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 
 // goesOn says that its copy waits for nothing that somebody has to mend.
 func goesOn(r watchdog.Record) bool {
-	return r.CopyWaits && !slices.ContainsFunc(watchdog.Failing(r.Guards), func(g watchdog.Guard) bool { return !g.WorthWaiting() })
+	return r.CopyWaits && !slices.ContainsFunc(watchdog.Failing(r.Guards), func(g watchdog.Guard) bool { return !watchdog.WorthWaiting(g) })
 }
 
 // look asks once: the record where it has ended, or whether it is under way.
