@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -41,7 +41,7 @@ type Options struct {
 	KeyChanges func() []KeyChange
 	// Removed are the nodes that are no members any more: they are in no view, and not
 	// missed. May be nil.
-	Removed func() []watchdog.Removal
+	Removed func() []model.Removal
 	// Primary is the server that the group holds for the primary; may be nil.
 	Primary func() *state.PrimaryRecord
 	Join    []string // gossip addresses host:port of the configured nodes, this one may be among them
@@ -108,7 +108,7 @@ type Gossip struct {
 	wg sync.WaitGroup
 }
 
-var _ watchdog.Cluster = (*Gossip)(nil)
+var _ model.Cluster = (*Gossip)(nil)
 
 // New makes a Gossip that does nothing until it is started.
 func New(o Options) (*Gossip, error) {
@@ -116,7 +116,7 @@ func New(o Options) (*Gossip, error) {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	if o.Removed == nil {
-		o.Removed = func() []watchdog.Removal { return nil }
+		o.Removed = func() []model.Removal { return nil }
 	}
 	if o.Primary == nil {
 		o.Primary = func() *state.PrimaryRecord { return nil }
@@ -166,9 +166,9 @@ func (g *Gossip) Expected() []string {
 	defer g.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(g.opts.Join), func(seed string) bool {
 		addresses := g.seeds[seed]
-		return slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Address == seed || slices.Contains(addresses, r.Address) }) &&
+		return slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Address == seed || slices.Contains(addresses, r.Address) }) &&
 			!g.anyMember(addresses, func(m Member) bool {
-				return m.Alive && !slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Node == m.Name })
+				return m.Alive && !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name })
 			})
 	})
 }
@@ -191,7 +191,7 @@ func (g *Gossip) View() state.View {
 	v := state.View{Self: g.opts.Name, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}
 	gone := g.opts.Removed()
 	removed := func(node string) bool {
-		return node != g.opts.Name && slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Node == node })
+		return node != g.opts.Name && slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == node })
 	}
 	v.Nodes[g.opts.Name] = state.NodeView{Report: state.Report{Node: g.opts.Name}, Alive: true}
 	for _, m := range g.Members() {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -29,11 +29,11 @@ func TestKeyTurns(t *testing.T) {
 				}
 				return []KeyChange{{nextKey, began.Add(10 * time.Second)}}
 			}
-			o.Removed = func() []watchdog.Removal {
+			o.Removed = func() []model.Removal {
 				if i == 2 || time.Since(began) < 10*time.Second {
 					return nil
 				}
-				return []watchdog.Removal{{Node: "db3", Address: seeds[2]}}
+				return []model.Removal{{Node: "db3", Address: seeds[2]}}
 			}
 			nodes = append(nodes, start(t, o))
 		}
@@ -106,8 +106,8 @@ func TestRemovedByName(t *testing.T) {
 	const seed, address = "db4.example:7373", "10.0.0.4:7373"
 	g := &Gossip{seeds: map[string][]string{seed: {address}}}
 	g.opts.Join = []string{seed}
-	gone := []watchdog.Removal{{Node: "db4", Address: g.Seed(address)}}
-	g.opts.Removed = func() []watchdog.Removal { return gone }
+	gone := []model.Removal{{Node: "db4", Address: g.Seed(address)}}
+	g.opts.Removed = func() []model.Removal { return gone }
 	g.seeds[seed] = nil
 	if missed := g.Unheard(); len(missed) != 0 {
 		t.Errorf("%v are missed", missed)
@@ -117,7 +117,7 @@ func TestRemovedByName(t *testing.T) {
 // TestRemovedNodeSeesItself: it is told why nobody answers, and how its own server is.
 func TestRemovedNodeSeesItself(t *testing.T) {
 	o := options("db4")
-	o.Removed = func() []watchdog.Removal { return []watchdog.Removal{{Node: "db4"}} }
+	o.Removed = func() []model.Removal { return []model.Removal{{Node: "db4"}} }
 	g, err := New(o)
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const (
@@ -22,14 +22,14 @@ const (
 // Reach tries the ways to the gossip port at address, host:port, as gossip uses
 // them: a full exchange over TCP, and a packet that must be answered. Node is the
 // name of who is expected there, empty where that is not known.
-func (g *Gossip) Reach(ctx context.Context, node, address string) []watchdog.Way {
-	tcp := watchdog.Way{Port: watchdog.PortGossip, Net: "tcp", Address: address}
-	udp := watchdog.Way{Port: watchdog.PortGossip, Net: "udp", Address: address}
+func (g *Gossip) Reach(ctx context.Context, node, address string) []model.Way {
+	tcp := model.Way{Port: model.PortGossip, Net: "tcp", Address: address}
+	udp := model.Way{Port: model.PortGossip, Net: "udp", Address: address}
 	exchanged, pinged := make(chan error, 1), make(chan error, 1)
 	if err := g.beside(func(list *memberlist.Memberlist) { exchanged <- exchange(ctx, list, address) },
 		func(list *memberlist.Memberlist) { pinged <- ping(ctx, list, node, address) }); err != nil {
 		tcp.Err, udp.Err = err.Error(), err.Error()
-		return []watchdog.Way{tcp, udp}
+		return []model.Way{tcp, udp}
 	}
 	err := within(ctx, exchanged)
 	if tcp.Open = err == nil || errors.As(err, new(connected)); err != nil {
@@ -38,7 +38,7 @@ func (g *Gossip) Reach(ctx context.Context, node, address string) []watchdog.Way
 	if err := within(ctx, pinged); err != nil {
 		udp.Err = err.Error()
 	}
-	return []watchdog.Way{tcp, udp}
+	return []model.Way{tcp, udp}
 }
 
 // beside runs what asks memberlist, which knows no context; Stop waits for it.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -35,7 +35,7 @@ func dial(t *testing.T, network string, g *Gossip) net.Conn {
 func reached(t *testing.T, from, to *Gossip) {
 	t.Helper()
 	eventually(t, "a member gets through", func() bool {
-		return !slices.ContainsFunc(from.Reach(t.Context(), to.opts.Name, addressIn(to)), func(w watchdog.Way) bool { return w.Err != "" })
+		return !slices.ContainsFunc(from.Reach(t.Context(), to.opts.Name, addressIn(to)), func(w model.Way) bool { return w.Err != "" })
 	})
 }
 

@@ -10,6 +10,8 @@ import (
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -23,7 +25,7 @@ type Healer struct {
 
 	mu      sync.Mutex
 	running *rebuild.Rebuild
-	last    watchdog.Record
+	last    model.Record
 	waits   string        // the id of the rebuild whose copy does, by its label
 	well    time.Time     // since when replication runs beside that copy; zero: it does not
 	calm    calm          // for PruneNewest
@@ -57,7 +59,7 @@ func New(o rebuild.Options) (*Healer, error) {
 		o.Copied = func(int64) {}
 	}
 	if o.Ended == nil {
-		o.Ended = func(watchdog.Record) {}
+		o.Ended = func(model.Record) {}
 	}
 	h := &Healer{o: o, survey: &preflight.Survey{Options: o.Options}, ended: make(chan struct{}, 1)}
 	h.life, h.stop = context.WithCancelCause(context.Background())
@@ -75,26 +77,26 @@ func (h *Healer) options() *rebuild.Options {
 
 // Begin takes the lease and starts the rebuild, or has the copy placed that the order is about;
 // it returns once the lease is granted.
-func (h *Healer) Begin(ctx context.Context, order watchdog.Order) (watchdog.Record, error) {
+func (h *Healer) Begin(ctx context.Context, order watchdog.Order) (model.Record, error) {
 	if order.Decision.Copy != "" {
 		return h.takeUp(order.Decision.Copy, func(r *rebuild.Rebuild) error { return r.Place(ctx, order.Wish) })
 	}
 	r, err := rebuild.New(h.options(), h.survey, order)
 	if err != nil {
-		return watchdog.Record{}, err
+		return model.Record{}, err
 	}
 	return h.start(r, func(r *rebuild.Rebuild) error { return r.Acquire(ctx) })
 }
 
 // start runs r, once it is ready.
-func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (watchdog.Record, error) {
+func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (model.Record, error) {
 	// First: the journal of one that runs is nothing to look into.
 	if err := h.claim(r); err != nil {
-		return watchdog.Record{}, err
+		return model.Record{}, err
 	}
 	if err := ready(r); err != nil {
 		h.unclaim(r)
-		return watchdog.Record{}, err
+		return model.Record{}, err
 	}
 	rec := r.SoFar()
 	h.begin(r)
@@ -130,10 +132,10 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 		return rebuild.ErrStopping
 	}
 	if h.running != nil {
-		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.SoFar().ID, h.o.Node)}
+		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.SoFar().ID, h.o.Node)}
 	}
 	if h.waits != "" && h.waits != r.ID() {
-		return &watchdog.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.waits, h.o.Node, watchdog.WaitingWays)}
+		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.waits, h.o.Node, policy.WaitingWays)}
 	}
 	r.Bind(h.life)
 	h.running = r
@@ -174,17 +176,17 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 }
 
 // Gather asks what the guards of a rebuild must know.
-func (h *Healer) Gather(ctx context.Context, v state.View, w watchdog.Wish) watchdog.Facts {
+func (h *Healer) Gather(ctx context.Context, v state.View, w policy.Wish) policy.Facts {
 	return h.survey.Gather(ctx, v, w)
 }
 
 // OnlyHere finds what this replica has and its primary lacks; see survey.Survey.
-func (h *Healer) OnlyHere(ctx context.Context, v state.View, known watchdog.Strays) (watchdog.Strays, error) {
+func (h *Healer) OnlyHere(ctx context.Context, v state.View, known model.Strays) (model.Strays, error) {
 	return h.survey.OnlyHere(ctx, v, known)
 }
 
 // Wiped is who removed this node's data, nil where there are data.
-func (h *Healer) Wiped() *watchdog.Wiped { return h.o.Wiped() }
+func (h *Healer) Wiped() *model.Wiped { return h.o.Wiped() }
 
 // LeftClosed is the id of the rebuild that failed and left the server on this
 // datadir closed to clients; empty for none.
@@ -218,7 +220,7 @@ func (h *Healer) Progress() *state.Progress {
 }
 
 // Running is the rebuild under way as history will have it, so far; nil for none.
-func (h *Healer) Running() *watchdog.Record {
+func (h *Healer) Running() *model.Record {
 	h.mu.Lock()
 	r := h.running
 	h.mu.Unlock()
@@ -230,7 +232,7 @@ func (h *Healer) Running() *watchdog.Record {
 }
 
 // Last is the last rebuild of this process.
-func (h *Healer) Last() watchdog.Record {
+func (h *Healer) Last() model.Record {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.last

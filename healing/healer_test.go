@@ -13,6 +13,7 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -21,14 +22,14 @@ import (
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
 	h := &Healer{o: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
-	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Node: "db2"}}}
+	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{ID: "r1", Node: "db2"}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(want string) {
 		t.Helper()
 		_, err := h.Begin(t.Context(), watchdog.Order{})
-		var no *watchdog.Refusal
+		var no *model.Refusal
 		if !errors.As(err, &no) || no.Guard != "lease" || !strings.Contains(no.Reason, want) {
 			t.Errorf("refused with %v, want %q", err, want)
 		}
@@ -70,19 +71,19 @@ func TestRetireOrBegin(t *testing.T) {
 }
 
 // lost is a lease that has ended.
-type lost struct{ watchdog.Leases }
+type lost struct{ model.Leases }
 
-func (lost) Conclude(context.Context, uint64, watchdog.Record) error { return nil }
+func (lost) Conclude(context.Context, uint64, model.Record) error { return nil }
 
 // TestEndedRebuildIsOver: it is told with its outcome, and not shown as under way
 // any more.
 func TestEndedRebuildIsOver(t *testing.T) {
-	var told watchdog.Record
+	var told model.Record
 	h := &Healer{ended: make(chan struct{}, 1), life: t.Context(), o: rebuild.Options{
 		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
-		Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Ended: func(rec watchdog.Record) { told = rec },
+		Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Ended: func(rec model.Record) { told = rec },
 	}}
-	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}
+	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{ID: "r1", Outcome: model.Failed}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +91,7 @@ func TestEndedRebuildIsOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.wait.Wait()
-	if told.Outcome != watchdog.Failed || h.Last().ID != "r1" || h.Progress() != nil {
+	if told.Outcome != model.Failed || h.Last().ID != "r1" || h.Progress() != nil {
 		t.Errorf("told %+v, last %+v, under way %+v", told, h.Last(), h.Progress())
 	}
 	if left, err := journal.Load(h.o.StateDir); left != nil || err != nil {

@@ -10,7 +10,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/journal/journaltest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -34,12 +34,12 @@ func (o observed) Observe(context.Context) state.Observation { return o.obs }
 
 // recording is a group whose last switch is at a stage.
 type recording struct {
-	watchdog.Leases
+	model.Leases
 	stage state.Stage
 }
 
-func (r *recording) State() watchdog.LeaseState {
-	return watchdog.LeaseState{Primary: &state.PrimaryRecord{Switch: &state.Switch{Stage: r.stage}}}
+func (r *recording) State() model.LeaseState {
+	return model.LeaseState{Primary: &state.PrimaryRecord{Switch: &state.Switch{Stage: r.stage}}}
 }
 
 // TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed

@@ -18,6 +18,7 @@ import (
 	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -154,7 +155,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 		}},
 		"drill ended": {"", func(a *aftermath) { a.after(23*hour, true); ended(a, state.TriggerDrill); a.after(2*hour, false) }},
 		"rebuild left to be finished": {"", func(a *aftermath) {
-			j := journal.Journal{Step: state.StepSwap, Label: journal.Label{Record: watchdog.Record{ID: "r2"}}}
+			j := journal.Journal{Step: state.StepSwap, Label: journal.Label{Record: model.Record{ID: "r2"}}}
 			if err := j.Save(a.h.o.StateDir, time.Now()); err != nil {
 				a.t.Fatal(err)
 			}

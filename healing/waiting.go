@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"resilver/healing/rebuild"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -37,22 +38,22 @@ func (h *Healer) waiting(id string) (*rebuild.Rebuild, error) {
 }
 
 // takeUp starts a job with the copy that waits.
-func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (watchdog.Record, error) {
+func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (model.Record, error) {
 	h.tending.Lock()
 	defer h.tending.Unlock()
 	r, err := h.waiting(id)
 	if err != nil {
-		return watchdog.Record{}, err
+		return model.Record{}, err
 	}
 	return h.start(r, ready)
 }
 
 // WeighCopy decides on the copy that waits, and changes nothing.
-func (h *Healer) WeighCopy(ctx context.Context, id string, w watchdog.Wish, is state.State) watchdog.Decision {
+func (h *Healer) WeighCopy(ctx context.Context, id string, w policy.Wish, is state.State) model.Decision {
 	r, err := h.waiting(id)
 	if err != nil {
-		unknown := watchdog.Guard{ID: "copy", Verdict: watchdog.Unknown, Value: "unknown", Reason: err.Error()}
-		return watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: id, Guards: []watchdog.Guard{unknown}}
+		unknown := model.Guard{ID: "copy", Verdict: model.Unknown, Value: "unknown", Reason: err.Error()}
+		return model.Decision{Rung: state.RungRebuild, Weighed: true, Copy: id, Guards: []model.Guard{unknown}}
 	}
 	return r.Weigh(ctx, w, is)
 }
@@ -63,8 +64,8 @@ const wellFor = time.Minute
 
 // Tend looks after a copy that a decision does not let be placed: it goes where it is of no use any
 // more, and else the group is told that it waits.
-func (h *Healer) Tend(ctx context.Context, d watchdog.Decision) error {
-	runs := slices.IndexFunc(d.Guards, func(g watchdog.Guard) bool { return g.ID == "still-broken" && g.Verdict == watchdog.Fail })
+func (h *Healer) Tend(ctx context.Context, d model.Decision) error {
+	runs := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
 	h.mu.Lock()
 	switch {
 	case runs < 0:

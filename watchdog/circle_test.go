@@ -4,20 +4,23 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
 // TestNoAdviceLeadsInACircle: where a refusal names `resilver rebuild`, that does not
 // end at the same guard in the very same state.
 func TestNoAdviceLeadsInACircle(t *testing.T) {
-	states := refusals()
+	states := Refusals()
 	for _, trouble := range []state.Trouble{state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
-		states = append(states, refusal{name: "trouble: " + string(trouble), spoil: func(in *Input) { unseen(in, trouble) }})
+		states = append(states, Refusal{Name: "trouble: " + string(trouble), Spoil: func(in *policy.Input) { unseen(in, trouble) }})
 	}
 	for _, c := range states {
-		in := broken()
-		c.spoil(&in)
-		for _, g := range Failing(Decide(in, now).Guards) {
+		in := Broken()
+		c.Spoil(&in)
+		for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
 			advice := g.Reason + "; " + g.Cure
 			override := strings.Contains(advice, "--override "+g.ID)
 			if !override && !strings.Contains(advice, "`resilver rebuild`") {
@@ -27,9 +30,9 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 			if again.Manual = true; override {
 				again.Override = []string{g.ID}
 			}
-			for _, still := range Failing(Decide(again, now).Guards) {
+			for _, still := range model.Failing(policy.Decide(again, Now).Guards) {
 				if still.ID == g.ID || still.ID == "server" && !override {
-					t.Errorf("%s: %s: %s", c.name, g.ID, advice)
+					t.Errorf("%s: %s: %s", c.Name, g.ID, advice)
 				}
 			}
 		}
@@ -37,10 +40,10 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 }
 
 // unseen is a server that is not dead, and cannot be looked at.
-func unseen(in *Input, trouble state.Trouble) {
+func unseen(in *policy.Input, trouble state.Trouble) {
 	in.Facts.Self = state.Observation{Err: "it says why", Trouble: trouble}
-	in.Facts.Down = &Down{Dead: Answer{Asked: true, Err: "it says why"}}
-	in.State = once(in.Facts.Self).State
+	in.Facts.Down = &policy.Down{Dead: policy.Answer{Asked: true, Err: "it says why"}}
+	in.State = Once(in.Facts.Self).State
 }
 
 // TestStatusNamesNoRefusedRebuild: what `status` says of a server that a rebuild does not
@@ -48,15 +51,15 @@ func unseen(in *Input, trouble state.Trouble) {
 func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 	for name, o := range map[string]state.Observation{
 		"hung": {Trouble: state.TroubleHung}, "denied": {Trouble: state.TroubleDenied}, "full": {Trouble: state.TroubleFull}, "other": {Trouble: state.TroubleOther},
-		"many sources": seen(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
-		"group member": seen(func(o *state.Observation) { o.GroupMember = true }),
-		"unsupported":  seen(func(o *state.Observation) { o.Flavor = "drizzle" }),
-		"no source":    seen(func(o *state.Observation) { o.Sources = nil }),
+		"many sources": Seen(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
+		"group member": Seen(func(o *state.Observation) { o.GroupMember = true }),
+		"unsupported":  Seen(func(o *state.Observation) { o.Flavor = "drizzle" }),
+		"no source":    Seen(func(o *state.Observation) { o.Sources = nil }),
 	} {
-		in := broken()
-		in.State = once(o).State
+		in := Broken()
+		in.State = Once(o).State
 		in.Facts = nil
-		text, way := line(said(looping(in, Decide(in, now)))), in.State.Chief().CureOn(in.View.Self)
+		text, way := line(said(looping(in, policy.Decide(in, Now)))), in.State.Chief().CureOn(in.View.Self)
 		if strings.Contains(text, "`resilver rebuild`") || way == "" || !strings.Contains(text, way) {
 			t.Errorf("%s: %q", name, text)
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -23,8 +25,8 @@ type Drills struct {
 	Wanted   func() bool // says whether it is still needed; nil: always
 	// Waits is how long one that cannot begin is tried again; 0: until the next is due.
 	Waits  time.Duration
-	Weigh  func(ctx context.Context, w Wish) (Decision, Order)
-	Begin  func(ctx context.Context, o Order) (Record, error)
+	Weigh  func(ctx context.Context, w policy.Wish) (model.Decision, Order)
+	Begin  func(ctx context.Context, o Order) (model.Record, error)
 	Logger *slog.Logger
 }
 
@@ -68,12 +70,12 @@ func (d Drills) Run(ctx context.Context) error {
 // while. A node that is broken, or is no replica, is skipped this time. What it
 // waits for is logged once.
 func (d Drills) try(ctx context.Context, said *string) (again bool) {
-	decision, order := d.Weigh(ctx, Wish{Drill: true})
-	failing := Failing(decision.Guards)
+	decision, order := d.Weigh(ctx, policy.Wish{Drill: true})
+	failing := model.Failing(decision.Guards)
 	if decision.WouldAct {
 		order.Trigger, order.By = state.TriggerDrill, d.By
 		rec, err := d.Begin(ctx, order)
-		var no *Refusal
+		var no *model.Refusal
 		switch {
 		case err == nil:
 			d.Logger.Info("drill started", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
@@ -82,20 +84,20 @@ func (d Drills) try(ctx context.Context, said *string) (again bool) {
 			d.Logger.Warn("could not start the drill", "error", err)
 			return ctx.Err() == nil
 		}
-		failing = []Guard{{ID: no.Guard, Verdict: Fail, Reason: no.Reason}}
+		failing = []model.Guard{{ID: no.Guard, Verdict: model.Fail, Reason: no.Reason}}
 	}
-	if again = len(failing) > 0 && !slices.ContainsFunc(failing, func(g Guard) bool { return !WorthWaiting(g) }); again {
-		if ids := IDsOf(failing); ids != *said {
+	if again = len(failing) > 0 && !slices.ContainsFunc(failing, func(g model.Guard) bool { return !policy.WorthWaiting(g) }); again {
+		if ids := policy.IDsOf(failing); ids != *said {
 			d.Logger.Info("drill is waiting for safety checks", "guards", ids, "reason", failing[0].Reason)
 			*said = ids
 		}
 		return true
 	}
 	level := slog.LevelWarn
-	if slices.ContainsFunc(failing, func(g Guard) bool { return g.ID == "not-primary" && g.Verdict == Fail }) {
+	if slices.ContainsFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" && g.Verdict == model.Fail }) {
 		level = slog.LevelInfo // the same schedule on every node
 	}
-	d.Logger.Log(ctx, level, "drill skipped", "guards", IDsOf(failing), "reason", firstReason(failing))
+	d.Logger.Log(ctx, level, "drill skipped", "guards", policy.IDsOf(failing), "reason", policy.FirstReason(failing))
 	return false
 }
 

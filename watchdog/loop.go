@@ -10,6 +10,8 @@ import (
 
 	"resilver/config"
 	"resilver/config/quote"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -21,7 +23,7 @@ type Prober interface {
 // Gatherer asks servers and disks what a rebuild's guards must know: package
 // healing/rebuild/preflight.
 type Gatherer interface {
-	Gather(ctx context.Context, v state.View, w Wish) Facts
+	Gather(ctx context.Context, v state.View, w policy.Wish) policy.Facts
 }
 
 // Order is a rebuild that was decided on.
@@ -29,31 +31,31 @@ type Order struct {
 	Trigger  string // auto | manual | drill | backup | rollback
 	By       string
 	Cause    state.Cause
-	Decision Decision
+	Decision model.Decision
 	Primary  string
 	Into     string // of a backup: the directory that it is left in
-	Wish
+	policy.Wish
 }
 
 // Healer carries out what was decided: package healing.
 type Healer interface {
 	// Begin takes the lease and starts the rebuild; it returns once the lease
 	// is granted, or with the reason why not: a *Refusal for a definite no.
-	Begin(ctx context.Context, o Order) (Record, error)
+	Begin(ctx context.Context, o Order) (model.Record, error)
 	// Waiting is the id of the rebuild whose finished copy waits, empty for none. WeighCopy decides
 	// on that; Begin has it placed, and Tend looks after it where it cannot be.
 	Waiting() string
-	WeighCopy(ctx context.Context, id string, w Wish, is state.State) Decision
-	Tend(ctx context.Context, d Decision) error
+	WeighCopy(ctx context.Context, id string, w policy.Wish, is state.State) model.Decision
+	Tend(ctx context.Context, d model.Decision) error
 	// Progress is the rebuild under way, nil for none.
 	Progress() *state.Progress
 	// Last is the last rebuild of this process; the zero Record before the first.
-	Last() Record
+	Last() model.Record
 	// LeftClosed is the id of the rebuild that failed and left the server on
 	// this datadir closed to clients; empty for none.
 	LeftClosed(datadir string) string
 	// Wiped is who removed this node's data, nil where there are data.
-	Wiped() *Wiped
+	Wiped() *model.Wiped
 }
 
 // LoopOptions is what the loop needs.
@@ -61,26 +63,26 @@ type LoopOptions struct {
 	Node      string
 	Zone      string
 	MayDonate bool
-	Interval  time.Duration // between probes
-	Timeout   time.Duration // of one probe
-	Policy    func() Policy // what holds now, as Limits
+	Interval  time.Duration        // between probes
+	Timeout   time.Duration        // of one probe
+	Policy    func() policy.Policy // what holds now, as Limits
 	Limits    func() state.Limits
 	Prober    Prober
-	Cluster   Cluster
-	Leases    Leases
+	Cluster   model.Cluster
+	Leases    model.Leases
 	Gatherer  Gatherer
 	Healer    Healer
-	Curer     Curer
+	Curer     model.Curer
 	// Cured are the cures of an earlier process; KeepCures is called with all of them
 	// whenever one was tried or ended, and must not wait for anything. It may be nil.
-	Cured     Cures
-	KeepCures func(Cures)
+	Cured     model.Cures
+	KeepCures func(model.Cures)
 	// Confirmed is the start of mysqld since which the group has confirmed who the primary
 	// is; KeepConfirmed is called with each later one, and may be nil.
 	Confirmed     time.Time
 	KeepConfirmed func(time.Time)
 	// Proven is asked at first and after each rebuild what these have shown; it may be nil.
-	Proven func() Proven
+	Proven func() model.Proven
 	// Remembered is the last observation of an earlier process in which the
 	// server answered; Remember is called with each such one, and must not
 	// wait for anything.
@@ -88,7 +90,7 @@ type LoopOptions struct {
 	// Began is when this machine was started, or the container that it is; zero: not known.
 	Began    time.Time
 	Remember func(state.Observation, state.Role)
-	Observed func(state.Observation, state.State, Decision) // for metrics; may be nil
+	Observed func(state.Observation, state.State, model.Decision) // for metrics; may be nil
 	// Doubts are what was found in this node's data; Log names its newest binary log. Both may
 	// be nil.
 	Doubts func() []state.Condition
@@ -108,7 +110,7 @@ type LoopOptions struct {
 	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.
 	RowsProven func() state.Stamp
 	// Dataless supplies Report.Dataless; it may be nil.
-	Dataless func() Dataless
+	Dataless func() model.Dataless
 	// NoData says that there is no server's data here yet; it may be nil.
 	NoData func() bool
 	// First is what a container's first start does now, as state.Looks has it; it may be nil.
@@ -138,8 +140,8 @@ type Loop struct {
 	state         state.State
 	lastSeen      state.Observation // the last one in which the server answered,
 	lastState     state.State       // and what it was then
-	decision      Decision
-	proven        Proven
+	decision      model.Decision
+	proven        model.Proven
 	warned        string // of a series that is not proven, once given
 	seenEnd       state.Stamp
 	attempting    bool
@@ -147,7 +149,7 @@ type Loop struct {
 	givenUp       int    // rebuilds in a row that ended cancelled
 	laidAside     int    // times in a row that a copy was not placed
 	gaveUp        string // why the last of them did
-	cures         Cures
+	cures         model.Cures
 	purged        state.Stamp // when the primary's logs that this node needs are purged
 	waiting       time.Time   // since when a donor has to be waited for; zero: none has
 	former        former
@@ -167,7 +169,7 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 		return nil, errors.New("watchdog loop: a dependency is missing")
 	}
 	if o.Proven == nil {
-		o.Proven = func() Proven { return nil }
+		o.Proven = func() model.Proven { return nil }
 	}
 	remembered := o.Remembered
 	remembered.StartedAt = time.Time{} // it may have been started anew since
@@ -277,7 +279,7 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 func (l *Loop) assess(obs state.Observation, record *state.PrimaryRecord, now time.Time) {
 	last := l.o.Healer.Last()
 	ended := last.Outcome != "" && last.Ended != l.seenEnd // which is written here alone
-	var proven Proven
+	var proven model.Proven
 	if ended {
 		proven = l.o.Proven()
 	}
@@ -294,7 +296,7 @@ func (l *Loop) assess(obs state.Observation, record *state.PrimaryRecord, now ti
 	if obs.Source() != nil && l.state.Lag.Known {
 		obs.Sources[0].Lag = l.state.Lag
 	}
-	l.obs, l.purged = obs, PurgedAt(in.View, l.o.Node, in.Fresh)
+	l.obs, l.purged = obs, model.PurgedAt(in.View, l.o.Node, in.Fresh)
 	if record != nil {
 		l.epoch = record.Epoch
 	}
@@ -333,7 +335,7 @@ func (l *Loop) remember() {
 	obs := l.obs
 	l.lastSeen, l.lastState = obs, l.state
 	if what, _ := l.proven.Lacks(&obs); obs.Source() != nil && quote.News(&l.warned, what) && what != "" { // the primary is never rebuilt
-		l.o.Logger.Warn("no clone has been test-started on this node with this server version", "detail", what+": run "+ProvesHow+" on "+l.o.Node+" before a real rebuild is needed")
+		l.o.Logger.Warn("no clone has been test-started on this node with this server version", "detail", what+": run "+model.ProvesHow+" on "+l.o.Node+" before a real rebuild is needed")
 	}
 	if l.o.Remember != nil {
 		l.o.Remember(obs, l.state.Role)
@@ -341,11 +343,11 @@ func (l *Loop) remember() {
 }
 
 // decideCheaply decides by gossip and raft alone: enough to know whether asking servers pays.
-func (l *Loop) decideCheaply(now time.Time) Decision {
+func (l *Loop) decideCheaply(now time.Time) model.Decision {
 	in := l.input()
-	d := Decide(in, now)
+	d := policy.Decide(in, now)
 	if id := l.o.Healer.Waiting(); id != "" && !(d.Rung.Mild() && d.WouldAct) { // it has guards of its own
-		return Decision{Rung: state.RungRebuild, Copy: id}
+		return model.Decision{Rung: state.RungRebuild, Copy: id}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -366,13 +368,13 @@ func (l *Loop) decideCheaply(now time.Time) Decision {
 	return d
 }
 
-func (l *Loop) input() Input {
+func (l *Loop) input() policy.Input {
 	l.mu.Lock()
 	s := l.state
 	waited := !l.waiting.IsZero() && time.Since(l.waiting) > longestWait
 	upstream := s.Fault().Same(l.upstream) && time.Since(l.asked) < upstreamFor
 	l.mu.Unlock()
-	return Input{Upstream: upstream, Wish: Wish{Rejoin: s.Turn.Follows != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
+	return policy.Input{Upstream: upstream, Wish: policy.Wish{Rejoin: s.Turn.Follows != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
 }
 
 // Seen is the present observation.

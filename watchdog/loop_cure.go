@@ -6,18 +6,19 @@ import (
 	"slices"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // cure tries the cure whose turn it is, where that needs no copy.
-func (l *Loop) cure(ctx context.Context, d Decision) {
+func (l *Loop) cure(ctx context.Context, d model.Decision) {
 	s, view := l.State(), l.o.Cluster.View()
 	err := l.o.Curer.Cure(ctx, s, view.Nodes[state.SourceName(view, l.o.Node)].Node)
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.attempting = false
-	if errors.Is(err, ErrNotYet) {
+	if errors.Is(err, model.ErrNotYet) {
 		l.memory.Postponed(s.Fault().ID, now.Add(patience(s, now)))
 		l.o.Logger.Debug("recovery step postponed", "rung", d.Rung, "reason", err)
 		return
@@ -53,7 +54,7 @@ func (l *Loop) keepCures() {
 }
 
 // Cures are those of this node, newest first.
-func (l *Loop) Cures() Cures {
+func (l *Loop) Cures() model.Cures {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.cures)

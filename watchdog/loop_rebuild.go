@@ -6,12 +6,14 @@ import (
 	"slices"
 	"time"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
 // due says that an attempt may begin: every cheap guard passes, no attempt is
 // under way, and the last is some seconds ago.
-func (l *Loop) due(d Decision, now time.Time) bool {
+func (l *Loop) due(d model.Decision, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !d.Rung.Weighed() && !(d.Rung.Mild() && d.WouldAct) || l.attempting || !d.Rung.Mild() && now.Before(l.notBefore) || l.o.Healer.Progress() != nil {
@@ -25,13 +27,13 @@ func (l *Loop) due(d Decision, now time.Time) bool {
 }
 
 // cheap are the failing guards that no server has to be asked for.
-func cheap(gs []Guard) []Guard {
-	return slices.DeleteFunc(Failing(gs), func(g Guard) bool { return !SpecOf(g.ID).Cheap })
+func cheap(gs []model.Guard) []model.Guard {
+	return slices.DeleteFunc(model.Failing(gs), func(g model.Guard) bool { return !policy.SpecOf(g.ID).Cheap })
 }
 
 // attempt gathers the facts, decides again and, if every guard passes, heals.
 func (l *Loop) attempt(ctx context.Context) {
-	d, order := l.Weigh(ctx, Wish{})
+	d, order := l.Weigh(ctx, policy.Wish{})
 	begun := false
 	order.Trigger, order.By = state.TriggerAuto, "resilver"
 	if d.WouldAct && d.Rung == state.RungFollow {
@@ -55,14 +57,14 @@ func (l *Loop) attempt(ctx context.Context) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if before, after := IDsOf(Failing(l.decision.Guards)), IDsOf(Failing(d.Guards)); before != after && !d.WouldAct {
-		l.o.Logger.Info("refused", "guards", after, "reason", firstReason(d.Guards))
+	if before, after := policy.IDsOf(model.Failing(l.decision.Guards)), policy.IDsOf(model.Failing(d.Guards)); before != after && !d.WouldAct {
+		l.o.Logger.Info("refused", "guards", after, "reason", policy.FirstReason(d.Guards))
 	}
 	l.decision, l.attempting = d, false
-	if slices.ContainsFunc(Failing(d.Guards), func(g Guard) bool { return g.ID == "not-systemic" }) {
+	if slices.ContainsFunc(model.Failing(d.Guards), func(g model.Guard) bool { return g.ID == "not-systemic" }) {
 		l.upstream, l.asked = l.state.Fault(), time.Now()
 	}
-	if begun || !slices.ContainsFunc(d.Donors, func(c Candidate) bool { return c.Wait }) {
+	if begun || !slices.ContainsFunc(d.Donors, func(c model.Candidate) bool { return c.Wait }) {
 		l.waiting = time.Time{}
 	} else if l.waiting.IsZero() {
 		l.waiting = time.Now()
@@ -74,7 +76,7 @@ func (l *Loop) attempt(ctx context.Context) {
 
 // Weigh asks all that a rebuild's guards must know and decides. The order is
 // ready to be carried out where the decision would act.
-func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
+func (l *Loop) Weigh(ctx context.Context, w policy.Wish) (model.Decision, Order) {
 	if id := l.o.Healer.Waiting(); id != "" {
 		d := l.o.Healer.WeighCopy(ctx, id, w, l.State())
 		return d, Order{Decision: d, Wish: w}
@@ -102,7 +104,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 	in.Facts, in.Wish = &facts, w
 	in.Policy = in.Policy.Archiving(w.Archive)
 	in.Override = in.Overrides() // raft asks some of these guards again at the grant
-	d := Decide(in, time.Now())
+	d := policy.Decide(in, time.Now())
 	return d, Order{
 		Decision: d, Wish: in.Wish,
 		Primary: in.LocalRole().Primary,
@@ -113,7 +115,7 @@ func (l *Loop) Weigh(ctx context.Context, w Wish) (Decision, Order) {
 // after draws the conclusions of a rebuild that has ended. A new copy starts
 // with a clean slate: the old fault is not its own. One that was given up is
 // not begun again at once, and later each time.
-func (l *Loop) after(last Record, now time.Time) {
+func (l *Loop) after(last model.Record, now time.Time) {
 	l.seenEnd = last.Ended
 	if last.Drill() {
 		return
@@ -122,10 +124,10 @@ func (l *Loop) after(last Record, now time.Time) {
 		l.notBefore, l.laidAside = now.Add(min(firstPause<<l.laidAside, time.Minute)), min(l.laidAside+1, 10)
 		return
 	}
-	if l.laidAside = 0; last.Outcome == Healed {
+	if l.laidAside = 0; last.Outcome == model.Healed {
 		l.memory.Rebuilt()
 	}
-	if last.Outcome != Cancelled && l.o.Healer.Wiped() == nil {
+	if last.Outcome != model.Cancelled && l.o.Healer.Wiped() == nil {
 		l.givenUp, l.gaveUp = 0, ""
 		return
 	}
@@ -136,11 +138,11 @@ func (l *Loop) after(last Record, now time.Time) {
 // pauseAfter is how long the next rebuild waits after one that was given up, and
 // before it so many others in a row. A copy that comes to nothing twice costs too
 // much to be tried again at once.
-func pauseAfter(last Record, before int, cooldown time.Duration) time.Duration {
+func pauseAfter(last model.Record, before int, cooldown time.Duration) time.Duration {
 	pause := min(firstPause<<before, longestPause)
 	dear := !last.Untouched || last.Bytes > 0 && last.DonorFault == "" // where it was the donor's fault, the next one gets its turn
 	if before > 0 && dear {
-		pause = max(pause, min(cooldown<<(before-1), MaxCooldown))
+		pause = max(pause, min(cooldown<<(before-1), model.MaxCooldown))
 	}
 	return pause
 }

@@ -4,22 +4,27 @@ import (
 	"context"
 	"testing"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
 // observedOnly is a Gatherer that knows nothing but the local server.
 type observedOnly struct{ *formerLoop }
 
-func (g observedOnly) Gather(context.Context, state.View, Wish) Facts { return Facts{Self: g.obs} }
-func (observedOnly) Waiting() string                                  { return "" }
+func (g observedOnly) Gather(context.Context, state.View, policy.Wish) policy.Facts {
+	return policy.Facts{Self: g.obs}
+}
+func (observedOnly) Waiting() string { return "" }
 
 // A manual rebuild is cancelled if its cause is a dead server and replication runs again.
 // So a server that was restarted just before the request must not be recorded as dead.
 func TestManualRebuildRightAfterRestart(t *testing.T) {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
-	down := state.Observation{At: now, Trouble: state.TroubleDown}
+	down := state.Observation{At: Now, Trouble: state.TroubleDown}
 	restarted := state.Observation{
-		At: now, Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db2", ReadOnly: true,
+		At: Now, Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db2", ReadOnly: true,
 		Sources: []state.SourceStatus{{UUID: "uuid-db1", Receiver: running, Applier: running}},
 	}
 
@@ -30,13 +35,13 @@ func TestManualRebuildRightAfterRestart(t *testing.T) {
 		"restarted since the last probe": {server: restarted, wantDead: false},
 		"still down":                     {server: down, wantDead: true},
 	} {
-		f := &formerLoop{view: cluster(), lease: LeaseState{Quorum: true}}
-		l := f.loop(broken().Policy)
+		f := &formerLoop{view: Cluster(), lease: model.LeaseState{Quorum: true}}
+		l := f.loop(Broken().Policy)
 		l.o.Node, l.o.Gatherer, l.o.Healer = "db2", observedOnly{f}, observedOnly{f}
-		l.assess(down, nil, now)
+		l.assess(down, nil, Now)
 
 		f.obs = c.server
-		_, order := l.Weigh(t.Context(), Wish{Manual: true})
+		_, order := l.Weigh(t.Context(), policy.Wish{Manual: true})
 
 		if order.Cause.State().Is(state.Dead) != c.wantDead {
 			t.Errorf("%s: the recorded cause is %s", name, order.Cause.Words())

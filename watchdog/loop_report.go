@@ -3,6 +3,7 @@ package watchdog
 import (
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -20,7 +21,7 @@ func (l *Loop) Report() state.Report {
 	if l.o.RowsProven != nil {
 		proven = l.o.RowsProven()
 	}
-	var dataless Dataless
+	var dataless model.Dataless
 	if l.o.Dataless != nil {
 		dataless = l.o.Dataless()
 	}
@@ -48,7 +49,7 @@ func (l *Loop) Report() state.Report {
 // look that takes too long under heavy load, or an account of the watchdog's own that
 // is refused, says nothing of what clients find.
 func (l *Loop) Serving() state.Serving {
-	view, progress, group := l.o.Cluster.View(), l.o.Healer.Progress(), LeaseState{}
+	view, progress, group := l.o.Cluster.View(), l.o.Healer.Progress(), model.LeaseState{}
 	recorded := view.Primary.Names(view.Nodes[l.o.Node])
 	if recorded {
 		group = l.o.Leases.State()

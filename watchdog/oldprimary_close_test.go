@@ -8,15 +8,18 @@ import (
 	"testing"
 
 	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
 // formerLoop is the collaborators of a loop beside a former primary.
 type formerLoop struct {
 	Healer
-	Leases
+	model.Leases
 	view    state.View
-	lease   LeaseState
+	lease   model.LeaseState
 	obs     state.Observation
 	confirm error
 	copying *state.Progress
@@ -25,18 +28,18 @@ type formerLoop struct {
 }
 
 func (f *formerLoop) Progress() *state.Progress                 { return f.copying }
-func (f *formerLoop) Last() Record                              { return Record{} }
+func (f *formerLoop) Last() model.Record                        { return model.Record{} }
 func (f *formerLoop) LeftClosed(string) string                  { return "" }
-func (f *formerLoop) Wiped() *Wiped                             { return nil }
-func (f *formerLoop) State() LeaseState                         { return f.lease }
+func (f *formerLoop) Wiped() *model.Wiped                       { return nil }
+func (f *formerLoop) State() model.LeaseState                   { return f.lease }
 func (f *formerLoop) Confirm(context.Context) error             { return f.confirm }
 func (f *formerLoop) View() state.View                          { return f.view }
 func (f *formerLoop) Publish(state.Report)                      {}
 func (f *formerLoop) Observe(context.Context) state.Observation { return f.obs }
 
-func (f *formerLoop) loop(p Policy) *Loop {
-	p.Fresh = broken().Policy.Fresh
-	return &Loop{o: LoopOptions{Node: "db1", Policy: fixed(p), Limits: fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
+func (f *formerLoop) loop(p policy.Policy) *Loop {
+	p.Fresh = Broken().Policy.Fresh
+	return &Loop{o: LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
 		Close: func(context.Context, bool) error { f.closed++; return f.close() }}}
 }
 
@@ -44,7 +47,7 @@ func (f *formerLoop) loop(p Policy) *Loop {
 func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
-	l.assess(f.obs, nil, now)
+	l.assess(f.obs, nil, Now)
 	l.closeFormer(t.Context(), &attempts)
 	attempts.Wait()
 	return l.Diagnosis()
@@ -52,21 +55,21 @@ func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 
 func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 	for name, c := range map[string]struct {
-		but  func(f *formerLoop, p *Policy)
+		but  func(f *formerLoop, p *policy.Policy)
 		want int // closed so often in three looks
 	}{
-		"closed":           {func(*formerLoop, *Policy) {}, 1},
-		"leave":            {func(_ *formerLoop, p *Policy) { p.FormerPrimary = config.FormerLeave }, 0},
-		"observe":          {func(_ *formerLoop, p *Policy) { p.Mode = config.ModeObserve }, 0},
-		"not confirmed":    {func(f *formerLoop, _ *Policy) { f.confirm = ErrNoQuorum }, 0},
-		"it cannot be yet": {func(f *formerLoop, _ *Policy) { f.close = func() error { return errors.New("locked") } }, 2},
-		"a rebuild has it": {func(f *formerLoop, _ *Policy) { f.copying = &state.Progress{} }, 0},
-		"being promoted":   {func(f *formerLoop, _ *Policy) { f.obs.Opened = true }, 0},
+		"closed":           {func(*formerLoop, *policy.Policy) {}, 1},
+		"leave":            {func(_ *formerLoop, p *policy.Policy) { p.FormerPrimary = config.FormerLeave }, 0},
+		"observe":          {func(_ *formerLoop, p *policy.Policy) { p.Mode = config.ModeObserve }, 0},
+		"not confirmed":    {func(f *formerLoop, _ *policy.Policy) { f.confirm = model.ErrNoQuorum }, 0},
+		"it cannot be yet": {func(f *formerLoop, _ *policy.Policy) { f.close = func() error { return errors.New("locked") } }, 2},
+		"a rebuild has it": {func(f *formerLoop, _ *policy.Policy) { f.copying = &state.Progress{} }, 0},
+		"being promoted":   {func(f *formerLoop, _ *policy.Policy) { f.obs.Opened = true }, 0},
 	} {
 		f := &formerLoop{}
-		f.view, f.lease, f.obs = returned()
+		f.view, f.lease, f.obs = Returned()
 		f.close = func() error { f.obs.ReadOnly, f.obs.SuperReadOnly = true, true; return nil }
-		p := Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}}
+		p := policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}}
 		c.but(f, &p)
 		l := f.loop(p)
 		if f.look(t, l); f.closed > 0 {
@@ -86,9 +89,9 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 // TestPromotedBetweenTheLooks: what is found right before closing counts.
 func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
-	f.view, f.lease, f.obs = returned()
-	l := f.loop(Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
-	l.assess(f.obs, nil, now)
+	f.view, f.lease, f.obs = Returned()
+	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
+	l.assess(f.obs, nil, Now)
 	f.obs.Opened = true
 	if err := l.closeNow(t.Context()); err != nil || f.closed > 0 {
 		t.Errorf("closed %d times, %v", f.closed, err)
@@ -98,9 +101,9 @@ func TestPromotedBetweenTheLooks(t *testing.T) {
 // TestPromotedRightAfterItWasClosed: no look has seen it closed.
 func TestPromotedRightAfterItWasClosed(t *testing.T) {
 	f := &formerLoop{}
-	f.view, f.lease, f.obs = returned()
+	f.view, f.lease, f.obs = Returned()
 	f.close = func() error { return nil }
-	l := f.loop(Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
+	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
 	f.look(t, l)
 	f.look(t, l)
 	f.obs.Opened = true
@@ -112,6 +115,8 @@ func TestPromotedRightAfterItWasClosed(t *testing.T) {
 
 func (*formerLoop) Waiting() string { return "" }
 
-func (*formerLoop) WeighCopy(context.Context, string, Wish, state.State) Decision { return Decision{} }
+func (*formerLoop) WeighCopy(context.Context, string, policy.Wish, state.State) model.Decision {
+	return model.Decision{}
+}
 
-func (*formerLoop) Tend(context.Context, Decision) error { return nil }
+func (*formerLoop) Tend(context.Context, model.Decision) error { return nil }

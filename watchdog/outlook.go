@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -17,12 +19,12 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 	c := prospect(s, l.decision, l.o.Policy().BrokenFor, l.o.Node)
 	switch {
 	case l.decision.Copy != "" && !s.Is(state.Closes):
-		c = unless(Failing(l.decision.Guards), state.Condition{ID: state.CopyWaits}, state.Condition{ID: state.RebuiltSoon})
+		c = unless(model.Failing(l.decision.Guards), state.Condition{ID: state.CopyWaits}, state.Condition{ID: state.RebuiltSoon})
 	case c.ID == state.RebuiltSoon && l.gaveUp != "" && now.Before(l.notBefore):
 		c = state.Condition{ID: state.TriedAgain, At: state.StampOf(l.notBefore), Quoted: state.Short(l.gaveUp)}
 	case c.ID == state.FollowsAt && !l.decision.Weighed && s.Has(state.OwnTransactions) && l.o.Policy().Errant != config.ErrantArchive:
 		// The check that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
-		c = state.Condition{ID: state.NotFollowing, Node: c.Node, Object: "errant", Way: RejoinHint(l.o.Node, c.Node)}
+		c = state.Condition{ID: state.NotFollowing, Node: c.Node, Object: "errant", Way: policy.RejoinHint(l.o.Node, c.Node)}
 	case c.ID != "":
 	case s.Is(state.Closes):
 		c = l.closing()
@@ -37,7 +39,7 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 	}
 	logs := l.decision.Unlogged
 	if logs.ID == "" {
-		logs = PurgeWarning(l.purged, s, l.obs.Source(), now)
+		logs = policy.PurgeWarning(l.purged, s, l.obs.Source(), now)
 	}
 	return slices.DeleteFunc([]state.Condition{c, byWord, logs}, func(c state.Condition) bool { return c.ID == "" })
 }
@@ -55,12 +57,12 @@ func (l *Loop) closing() state.Condition {
 
 // prospect says when a node that is not well is cured, or what keeps it from that; without an id
 // where nothing is done by itself. The decision may be a pass older than the state.
-func prospect(s state.State, d Decision, brokenFor time.Duration, node string) state.Condition {
+func prospect(s state.State, d model.Decision, brokenFor time.Duration, node string) state.Condition {
 	turn := s.Turn
-	primary := slices.ContainsFunc(d.Guards, func(g Guard) bool { return g.ID == "not-primary" && g.Verdict == Fail })
+	primary := slices.ContainsFunc(d.Guards, func(g model.Guard) bool { return g.ID == "not-primary" && g.Verdict == model.Fail })
 	switch {
 	case turn.Rung == state.RungFollow && d.Rung.Weighed():
-		return unless(Failing(d.Guards), state.Condition{ID: state.NotFollowing, Node: turn.Follows}, state.Condition{ID: state.FollowsAt, Node: turn.Follows, At: turn.Due})
+		return unless(model.Failing(d.Guards), state.Condition{ID: state.NotFollowing, Node: turn.Follows}, state.Condition{ID: state.FollowsAt, Node: turn.Follows, At: turn.Due})
 	case turn.Rung == state.RungFollow:
 		return state.Condition{ID: state.Undecided}
 	case s.Role == state.RolePrimary && s.Chief().ID == state.HalfRepaired:
@@ -72,9 +74,9 @@ func prospect(s state.State, d Decision, brokenFor time.Duration, node string) s
 	case d.Rung == state.RungRebuild:
 		return rebuilt(s, d, brokenFor)
 	case d.Rung == state.RungRestart && turn.Rung == d.Rung:
-		return unless(Failing(d.Guards), state.Condition{ID: state.NotCured}, state.Condition{ID: state.RestartedAt, At: turn.Due})
+		return unless(model.Failing(d.Guards), state.Condition{ID: state.NotCured}, state.Condition{ID: state.RestartedAt, At: turn.Due})
 	case d.Rung == state.RungRefetch && turn.Rung == d.Rung:
-		return unless(Failing(d.Guards), state.Condition{ID: state.NotCured}, state.Condition{ID: state.RefetchedAt, At: turn.Due})
+		return unless(model.Failing(d.Guards), state.Condition{ID: state.NotCured}, state.Condition{ID: state.RefetchedAt, At: turn.Due})
 	case turn.Rung == state.RungRebuild, turn.Rung.Mild():
 		return state.Condition{ID: state.Undecided}
 	}
@@ -96,10 +98,10 @@ func atPrimary(s state.State) state.ID {
 }
 
 // rebuilt says when a copy is made, or why not.
-func rebuilt(s state.State, d Decision, brokenFor time.Duration) state.Condition {
+func rebuilt(s state.State, d model.Decision, brokenFor time.Duration) state.Condition {
 	failing := cheap(d.Guards)
 	if d.Weighed {
-		failing = Failing(d.Guards)
+		failing = model.Failing(d.Guards)
 	}
 	if len(failing) == 0 {
 		return state.Condition{ID: state.RebuiltSoon}
@@ -109,8 +111,8 @@ func rebuilt(s state.State, d Decision, brokenFor time.Duration) state.Condition
 
 // unless is what is due, unless a guard refuses that does not pass in any case: then it is the
 // refusal by the first of these.
-func unless(failing []Guard, refusal, due state.Condition) state.Condition {
-	failing = slices.DeleteFunc(failing, func(g Guard) bool { return g.ID == "broken-long-enough" })
+func unless(failing []model.Guard, refusal, due state.Condition) state.Condition {
+	failing = slices.DeleteFunc(failing, func(g model.Guard) bool { return g.ID == "broken-long-enough" })
 	if len(failing) == 0 {
 		return due
 	}

@@ -6,11 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
 // answers gives each Answer below v.
-func answers(v reflect.Value, a Answer) {
+func answers(v reflect.Value, a policy.Answer) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
@@ -21,7 +24,7 @@ func answers(v reflect.Value, a Answer) {
 			answers(v.Index(i), a)
 		}
 	case reflect.Struct:
-		if v.Type() == reflect.TypeFor[Answer]() {
+		if v.Type() == reflect.TypeFor[policy.Answer]() {
 			v.Set(reflect.ValueOf(a))
 			return
 		}
@@ -41,11 +44,11 @@ func TestPlainQuotesNobody(t *testing.T) {
 		return strings.Contains(o.Plain+o.Cure, "bob") || strings.Contains(o.Cure, "rm -rf")
 	}
 	told := 0
-	look := func(what string, in Input, obs state.Observation) {
+	look := func(what string, in policy.Input, obs state.Observation) {
 		t.Helper()
-		seen := once(obs)
+		seen := Once(obs)
 		in.State = seen.State
-		for _, d := range []Decision{{}, Decide(in, now), {Rung: seen.State.Turn.Rung, Guards: []Guard{{ID: "paused", Verdict: Fail, Reason: message}}}} {
+		for _, d := range []model.Decision{{}, policy.Decide(in, Now), {Rung: seen.State.Turn.Rung, Guards: []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: message}}}} {
 			o := said(looping(in, d))
 			if strings.Contains(o.Detail, "bob") {
 				told++
@@ -53,8 +56,8 @@ func TestPlainQuotesNobody(t *testing.T) {
 			if quotes(o) {
 				t.Errorf("%s: %+v", what, o)
 			}
-			for _, g := range Failing(d.Guards) {
-				if o := in.State.Say(unless([]Guard{g}, state.Condition{ID: state.NotRebuilt}, state.Condition{})); quotes(o) {
+			for _, g := range model.Failing(d.Guards) {
+				if o := in.State.Say(unless([]model.Guard{g}, state.Condition{ID: state.NotRebuilt}, state.Condition{})); quotes(o) {
 					t.Errorf("%s: guard %s: %+v", what, g.ID, o)
 				}
 			}
@@ -62,7 +65,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 	}
 	for _, e := range state.ErrorTexts() {
 		for _, flavor := range []string{"mysql", "mariadb"} {
-			in, obs := broken(), replicaObservation()
+			in, obs := Broken(), ReplicaObservation()
 			obs.Flavor = flavor
 			failed := state.ThreadStatus{Running: state.ThreadStopped, Errno: e.Errno, Message: e.Text + message, State: message}
 			if obs.Sources[0].Applier = failed; e.Thread == "receiver" {
@@ -72,15 +75,15 @@ func TestPlainQuotesNobody(t *testing.T) {
 		}
 	}
 	for _, trouble := range []state.Trouble{state.TroubleDown, state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
-		look(string(trouble), broken(), state.Observation{Err: message, Trouble: trouble})
+		look(string(trouble), Broken(), state.Observation{Err: message, Trouble: trouble})
 	}
-	for _, a := range []Answer{{Asked: true, Text: message}, {Asked: true, Err: message}} {
-		in := broken()
+	for _, a := range []policy.Answer{{Asked: true, Text: message}, {Asked: true, Err: message}} {
+		in := Broken()
 		answers(reflect.ValueOf(in.Facts).Elem(), a)
-		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, Breaker{Open: true, Reason: message}, []Pause{{By: message, Reason: message}}
-		look("facts", in, seen(onApplier(1032, message)))
+		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, model.Breaker{Open: true, Reason: message}, []model.Pause{{By: message, Reason: message}}
+		look("facts", in, Seen(OnApplier(1032, message)))
 	}
-	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, decision: Decide(broken(), now), gaveUp: message, notBefore: now.Add(time.Minute)}
+	l := &Loop{o: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), gaveUp: message, notBefore: Now.Add(time.Minute)}
 	if o := said(l); quotes(o) || !strings.Contains(o.Detail, "bob") {
 		t.Errorf("given up: %+v", o)
 	}

@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
@@ -13,62 +16,64 @@ import (
 func line(s state.Sentences) string { return strings.TrimSuffix(s.Detail+" -> "+s.Cure, " -> ") }
 
 // looping is a loop that has come to that decision.
-func looping(in Input, d Decision) *Loop {
-	return &Loop{o: LoopOptions{Node: in.View.Self, Policy: fixed(in.Policy)}, state: in.State, decision: d}
+func looping(in policy.Input, d model.Decision) *Loop {
+	return &Loop{o: LoopOptions{Node: in.View.Self, Policy: Fixed(in.Policy)}, state: in.State, decision: d}
 }
 
 // said is what `status` says of a loop's node.
-func said(l *Loop) state.Sentences { return l.state.SayOf(l.o.Node, l.outlook(now)...) }
+func said(l *Loop) state.Sentences { return l.state.SayOf(l.o.Node, l.outlook(Now)...) }
 
 // TestOutlook: `status` says in one line what is wrong with a node, why it is not being
 // rebuilt, and what ends that.
 func TestOutlook(t *testing.T) {
 	const fault = "replication stopped at a missing row; "
 	var last state.Observation
-	dies := func(in *Input, was state.Observation) { in.State, last = once(seen(down)).State, was }
+	dies := func(in *policy.Input, was state.Observation) { in.State, last = Once(Seen(Down)).State, was }
 	for _, c := range []struct {
 		name  string
-		spoil func(*Input)
+		spoil func(*policy.Input)
 		want  string // all of it, but where it has …
 	}{
-		{"nothing in the way", func(*Input) {}, fault + "resilver is about to repair or rebuild it"},
-		{"healthy", func(in *Input) { in.State = inState("") }, ""},
-		{"lagging", func(in *Input) { in.State = inState("").With(state.Condition{ID: state.Behind, Lag: 90, Limit: 30}) }, "replication is 1m30s behind (limit 30s)"},
-		{"too early", func(in *Input) { in.State.Since = state.StampOf(now) }, fault + "unless it recovers, resilver will repair or rebuild it at " + state.StampOf(now.Add(time.Minute)).String()},
-		{"too early, and a guard", func(in *Input) {
-			in.State.Since, in.Lease.Breaker = state.StampOf(now), Breaker{Open: true, Reason: "db3 failed"}
+		{"nothing in the way", func(*policy.Input) {}, fault + "resilver is about to repair or rebuild it"},
+		{"healthy", func(in *policy.Input) { in.State = InState("") }, ""},
+		{"lagging", func(in *policy.Input) {
+			in.State = InState("").With(state.Condition{ID: state.Behind, Lag: 90, Limit: 30})
+		}, "replication is 1m30s behind (limit 30s)"},
+		{"too early", func(in *policy.Input) { in.State.Since = state.StampOf(Now) }, fault + "unless it recovers, resilver will repair or rebuild it at " + state.StampOf(Now.Add(time.Minute)).String()},
+		{"too early, and a guard", func(in *policy.Input) {
+			in.State.Since, in.Lease.Breaker = state.StampOf(Now), model.Breaker{Open: true, Reason: "db3 failed"}
 		}, fault + "the rebuild is blocked by safety check breaker: …db3 failed -> find the cause in `resilver history`, then run `resilver ack`…"},
-		{"two guards", func(in *Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "…(other failed checks: 1; see `resilver plan` on db2)"},
-		{"no copy cures it", func(in *Input) { in.State = inState(state.ThreadsStopped) }, "both replication threads are stopped without an error -> run `START REPLICA` on db2"},
-		{"it recovers", func(in *Input) { in.State = inState(state.Recovering) }, "replication is running again… -> no action is needed"},
-		{"a dead primary", func(in *Input) {
+		{"two guards", func(in *policy.Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "…(other failed checks: 1; see `resilver plan` on db2)"},
+		{"no copy cures it", func(in *policy.Input) { in.State = InState(state.ThreadsStopped) }, "both replication threads are stopped without an error -> run `START REPLICA` on db2"},
+		{"it recovers", func(in *policy.Input) { in.State = InState(state.Recovering) }, "replication is running again… -> no action is needed"},
+		{"a dead primary", func(in *policy.Input) {
 			in.View.Self = "db1"
 			dies(in, state.Observation{Reachable: true})
 		}, "mysqld is not responding: connection refused; resilver never rebuilds the primary -> fix mysqld on db1, or promote another node first"},
-		{"a primary that hangs", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoAnswer) }, "…never rebuilds the primary -> check the error log and `SHOW PROCESSLIST`…"},
-		{"a closed primary", func(in *Input) { in.View.Self, in.State = "db1", inState(state.NoSource) }, "…resilver never rebuilds the primary -> run `resilver open` on db1…"},
-		{"a half-repaired primary", func(in *Input) {
-			in.View.Self, in.State = "db1", inState(state.HalfRepaired)
+		{"a primary that hangs", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.NoAnswer) }, "…never rebuilds the primary -> check the error log and `SHOW PROCESSLIST`…"},
+		{"a closed primary", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.NoSource) }, "…resilver never rebuilds the primary -> run `resilver open` on db1…"},
+		{"a half-repaired primary", func(in *policy.Input) {
+			in.View.Self, in.State = "db1", InState(state.HalfRepaired)
 			in.State.Role = state.RolePrimary
 		}, "…then run `resilver accept db1`"},
-		{"a former primary, by an older record", func(in *Input) {
-			in.View.Self, in.State = "db1", inState(state.FormerPrimary)
+		{"a former primary, by an older record", func(in *policy.Input) {
+			in.View.Self, in.State = "db1", InState(state.FormerPrimary)
 			in.State.Turn = state.Turn{Rung: state.RungWait}
 		}, "…not replicating -> run `resilver rejoin` on db1…"},
-		{"a dead former primary", func(in *Input) {
-			change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
+		{"a dead former primary", func(in *policy.Input) {
+			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			dies(in, state.Observation{Reachable: true})
 		}, "…-> start mysqld on db2; if it does not start, initialise an empty datadir…"},
-		{"a dead replica", func(in *Input) { dies(in, replicaObservation()) }, "…refused -> start mysqld on db2; if it does not start, run `resilver rebuild`…"},
-		{"no room", func(in *Input) {
-			in.State = inState(state.Resource)
+		{"a dead replica", func(in *policy.Input) { dies(in, ReplicaObservation()) }, "…refused -> start mysqld on db2; if it does not start, run `resilver rebuild`…"},
+		{"no room", func(in *policy.Input) {
+			in.State = InState(state.Resource)
 			in.State.Turn = state.Turn{Rung: state.RungWait}
 		}, "…-> free disk space or memory on db2"},
 	} {
-		in := broken()
+		in := Broken()
 		last = state.Observation{}
 		c.spoil(&in)
-		l := looping(in, Decide(in, now))
+		l := looping(in, policy.Decide(in, Now))
 		l.lastSeen = last
 		if got := line(said(l)); !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(c.want), "…", ".*") + "$").MatchString(got) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
@@ -83,9 +88,9 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 		state.AccessDenied: "fix the replication account on the source", state.Stalled: "check the source's error log",
 		state.Interrupted: "", state.RelayLog: "",
 	} {
-		in := broken()
-		in.State = inState(reason)
-		l := looping(in, Decide(in, now))
+		in := Broken()
+		in.State = InState(reason)
+		l := looping(in, policy.Decide(in, Now))
 		if got := said(l); !strings.Contains(got.Detail, "resilver restarts replication") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || l.Diagnosis().Cure != got.Cure {
 			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, l.Diagnosis().Cure, want)
 		}
@@ -95,12 +100,12 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 // TestOutlookOfAnOlderDecision: it says nothing of threads that run again, and a fault that is to be
 // rebuilt is not said to need mending by hand before anything was decided.
 func TestOutlookOfAnOlderDecision(t *testing.T) {
-	in := broken()
-	if got := line(said(looping(in, Decision{}))); got != "replication stopped at a missing row; resilver is choosing a recovery action" {
+	in := Broken()
+	if got := line(said(looping(in, model.Decision{}))); got != "replication stopped at a missing row; resilver is choosing a recovery action" {
 		t.Error(got)
 	}
-	in.State = inState(state.Recovering)
-	if got := line(said(looping(in, Decision{Rung: state.RungRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
+	in.State = InState(state.Recovering)
+	if got := line(said(looping(in, model.Decision{Rung: state.RungRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
 		t.Error(got)
 	}
 }
@@ -120,11 +125,11 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 		{1, true, 1 << 30, "", 10 * time.Minute},       // the network was cut again
 		{1, true, 1 << 30, "it died", 4 * time.Second}, // the next donor gets its turn
 	} {
-		if got := pauseAfter(Record{Untouched: c.untouched, Bytes: c.bytes, DonorFault: c.fault}, c.before, 10*time.Minute); got != c.want {
+		if got := pauseAfter(model.Record{Untouched: c.untouched, Bytes: c.bytes, DonorFault: c.fault}, c.before, 10*time.Minute); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
-	l := &Loop{o: LoopOptions{Policy: fixed(broken().Policy)}, state: broken().State, decision: Decide(broken(), now), gaveUp: "a session is in the way", notBefore: now.Add(time.Minute)}
+	l := &Loop{o: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), gaveUp: "a session is in the way", notBefore: Now.Add(time.Minute)}
 	if got, want := line(said(l)), "replication stopped at a missing row; resilver will retry at "+state.StampOf(l.notBefore).String()+", because the last rebuild was aborted: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -75,7 +76,7 @@ func (l *Loop) confirmed() bool {
 
 // outdated are the conditions in which the record does not count for who wants to write, though it
 // names this node.
-func (l *Loop) outdated(v state.View, group LeaseState) []state.Condition {
+func (l *Loop) outdated(v state.View, group model.LeaseState) []state.Condition {
 	switch {
 	case group.Refused != "":
 		return []state.Condition{{ID: state.Removed}}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -24,13 +25,10 @@ func (l *Loop) Follow(ctx context.Context, o Order) error {
 	l.cures[0].Trigger, l.cures[0].By = o.Trigger, o.By
 	l.keepCures()
 	if err != nil {
-		l.notBefore = now.Add(RepointRetryDelay)
+		l.notBefore = now.Add(model.RepointRetryDelay)
 	}
 	if err == nil {
 		l.o.Logger.Info("now replicating from the primary", "primary", o.Primary)
 	}
 	return err
 }
-
-// RepointRetryDelay is how long the next try waits after one that failed.
-const RepointRetryDelay = 15 * time.Second

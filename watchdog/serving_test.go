@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
@@ -29,7 +31,7 @@ func TestServing(t *testing.T) {
 				nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
-		l.o.Doubts, l.o.Healer = fixed(a.Doubts), &formerLoop{copying: a.Progress}
+		l.o.Doubts, l.o.Healer = Fixed(a.Doubts), &formerLoop{copying: a.Progress}
 		l.assess(a.Observation, nil, time.Now().Add(-a.since))
 		return l.Serving()
 	}
@@ -54,7 +56,7 @@ func TestServing(t *testing.T) {
 		"that, as a member of a group": {primary(func(s *asked) { s.Observation.ReadOnly, s.Observation.GroupMember = true, true }), "not a replica", "read-only"},
 		"two writable nodes":           {primary(func(s *asked) { s.beside = true }), "not a replica", "several nodes"},
 		"an old look":                  {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not responded for 30s", "not responded for 30s"},
-		"a dead server":                {replica(func(s *asked) { down(&s.Observation) }), "is not responding", "is not responding"},
+		"a dead server":                {replica(func(s *asked) { Down(&s.Observation) }), "is not responding", "is not responding"},
 		"closed to clients":            {replica(func(s *asked) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
 		"full":                         {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", "not the primary"},
 		"a full primary":               {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", yes},
@@ -114,9 +116,9 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 		change(nodes)
 	}
 	known := &formerLoop{view: state.View{Self: node, Nodes: nodes}}
-	l := &Loop{o: LoopOptions{Node: node, Policy: fixed(Policy{Fresh: 8 * time.Second}), Limits: fixed(state.Limits{MaxLag: 10 * time.Second}),
+	l := &Loop{o: LoopOptions{Node: node, Policy: Fixed(policy.Policy{Fresh: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
-	l.obs = seen(func(o *state.Observation) {
+	l.obs = Seen(func(o *state.Observation) {
 		o.At = time.Now()
 		if node == "db1" {
 			o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false
@@ -214,7 +216,7 @@ func TestFlawedReplicaServesReads(t *testing.T) {
 		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.OtherHistory: true,
 	} {
 		l := pairOf("db2", nil)
-		l.o.Doubts = fixed([]state.Condition{{ID: found, Quoted: "secret"}})
+		l.o.Doubts = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
 		for _, receiver := range []state.Thread{state.ThreadRunning, state.ThreadConnecting} {
 			obs := l.obs
 			obs.Sources = slices.Clone(obs.Sources)

@@ -6,16 +6,18 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
-var simPolicy = defaultPolicy()
+var simPolicy = DefaultPolicy()
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
-	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: now, changed: now, next: now.Add(time.Hour), reports: map[string]state.NodeView{}, count: map[string]int{}}
+	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: Now, changed: Now, next: Now.Add(time.Hour), reports: map[string]state.NodeView{}, count: map[string]int{}}
 	for i := range simNodes {
 		name := fmt.Sprintf("db%d", i+1)
-		n := &simServer{sim: s, name: name, started: now, Loop: Loop{o: LoopOptions{Node: name, MayDonate: true, Policy: fixed(simPolicy), Healer: &formerLoop{}}}}
+		n := &simServer{sim: s, name: name, started: Now, Loop: Loop{o: LoopOptions{Node: name, MayDonate: true, Policy: Fixed(simPolicy), Healer: &formerLoop{}}}}
 		if s.nodes = append(s.nodes, n); i > 0 {
 			n.source = s.nodes[0]
 			n.start()
@@ -217,16 +219,16 @@ func (n *simServer) rebuild() {
 }
 
 // facts are those of a node of which all is well but its replication.
-func (n *simServer) facts() *Facts {
-	f := broken().Facts
+func (n *simServer) facts() *policy.Facts {
+	f := Broken().Facts
 	f.Donors = nil
 	for _, other := range n.sim.nodes {
 		if other != n {
-			state := *well(replicaObservation())
+			state := *Well(ReplicaObservation())
 			if other.isPrimary() {
 				state = *f.Primary
 			}
-			f.Donors = append(f.Donors, DonorFacts{Node: other.name, State: &state, Missing: none, Errant: none, Purged: none})
+			f.Donors = append(f.Donors, policy.DonorFacts{Node: other.name, State: &state, Missing: None, Errant: None, Purged: None})
 		}
 	}
 	return f

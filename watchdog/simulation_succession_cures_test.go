@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -191,9 +193,9 @@ func (s *succession) run(command string, n *heirServer) (did bool, instead strin
 
 // rejoin is what its sidecar does for `resilver rejoin`.
 func (n *heirServer) rejoin() (did bool, instead string) {
-	d, order := n.loop.Weigh(n.t.Context(), Wish{Manual: true, Rejoin: true, Archive: true})
+	d, order := n.loop.Weigh(n.t.Context(), policy.Wish{Manual: true, Rejoin: true, Archive: true})
 	if !d.WouldAct {
-		return false, Failing(d.Guards)[0].Cure
+		return false, model.Failing(d.Guards)[0].Cure
 	}
 	if d.Rung == state.RungFollow {
 		return n.loop.Follow(n.t.Context(), order) == nil, ""

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
@@ -26,7 +29,7 @@ type succession struct {
 	archives bool // policy.errant is archive
 	record   *state.PrimaryRecord
 	former   []string
-	history  []Record
+	history  []model.Record
 	reports  map[string]state.NodeView
 	told     map[string]time.Time
 	written  map[string]int // of each server_uuid, for clients that were sent there
@@ -37,7 +40,7 @@ type succession struct {
 
 // heirServer is a server, and what its sidecar asks others for.
 type heirServer struct {
-	Leases
+	model.Leases
 	*succession
 	name     string
 	loop     *Loop
@@ -54,11 +57,11 @@ type heirServer struct {
 	runs     bool   // its threads
 	ahead    bool   // its receiver has stopped for what the source lacks
 	set      map[string]int
-	ended    Record
+	ended    model.Record
 	lastSeen state.Observation
 }
 
-var successionPolicy = Policy{
+var successionPolicy = policy.Policy{
 	Policy: config.Policy{BrokenFor: 3 * time.Second, SystemicWindow: time.Minute, FormerPrimary: config.FormerClose, Follow: config.FollowAuto,
 		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}, Cooldown: time.Second},
 	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: 5 * time.Second,
@@ -80,7 +83,7 @@ func newSuccession(nodes int, machines, archives bool) *succession {
 
 func (n *heirServer) sidecar() {
 	policy := successionPolicy.Archiving(n.archives)
-	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: fixed(policy), Limits: fixed(state.Limits{MaxLag: time.Minute, Stable: 3 * time.Second}),
+	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, Stable: 3 * time.Second}),
 		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Curer: n, Remembered: n.lastSeen, Began: n.began, Remember: func(o state.Observation, _ state.Role) { n.lastSeen = o },
 		Close: func(_ context.Context, opened bool) error {
 			if n.open = n.opened && !opened; n.open {
@@ -234,7 +237,7 @@ func (n *heirServer) Observe(context.Context) state.Observation {
 	src := state.SourceStatus{Host: source.name, Port: 3306, UUID: source.id, AutoPosition: true, Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}, Lag: state.Lag{Known: true}}
 	switch {
 	case n.ahead:
-		src.Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID.")}
+		src.Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: Dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID.")}
 	case !n.runs:
 		src.Receiver.Running, src.Applier.Running = state.ThreadStopped, state.ThreadStopped
 	case source.down:
@@ -259,50 +262,50 @@ func (n *heirServer) Publish(r state.Report) {
 	n.reports[n.name], n.told[n.name] = state.NodeView{Report: r, Heard: true}, time.Now()
 }
 
-func (n *heirServer) State() LeaseState {
-	return LeaseState{ClusterID: "c", Quorum: n.quorum(), Primary: n.record, Former: n.former, History: n.history}
+func (n *heirServer) State() model.LeaseState {
+	return model.LeaseState{ClusterID: "c", Quorum: n.quorum(), Primary: n.record, Former: n.former, History: n.history}
 }
 
 func (n *heirServer) Confirm(context.Context) error {
 	if !n.quorum() {
-		return ErrNoQuorum
+		return model.ErrNoQuorum
 	}
 	return nil
 }
 
 // Gather: all is well but for what only this node has.
-func (n *heirServer) Gather(_ context.Context, v state.View, w Wish) Facts {
-	f := *broken().Facts
-	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), none, nil
-	f.Rejoin = Rejoining{Lacks: none, Crash: none, Undo: none}
-	primary := n.node(OwnRoleOf(v, w, successionPolicy).Primary)
+func (n *heirServer) Gather(_ context.Context, v state.View, w policy.Wish) policy.Facts {
+	f := *Broken().Facts
+	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), None, nil
+	f.Rejoin = policy.Rejoining{Lacks: None, Crash: None, Undo: None}
+	primary := n.node(policy.OwnRoleOf(v, w, successionPolicy).Primary)
 	if primary == nil || primary.down {
-		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", Answer{Err: "the primary does not answer"}
+		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", policy.Answer{Err: "the primary does not answer"}
 		return f
 	}
 	f.Primary = primary.answer()
 	if own := setText(n.own(primary)); own != "" {
-		f.Errant, f.Strays = AnswerOf(own, nil), Strays{GTIDs: own, What: []string{"1 row of shop.orders"}}
+		f.Errant, f.Strays = policy.AnswerOf(own, nil), model.Strays{GTIDs: own, What: []string{"1 row of shop.orders"}}
 	}
 	for _, other := range n.nodes {
 		if other != n && !other.down {
-			f.Donors = append(f.Donors, DonorFacts{Node: other.name, State: other.answer(), Missing: none, Errant: none, Purged: none})
+			f.Donors = append(f.Donors, policy.DonorFacts{Node: other.name, State: other.answer(), Missing: None, Errant: None, Purged: None})
 		}
 	}
 	return f
 }
 
 // answer is what its sidecar tells who asks.
-func (n *heirServer) answer() *PeerState {
-	return &PeerState{Report: n.loop.Report(), Observation: n.Observe(context.Background()), Diagnosis: n.loop.Diagnosis(), Contents: Contents{Bytes: 1}}
+func (n *heirServer) answer() *model.PeerState {
+	return &model.PeerState{Report: n.loop.Report(), Observation: n.Observe(context.Background()), Diagnosis: n.loop.Diagnosis(), Contents: model.Contents{Bytes: 1}}
 }
 
 // What it does to its server.
 
 func (n *heirServer) Progress() *state.Progress { return nil }
-func (n *heirServer) Last() Record              { return n.ended }
+func (n *heirServer) Last() model.Record        { return n.ended }
 func (n *heirServer) LeftClosed(string) string  { return "" }
-func (n *heirServer) Wiped() *Wiped             { return nil }
+func (n *heirServer) Wiped() *model.Wiped       { return nil }
 
 func (n *heirServer) Cure(context.Context, state.State, string) error {
 	n.runs = true
@@ -318,23 +321,25 @@ func (n *heirServer) Follow(_ context.Context, primary string) error {
 }
 
 // Begin archives what only this node has, and has it follow the primary.
-func (n *heirServer) Begin(_ context.Context, o Order) (Record, error) {
+func (n *heirServer) Begin(_ context.Context, o Order) (model.Record, error) {
 	primary := n.node(o.Primary)
 	if primary == nil || primary.down || n.open {
-		return Record{}, fmt.Errorf("%q does not answer, or this node accepts writes", o.Primary)
+		return model.Record{}, fmt.Errorf("%q does not answer, or this node accepts writes", o.Primary)
 	}
 	for id, last := range n.own(primary) {
 		n.archived[id] = max(n.archived[id], last)
 	}
 	n.lives++
 	n.id, n.set, n.source, n.runs, n.ahead = fmt.Sprintf("uuid-%s-%d", n.name, n.lives), maps.Clone(primary.set), o.Primary, true, false
-	n.ended = Record{ID: fmt.Sprintf("%s-%d", n.name, n.lives), Node: n.name, Cause: o.Cause, Outcome: Healed, Method: MethodRewind, Started: state.StampOf(time.Now()), Ended: state.StampOf(time.Now())}
-	n.history = append([]Record{n.ended}, n.history...)
+	n.ended = model.Record{ID: fmt.Sprintf("%s-%d", n.name, n.lives), Node: n.name, Cause: o.Cause, Outcome: model.Healed, Method: model.MethodRewind, Started: state.StampOf(time.Now()), Ended: state.StampOf(time.Now())}
+	n.history = append([]model.Record{n.ended}, n.history...)
 	return n.ended, nil
 }
 
 func (*heirServer) Waiting() string { return "" }
 
-func (*heirServer) WeighCopy(context.Context, string, Wish, state.State) Decision { return Decision{} }
+func (*heirServer) WeighCopy(context.Context, string, policy.Wish, state.State) model.Decision {
+	return model.Decision{}
+}
 
-func (*heirServer) Tend(context.Context, Decision) error { return nil }
+func (*heirServer) Tend(context.Context, model.Decision) error { return nil }

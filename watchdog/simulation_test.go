@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -160,15 +162,15 @@ func (n *simServer) look() {
 	if r := n.state.Turn.Rung; r == state.RungNone || r == state.RungWait {
 		return
 	}
-	in := Input{State: n.state, View: view, Lease: LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
-	d := Decide(in, s.now)
-	n.refused = IDsOf(Failing(d.Guards))
+	in := policy.Input{State: n.state, View: view, Lease: model.LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
+	d := policy.Decide(in, s.now)
+	n.refused = policy.IDsOf(model.Failing(d.Guards))
 	switch {
 	case d.Rung.Mild() && d.WouldAct:
 		n.mend(d.Rung, ownRole.Primary)
-	case d.Rung == state.RungRebuild && len(Failing(d.Guards)) == 0:
+	case d.Rung == state.RungRebuild && len(model.Failing(d.Guards)) == 0:
 		in.Facts = n.facts()
-		if d = Decide(in, s.now); d.WouldAct {
+		if d = policy.Decide(in, s.now); d.WouldAct {
 			n.rebuild()
 		}
 	}

@@ -2,16 +2,10 @@ package watchdog
 
 import (
 	"context"
-	"slices"
 	"sync"
 
 	"resilver/watchdog/state"
 )
-
-// PausedOn says that a pause covers the whole cluster, or this node.
-func (l LeaseState) PausedOn(node string) bool {
-	return slices.ContainsFunc(l.Pauses, func(p Pause) bool { return p.Node == "" || p.Node == node })
-}
 
 // protectReplica sets a writable replica read-only again. It may have to wait for a lock, so it runs
 // beside the loop; each probe starts a new attempt if the last one failed.

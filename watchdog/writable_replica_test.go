@@ -7,34 +7,39 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
 )
 
 func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 	for name, c := range map[string]struct {
-		but            func(f *formerLoop, p *Policy)
+		but            func(f *formerLoop, p *policy.Policy)
 		reported, sets bool
 	}{
-		"beside a leased primary": {func(*formerLoop, *Policy) {}, true, true},
-		"no lease":                {func(f *formerLoop, _ *Policy) { f.lease.Primary.Lease = nil }, true, false},
-		"paused":                  {func(f *formerLoop, _ *Policy) { f.lease.Pauses = []Pause{{}} }, true, false},
-		"observe mode":            {func(_ *formerLoop, p *Policy) { p.Mode = config.ModeObserve }, true, false},
-		"no quorum confirms":      {func(f *formerLoop, _ *Policy) { f.confirm = ErrNoQuorum }, true, false},
-		"the primary is read-only": {func(f *formerLoop, _ *Policy) {
+		"beside a leased primary": {func(*formerLoop, *policy.Policy) {}, true, true},
+		"no lease":                {func(f *formerLoop, _ *policy.Policy) { f.lease.Primary.Lease = nil }, true, false},
+		"paused":                  {func(f *formerLoop, _ *policy.Policy) { f.lease.Pauses = []model.Pause{{}} }, true, false},
+		"observe mode":            {func(_ *formerLoop, p *policy.Policy) { p.Mode = config.ModeObserve }, true, false},
+		"no quorum confirms":      {func(f *formerLoop, _ *policy.Policy) { f.confirm = model.ErrNoQuorum }, true, false},
+		"the primary is read-only": {func(f *formerLoop, _ *policy.Policy) {
 			n := f.view.Nodes[f.lease.Primary.Node]
 			n.Writable = false
 			f.view.Nodes[n.Node] = n
 		}, true, false},
-		"no source":    {func(f *formerLoop, _ *Policy) { f.obs.Sources = nil }, false, false},
-		"a switchover": {func(f *formerLoop, _ *Policy) { f.lease.Primary.Switch = &state.Switch{Stage: state.StageClosing} }, false, false},
+		"no source": {func(f *formerLoop, _ *policy.Policy) { f.obs.Sources = nil }, false, false},
+		"a switchover": {func(f *formerLoop, _ *policy.Policy) {
+			f.lease.Primary.Switch = &state.Switch{Stage: state.StageClosing}
+		}, false, false},
 	} {
 		f := &formerLoop{}
-		f.view, f.lease, f.obs = returned()
+		f.view, f.lease, f.obs = Returned()
 		f.view.Primary = f.lease.Primary
 		f.lease.Primary.Lease = &state.WriteLease{After: 10 * time.Second}
 		running := state.ThreadStatus{Running: state.ThreadRunning}
 		f.obs.Opened, f.obs.Sources = true, []state.SourceStatus{{UUID: f.lease.Primary.Server, Receiver: running, Applier: running}}
-		var p Policy
+		var p policy.Policy
 		c.but(f, &p)
 		l, set := f.loop(p), false
 		l.o.SetReplicaReadOnly = func(_ context.Context, _ *state.PrimaryRecord, still func() bool) (bool, error) {
@@ -42,7 +47,7 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 			return set, nil
 		}
 		var attempts sync.WaitGroup
-		l.assess(f.obs, nil, now)
+		l.assess(f.obs, nil, Now)
 		l.protectReplica(t.Context(), &attempts)
 		attempts.Wait()
 		if s := l.State(); s.Has(state.WritableReplica) != c.reported || c.reported && s.Health() == state.HealthHealthy || set != c.sets {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -30,7 +30,7 @@ func expirySpan(ttl time.Duration) time.Duration {
 
 // tickEvery is how often the log is told the time while something runs out by it. A node
 // that has restarted knows no more of what has passed, and must not take that for a step.
-const tickEvery = watchdog.MaxSkew / 2
+const tickEvery = model.MaxSkew / 2
 
 // shift moves the ledger to a clock that is step ahead of its own and says now, both in
 // milliseconds, so that as much is left as before of all that runs out by time. It writes to
@@ -89,15 +89,15 @@ func (s *ledger) timed() bool {
 	for _, n := range s.Nodes {
 		last = max(last, n.Ended)
 	}
-	return last > s.Clock-watchdog.MaxCooldown.Milliseconds() ||
-		slices.ContainsFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Until.UnixMilli() > s.Clock })
+	return last > s.Clock-model.MaxCooldown.Milliseconds() ||
+		slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.UnixMilli() > s.Clock })
 }
 
 // step is how far a wall clock that says now is ahead of the group's time and of what this
 // node has itself seen pass since, in milliseconds; 0 where they agree.
 func (m *machine) step(now time.Time) int64 {
 	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockAt).Milliseconds()
-	if m.doc.Index == 0 || max(step, -step) <= watchdog.MaxSkew.Milliseconds() {
+	if m.doc.Index == 0 || max(step, -step) <= model.MaxSkew.Milliseconds() {
 		return 0
 	}
 	return step

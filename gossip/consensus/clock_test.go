@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -49,16 +49,16 @@ func (g clocks) set(off time.Duration, names ...string) {
 }
 
 // heal is a whole rebuild; it returns the guard that refuses it.
-func (g clocks) heal(node string, b watchdog.Budget) (guard string) {
+func (g clocks) heal(node string, b model.Budget) (guard string) {
 	g.t.Helper()
 	r := request(randomHex(4))
 	r.Donor, r.Budget = g.other(node), b
 	l, err := g.node(node).Acquire(g.t.Context(), *r)
-	if no, ok := errors.AsType[*watchdog.Refusal](err); ok {
+	if no, ok := errors.AsType[*model.Refusal](err); ok {
 		return no.Guard
 	}
 	if err == nil {
-		err = l.Release(g.t.Context(), watchdog.Record{Outcome: watchdog.Healed})
+		err = l.Release(g.t.Context(), model.Record{Outcome: model.Healed})
 	}
 	if err != nil {
 		g.t.Fatal(err)
@@ -66,7 +66,7 @@ func (g clocks) heal(node string, b watchdog.Budget) (guard string) {
 	return ""
 }
 
-func (g clocks) wantHeal(node string, b watchdog.Budget, guard string) {
+func (g clocks) wantHeal(node string, b model.Budget, guard string) {
 	g.t.Helper()
 	if got := g.heal(node, b); got != guard {
 		g.t.Fatalf("%s is refused by %q, want %q", node, got, guard)
@@ -76,7 +76,7 @@ func (g clocks) wantHeal(node string, b watchdog.Budget, guard string) {
 // pause is asked for at one node, as root, for a time by that node's clock; 0 for none.
 func (g clocks) pause(at, node, reason string, d time.Duration) {
 	g.t.Helper()
-	p := watchdog.Pause{By: "root", Reason: reason, Node: node}
+	p := model.Pause{By: "root", Reason: reason, Node: node}
 	if d != 0 {
 		p.Until = state.StampOf(g.now(at).Add(d))
 	}
@@ -127,14 +127,14 @@ func wrongClocks(t *testing.T, do func(t *testing.T, g clocks, during func(func(
 	}
 }
 
-var plenty = watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100}
+var plenty = model.Budget{NodePerDay: 100, ClusterPerHour: 100}
 
 // TestInvariant10WrongClock: a cooldown lasts as long as it is configured, and budgets stay
 // charged, whether they began before a clock went wrong or meanwhile. Every node says so by
 // its own clock.
 func TestInvariant10WrongClock(t *testing.T) {
 	wrongClocks(t, func(t *testing.T, g clocks, during func(func())) {
-		cools := watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 3 * time.Minute}
+		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 3 * time.Minute}
 		g.wantHeal("db1", cools, "")
 		during(func() {
 			g.wantHeal("db1", cools, "cooldown")
@@ -143,12 +143,12 @@ func TestInvariant10WrongClock(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		for _, node := range []string{"db1", "db2"} {
 			g.wantHeal(node, cools, "cooldown")
-			g.wantHeal(node, watchdog.Budget{NodePerDay: 1, ClusterPerHour: 100}, "budget-node")
-			g.wantHeal(node, watchdog.Budget{NodePerDay: 100, ClusterPerHour: 2}, "budget-cluster")
+			g.wantHeal(node, model.Budget{NodePerDay: 1, ClusterPerHour: 100}, "budget-node")
+			g.wantHeal(node, model.Budget{NodePerDay: 100, ClusterPerHour: 2}, "budget-cluster")
 			for _, at := range three() {
 				s, now := g.node(at).State(), g.now(at)
 				var left []float64
-				for _, b := range s.Attempts.Bounds(watchdog.Budget{NodePerDay: 1, ClusterPerHour: 2, Cooldown: cools.Cooldown}, node, now) {
+				for _, b := range s.Attempts.Bounds(model.Budget{NodePerDay: 1, ClusterPerHour: 2, Cooldown: cools.Cooldown}, node, now) {
 					left = append(left, b.Until.Sub(now).Round(time.Minute).Minutes())
 				}
 				if !slices.Equal(left, []float64{24*60 - 2, 58, 1}) || s.Clock.After(now) || s.History[0].Ended.After(now) {
@@ -218,7 +218,7 @@ func TestOutageCounts(t *testing.T) {
 	for name, all := range map[string]bool{"all": true, "a majority": false} {
 		t.Run(name, func(t *testing.T) {
 			withClocks(t, documents, func(t *testing.T, g clocks) {
-				cools := watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
+				cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
 				g.wantHeal("db1", cools, "")
 				g.pause("db1", "", "short", 5*time.Minute)
 				g.pause("db1", "db3", "long", 17*time.Minute)
@@ -301,7 +301,7 @@ func TestPausesOfTwoOperatorsByOldRules(t *testing.T) {
 // clock after the change-over.
 func TestClockWasAheadByOldRules(t *testing.T) {
 	withClocks(t, lastRules, func(_ *testing.T, g clocks) {
-		cools := watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
+		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
 		g.set(day, g.leader())
 		g.wantHeal("db1", cools, "")
 		g.set(0, three()...)
@@ -318,7 +318,7 @@ func TestClockWasAheadByOldRules(t *testing.T) {
 		g.wantHeal("db1", cools, "cooldown")
 		time.Sleep(2*time.Minute + 5*time.Second)
 		g.wantHeal("db1", cools, "")
-		g.wantHeal("db1", watchdog.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
+		g.wantHeal("db1", model.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
 		g.wantHeal("db2", plenty, "paused")
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -43,23 +43,23 @@ const (
 // command is what the leader judges. Node is who asks, as the leader has authenticated it; At is
 // the leader's wall time.
 type command struct {
-	V       int               `json:"v"`
-	Req     string            `json:"req"` // a repeat gets the first answer
-	Op      op                `json:"op"`
-	At      int64             `json:"at"` // milliseconds since 1970
-	Node    string            `json:"node"`
-	ID      string            `json:"id,omitempty"` // rebuild id, or the cluster's id
-	Token   uint64            `json:"token,omitempty"`
-	Renewed uint64            `json:"renewed,omitempty"`
-	Edition int               `json:"edition,omitempty"`
-	TTL     time.Duration     `json:"ttl,omitempty"` // of a lease, or of a pause
-	Reason  string            `json:"reason,omitempty"`
-	Request *watchdog.Request `json:"request,omitempty"`
-	Record  *watchdog.Record  `json:"record,omitempty"`
-	Pause   *watchdog.Pause   `json:"pause,omitempty"`
-	Removed []removal         `json:"removed,omitempty"`
-	Primary *primacy          `json:"primary,omitempty"`
-	Was     uint64            `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
+	V       int            `json:"v"`
+	Req     string         `json:"req"` // a repeat gets the first answer
+	Op      op             `json:"op"`
+	At      int64          `json:"at"` // milliseconds since 1970
+	Node    string         `json:"node"`
+	ID      string         `json:"id,omitempty"` // rebuild id, or the cluster's id
+	Token   uint64         `json:"token,omitempty"`
+	Renewed uint64         `json:"renewed,omitempty"`
+	Edition int            `json:"edition,omitempty"`
+	TTL     time.Duration  `json:"ttl,omitempty"` // of a lease, or of a pause
+	Reason  string         `json:"reason,omitempty"`
+	Request *model.Request `json:"request,omitempty"`
+	Record  *model.Record  `json:"record,omitempty"`
+	Pause   *model.Pause   `json:"pause,omitempty"`
+	Removed []removal      `json:"removed,omitempty"`
+	Primary *primacy       `json:"primary,omitempty"`
+	Was     uint64         `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
 	// Set are keys of the configuration for all nodes; null takes one back.
 	Set    map[string]*string `json:"set,omitempty"`
 	Config *shared            `json:"config,omitempty"`
@@ -86,18 +86,18 @@ const (
 
 // answer is what is said to a command, once its write is committed.
 type answer struct {
-	Code      code              `json:"code"`
-	ClusterID string            `json:"cluster_id,omitempty"`
-	Lease     *watchdog.Holding `json:"lease,omitempty"`
-	Refusal   *watchdog.Refusal `json:"refusal,omitempty"`
-	Reason    string            `json:"reason,omitempty"`
-	Index     uint64            `json:"index,omitempty"` // of the entry that gave this answer
+	Code      code           `json:"code"`
+	ClusterID string         `json:"cluster_id,omitempty"`
+	Lease     *model.Holding `json:"lease,omitempty"`
+	Refusal   *model.Refusal `json:"refusal,omitempty"`
+	Reason    string         `json:"reason,omitempty"`
+	Index     uint64         `json:"index,omitempty"` // of the entry that gave this answer
 	// Primary is the leader's record, where it was asked to confirm or to switch that. No copy keeps it.
 	Primary *primacy `json:"primary,omitempty"`
 }
 
 func refused(guard, reason string) answer {
-	return answer{Code: codeRefused, Refusal: &watchdog.Refusal{Guard: guard, Reason: reason}}
+	return answer{Code: codeRefused, Refusal: &model.Refusal{Guard: guard, Reason: reason}}
 }
 
 func invalid(reason string) answer { return answer{Code: codeInvalid, Reason: reason} }

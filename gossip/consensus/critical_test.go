@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func TestCriticalLeaseNeverExpires(t *testing.T) {
@@ -27,7 +27,7 @@ func TestCriticalLeaseNeverExpires(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		s := g.node(lead).State()
-		if !s.Breaker.Open || s.Lease == nil || s.Lease.Phase != watchdog.PhaseCritical {
+		if !s.Breaker.Open || s.Lease == nil || s.Lease.Phase != model.PhaseCritical {
 			t.Errorf("after critical_max: breaker %+v, lease %+v", s.Breaker, s.Lease)
 		}
 		if err := l.Context().Err(); err != nil {
@@ -35,7 +35,7 @@ func TestCriticalLeaseNeverExpires(t *testing.T) {
 		}
 		g.net.mend()
 		g.until("contact", func() bool { return g.node(holder).State().Quorum })
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -59,10 +59,10 @@ func TestAckEndsAnOverdueLease(t *testing.T) {
 		}
 		g.start(holder)
 		g.until("back", func() bool { return g.node(holder).State().Quorum })
-		if err := g.node(holder).Conclude(t.Context(), l.Token(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := g.node(holder).Conclude(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Errorf("conclude: %v", err)
 		}
-		if s := g.node(g.leader()).State(); s.Breaker.Open || s.History[0].Outcome != watchdog.Healed {
+		if s := g.node(g.leader()).State(); s.Breaker.Open || s.History[0].Outcome != model.Healed {
 			t.Errorf("concluded: %+v %+v", s.Breaker, s.History[0])
 		}
 	})
@@ -93,7 +93,7 @@ func TestCriticalAgainIsAskedAgain(t *testing.T) {
 		}
 		g.net.mend()
 		g.until("contact", func() bool { return g.node(holder).State().Quorum })
-		if err := l.EnterCritical(t.Context()); !errors.Is(err, watchdog.ErrLeaseLost) {
+		if err := l.EnterCritical(t.Context()); !errors.Is(err, model.ErrLeaseLost) {
 			t.Errorf("two nodes are critical: %v", err)
 		}
 		if l.Context().Err() == nil {

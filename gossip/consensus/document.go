@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // values are JSON, by key.
@@ -116,7 +116,7 @@ func ledgerOf(keys values) (*ledger, error) {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		switch {
 		case ofRecord(key, nil):
-			s.History = slices.Insert(s.History, 0, watchdog.Record{})
+			s.History = slices.Insert(s.History, 0, model.Record{})
 			errs = append(errs, json.Unmarshal(keys[key], &s.History[0]))
 		case strings.HasPrefix(key, answerKeys):
 			s.Seen = append(s.Seen, seen{})

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // decided has the machine judge a command, and returns the write without applying it.
@@ -53,14 +53,14 @@ func TestWhatALaterReleaseWroteIsKept(t *testing.T) {
 	m.Apply(logOf(10, entry{&write{Was: m.doc.Index, Set: later}}))
 	m = restored(t, m)
 	m.Apply(logOf(11, entry{decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})}))
-	m.Apply(logOf(12, entry{decided(t, m, command{Op: opRelease, Node: "db2", Token: m.state.LastToken, Record: &watchdog.Record{Outcome: watchdog.Healed}})}))
+	m.Apply(logOf(12, entry{decided(t, m, command{Op: opRelease, Node: "db2", Token: m.state.LastToken, Record: &model.Record{Outcome: model.Healed}})}))
 	m = restored(t, m)
 	for key, value := range later {
 		if got := m.doc.Keys[key]; string(got) != string(value) {
 			t.Errorf("%s is %s", key, got)
 		}
 	}
-	if s := m.state; s.Lease != nil || len(s.History) != 2 || s.History[0].Outcome != watchdog.Healed || s.History[1].ID != "old" {
+	if s := m.state; s.Lease != nil || len(s.History) != 2 || s.History[0].Outcome != model.Healed || s.History[1].ID != "old" {
 		t.Errorf("%+v", s)
 	}
 }
@@ -70,11 +70,11 @@ func TestAWriteIsAsSmallAsItsChange(t *testing.T) {
 	w := newWorld(t)
 	w.quick = true
 	for i := range maxHistory + 2 {
-		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, Error: strings.Repeat("x", maxTextBytes)})
+		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, model.Record{Outcome: model.Cancelled, Untouched: true, Error: strings.Repeat("x", maxTextBytes)})
 	}
 	token, m := w.grant("db2", "a"), w.machine()
 	whole := len(logOf(0, m.doc).Data)
-	for _, c := range []command{{Op: opRenew}, {Op: opRelease, Record: &watchdog.Record{Outcome: watchdog.Healed}}} {
+	for _, c := range []command{{Op: opRenew}, {Op: opRelease, Record: &model.Record{Outcome: model.Healed}}} {
 		c.Node, c.Token = "db2", token
 		if size := len(logOf(0, entry{decided(t, m, c)}).Data); size > whole/50 {
 			t.Errorf("%s takes %d bytes, the document %d", c.Op, size, whole)
@@ -154,7 +154,7 @@ func TestOldVerdictOfALeaderThatLeadsAgain(t *testing.T) {
 			g.until("it leads again", func() bool { return g.node(lead).State().IsLeader })
 		}))
 		_, err := g.acquire(lead, "a", holder)
-		if no, ok := errors.AsType[*watchdog.Refusal](err); !ok || no.Guard != "lease" {
+		if no, ok := errors.AsType[*model.Refusal](err); !ok || no.Guard != "lease" {
 			t.Errorf("%s has the lease, and %s is told: %v", holder, lead, err)
 		}
 		g.alike()
@@ -172,7 +172,7 @@ func TestNextLeaderGivesTheFirstAnswer(t *testing.T) {
 		if err != nil || first.Code != codeOK {
 			t.Fatal(first, err)
 		}
-		if err := asker.Conclude(t.Context(), first.Lease.Token, watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := asker.Conclude(t.Context(), first.Lease.Token, model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
 		g.stop(lead)
@@ -193,7 +193,7 @@ func TestOneCommandAtATime(t *testing.T) {
 		var asking sync.WaitGroup
 		for i := range many {
 			asking.Go(func() {
-				if err := g.node(g.names[i%3]).Pause(t.Context(), watchdog.Pause{Reason: fmt.Sprint(i)}); err != nil {
+				if err := g.node(g.names[i%3]).Pause(t.Context(), model.Pause{Reason: fmt.Sprint(i)}); err != nil {
 					t.Error(err)
 				}
 			})

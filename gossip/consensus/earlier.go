@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -39,7 +39,7 @@ const (
 
 // standstill is what an earlier release finds in the place of the change-over, and of a later
 // snapshot. It does not know what is agreed on since, and so must grant nothing.
-var standstill = watchdog.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
+var standstill = model.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
 
 // earlierEntry is a command as the log has it. With Begin it is the change-over.
 type earlierEntry struct {
@@ -68,7 +68,7 @@ func (m *machine) image() image {
 	if m.doc.Index == 0 {
 		return image{Version: imageVersion, Edition: m.rules, ledger: *m.state}
 	}
-	return image{Version: imageVersion, ledger: ledger{Pauses: []watchdog.Pause{standstill}}, Document: &m.doc}
+	return image{Version: imageVersion, ledger: ledger{Pauses: []model.Pause{standstill}}, Document: &m.doc}
 }
 
 // readImage refuses a snapshot that it does not understand.
@@ -90,7 +90,7 @@ func (s *ledger) translate() {
 		if w := (work{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
 			s.OpenFor = w
 		}
-		s.History[i].Expired = r.Expired || r.Outcome == watchdog.Cancelled && r.Error == lost
+		s.History[i].Expired = r.Expired || r.Outcome == model.Cancelled && r.Error == lost
 	}
 }
 
@@ -132,7 +132,7 @@ func (m *machine) byLaterRules(index uint64, c command) answer {
 	case c.Op == opAcquire && c.Request != nil:
 		c.Request.Joins = c.Request.Joins && m.rules >= lastRules
 	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
-		s.Pauses = slices.DeleteFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Node == cut(c.Pause.Node) })
+		s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == cut(c.Pause.Node) })
 		c.TTL = 0
 	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
 		if c.Primary.Former = nil; c.Primary.By != "" {
@@ -150,7 +150,7 @@ func (m *machine) byLaterRules(index uint64, c command) answer {
 func (m *machine) byFirstRules(index uint64, c command) answer {
 	s := m.state
 	if c.Op == opExpire {
-		return s.lapse(c, watchdog.Record{Outcome: watchdog.Failed, Error: "lost"})
+		return s.lapse(c, model.Record{Outcome: model.Failed, Error: "lost"})
 	}
 	charges, openFor, held := s.Charges, s.OpenFor, s.holds(c)
 	if c.Op == opRelease {
@@ -173,8 +173,8 @@ func (s *ledger) adopt(index uint64, c command) answer {
 	if !s.holds(c) || s.Lease.ID != c.ID {
 		return answer{Code: codeStale}
 	}
-	if s.Lease.Phase != watchdog.PhaseCritical {
-		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: "the sidecar was restarted"})
+	if s.Lease.Phase != model.PhaseCritical {
+		s.end(model.Record{Outcome: model.Cancelled, Error: "the sidecar was restarted"})
 		return answer{Code: codeStale}
 	}
 	return s.renew(index, c)
@@ -214,12 +214,12 @@ func (m *machine) entryBefore(c command) (earlierEntry, error) {
 }
 
 // joined is a pause that also stands for the one that it replaces before the change-over.
-func joined(p watchdog.Pause, others []watchdog.Pause) watchdog.Pause {
+func joined(p model.Pause, others []model.Pause) model.Pause {
 	for _, old := range others {
 		if old.Node != p.Node {
 			continue
 		}
-		p.Until = slices.MinFunc([]watchdog.Pause{p, old}, longestFirst).Until
+		p.Until = slices.MinFunc([]model.Pause{p, old}, longestFirst).Until
 		if old.By == p.By && strings.HasPrefix(old.Reason+";", p.Reason+";") {
 			p.Reason = old.Reason
 		} else {

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -251,7 +251,7 @@ func TestChangeOverWithTheLastMember(t *testing.T) {
 		if _, err := g.acquire("db3", "b", "db2"); err == nil {
 			t.Fatal("granted twice")
 		}
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
 		if next := g.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(g.node("db1").State().Awaited) > 0 {
@@ -275,7 +275,7 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 		}
 		g.start("db1")
 		lead := g.leader()
-		if err := g.node(lead).Pause(t.Context(), watchdog.Pause{Node: "db1"}); err != nil {
+		if err := g.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
@@ -321,7 +321,7 @@ func TestCopyWithAGap(t *testing.T) {
 			return m
 		}
 		m := forget()
-		if err := g.node(lead).Pause(t.Context(), watchdog.Pause{Node: "db1"}); err != nil {
+		if err := g.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -94,7 +94,7 @@ func (n *Node) AckLoss(ctx context.Context, failover state.Switch, by string) er
 	err := n.operate(ctx, "acknowledge the data loss", c)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
-	if group := n.State(); errors.Is(err, watchdog.ErrNoQuorum) && group.Quorum {
+	if group := n.State(); errors.Is(err, model.ErrNoQuorum) && group.Quorum {
 		return fmt.Errorf("the Raft leader %s did not accept the acknowledgement: upgrade resilver on %[1]s if it is older, and try again", group.Leader)
 	}
 	return err

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // bare runs a test with nodes that are not started yet.
@@ -43,7 +43,7 @@ func TestFormationNeedsEveryAnswer(t *testing.T) {
 		g.start("db1")
 		g.start("db2")
 		g.noGroup()
-		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, watchdog.ErrNoQuorum) {
+		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("acquire without a group: %v", err)
 		}
 		g.net.cut("db1", "db3")
@@ -209,7 +209,7 @@ func TestWipedNodeSameName(t *testing.T) {
 			}) && !slices.ContainsFunc(all, func(s raft.Server) bool { return s.ID == old })
 		})
 		l := g.mustAcquire(victim, "a", lead)
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})

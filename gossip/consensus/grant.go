@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -20,7 +20,7 @@ func (s *ledger) acquire(serial uint64, c command) answer {
 	if req == nil || req.ID == "" || c.Node == "" || c.TTL <= 0 {
 		return invalid("incomplete acquire")
 	}
-	if g := s.Lease; g != nil && g.ID == req.ID && g.Holder == c.Node && g.Phase == watchdog.PhaseCopying {
+	if g := s.Lease; g != nil && g.ID == req.ID && g.Holder == c.Node && g.Phase == model.PhaseCopying {
 		g.Renewed = serial
 		return s.granted()
 	}
@@ -29,18 +29,18 @@ func (s *ledger) acquire(serial uint64, c command) answer {
 	}
 	token := max(serial, s.LastToken+1)
 	s.LastToken = token
-	s.Lease = &grant{Holding: watchdog.Holding{
+	s.Lease = &grant{Holding: model.Holding{
 		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
-		Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(),
+		Trigger: req.Trigger, Phase: model.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(),
 	}}
 	s.begin(c.Node, req)
 	return s.granted()
 }
 
 // refusal is the first guard that says no, nil where none does.
-func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
-	no := func(guard, format string, args ...any) *watchdog.Refusal {
-		return &watchdog.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
+func (s *ledger) refusal(node string, req *model.Request) *model.Refusal {
+	no := func(guard, format string, args ...any) *model.Refusal {
+		return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 	}
 	over := func(guard string) bool { return slices.Contains(req.Override, guard) }
 	switch {
@@ -53,7 +53,7 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
 	case s.Primary != nil && s.Primary.Switching():
 		return no("lease", "%s", s.Primary.Switch.Condition().Words())
-	case slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && !again(r, node) }):
+	case slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && !again(r, node) }):
 		return no("lease", "rebuild %s has already ended", req.ID)
 	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
 		return no("donor", "the donor must be another node")
@@ -77,7 +77,7 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 			return no("breaker", "open: %s", s.Breaker.Reason)
 		}
 	}
-	if drill || req.Joins || slices.ContainsFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID && r.CopyWaits }) {
+	if drill || req.Joins || slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && r.CopyWaits }) {
 		return nil // it is not charged, or was when its copy was made
 	}
 	now := time.UnixMilli(s.Clock)
@@ -91,12 +91,12 @@ func (s *ledger) refusal(node string, req *watchdog.Request) *watchdog.Refusal {
 
 // again says that a rebuild of this id may begin once more: its grant was given
 // back before anything was done under it, or with a copy that waits.
-func again(r watchdog.Record, node string) bool {
-	return r.Node == node && r.Outcome == watchdog.Cancelled && r.Untouched
+func again(r model.Record, node string) bool {
+	return r.Node == node && r.Outcome == model.Cancelled && r.Untouched
 }
 
 // pauseOf is the pause in force for the node.
-func (s *ledger) pauseOf(node string) *watchdog.Pause {
+func (s *ledger) pauseOf(node string) *model.Pause {
 	for i, p := range s.Pauses {
 		if (p.Node == "" || p.Node == node) && !ended(p, s.Clock) {
 			return &s.Pauses[i]
@@ -117,22 +117,22 @@ func (s *ledger) open(reason string) {
 	if s.Breaker.Open {
 		return
 	}
-	s.Breaker = watchdog.Breaker{Open: true, Reason: reason, Since: s.stamp()}
+	s.Breaker = model.Breaker{Open: true, Reason: reason, Since: s.stamp()}
 }
 
 // begin charges the budgets, where it is an attempt at healing, and starts the record.
-func (s *ledger) begin(node string, req *watchdog.Request) {
-	rec := watchdog.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: req.Joins,
+func (s *ledger) begin(node string, req *model.Request) {
+	rec := model.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: req.Joins,
 		Donor: req.Donor, Method: req.Method, Token: s.Lease.Token, Started: s.Lease.Since}
-	var before watchdog.Record
-	if i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.ID == req.ID }); i >= 0 {
+	var before model.Record
+	if i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.ID == req.ID }); i >= 0 {
 		before, rec.Started = s.History[i], s.History[i].Started
 		s.History = slices.Delete(s.History, i, i+1)
 	}
 	if before.CopyWaits {
 		s.Move(before.Token, rec.Token)
 	} else {
-		s.Charge(watchdog.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
+		s.Charge(model.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
 	}
 	s.History = slices.Insert(s.History, 0, rec)
 	s.forget()
@@ -142,7 +142,7 @@ func (s *ledger) begin(node string, req *watchdog.Request) {
 // became of those is asked for later.
 func (s *ledger) forget() {
 	scans := 0
-	s.History = slices.DeleteFunc(s.History, func(r watchdog.Record) bool {
+	s.History = slices.DeleteFunc(s.History, func(r model.Record) bool {
 		if r.Trigger == state.TriggerScan {
 			scans++
 		}
@@ -155,7 +155,7 @@ func (s *ledger) forget() {
 
 // end closes the lease in force with what its holder, or the leader, says of
 // it.
-func (s *ledger) end(rec watchdog.Record) {
+func (s *ledger) end(rec model.Record) {
 	g := s.Lease
 	s.Lease = nil
 	rec = s.amend(g.Token, rec)
@@ -166,8 +166,8 @@ func (s *ledger) end(rec watchdog.Record) {
 
 // amend completes rec by what the grant fixed, and puts it in the place of
 // the record that the grant began.
-func (s *ledger) amend(token uint64, rec watchdog.Record) watchdog.Record {
-	i := slices.IndexFunc(s.History, func(r watchdog.Record) bool { return r.Token == token })
+func (s *ledger) amend(token uint64, rec model.Record) model.Record {
+	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
 	if i < 0 {
 		return rec
 	}
@@ -177,8 +177,8 @@ func (s *ledger) amend(token uint64, rec watchdog.Record) watchdog.Record {
 	if rec.Method == "" {
 		rec.Method = old.Method
 	}
-	if !slices.Contains(watchdog.Results(), rec.Outcome) {
-		rec.Outcome = watchdog.Failed
+	if !slices.Contains(model.Results(), rec.Outcome) {
+		rec.Outcome = model.Failed
 	}
 	rec.Error = cut(rec.Error)
 	rec.Ended = s.stamp()

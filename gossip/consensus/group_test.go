@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -45,7 +45,7 @@ func TestAcquireRenewRelease(t *testing.T) {
 			if err := l.Context().Err(); err != nil {
 				t.Fatalf("lease lost while renewed: %v", err)
 			}
-			var refusal *watchdog.Refusal
+			var refusal *model.Refusal
 			if _, err := g.acquire(donor, "second", holder); !errors.As(err, &refusal) || refusal.Guard != "lease" {
 				t.Fatalf("second acquire: %v", err)
 			}
@@ -53,19 +53,19 @@ func TestAcquireRenewRelease(t *testing.T) {
 				t.Error("a repeat got another grant")
 			}
 			g.until("donor accepts", func() bool { return g.node(donor).Check(l.ClusterID(), l.Token(), holder) == nil })
-			if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Fatal(err)
 			}
-			if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Fatalf("second release: %v", err)
 			}
 			g.until("donor refuses", func() bool {
-				return errors.Is(g.node(donor).Check(l.ClusterID(), l.Token(), holder), watchdog.ErrTokenStale)
+				return errors.Is(g.node(donor).Check(l.ClusterID(), l.Token(), holder), model.ErrTokenStale)
 			})
 			g.until("history everywhere", func() bool {
 				for _, n := range three() {
 					s := g.node(n).State()
-					if s.Lease != nil || len(s.History) == 0 || s.History[0].Outcome != watchdog.Healed {
+					if s.Lease != nil || len(s.History) == 0 || s.History[0].Outcome != model.Healed {
 						return false
 					}
 				}
@@ -85,11 +85,11 @@ func TestCheck(t *testing.T) {
 			holder      string
 			want        error
 		}{
-			"ahead":         {"db1", l.ClusterID(), l.Token() + 1, "db2", watchdog.ErrTokenAhead},
-			"lower":         {"db1", l.ClusterID(), l.Token() - 1, "db2", watchdog.ErrTokenStale},
-			"other holder":  {"db1", l.ClusterID(), l.Token(), "db3", watchdog.ErrTokenStale},
-			"other donor":   {"db3", l.ClusterID(), l.Token(), "db2", watchdog.ErrTokenStale},
-			"other cluster": {"db1", "elsewhere", l.Token(), "db2", watchdog.ErrTokenStale},
+			"ahead":         {"db1", l.ClusterID(), l.Token() + 1, "db2", model.ErrTokenAhead},
+			"lower":         {"db1", l.ClusterID(), l.Token() - 1, "db2", model.ErrTokenStale},
+			"other holder":  {"db1", l.ClusterID(), l.Token(), "db3", model.ErrTokenStale},
+			"other donor":   {"db3", l.ClusterID(), l.Token(), "db2", model.ErrTokenStale},
+			"other cluster": {"db1", "elsewhere", l.Token(), "db2", model.ErrTokenStale},
 		} {
 			g.until("copy of "+c.at, func() bool { return g.node(c.at).State().LastToken == l.Token() })
 			if err := g.node(c.at).Check(c.cluster, c.token, c.holder); !errors.Is(err, c.want) {
@@ -102,7 +102,7 @@ func TestCheck(t *testing.T) {
 			if err := n.CheckHolder(l.ClusterID(), l.Token(), "db2"); err != nil {
 				t.Errorf("the holder at %s: %v", at, err)
 			}
-			if err := n.CheckHolder(l.ClusterID(), l.Token(), at); at != "db2" && !errors.Is(err, watchdog.ErrTokenStale) {
+			if err := n.CheckHolder(l.ClusterID(), l.Token(), at); at != "db2" && !errors.Is(err, model.ErrTokenStale) {
 				t.Errorf("another at %s: %v", at, err)
 			}
 		}
@@ -110,7 +110,7 @@ func TestCheck(t *testing.T) {
 		g.net.cut("db1", "db2")
 		g.net.cut("db1", "db3")
 		time.Sleep(contactMax + 2*time.Second)
-		if err := g.node("db1").Check(l.ClusterID(), l.Token(), "db2"); !errors.Is(err, watchdog.ErrTokenAhead) {
+		if err := g.node("db1").Check(l.ClusterID(), l.Token(), "db2"); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("cut off donor: %v", err)
 		}
 	})
@@ -136,24 +136,24 @@ func TestHolderCutOffLosesItsLease(t *testing.T) {
 			t.Errorf("token %d after %d", next.Token(), l.Token())
 		}
 		g.net.mend()
-		if err := l.EnterCritical(t.Context()); !errors.Is(err, watchdog.ErrLeaseLost) {
+		if err := l.EnterCritical(t.Context()); !errors.Is(err, model.ErrLeaseLost) {
 			t.Errorf("enter critical with a lost lease: %v", err)
 		}
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Failed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Failed}); err != nil {
 			t.Errorf("release of a lost lease: %v", err)
 		}
 		if err := next.Context().Err(); err != nil {
 			t.Errorf("the new holder lost its lease: %v", err)
 		}
 		h := g.node(lead).State().History
-		if len(h) != 2 || h[1].Outcome != watchdog.Failed { // by the word of its holder
+		if len(h) != 2 || h[1].Outcome != model.Failed { // by the word of its holder
 			t.Errorf("history %+v", h)
 		}
 	})
 }
 
 // mustAcquireEventually asks again while another holds the lease.
-func (g *group) mustAcquireEventually(node, id, donor string) (l watchdog.Lease) {
+func (g *group) mustAcquireEventually(node, id, donor string) (l model.Lease) {
 	g.t.Helper()
 	g.until("lease for "+node, func() bool {
 		var err error
@@ -174,7 +174,7 @@ func TestRenewalsOutliveALeader(t *testing.T) {
 			if err := l.Context().Err(); err != nil {
 				t.Errorf("lease lost by a change of leader: %v", err)
 			}
-			if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Error(err)
 			}
 			g.start(lead)
@@ -200,7 +200,7 @@ func TestAttemptsAfterRestarts(t *testing.T) {
 				t.Error("a stopped node keeps a lease that is copying")
 			}
 			time.Sleep(c.after)
-			rec := watchdog.Record{Outcome: watchdog.Cancelled, Untouched: c.untouched, Error: "ended"}
+			rec := model.Record{Outcome: model.Cancelled, Untouched: c.untouched, Error: "ended"}
 			if err := g.start("db2").Conclude(t.Context(), l.Token(), rec); err != nil {
 				t.Fatal(err)
 			}
@@ -230,10 +230,10 @@ func TestCriticalOutlivesItsSidecar(t *testing.T) {
 		if s := g.node(g.leader()).State(); s.Lease == nil {
 			t.Error("it has expired")
 		}
-		if err := g.start("db2").Conclude(t.Context(), l.Token(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := g.start("db2").Conclude(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
-		if s := g.node(g.leader()).State(); s.Lease != nil || s.History[0].Outcome != watchdog.Healed {
+		if s := g.node(g.leader()).State(); s.Lease != nil || s.History[0].Outcome != model.Healed {
 			t.Errorf("lease %+v, record %+v", s.Lease, s.History[0])
 		}
 	})
@@ -245,13 +245,13 @@ func TestNoQuorum(t *testing.T) {
 		g.stop("db3")
 		g.until("no quorum", func() bool { return !g.node("db1").State().Quorum })
 		began := time.Now()
-		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, watchdog.ErrNoQuorum) {
+		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("acquire: %v", err)
 		}
 		if d := time.Since(began); d > 3*time.Second {
 			t.Errorf("it took %s to give up", d)
 		}
-		if err := g.node("db1").Pause(t.Context(), watchdog.Pause{By: "ann"}); !errors.Is(err, watchdog.ErrNoQuorum) {
+		if err := g.node("db1").Pause(t.Context(), model.Pause{By: "ann"}); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("pause: %v", err)
 		}
 	})
@@ -261,7 +261,7 @@ func TestPauseResumeBreakerAck(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
 		for _, n := range three() { // through the leader, and through the others
 			node := g.node(n)
-			if err := node.Pause(t.Context(), watchdog.Pause{By: "ann", Reason: "upgrade"}); err != nil {
+			if err := node.Pause(t.Context(), model.Pause{By: "ann", Reason: "upgrade"}); err != nil {
 				t.Fatal(err)
 			}
 			wantRefusal(t, g, "paused")
@@ -274,7 +274,7 @@ func TestPauseResumeBreakerAck(t *testing.T) {
 				t.Fatal(err)
 			}
 			l := g.mustAcquire("db2", "x"+n, "db1")
-			if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}); err != nil {
+			if err := l.Release(t.Context(), model.Record{Outcome: model.Cancelled, Untouched: true}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -282,19 +282,19 @@ func TestPauseResumeBreakerAck(t *testing.T) {
 }
 
 // rollBack ends a rebuild in the way that opens the breaker.
-func rollBack(t *testing.T, l watchdog.Lease) {
+func rollBack(t *testing.T, l model.Lease) {
 	t.Helper()
 	if err := l.EnterCritical(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.RolledBack}); err != nil {
+	if err := l.Release(t.Context(), model.Record{Outcome: model.RolledBack}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func wantRefusal(t *testing.T, g *group, guard string) {
 	t.Helper()
-	var r *watchdog.Refusal
+	var r *model.Refusal
 	if _, err := g.acquire("db2", "refused", "db1"); !errors.As(err, &r) || r.Guard != guard {
 		t.Fatalf("acquire: %v, want refusal by %s", err, guard)
 	}
@@ -337,7 +337,7 @@ func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
 		defer done()
 		servers := inst.servers()
 		primary, recipient, third := nameOf(servers[0].ID), nameOf(servers[1].ID), nameOf(servers[2].ID)
-		group := watchdog.LeaseState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &watchdog.Holding{Holder: recipient}}
+		group := model.LeaseState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &model.Holding{Holder: recipient}}
 		for _, want := range [][]string{{primary, third, recipient}, {third, recipient}} {
 			var got []string
 			for _, s := range successors(servers, group) {

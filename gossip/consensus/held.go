@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // noDeadline is the deadline of a critical lease.
@@ -42,11 +42,11 @@ type held struct {
 	closed   bool
 }
 
-var _ watchdog.Lease = (*held)(nil)
+var _ model.Lease = (*held)(nil)
 
 // hold starts the watch over a granted lease. sent is when its request was
 // first sent.
-func (n *Node) hold(h watchdog.Holding, group string, deadline time.Duration) *held {
+func (n *Node) hold(h model.Holding, group string, deadline time.Duration) *held {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	l := &held{
 		node: n, id: h.ID, token: h.Token, group: group, ttl: h.TTL,
@@ -105,7 +105,7 @@ func (h *held) aliveLocked() bool {
 func (h *held) loseLocked() {
 	if !h.lost {
 		h.lost = true
-		h.cancel(watchdog.ErrLeaseLost)
+		h.cancel(model.ErrLeaseLost)
 	}
 }
 
@@ -167,7 +167,7 @@ func (h *held) EnterCritical(ctx context.Context) error {
 	h.change.Lock()
 	defer h.change.Unlock()
 	if !h.alive() {
-		return fmt.Errorf("enter critical phase: %w", watchdog.ErrLeaseLost)
+		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
 	}
 	// Also where it is critical already: an ack may have ended it since, and another
 	// node may be critical now.
@@ -177,14 +177,14 @@ func (h *held) EnterCritical(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.aliveLocked() {
-		return fmt.Errorf("enter critical phase: %w", watchdog.ErrLeaseLost)
+		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
 	}
 	if err != nil {
 		return fmt.Errorf("enter critical phase: %w", err)
 	}
 	if a.Code != codeOK {
 		h.loseLocked()
-		return fmt.Errorf("enter critical phase: %w", watchdog.ErrLeaseLost)
+		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
 	}
 	h.critical, h.deadline = true, noDeadline
 	return nil
@@ -193,14 +193,14 @@ func (h *held) EnterCritical(ctx context.Context) error {
 // within ends ctx also with the lease.
 func (h *held) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(h.ctx, func() { cancel(watchdog.ErrLeaseLost) })
+	stop := context.AfterFunc(h.ctx, func() { cancel(model.ErrLeaseLost) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
 // Release implements watchdog.Lease. nil also means that the lease had ended
 // before, by expiry or by an ack. The request id is the token's, so a repeat
 // after a restart is answered too.
-func (h *held) Release(ctx context.Context, rec watchdog.Record) error {
+func (h *held) Release(ctx context.Context, rec model.Record) error {
 	h.change.Lock()
 	defer h.change.Unlock()
 	h.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestGrantNobodyHeardOf: the answer to an acquire is lost, its asker gives
@@ -22,7 +22,7 @@ func TestGrantNobodyHeardOf(t *testing.T) {
 		g.net.mu.Lock()
 		g.net.lose = func(from string) bool { return from == holder && granted() && lost.CompareAndSwap(false, true) } // the answer, for as long as its asker waits
 		g.net.mu.Unlock()
-		if _, err := g.acquire(holder, "a", lead); !errors.Is(err, watchdog.ErrNoQuorum) {
+		if _, err := g.acquire(holder, "a", lead); !errors.Is(err, model.ErrNoQuorum) {
 			t.Fatalf("acquire: %v", err)
 		}
 		if s := g.node(lead).State(); s.Lease == nil {
@@ -32,11 +32,11 @@ func TestGrantNobodyHeardOf(t *testing.T) {
 		g.net.lose = nil
 		g.net.mu.Unlock()
 		g.until("given back", func() bool { return g.node(lead).State().Lease == nil })
-		if h := g.node(lead).State().History[0]; h.Outcome != watchdog.Cancelled || !h.Untouched {
+		if h := g.node(lead).State().History[0]; h.Outcome != model.Cancelled || !h.Untouched {
 			t.Errorf("record %+v", h)
 		}
 		l := g.mustAcquire(holder, "a", lead) // the same rebuild may ask again
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -57,7 +57,7 @@ func TestLateAnswerNeverRevives(t *testing.T) {
 		case <-time.After(30 * time.Second):
 			t.Fatal("the lease outlived answers that take longer than its ttl")
 		}
-		if !errors.Is(context.Cause(l.Context()), watchdog.ErrLeaseLost) {
+		if !errors.Is(context.Cause(l.Context()), model.ErrLeaseLost) {
 			t.Errorf("cause %v", context.Cause(l.Context()))
 		}
 		g.net.mu.Lock()
@@ -91,7 +91,7 @@ func TestClockJumpEndsAuthority(t *testing.T) {
 		if child.Err() == nil {
 			t.Error("a context made of it lives on")
 		}
-		if err := l.EnterCritical(t.Context()); !errors.Is(err, watchdog.ErrLeaseLost) {
+		if err := l.EnterCritical(t.Context()); !errors.Is(err, model.ErrLeaseLost) {
 			t.Errorf("enter critical: %v", err)
 		}
 	})
@@ -107,7 +107,7 @@ func TestSnapshotForLateJoiner(t *testing.T) {
 		g.leader()
 		n := g.node("db1")
 		for range 300 {
-			if err := n.Pause(t.Context(), watchdog.Pause{By: "ann", Reason: "x"}); err != nil {
+			if err := n.Pause(t.Context(), model.Pause{By: "ann", Reason: "x"}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -100,9 +100,9 @@ func (n *Node) expireLease(ctx context.Context, inst *instance) {
 	}
 	c := command{Token: g.Token, Renewed: g.Renewed}
 	switch {
-	case g.Phase == watchdog.PhaseCopying && age > expirySpan(g.TTL):
+	case g.Phase == model.PhaseCopying && age > expirySpan(g.TTL):
 		c.Op = opExpire
-	case g.Phase == watchdog.PhaseCritical && !g.Overdue && age > n.opts.CriticalMax:
+	case g.Phase == model.PhaseCritical && !g.Overdue && age > n.opts.CriticalMax:
 		c.Op = opOverdue
 	default:
 		return
@@ -183,7 +183,7 @@ func (n *Node) nextLeader(ctx context.Context, inst *instance) (raft.Server, boo
 
 // successors leaves out a primary with a lease, which would hand leadership straight back, and
 // puts a node that is being rebuilt last.
-func successors(servers []raft.Server, group watchdog.LeaseState) []raft.Server {
+func successors(servers []raft.Server, group model.LeaseState) []raft.Server {
 	var first, last []raft.Server
 	for _, s := range servers {
 		switch name := nameOf(s.ID); {

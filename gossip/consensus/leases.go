@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -27,12 +27,12 @@ const (
 // Acquire implements watchdog.Leases. It gives up after a third of the ttl,
 // because the deadline counts from its first sending. A lease that was granted
 // after it gave up is released in the background.
-func (n *Node) Acquire(ctx context.Context, req watchdog.Request) (watchdog.Lease, error) {
+func (n *Node) Acquire(ctx context.Context, req model.Request) (model.Lease, error) {
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
 	}
 	if (req.Donor == "" || req.Donor == n.opts.Name) && req.Trigger != state.TriggerRollback {
-		return nil, &watchdog.Refusal{Guard: "donor", Reason: "the donor must be another node"}
+		return nil, &model.Refusal{Guard: "donor", Reason: "the donor must be another node"}
 	}
 	if h := n.holding(req.ID); h != nil && h.usable() {
 		return h, nil
@@ -57,7 +57,7 @@ func (n *Node) Acquire(ctx context.Context, req watchdog.Request) (watchdog.Leas
 	deadline := sent + holderSpan(a.Lease.TTL)
 	if n.opts.clock() >= deadline {
 		n.giveBack(c)
-		return nil, fmt.Errorf("acquire lease: the response came too late: %w", watchdog.ErrLeaseLost)
+		return nil, fmt.Errorf("acquire lease: the response came too late: %w", model.ErrLeaseLost)
 	}
 	return n.keep(*a.Lease, a.ClusterID, deadline)
 }
@@ -65,18 +65,18 @@ func (n *Node) Acquire(ctx context.Context, req watchdog.Request) (watchdog.Leas
 // keep takes a lease into the list of those held, unless this node has begun
 // to give it back: then its end may be committed at any moment. A node that has
 // stopped holds nothing, which says nothing of the lease.
-func (n *Node) keep(l watchdog.Holding, group string, deadline time.Duration) (watchdog.Lease, error) {
+func (n *Node) keep(l model.Holding, group string, deadline time.Duration) (model.Lease, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped || !n.started {
-		return nil, fmt.Errorf("acquire lease: %w: the sidecar is stopped", watchdog.ErrNoQuorum)
+		return nil, fmt.Errorf("acquire lease: %w: the sidecar is stopped", model.ErrNoQuorum)
 	}
 	old := n.held[l.Token]
 	if old != nil && old.usable() {
 		return old, nil
 	}
 	if n.spoiled[l.Token] || old != nil && old.isEnding() {
-		return nil, fmt.Errorf("acquire lease: %w: the lease is being released", watchdog.ErrLeaseLost)
+		return nil, fmt.Errorf("acquire lease: %w: the lease is being released", model.ErrLeaseLost)
 	}
 	h := n.hold(l, group, deadline)
 	n.held[l.Token] = h
@@ -118,7 +118,7 @@ func (n *Node) giveBack(c command) {
 		if err != nil || a.Code != codeOK || a.Lease == nil || !n.spoil(a.Lease.Token) {
 			return
 		}
-		rec := watchdog.Record{Outcome: watchdog.Cancelled, Error: "the rebuild lease was not confirmed in time", Untouched: true}
+		rec := model.Record{Outcome: model.Cancelled, Error: "the rebuild lease was not confirmed in time", Untouched: true}
 		_, _, _ = n.release(ctx, a.Lease.Token, rec) // else it expires
 	})
 }
@@ -137,7 +137,7 @@ func (n *Node) spoil(token uint64) bool {
 	return true
 }
 
-func (n *Node) release(ctx context.Context, token uint64, rec watchdog.Record) (answer, bool, error) {
+func (n *Node) release(ctx context.Context, token uint64, rec model.Record) (answer, bool, error) {
 	c := command{Op: opRelease, Req: fmt.Sprintf("release/%d", token), Token: token, Record: fitRecord(rec)}
 	if rec.CopyWaits { // its end may be told by the same token
 		c.Req += "/waits"
@@ -146,7 +146,7 @@ func (n *Node) release(ctx context.Context, token uint64, rec watchdog.Record) (
 }
 
 // Conclude implements watchdog.Leases.
-func (n *Node) Conclude(ctx context.Context, token uint64, rec watchdog.Record) error {
+func (n *Node) Conclude(ctx context.Context, token uint64, rec model.Record) error {
 	if _, _, err := n.release(ctx, token, rec); err != nil {
 		return fmt.Errorf("release lease: %w", err)
 	}
@@ -168,7 +168,7 @@ func (n *Node) check(donor, clusterID string, token uint64, holder string) error
 	inst, done := n.instance()
 	defer done()
 	if inst == nil || !inst.inTouch() {
-		return watchdog.ErrTokenAhead
+		return model.ErrTokenAhead
 	}
 	return inst.machine.check(donor, clusterID, token, holder)
 }
@@ -195,7 +195,7 @@ func (i *instance) heard() time.Time {
 }
 
 // State implements watchdog.Leases.
-func (n *Node) State() watchdog.LeaseState {
+func (n *Node) State() model.LeaseState {
 	inst, done := n.instance()
 	defer done()
 	if inst == nil {
@@ -241,7 +241,7 @@ func (n *Node) State() watchdog.LeaseState {
 }
 
 // Pause implements watchdog.Leases.
-func (n *Node) Pause(ctx context.Context, p watchdog.Pause) error {
+func (n *Node) Pause(ctx context.Context, p model.Pause) error {
 	if !n.changedOver.Load() {
 		p = joined(p, n.State().Pauses)
 	}
@@ -288,7 +288,7 @@ func (n *Node) operate(ctx context.Context, action string, c command) error {
 		n.catchUp(ctx, a.Index)
 	}
 	if a.Code == codeStale {
-		return fmt.Errorf("%s: %w", action, watchdog.ErrChanged)
+		return fmt.Errorf("%s: %w", action, model.ErrChanged)
 	}
 	return nil
 }
@@ -314,7 +314,7 @@ func (n *Node) catchUp(ctx context.Context, index uint64) bool {
 }
 
 // fitRecord leaves out of a record what would make it too large for the log.
-func fitRecord(rec watchdog.Record) *watchdog.Record {
+func fitRecord(rec model.Record) *model.Record {
 	rec.Error, rec.DonorFault = cut(rec.Error), cut(rec.DonorFault)
 	large := func() bool { b, err := json.Marshal(rec); return err != nil || len(b) > maxRecordBytes }
 	if large() {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -25,18 +25,18 @@ type ledger struct {
 	ClusterID string `json:"cluster_id"`
 	// Serial is the number of the last command. It only grows, also where a majority was lost,
 	// and tokens and epochs are taken from it.
-	Serial    uint64           `json:"serial,omitempty"`
-	LastToken uint64           `json:"last_token"`
-	Clock     int64            `json:"clock"`          // largest At seen since the last step, in milliseconds
-	Skew      int64            `json:"skew,omitempty"` // the sum of all steps
-	Lease     *grant           `json:"lease"`
-	Pauses    []watchdog.Pause `json:"pauses"`
-	Breaker   watchdog.Breaker `json:"breaker"`
+	Serial    uint64        `json:"serial,omitempty"`
+	LastToken uint64        `json:"last_token"`
+	Clock     int64         `json:"clock"`          // largest At seen since the last step, in milliseconds
+	Skew      int64         `json:"skew,omitempty"` // the sum of all steps
+	Lease     *grant        `json:"lease"`
+	Pauses    []model.Pause `json:"pauses"`
+	Breaker   model.Breaker `json:"breaker"`
 	// OpenFor is the rebuild for which the breaker was opened, as its lease was overdue.
-	OpenFor  work               `json:"open_for,omitzero"`
-	Accepted *watchdog.Accepted `json:"accepted,omitempty"`
-	History  []watchdog.Record  `json:"history"` // newest first; the running one included
-	watchdog.Attempts
+	OpenFor  work            `json:"open_for,omitzero"`
+	Accepted *model.Accepted `json:"accepted,omitempty"`
+	History  []model.Record  `json:"history"` // newest first; the running one included
+	model.Attempts
 	Seen    []seen    `json:"seen"` // oldest first
 	Removed []removal `json:"removed,omitempty"`
 	Primary *primacy  `json:"primary,omitempty"`
@@ -50,7 +50,7 @@ type ledger struct {
 
 // grant is the lease in force.
 type grant struct {
-	watchdog.Holding
+	model.Holding
 	Overdue bool `json:"overdue"` // critical for longer than critical_max
 }
 
@@ -70,7 +70,7 @@ type seen struct {
 }
 
 func newLedger() *ledger {
-	return &ledger{Attempts: watchdog.Attempts{Nodes: map[string]watchdog.NodeAttempts{}}}
+	return &ledger{Attempts: model.Attempts{Nodes: map[string]model.NodeAttempts{}}}
 }
 
 // apply judges the command of that number.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -104,15 +104,15 @@ func (w *world) machine() *machine {
 	return m
 }
 
-func request(id string) *watchdog.Request {
-	return &watchdog.Request{
+func request(id string) *model.Request {
+	return &model.Request{
 		ID: id, Donor: "db1", Trigger: "auto", Method: "clone",
 		Cause:  state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
-		Budget: watchdog.Budget{NodePerDay: 100, ClusterPerHour: 100},
+		Budget: model.Budget{NodePerDay: 100, ClusterPerHour: 100},
 	}
 }
 
-func (w *world) acquire(node string, req *watchdog.Request) answer {
+func (w *world) acquire(node string, req *model.Request) answer {
 	return w.do(command{Op: opAcquire, Node: node, TTL: 2 * time.Minute, Request: req})
 }
 
@@ -126,12 +126,12 @@ func (w *world) grant(node, id string) uint64 {
 	return a.Lease.Token
 }
 
-func (w *world) release(node string, token uint64, rec watchdog.Record) answer {
+func (w *world) release(node string, token uint64, rec model.Record) answer {
 	return w.do(command{Op: opRelease, Node: node, Token: token, Record: &rec})
 }
 
 // rebuild runs a whole one with the given outcome.
-func (w *world) rebuild(node, id string, critical bool, rec watchdog.Record) {
+func (w *world) rebuild(node, id string, critical bool, rec model.Record) {
 	w.t.Helper()
 	token := w.grant(node, id)
 	if critical {
@@ -161,7 +161,7 @@ func TestGrantAndToken(t *testing.T) {
 		t.Errorf("token %d, want the index %d", first, w.index)
 	}
 	w.wantGuard("lease", w.acquire("db3", request("b")))
-	w.want(codeOK, w.release("db2", first, watchdog.Record{Outcome: watchdog.Healed}))
+	w.want(codeOK, w.release("db2", first, model.Record{Outcome: model.Healed}))
 	w.wantGuard("lease", w.acquire("db2", request("a"))) // that rebuild has ended
 	w.index = 1                                          // a group built anew from a snapshot counts from the start
 	if next := w.grant("db3", "b"); next <= first {
@@ -174,7 +174,7 @@ func TestRepeatGetsFirstAnswer(t *testing.T) {
 	c := command{Op: opAcquire, Req: "same", Node: "db2", TTL: time.Minute, Request: request("a")}
 	a := w.do(c)
 	w.want(codeOK, a)
-	w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.Healed}))
+	w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: model.Healed}))
 	if again := w.do(c); !reflect.DeepEqual(again, a) {
 		t.Errorf("repeat got %+v, want %+v", again, a)
 	}
@@ -207,7 +207,7 @@ func TestExpireComparesAndSets(t *testing.T) {
 	w.want(codeStale, w.do(command{Op: opExpire, Token: token, Renewed: old}))
 	w.want(codeStale, w.do(command{Op: opExpire, Token: token + 1, Renewed: w.s.Lease.Renewed}))
 	w.want(codeOK, w.do(command{Op: opExpire, Token: token, Renewed: w.s.Lease.Renewed}))
-	if r := w.s.History[0]; r.Outcome != watchdog.Cancelled || !r.Expired || r.Node != "db2" || r.Ended.IsZero() {
+	if r := w.s.History[0]; r.Outcome != model.Cancelled || !r.Expired || r.Node != "db2" || r.Ended.IsZero() {
 		t.Errorf("record %+v", r)
 	}
 	w.want(codeStale, w.do(command{Op: opRenew, Node: "db2", Token: token}))
@@ -233,8 +233,8 @@ func TestCriticalNeverExpires(t *testing.T) {
 		t.Fatalf("after ack: breaker %+v, lease %+v", w.s.Breaker, w.s.Lease)
 	}
 	// Its holder comes back after all: history learns the truth.
-	w.want(codeStale, w.release("db2", token, watchdog.Record{Outcome: watchdog.Healed, Bytes: 7}))
-	if r := w.s.History[0]; r.Outcome != watchdog.Healed || r.Bytes != 7 || w.s.Nodes["db2"].Fails != 0 {
+	w.want(codeStale, w.release("db2", token, model.Record{Outcome: model.Healed, Bytes: 7}))
+	if r := w.s.History[0]; r.Outcome != model.Healed || r.Bytes != 7 || w.s.Nodes["db2"].Fails != 0 {
 		t.Errorf("record %+v, node %+v", r, w.s.Nodes["db2"])
 	}
 }
@@ -246,8 +246,8 @@ func TestOnlyTheHolderMayActOnIt(t *testing.T) {
 		w.want(codeStale, w.do(command{Op: o, Node: "db3", Token: token, ID: "a"}))
 		w.want(codeStale, w.do(command{Op: o, Node: "db2", Token: token - 1, ID: "a"}))
 	}
-	w.want(codeStale, w.release("db3", token, watchdog.Record{Outcome: watchdog.Healed}))
-	if w.s.Lease == nil || w.s.Lease.Phase != watchdog.PhaseCopying {
+	w.want(codeStale, w.release("db3", token, model.Record{Outcome: model.Healed}))
+	if w.s.Lease == nil || w.s.Lease.Phase != model.PhaseCopying {
 		t.Fatalf("lease %+v", w.s.Lease)
 	}
 }
@@ -271,7 +271,7 @@ func TestUnknownCommandsAreAnswered(t *testing.T) {
 
 func TestSnapshotRoundTrip(t *testing.T) {
 	w := newWorld(t)
-	w.rebuild("db2", "1", true, watchdog.Record{Outcome: watchdog.RolledBack, Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 1}}})
+	w.rebuild("db2", "1", true, model.Record{Outcome: model.RolledBack, Steps: []model.StepTime{{Name: state.StepStage, Seconds: 1}}})
 	w.pause("db3", time.Hour)
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
 	w.grant("db2", "2")
@@ -299,7 +299,7 @@ func TestBounds(t *testing.T) {
 	w.quick = true
 	for i := range 200 {
 		w.now = w.now.Add(time.Minute)
-		w.rebuild(fmt.Sprint("n", i%7), fmt.Sprint(i), true, watchdog.Record{Outcome: watchdog.Healed})
+		w.rebuild(fmt.Sprint("n", i%7), fmt.Sprint(i), true, model.Record{Outcome: model.Healed})
 	}
 	if len(w.s.History) != maxHistory || len(w.s.Seen) != maxSeen {
 		t.Errorf("history %d, seen %d", len(w.s.History), len(w.s.Seen))
@@ -313,9 +313,9 @@ func TestBounds(t *testing.T) {
 func TestRepairsOfRowsPushNothingOut(t *testing.T) {
 	w := newWorld(t)
 	w.quick = true
-	w.rebuild("db2", "copy", true, watchdog.Record{Outcome: watchdog.Failed})
+	w.rebuild("db2", "copy", true, model.Record{Outcome: model.Failed})
 	for i := range 200 {
-		w.s.History = slices.Insert(w.s.History, 0, watchdog.Record{ID: fmt.Sprint(i), Trigger: state.TriggerScan})
+		w.s.History = slices.Insert(w.s.History, 0, model.Record{ID: fmt.Sprint(i), Trigger: state.TriggerScan})
 		w.s.forget()
 	}
 	if n := len(w.s.History); n != maxScans+1 || w.s.History[n-1].ID != "copy" || w.s.History[0].ID != "199" {
@@ -327,13 +327,13 @@ func TestRepairsOfRowsPushNothingOut(t *testing.T) {
 // as they were.
 func TestRepairsOfRowsCostNothing(t *testing.T) {
 	w := newWorld(t)
-	w.rebuild("db2", "copy", true, watchdog.Record{Outcome: watchdog.Healed})
+	w.rebuild("db2", "copy", true, model.Record{Outcome: model.Healed})
 	before, _ := json.Marshal(w.s.Attempts)
-	for i, outcome := range []watchdog.Result{watchdog.Passed, watchdog.Cancelled} {
-		req := &watchdog.Request{ID: fmt.Sprint(i), Donor: "db1", Trigger: state.TriggerScan, Budget: watchdog.Budget{NodePerDay: 1 << 30, ClusterPerHour: 1 << 30}}
+	for i, outcome := range []model.Result{model.Passed, model.Cancelled} {
+		req := &model.Request{ID: fmt.Sprint(i), Donor: "db1", Trigger: state.TriggerScan, Budget: model.Budget{NodePerDay: 1 << 30, ClusterPerHour: 1 << 30}}
 		a := w.acquire("db2", req)
 		w.want(codeOK, a)
-		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: outcome, Untouched: true}))
+		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: outcome, Untouched: true}))
 	}
 	if after, _ := json.Marshal(w.s.Attempts); !bytes.Equal(before, after) || w.s.Breaker.Open {
 		t.Errorf("%s, before %s", after, before)
@@ -354,8 +354,8 @@ func TestClockNeverGoesBack(t *testing.T) {
 // TestACopyThatWaitsIsChargedOnce: it is placed though the budget is used up by itself, also where its
 // lease had expired; history has one rebuild. One that is given up stays charged, and says why.
 func TestACopyThatWaitsIsChargedOnce(t *testing.T) {
-	waits := watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, CopyWaits: true, Steps: []watchdog.StepTime{{Name: state.StepStage}}}
-	for _, ends := range []watchdog.Result{watchdog.Healed, watchdog.Cancelled} {
+	waits := model.Record{Outcome: model.Cancelled, Untouched: true, CopyWaits: true, Steps: []model.StepTime{{Name: state.StepStage}}}
+	for _, ends := range []model.Result{model.Healed, model.Cancelled} {
 		w, req := newWorld(t), request("a")
 		req.Budget.NodePerDay = 1
 		token := w.acquire("db2", req).Lease.Token
@@ -364,10 +364,10 @@ func TestACopyThatWaitsIsChargedOnce(t *testing.T) {
 		w.want(codeStale, w.release("db2", token, waits))
 		a := w.acquire("db2", req)
 		w.want(codeOK, a)
-		if token = a.Lease.Token; ends == watchdog.Cancelled {
+		if token = a.Lease.Token; ends == model.Cancelled {
 			w.want(codeOK, w.release("db2", token, waits))
 		}
-		w.release("db2", token, watchdog.Record{Outcome: ends, Error: "why"})
+		w.release("db2", token, model.Record{Outcome: ends, Error: "why"})
 		if r := w.s.History[0]; len(w.s.History) != 1 || r.Outcome != ends || r.Error != "why" || r.CopyWaits || r.Started != began || len(w.s.Charges) != 1 {
 			t.Errorf("history %+v, charges %+v", w.s.History, w.s.Charges)
 		}

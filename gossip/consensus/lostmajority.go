@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Where a majority of the voters is lost for good, one survivor forms a new group of
@@ -93,8 +93,8 @@ func (s *ledger) lose(serial uint64, c command) answer {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}
-	if l := s.Lease; l != nil && (l.Holder == c.Removed[0].Node || l.Donor == c.Removed[0].Node && l.Phase == watchdog.PhaseCopying) {
-		s.end(watchdog.Record{Outcome: watchdog.Cancelled, Error: c.Removed[0].Node + " was lost, with a majority of the sidecars"})
+	if l := s.Lease; l != nil && (l.Holder == c.Removed[0].Node || l.Donor == c.Removed[0].Node && l.Phase == model.PhaseCopying) {
+		s.end(model.Record{Outcome: model.Cancelled, Error: c.Removed[0].Node + " was lost, with a majority of the sidecars"})
 	}
 	s.takeOff(serial, c)
 	s.LastToken = max(s.LastToken, serial) + tokenLeap
@@ -104,7 +104,7 @@ func (s *ledger) lose(serial uint64, c command) answer {
 
 // Found forms a new group of this node, without those that are lost for good. Key is the
 // gossip key from then on.
-func (n *Node) Found(ctx context.Context, lost []watchdog.Removal, key string) error {
+func (n *Node) Found(ctx context.Context, lost []model.Removal, key string) error {
 	if !n.founding.CompareAndSwap(false, true) { // which the others are told
 		return errors.New("the cluster is already being re-formed")
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func five() []string { return append(four(), "db5") }
@@ -38,9 +38,9 @@ func (g *group) guarded() {
 	}
 }
 
-func lostNodes(names ...string) (out []watchdog.Removal) {
+func lostNodes(names ...string) (out []model.Removal) {
 	for _, n := range names {
-		out = append(out, watchdog.Removal{Node: n, By: "ann"})
+		out = append(out, model.Removal{Node: n, By: "ann"})
 	}
 	return out
 }
@@ -82,7 +82,7 @@ func TestLostMajorityThatReturns(t *testing.T) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		var no *watchdog.Refusal
+		var no *model.Refusal
 		if _, err := g.acquire(by, "early", other); !errors.As(err, &no) || no.Guard != "lease" {
 			t.Errorf("a lease of the old group may be in force, and this one is granted: %v", err)
 		}
@@ -153,7 +153,7 @@ func TestNewestSurvivorFoundsTheGroup(t *testing.T) {
 		}
 		g.until("db1 follows", func() bool { return g.node("db1").State().Quorum })
 		g.stop("db1")
-		if err := g.node("db2").Pause(t.Context(), watchdog.Pause{By: "ann", Reason: "x"}); err != nil {
+		if err := g.node("db2").Pause(t.Context(), model.Pause{By: "ann", Reason: "x"}); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range []string{"db3", "db4", "db5"} {
@@ -186,7 +186,7 @@ func TestCrashWhileTheGroupIsFormed(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f := founding{Req: "r", Removed: []removal{{Removal: watchdog.Removal{Node: "db2"}}, {Removal: watchdog.Removal{Node: "db3"}, Key: "k2"}}}
+				f := founding{Req: "r", Removed: []removal{{Removal: model.Removal{Node: "db2"}}, {Removal: model.Removal{Node: "db3"}, Key: "k2"}}}
 				if err := errors.Join(f.save(s), s.Close()); err != nil {
 					t.Fatal(err)
 				}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -42,7 +42,7 @@ type machine struct {
 // renewal tells one renewal of one lease from every other.
 type renewal struct {
 	token, renewed uint64
-	phase          watchdog.Phase
+	phase          model.Phase
 }
 
 func newMachine(m *remembered) *machine { return &machine{state: newLedger(), remembered: m} }
@@ -267,28 +267,28 @@ func (m *machine) check(donor, clusterID string, token uint64, holder string) er
 	s := m.state
 	switch {
 	case s.ClusterID == "" || m.unfit != nil:
-		return watchdog.ErrTokenAhead
+		return model.ErrTokenAhead
 	case s.ClusterID != clusterID:
-		return watchdog.ErrTokenStale
+		return model.ErrTokenStale
 	case s.LastToken < token:
-		return watchdog.ErrTokenAhead
+		return model.ErrTokenAhead
 	case s.Lease == nil || s.Lease.Token != token || s.Lease.Holder != holder || donor != "" && s.Lease.Donor != donor:
-		return watchdog.ErrTokenStale
+		return model.ErrTokenStale
 	}
 	return nil
 }
 
 // view copies the state for display, by a clock that says now. Its lease has lapsed where this copy
 // has seen no renewal for the lease's whole time: true unless a leader says otherwise.
-func (m *machine) view(now time.Time) watchdog.LeaseState {
+func (m *machine) view(now time.Time) model.LeaseState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := *m.state
 	s.shift(m.step(now), now.UnixMilli())
-	v := watchdog.LeaseState{
+	v := model.LeaseState{
 		ClusterID: s.ClusterID, Breaker: s.Breaker, LastToken: s.LastToken,
 		History: slices.Clone(s.History), Accepted: s.Accepted, Failovers: s.Failovers,
-		Attempts: watchdog.Attempts{Charges: slices.Clone(s.Charges), Nodes: maps.Clone(s.Nodes)},
+		Attempts: model.Attempts{Charges: slices.Clone(s.Charges), Nodes: maps.Clone(s.Nodes)},
 	}
 	if p := m.primary.Load(); p != nil {
 		v.Primary, v.Former = new(p.PrimaryRecord), slices.Clone(p.Former)
@@ -299,7 +299,7 @@ func (m *machine) view(now time.Time) watchdog.LeaseState {
 	if s.Lease != nil {
 		v.Lease = new(s.Lease.Holding)
 		span := expirySpan(s.Lease.TTL)
-		if s.Lease.Phase == watchdog.PhaseCopying && time.Since(m.heardAt) > span {
+		if s.Lease.Phase == model.PhaseCopying && time.Since(m.heardAt) > span {
 			v.Lapsed = state.StampOf(m.heardAt.Add(span))
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const (
@@ -249,7 +249,7 @@ func (n *Node) hear(ctx context.Context, s raft.Server) said {
 	is, err := n.statusAt(ctx, cmp.Or(n.resolveMember(s.ID), last))
 	var no interface{ Answer() string }
 	switch {
-	case errors.As(err, &no) && errors.Is(err, watchdog.ErrRemoved):
+	case errors.As(err, &no) && errors.Is(err, model.ErrRemoved):
 		return said{answers: true, removed: no.Answer()}
 	case err != nil:
 		return said{answers: errors.As(err, &no)}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // asked is one question to the lease. Rebuilds that ask never share an id.
@@ -21,7 +21,7 @@ type told struct {
 	code   code
 	token  uint64 // of a grant
 	holder string // of a refusal: the rebuild that has the lease, and its phase
-	phase  watchdog.Phase
+	phase  model.Phase
 }
 
 func (a told) String() string {
@@ -41,7 +41,7 @@ func (a told) String() string {
 type right struct {
 	last  uint64 // the largest token that any node was told
 	id    string // the rebuild that has the lease, or had it while copying
-	phase watchdog.Phase
+	phase model.Phase
 }
 
 func (r right) String() string {
@@ -62,7 +62,7 @@ var sequential = porcupine.Model{
 // critical stays until its holder releases it.
 func (r right) step(q asked, a told) (bool, right) {
 	mine := r.id == q.id
-	critical := r.phase == watchdog.PhaseCritical
+	critical := r.phase == model.PhaseCritical
 	free := right{last: r.last}
 	switch q.op {
 	case opAcquire:
@@ -74,12 +74,12 @@ func (r right) step(q asked, a told) (bool, right) {
 		case a.code == codeOK && a.token <= r.last:
 			return false, r
 		}
-		return true, right{max(r.last, a.token), q.id, watchdog.PhaseCopying}
+		return true, right{max(r.last, a.token), q.id, model.PhaseCopying}
 	case opEnter:
 		if !mine {
 			return a.code == "", r
 		}
-		r.phase = watchdog.PhaseCritical
+		r.phase = model.PhaseCritical
 	case opRelease:
 		if mine {
 			return true, free

@@ -19,7 +19,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.uber.org/goleak"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -418,14 +418,14 @@ func (g *group) other(not ...string) string {
 }
 
 // acquire asks for the lease with a generous budget.
-func (g *group) acquire(node, id, donor string) (watchdog.Lease, error) {
+func (g *group) acquire(node, id, donor string) (model.Lease, error) {
 	r := request(id)
 	r.Donor = donor
-	r.Budget = watchdog.Budget{NodePerDay: 1 << 20, ClusterPerHour: 1 << 20}
+	r.Budget = model.Budget{NodePerDay: 1 << 20, ClusterPerHour: 1 << 20}
 	return g.node(node).Acquire(g.t.Context(), *r)
 }
 
-func (g *group) mustAcquire(node, id, donor string) watchdog.Lease {
+func (g *group) mustAcquire(node, id, donor string) model.Lease {
 	g.t.Helper()
 	l, err := g.acquire(node, id, donor)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -25,9 +25,9 @@ type Node struct {
 
 	gate *gate
 	*remembered
-	means   atomic.Pointer[[]string]           // whom the join list names, once all are there
-	gone    atomic.Pointer[[]watchdog.Removal] // as raft had it last
-	refused atomic.Pointer[string]             // what the others say to a node that was removed
+	means   atomic.Pointer[[]string]        // whom the join list names, once all are there
+	gone    atomic.Pointer[[]model.Removal] // as raft had it last
+	refused atomic.Pointer[string]          // what the others say to a node that was removed
 
 	laggards laggards
 	founding atomic.Bool // this node is about to form a new group
@@ -49,7 +49,7 @@ type Node struct {
 	done     chan struct{} // closed when everything has ended
 }
 
-var _ watchdog.Leases = (*Node)(nil)
+var _ model.Leases = (*Node)(nil)
 
 // New checks the options and reads this node's identity, or makes it.
 func New(opts Options) (*Node, error) {

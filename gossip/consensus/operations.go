@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -31,8 +31,8 @@ func (s *ledger) enter(serial uint64, c command) answer {
 	if !s.holds(c) || state.Drill(s.Lease.Trigger) { // a drill never gets that far
 		return answer{Code: codeStale}
 	}
-	if s.Lease.Phase != watchdog.PhaseCritical {
-		s.Lease.Phase, s.Lease.Renewed = watchdog.PhaseCritical, serial
+	if s.Lease.Phase != model.PhaseCritical {
+		s.Lease.Phase, s.Lease.Renewed = model.PhaseCritical, serial
 	}
 	return s.granted()
 }
@@ -48,10 +48,10 @@ func (s *ledger) release(_ uint64, c command) answer {
 		s.complete(c)
 		return answer{Code: codeStale}
 	}
-	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == watchdog.PhaseCritical, s.Lease.Trigger
-	well := c.Record.Outcome == watchdog.Healed || c.Record.Untouched // the old server is open again
+	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == model.PhaseCritical, s.Lease.Trigger
+	well := c.Record.Outcome == model.Healed || c.Record.Untouched // the old server is open again
 	if s.Lease.Overdue && well && s.OpenFor == s.Lease.work() {
-		s.Breaker, s.OpenFor = watchdog.Breaker{}, work{}
+		s.Breaker, s.OpenFor = model.Breaker{}, work{}
 	}
 	s.end(*c.Record)
 	rec := c.Record
@@ -59,14 +59,14 @@ func (s *ledger) release(_ uint64, c command) answer {
 		return answer{Code: codeOK}
 	}
 	switch {
-	case trigger == state.TriggerRollback && rec.Outcome == watchdog.RolledBack:
+	case trigger == state.TriggerRollback && rec.Outcome == model.RolledBack:
 		// Else the next rebuild would undo the rollback at once.
 		s.open(fmt.Sprintf("%s was rolled back by an operator: %s", node, cut(rec.Error)))
-	case trigger == state.TriggerRollback && rec.Outcome == watchdog.Failed && critical:
+	case trigger == state.TriggerRollback && rec.Outcome == model.Failed && critical:
 		s.open(fmt.Sprintf("the rollback of %s failed: %s", node, cut(rec.Error)))
-	case rec.Outcome == watchdog.RolledBack:
+	case rec.Outcome == model.RolledBack:
 		s.open(fmt.Sprintf("the rebuild of %s was rolled back: %s", node, cut(rec.Error)))
-	case rec.Outcome == watchdog.Failed && critical && !rec.Untouched:
+	case rec.Outcome == model.Failed && critical && !rec.Untouched:
 		s.open(fmt.Sprintf("%s is unhealthy after its rebuild: %s", node, cut(rec.Error)))
 	}
 	s.openAfterFailures(node)
@@ -76,15 +76,15 @@ func (s *ledger) release(_ uint64, c command) answer {
 // complete has the holder of a lease that ended without it tell how its rebuild
 // went, and that of a copy which waited why it was given up.
 func (s *ledger) complete(c command) {
-	unheard := func(r watchdog.Record) bool {
+	unheard := func(r model.Record) bool {
 		return r.Token == c.Token && r.Node == c.Node &&
-			(r.CopyWaits || len(r.Steps) == 0 && (r.Outcome == watchdog.Failed || r.Expired))
+			(r.CopyWaits || len(r.Steps) == 0 && (r.Outcome == model.Failed || r.Expired))
 	}
 	if c.Token == 0 || !slices.ContainsFunc(s.History, unheard) {
 		return
 	}
 	rec := s.amend(c.Token, *c.Record)
-	if rec.Outcome == watchdog.Healed {
+	if rec.Outcome == model.Healed {
 		s.Count(rec, s.Clock)
 	}
 	s.GiveBack(rec)
@@ -100,7 +100,7 @@ func (s *ledger) openAfterFailures(node string) {
 func (s *ledger) lastFailed(node string) bool {
 	for _, r := range s.History {
 		if r.Node == node && r.Outcome != "" && r.Attempt() {
-			return r.Outcome == watchdog.Failed || r.Outcome == watchdog.RolledBack
+			return r.Outcome == model.Failed || r.Outcome == model.RolledBack
 		}
 	}
 	return false
@@ -112,16 +112,16 @@ const lost = "its lease expired: the node, or its network, was away"
 // expire ends a lease that was not renewed since the leader saw Renewed; without a token,
 // those that were granted before the group was formed anew.
 func (s *ledger) expire(_ uint64, c command) answer {
-	return s.lapse(c, watchdog.Record{Outcome: watchdog.Cancelled, Error: lost, Expired: true})
+	return s.lapse(c, model.Record{Outcome: model.Cancelled, Error: lost, Expired: true})
 }
 
-func (s *ledger) lapse(c command, rec watchdog.Record) answer {
+func (s *ledger) lapse(c command, rec model.Record) answer {
 	g := s.Lease
 	if c.Token == 0 && s.Founded != 0 && s.Founded == c.Renewed {
 		s.Founded = 0
 		return answer{Code: codeOK}
 	}
-	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != watchdog.PhaseCopying {
+	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != model.PhaseCopying {
 		return answer{Code: codeStale}
 	}
 	s.end(rec)
@@ -135,7 +135,7 @@ func (s *ledger) lapse(c command, rec watchdog.Record) answer {
 // lease stays until an operator has looked at the node.
 func (s *ledger) overdue(_ uint64, c command) answer {
 	g := s.Lease
-	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != watchdog.PhaseCritical {
+	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != model.PhaseCritical {
 		return answer{Code: codeStale}
 	}
 	if g.Overdue = true; !s.Breaker.Open {
@@ -159,9 +159,9 @@ func (s *ledger) pause(_ uint64, c command) answer {
 		p.Until = shifted(s.stamp(), c.TTL.Milliseconds())
 	}
 	if i := slices.IndexFunc(s.Pauses, p.Same); i >= 0 {
-		p = slices.MinFunc([]watchdog.Pause{p, s.Pauses[i]}, longestFirst)
+		p = slices.MinFunc([]model.Pause{p, s.Pauses[i]}, longestFirst)
 	}
-	s.Pauses = slices.DeleteFunc(s.Pauses, func(old watchdog.Pause) bool { return p.Same(old) || ended(old, s.Clock) })
+	s.Pauses = slices.DeleteFunc(s.Pauses, func(old model.Pause) bool { return p.Same(old) || ended(old, s.Clock) })
 	if len(s.Pauses) >= maxPauses {
 		return refused("paused", fmt.Sprintf("there are %d pauses already", len(s.Pauses)))
 	}
@@ -169,11 +169,11 @@ func (s *ledger) pause(_ uint64, c command) answer {
 	return answer{Code: codeOK}
 }
 
-func ended(p watchdog.Pause, now int64) bool { return !p.Until.IsZero() && p.Until.UnixMilli() <= now }
+func ended(p model.Pause, now int64) bool { return !p.Until.IsZero() && p.Until.UnixMilli() <= now }
 
 // longestFirst orders pauses by their ends.
-func longestFirst(a, b watchdog.Pause) int {
-	end := func(p watchdog.Pause) int64 {
+func longestFirst(a, b model.Pause) int {
+	end := func(p model.Pause) int64 {
 		if p.Until.IsZero() {
 			return math.MaxInt64
 		}
@@ -183,7 +183,7 @@ func longestFirst(a, b watchdog.Pause) int {
 }
 
 func (s *ledger) resume(_ uint64, c command) answer {
-	s.Pauses = slices.DeleteFunc(s.Pauses, func(p watchdog.Pause) bool { return p.Node == cut(c.ID) })
+	s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == cut(c.ID) })
 	return answer{Code: codeOK}
 }
 
@@ -191,13 +191,13 @@ func (s *ledger) resume(_ uint64, c command) answer {
 // lease that is overdue. One that is not overdue may have a living holder
 // between stop and verify: it stays.
 func (s *ledger) ack(_ uint64, c command) answer {
-	s.Breaker, s.OpenFor = watchdog.Breaker{}, work{}
+	s.Breaker, s.OpenFor = model.Breaker{}, work{}
 	for name, l := range s.Nodes {
 		l.Healed = nil
 		s.Nodes[name] = l
 	}
-	if g := s.Lease; g != nil && g.Phase == watchdog.PhaseCritical && g.Overdue {
-		s.end(watchdog.Record{Outcome: watchdog.Failed, Error: "ended by the ack of " + cut(c.Reason)})
+	if g := s.Lease; g != nil && g.Phase == model.PhaseCritical && g.Overdue {
+		s.end(model.Record{Outcome: model.Failed, Error: "ended by the ack of " + cut(c.Reason)})
 	}
 	return answer{Code: codeOK}
 }
@@ -207,6 +207,6 @@ func (s *ledger) accept(_ uint64, c command) answer {
 	if c.ID == "" {
 		return invalid("accept without a node")
 	}
-	s.Accepted = &watchdog.Accepted{Node: cut(c.ID), By: cut(c.Reason), At: s.stamp()}
+	s.Accepted = &model.Accepted{Node: cut(c.ID), By: cut(c.Reason), At: s.stamp()}
 	return answer{Code: codeOK}
 }

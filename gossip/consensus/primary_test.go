@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -71,7 +71,7 @@ func TestStagesOfASwitch(t *testing.T) {
 	w.want(codeOK, w.do(found("db1", 0)))
 	token := w.grant("db3", "r1")
 	w.wantGuard("lease", w.do(staged("db1", w.s.Primary.Epoch, state.StageClosing, "db1")))
-	w.want(codeOK, w.release("db3", token, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}))
+	w.want(codeOK, w.release("db3", token, model.Record{Outcome: model.Cancelled, Untouched: true}))
 	w.want(codeStale, w.do(staged("db2", w.s.Primary.Epoch, state.StageClosing, "db1")))
 	w.want(codeOK, w.do(staged("db1", w.s.Primary.Epoch, state.StageClosing, "db1")))
 	closing := w.s.Primary.Epoch
@@ -277,7 +277,7 @@ func TestAppointAndConfirm(t *testing.T) {
 		if err := g.node(by).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.node(lead).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id-db3", By: "bob"}, nil); !errors.Is(err, watchdog.ErrChanged) {
+		if err := g.node(lead).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id-db3", By: "bob"}, nil); !errors.Is(err, model.ErrChanged) {
 			t.Errorf("by one who has not seen that: %v", err)
 		}
 		if err := g.node(g.other(lead, by)).Confirm(t.Context()); err != nil {
@@ -355,7 +355,7 @@ func TestEpochsOnlyGrow(t *testing.T) {
 	first := w.s.Primary.Epoch
 	w.want(codeOK, w.do(found("db1", first)))
 	second := w.s.Primary.Epoch
-	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: watchdog.Removal{Node: "db1"}}}}))
+	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: model.Removal{Node: "db1"}}}}))
 	w.want(codeOK, w.do(found("db2", second)))
 	if third := w.s.Primary.Epoch; second <= first || third < second+tokenLeap {
 		t.Errorf("epochs %d, %d, %d", first, second, third)

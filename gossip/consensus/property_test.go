@@ -10,7 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"resilver/config"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -26,7 +27,7 @@ func TestMachineInvariants(t *testing.T) {
 		index := uint64(1)
 		var past []command
 		first := map[string]answer{}
-		budget := watchdog.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
+		budget := model.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
 		for i := range rapid.IntRange(1, 120).Draw(t, "steps") {
 			index += uint64(rapid.IntRange(1, 3).Draw(t, "gap"))
 			now = now.Add(time.Duration(rapid.IntRange(-60, 1200).Draw(t, "sec")) * time.Second)
@@ -80,7 +81,7 @@ func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before gra
 	if held && s.Lease != nil && (s.Lease.Token != before.Token || s.Lease.Holder != before.Holder) {
 		t.Fatalf("lease %+v became %+v", before, s.Lease)
 	}
-	if held && s.Lease == nil && before.Phase == watchdog.PhaseCritical {
+	if held && s.Lease == nil && before.Phase == model.PhaseCritical {
 		byHolder := c.Op == opRelease && c.Node == before.Holder && c.Token == before.Token
 		if !byHolder && !(c.Op == opAck && before.Overdue) {
 			t.Fatalf("critical lease ended by %+v", c)
@@ -105,7 +106,7 @@ func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before gra
 }
 
 // drawCommand prefers commands that fit the present lease.
-func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
+func drawCommand(t *rapid.T, s *ledger, i int, budget model.Budget) command {
 	nodes := []string{"db1", "db2", "db3"}
 	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnter, opRelease, opRelease,
 		opExpire, opOverdue, opPause, opResume, opAck, opAccept, "nonsense"}
@@ -119,20 +120,20 @@ func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
 			c.Node = g.Holder
 		}
 	}
-	outcomes := []watchdog.Result{watchdog.Healed, watchdog.Healed, watchdog.Failed, watchdog.Cancelled, watchdog.RolledBack, ""}
+	outcomes := []model.Result{model.Healed, model.Healed, model.Failed, model.Cancelled, model.RolledBack, ""}
 	switch c.Op {
 	case opAcquire:
-		c.Request = &watchdog.Request{ID: fmt.Sprint("b", i), Donor: rapid.SampledFrom(nodes).Draw(t, "donor"), Budget: budget}
+		c.Request = &model.Request{ID: fmt.Sprint("b", i), Donor: rapid.SampledFrom(nodes).Draw(t, "donor"), Budget: budget}
 		if rapid.IntRange(0, 9).Draw(t, "override") == 0 {
 			c.Request.Override = []string{"budget-node", "budget-cluster", "cooldown", "breaker"}
 		}
 	case opRelease:
-		c.Record = &watchdog.Record{
+		c.Record = &model.Record{
 			Outcome:   rapid.SampledFrom(outcomes).Draw(t, "outcome"),
 			Untouched: rapid.Bool().Draw(t, "untouched"),
 		}
 	case opPause:
-		c.Pause = &watchdog.Pause{By: "x", Until: state.StampOf(time.UnixMilli(s.Clock + 60_000))}
+		c.Pause = &model.Pause{By: "x", Until: state.StampOf(time.UnixMilli(s.Clock + 60_000))}
 	}
 	return c
 }
@@ -140,7 +141,7 @@ func drawCommand(t *rapid.T, s *ledger, i int, budget watchdog.Budget) command {
 // TestGuardsAndMachineAgree: what a node's guards say of budgets and cooldown is what the
 // machine answers when it is asked, after any history.
 func TestGuardsAndMachineAgree(t *testing.T) {
-	budget := watchdog.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
+	budget := model.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
 	refused := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		m := newMachine(newRemembered(&removals{}))
@@ -157,12 +158,12 @@ func TestGuardsAndMachineAgree(t *testing.T) {
 			}
 			for _, node := range []string{"db1", "db2", "db3"} {
 				machine, guard := "", ""
-				if r := s.refusal(node, &watchdog.Request{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
+				if r := s.refusal(node, &model.Request{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
 					machine = r.Guard
 				}
-				d := watchdog.Decide(watchdog.Input{View: state.View{Self: node}, Lease: m.view(now), Policy: watchdog.Policy{Policy: config.Policy{
+				d := policy.Decide(policy.Input{View: state.View{Self: node}, Lease: m.view(now), Policy: policy.Policy{Policy: config.Policy{
 					Budget: config.Budget{NodePerDay: budget.NodePerDay, ClusterPerHour: budget.ClusterPerHour}, Cooldown: budget.Cooldown}}}, now)
-				for _, g := range watchdog.Failing(d.Guards) {
+				for _, g := range model.Failing(d.Guards) {
 					if guard == "" && slices.Contains([]string{"budget-node", "budget-cluster", "cooldown"}, g.ID) {
 						guard = g.ID
 					}

@@ -5,54 +5,54 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 func TestRefusals(t *testing.T) {
 	day := 24 * time.Hour
-	healed := watchdog.Record{Outcome: watchdog.Healed}
-	failed := watchdog.Record{Outcome: watchdog.Failed, Untouched: true}
+	healed := model.Record{Outcome: model.Healed}
+	failed := model.Record{Outcome: model.Failed, Untouched: true}
 	for name, c := range map[string]struct {
 		before func(w *world)
-		change func(r *watchdog.Request)
+		change func(r *model.Request)
 		guard  string // empty: granted
 	}{
 		"plain":             {},
-		"donor is holder":   {change: func(r *watchdog.Request) { r.Donor = "db2" }, guard: "donor"},
-		"no donor":          {change: func(r *watchdog.Request) { r.Donor = "" }, guard: "donor"},
+		"donor is holder":   {change: func(r *model.Request) { r.Donor = "db2" }, guard: "donor"},
+		"no donor":          {change: func(r *model.Request) { r.Donor = "" }, guard: "donor"},
 		"cluster paused":    {before: func(w *world) { w.pause("", 0) }, guard: "paused"},
 		"node paused":       {before: func(w *world) { w.pause("db2", 0) }, guard: "paused"},
 		"other node paused": {before: func(w *world) { w.pause("db3", 0) }},
 		"pause is over":     {before: func(w *world) { w.pause("", time.Hour); w.now = w.now.Add(time.Hour) }},
 		"pause cannot be overridden": {before: func(w *world) { w.pause("", 0) }, guard: "paused",
-			change: func(r *watchdog.Request) { r.Override = []string{"paused", "lease"} }},
+			change: func(r *model.Request) { r.Override = []string{"paused", "lease"} }},
 		"resumed": {before: func(w *world) {
 			w.pause("", 0)
 			w.want(codeOK, w.do(command{Op: opResume}))
 		}},
 		"breaker": {before: func(w *world) { w.s.open("x") }, guard: "breaker"},
 		"breaker overridden": {before: func(w *world) { w.s.open("x") },
-			change: func(r *watchdog.Request) { r.Override = []string{"breaker"} }},
+			change: func(r *model.Request) { r.Override = []string{"breaker"} }},
 		"node budget": {before: func(w *world) { w.rebuild("db2", "1", true, healed) }, guard: "budget-node",
-			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
 		"node budget overridden": {before: func(w *world) { w.rebuild("db2", "1", true, healed) },
-			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1; r.Override = []string{"budget-node"} }},
+			change: func(r *model.Request) { r.Budget.NodePerDay = 1; r.Override = []string{"budget-node"} }},
 		"budget of another node": {before: func(w *world) { w.rebuild("db3", "1", true, healed) },
-			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
 		"budget of yesterday": {before: func(w *world) { w.rebuild("db2", "1", true, healed); w.now = w.now.Add(day) },
-			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
 		"untouched gives back": {before: func(w *world) { w.rebuild("db2", "1", false, failed) },
-			change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
 		"expiry keeps the charge": {before: func(w *world) {
 			w.want(codeOK, w.do(command{Op: opExpire, Token: w.grant("db2", "1"), Renewed: w.index}))
-		}, guard: "budget-node", change: func(r *watchdog.Request) { r.Budget.NodePerDay = 1 }},
+		}, guard: "budget-node", change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
 		"cluster budget": {before: func(w *world) { w.rebuild("db3", "1", true, healed) }, guard: "budget-cluster",
-			change: func(r *watchdog.Request) { r.Budget.ClusterPerHour = 1 }},
+			change: func(r *model.Request) { r.Budget.ClusterPerHour = 1 }},
 		"cluster budget an hour later": {
 			before: func(w *world) { w.rebuild("db3", "1", true, healed); w.now = w.now.Add(time.Hour) },
-			change: func(r *watchdog.Request) { r.Budget.ClusterPerHour = 1 }},
-		"no budget at all": {guard: "budget-node", change: func(r *watchdog.Request) { r.Budget.NodePerDay = 0 }},
+			change: func(r *model.Request) { r.Budget.ClusterPerHour = 1 }},
+		"no budget at all": {guard: "budget-node", change: func(r *model.Request) { r.Budget.NodePerDay = 0 }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -74,7 +74,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func (w *world) pause(node string, d time.Duration) {
-	p := &watchdog.Pause{By: "ann", Reason: "work", Node: node}
+	p := &model.Pause{By: "ann", Reason: "work", Node: node}
 	if d != 0 {
 		p.Until = state.StampOf(w.now.Add(d))
 	}
@@ -88,58 +88,58 @@ func TestCooldownDoubles(t *testing.T) {
 		r.Budget.Cooldown = 10 * time.Minute
 		return w.acquire("db2", r)
 	}
-	end := func(a answer, o watchdog.Result) {
+	end := func(a answer, o model.Result) {
 		t.Helper()
 		w.want(codeOK, a)
-		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: o, Untouched: true}))
+		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: o, Untouched: true}))
 	}
-	end(ask("1"), watchdog.Healed)
+	end(ask("1"), model.Healed)
 	w.now = w.now.Add(9 * time.Minute)
 	w.wantGuard("cooldown", ask("2"))
 	w.now = w.now.Add(time.Minute)
-	end(ask("3"), watchdog.Failed)
+	end(ask("3"), model.Failed)
 	w.now = w.now.Add(19 * time.Minute)
 	w.wantGuard("cooldown", ask("4"))
 	w.now = w.now.Add(time.Minute)
-	end(ask("5"), watchdog.Cancelled) // does not count
-	end(ask("6"), watchdog.Failed)
+	end(ask("5"), model.Cancelled) // does not count
+	end(ask("6"), model.Failed)
 	w.now = w.now.Add(39 * time.Minute)
 	w.wantGuard("cooldown", ask("7"))
 	w.now = w.now.Add(time.Minute)
-	end(ask("8"), watchdog.Healed)
+	end(ask("8"), model.Healed)
 	w.now = w.now.Add(10 * time.Minute)
 	w.want(codeOK, ask("9"))
 }
 
 func TestInvariant10WhatOpensTheBreaker(t *testing.T) {
-	rec := func(o watchdog.Result, untouched bool) watchdog.Record {
-		return watchdog.Record{Outcome: o, Untouched: untouched}
+	rec := func(o model.Result, untouched bool) model.Record {
+		return model.Record{Outcome: o, Untouched: untouched}
 	}
 	for name, c := range map[string]struct {
 		do   func(w *world)
 		open bool
 	}{
-		"healed":                 {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.Healed, false)) }, false},
-		"cancelled in stop":      {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.Cancelled, true)) }, false},
-		"failed while copying":   {func(w *world) { w.rebuild("db2", "1", false, rec(watchdog.Failed, true)) }, false},
-		"failed before critical": {func(w *world) { w.rebuild("db2", "1", false, rec(watchdog.Failed, false)) }, false},
-		"rolled back":            {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.RolledBack, false)) }, true},
-		"wrong after the swap":   {func(w *world) { w.rebuild("db2", "1", true, rec(watchdog.Failed, false)) }, true},
+		"healed":                 {func(w *world) { w.rebuild("db2", "1", true, rec(model.Healed, false)) }, false},
+		"cancelled in stop":      {func(w *world) { w.rebuild("db2", "1", true, rec(model.Cancelled, true)) }, false},
+		"failed while copying":   {func(w *world) { w.rebuild("db2", "1", false, rec(model.Failed, true)) }, false},
+		"failed before critical": {func(w *world) { w.rebuild("db2", "1", false, rec(model.Failed, false)) }, false},
+		"rolled back":            {func(w *world) { w.rebuild("db2", "1", true, rec(model.RolledBack, false)) }, true},
+		"wrong after the swap":   {func(w *world) { w.rebuild("db2", "1", true, rec(model.Failed, false)) }, true},
 		"three in a row": {func(w *world) {
 			for i := range 3 {
-				w.rebuild("db2", fmt.Sprint(i), false, rec(watchdog.Failed, true))
+				w.rebuild("db2", fmt.Sprint(i), false, rec(model.Failed, true))
 			}
 		}, true},
 		"three of two nodes": {func(w *world) {
 			for i, n := range []string{"db2", "db3", "db2"} {
-				w.rebuild(n, fmt.Sprint(i), false, rec(watchdog.Failed, true))
+				w.rebuild(n, fmt.Sprint(i), false, rec(model.Failed, true))
 			}
 		}, false},
 		"three with one healed": {func(w *world) {
-			w.rebuild("db2", "1", false, rec(watchdog.Failed, true))
-			w.rebuild("db2", "2", false, rec(watchdog.Failed, true))
-			w.rebuild("db2", "3", true, rec(watchdog.Healed, false))
-			w.rebuild("db2", "4", false, rec(watchdog.Failed, true))
+			w.rebuild("db2", "1", false, rec(model.Failed, true))
+			w.rebuild("db2", "2", false, rec(model.Failed, true))
+			w.rebuild("db2", "3", true, rec(model.Healed, false))
+			w.rebuild("db2", "4", false, rec(model.Failed, true))
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -162,7 +162,7 @@ func TestSameErrorAtSameTransaction(t *testing.T) {
 	heal := func(a answer) {
 		t.Helper()
 		w.want(codeOK, a)
-		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.Healed}))
+		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: model.Healed}))
 	}
 	heal(ask("1", ""))
 	heal(ask("2", ""))
@@ -192,12 +192,12 @@ func TestLostWithTheNetworkIsNotFailed(t *testing.T) {
 	for i := range failuresInRow + 1 {
 		w.expired("db2", fmt.Sprint(i))
 	}
-	if r := w.s.History[0]; w.s.Breaker.Open || w.s.Nodes["db2"].Fails != 0 || r.Outcome != watchdog.Cancelled || r.Error != lost {
+	if r := w.s.History[0]; w.s.Breaker.Open || w.s.Nodes["db2"].Fails != 0 || r.Outcome != model.Cancelled || r.Error != lost {
 		t.Errorf("breaker %+v, node %+v, record %+v", w.s.Breaker, w.s.Nodes["db2"], r)
 	}
 	charged := len(w.s.Charges)
 	token := w.expired("db2", "copied")
-	w.want(codeStale, w.release("db2", token, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true, Error: "cut off"}))
+	w.want(codeStale, w.release("db2", token, model.Record{Outcome: model.Cancelled, Untouched: true, Error: "cut off"}))
 	if r := w.s.History[0]; len(w.s.Charges) != charged || r.Error != "cut off" {
 		t.Errorf("%d charges, want %d; record %+v", len(w.s.Charges), charged, r)
 	}
@@ -214,13 +214,13 @@ func TestLostWithTheNetworkIsNotFailed(t *testing.T) {
 func TestOverdueButHealed(t *testing.T) {
 	for name, c := range map[string]struct {
 		before string
-		end    watchdog.Record
+		end    model.Record
 		open   bool
 	}{
-		"healed":                  {"", watchdog.Record{Outcome: watchdog.Healed}, false},
-		"given back":              {"", watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}, false},
-		"failed":                  {"", watchdog.Record{Outcome: watchdog.Failed}, true},
-		"open for another reason": {"look at it", watchdog.Record{Outcome: watchdog.Healed}, true},
+		"healed":                  {"", model.Record{Outcome: model.Healed}, false},
+		"given back":              {"", model.Record{Outcome: model.Cancelled, Untouched: true}, false},
+		"failed":                  {"", model.Record{Outcome: model.Failed}, true},
+		"open for another reason": {"look at it", model.Record{Outcome: model.Healed}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -27,7 +27,7 @@ const (
 // removal is a node that is no member any more. With it the gossip key changes, which
 // that node knows.
 type removal struct {
-	watchdog.Removal
+	model.Removal
 	// Index is the number of its command, by which removals are told apart and ordered:
 	// leaders' clocks differ.
 	Index uint64 `json:"index"`
@@ -138,7 +138,7 @@ func (n *Node) Refuse(node string, issued time.Time) error {
 	for _, r := range latest(n.removed.all(), 0) {
 		if r.Node == node && issued.Before(r.At.Truncate(time.Second)) {
 			return fmt.Errorf("%s %w at %s by %s, and its certificate was issued before that (%s by the issuer's clock): run `resilver setup --cluster %s --add %s=ADDRESS` to issue a new one",
-				node, watchdog.ErrRemoved, r.At, r.By, state.StampOf(issued), n.opts.Cluster, node)
+				node, model.ErrRemoved, r.At, r.By, state.StampOf(issued), n.opts.Cluster, node)
 		}
 	}
 	return nil
@@ -161,8 +161,8 @@ func (i *instance) has(node string) bool {
 }
 
 // Removed are all removals that this node knows of, the oldest first.
-func (n *Node) Removed() []watchdog.Removal {
-	var out []watchdog.Removal
+func (n *Node) Removed() []model.Removal {
+	var out []model.Removal
 	for _, r := range latest(n.removed.all(), 0) {
 		out = append(out, r.Removal)
 	}
@@ -171,7 +171,7 @@ func (n *Node) Removed() []watchdog.Removal {
 
 // Gone are the removed nodes that have not joined again since, the oldest first. While
 // raft is down, as on a full disk, that is as it was before.
-func (n *Node) Gone() []watchdog.Removal {
+func (n *Node) Gone() []model.Removal {
 	known := latest(n.removed.all(), 0)
 	if len(known) == 0 {
 		return nil
@@ -181,7 +181,7 @@ func (n *Node) Gone() []watchdog.Removal {
 	if before := n.gone.Load(); inst == nil && before != nil {
 		return slices.Clone(*before)
 	}
-	var out []watchdog.Removal
+	var out []model.Removal
 	for _, r := range known {
 		if r.Node != "" && (inst == nil || !inst.has(r.Node)) {
 			out = append(out, r.Removal)
@@ -226,7 +226,7 @@ func (n *Node) GossipKeys() []KeyChange {
 
 // Remove takes a node out of the group, and everything that was certified for it. Key
 // is the gossip key from then on. A removal without a node changes the key alone.
-func (n *Node) Remove(ctx context.Context, r watchdog.Removal, key string) error {
+func (n *Node) Remove(ctx context.Context, r model.Removal, key string) error {
 	return n.operate(ctx, "remove "+r.Node, command{Op: opRemove, Removed: []removal{{Removal: r, Key: key}}})
 }
 

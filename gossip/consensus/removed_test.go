@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func four() []string { return append(three(), "db4") }
@@ -41,7 +41,7 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 			}
 		}
 		g.stop(away)
-		if err := g.node(by).Remove(t.Context(), watchdog.Removal{Node: "db4", By: "root", Address: "db4:7373"}, "k2"); err != nil {
+		if err := g.node(by).Remove(t.Context(), model.Removal{Node: "db4", By: "root", Address: "db4:7373"}, "k2"); err != nil {
 			t.Fatal(err)
 		}
 		g.start(away)
@@ -65,7 +65,7 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := alone.Refuse("db4", time.Now().Add(-time.Hour)); !errors.Is(err, watchdog.ErrRemoved) {
+		if err := alone.Refuse("db4", time.Now().Add(-time.Hour)); !errors.Is(err, model.ErrRemoved) {
 			t.Errorf("after a restart it is let in: %v", err)
 		}
 		if err := alone.Stop(t.Context()); err != nil {
@@ -88,7 +88,7 @@ func TestRemovedWhileItLives(t *testing.T) {
 	inGroup(t, four(), func(t *testing.T, g *group) {
 		lead := g.leader()
 		by := g.other(lead)
-		if err := g.node(by).Remove(t.Context(), watchdog.Removal{Node: lead}, ""); err != nil {
+		if err := g.node(by).Remove(t.Context(), model.Removal{Node: lead}, ""); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range four() { // what the ports do from now on
@@ -114,7 +114,7 @@ func TestRemovalBesideAnEarlierRelease(t *testing.T) {
 		g.stop("db4")
 		g.update("db2", documents)
 		g.update("db3", documents)
-		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{Node: "db4"}, "k2"); err != nil {
+		if err := g.node("db2").Remove(t.Context(), model.Removal{Node: "db4"}, "k2"); err != nil {
 			t.Fatal(err)
 		}
 		g.knows("db4")
@@ -129,7 +129,7 @@ func TestRemovalBesideAnEarlierRelease(t *testing.T) {
 			}
 		}
 		g.until("the key changes", keys(1))
-		if err := g.node("db2").Remove(t.Context(), watchdog.Removal{}, "k3"); err != nil {
+		if err := g.node("db2").Remove(t.Context(), model.Removal{}, "k3"); err != nil {
 			t.Fatal(err)
 		}
 		g.until("it changes again", keys(2))
@@ -143,12 +143,12 @@ func TestRefusedRemovals(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
 		l := g.mustAcquire("db1", "a", "db2")
 		for _, node := range []string{"db1", "db2"} {
-			var no *watchdog.Refusal
-			if err := g.node("db3").Remove(t.Context(), watchdog.Removal{Node: node}, ""); !errors.As(err, &no) || no.Guard != "lease" {
+			var no *model.Refusal
+			if err := g.node("db3").Remove(t.Context(), model.Removal{Node: node}, ""); !errors.As(err, &no) || no.Guard != "lease" {
 				t.Errorf("remove %s: %v", node, err)
 			}
 		}
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Cancelled}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Cancelled}); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -175,7 +175,7 @@ func TestClocksOfRemovals(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	s := newLedger()
 	for i, at := range []time.Time{now.AddDate(1, 0, 0), now} {
-		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, Req: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: watchdog.Removal{Node: "db4"}}}})
+		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, Req: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: model.Removal{Node: "db4"}}}})
 		if a.Code != codeOK {
 			t.Fatal(a)
 		}
@@ -185,7 +185,7 @@ func TestClocksOfRemovals(t *testing.T) {
 	if err := n.Refuse("db4", now.Add(time.Minute)); err != nil {
 		t.Errorf("a new certificate is refused: %v", err)
 	}
-	if err := n.Refuse("db4", now.Add(-time.Minute)); !errors.Is(err, watchdog.ErrRemoved) {
+	if err := n.Refuse("db4", now.Add(-time.Minute)); !errors.Is(err, model.ErrRemoved) {
 		t.Errorf("the old one counts: %v", err)
 	}
 	if got := n.Removed(); len(got) != 1 || !got[0].At.Equal(now) {
@@ -198,7 +198,7 @@ func TestClocksOfRemovals(t *testing.T) {
 func TestKeysStayUntilReplaced(t *testing.T) {
 	s := newLedger()
 	change := func(index int, node string) {
-		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, Req: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: watchdog.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
+		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, Req: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: model.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
 	}
 	change(1, "db4")
 	change(2, "")
@@ -218,8 +218,8 @@ func TestKeysStayUntilReplaced(t *testing.T) {
 // TestRemovalAfterOneThatWasOnlyHeardOf: it comes later, though this log is shorter.
 func TestRemovalAfterOneThatWasOnlyHeardOf(t *testing.T) {
 	w := newWorld(t)
-	heard := removal{Removal: watchdog.Removal{Node: "db5"}, Index: w.index + 1, Key: "k1"}
-	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: watchdog.Removal{Node: "db4"}, Key: "k2"}}, known: records{Removed: []removal{heard}}}))
+	heard := removal{Removal: model.Removal{Node: "db5"}, Index: w.index + 1, Key: "k1"}
+	w.want(codeOK, w.do(command{Op: opLose, Removed: []removal{{Removal: model.Removal{Node: "db4"}, Key: "k2"}}, known: records{Removed: []removal{heard}}}))
 	if r := w.s.Removed; len(r) != 2 || r[1].Key != "k2" {
 		t.Errorf("%+v", r)
 	}

@@ -4,13 +4,13 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 func (w *world) rollback(node, id string) answer {
-	return w.acquire(node, &watchdog.Request{ID: id, Trigger: state.TriggerRollback, By: "ann",
-		Budget: watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}})
+	return w.acquire(node, &model.Request{ID: id, Trigger: state.TriggerRollback, By: "ann",
+		Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}})
 }
 
 // TestRollbackLease: a rollback takes no donor, is not charged, and
@@ -19,16 +19,16 @@ func (w *world) rollback(node, id string) answer {
 // ack, and then the fault that is back may be healed again.
 func TestRollbackLease(t *testing.T) {
 	w := newWorld(t)
-	w.wantGuard("donor", w.acquire("db2", &watchdog.Request{ID: "none", Trigger: state.TriggerManual}))
+	w.wantGuard("donor", w.acquire("db2", &model.Request{ID: "none", Trigger: state.TriggerManual}))
 	cause := state.Cause{Class: state.ClassDivergent, Reason: "row-missing", GTID: "u:7"}
 	req := request("r")
 	req.Cause = cause
 	a := w.acquire("db2", req)
 	w.want(codeOK, a)
 	w.wantGuard("lease", w.rollback("db3", "b0"))
-	w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.Healed}))
+	w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: model.Healed}))
 
-	w.do(command{Op: opPause, Pause: &watchdog.Pause{By: "ann", Reason: "x"}})
+	w.do(command{Op: opPause, Pause: &model.Pause{By: "ann", Reason: "x"}})
 	w.wantGuard("paused", w.rollback("db2", "b1"))
 	w.do(command{Op: opResume})
 	charges, log := len(w.s.Charges), w.s.Nodes["db2"]
@@ -37,7 +37,7 @@ func TestRollbackLease(t *testing.T) {
 		w.want(codeOK, a)
 		w.wantGuard("lease", w.acquire("db3", request("other")))
 		w.want(codeOK, w.do(command{Op: opEnter, Node: "db2", Token: a.Lease.Token}))
-		w.want(codeOK, w.release("db2", a.Lease.Token, watchdog.Record{Outcome: watchdog.RolledBack}))
+		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: model.RolledBack}))
 		if !w.s.Breaker.Open || w.s.History[0].Trigger != state.TriggerRollback {
 			t.Fatalf("%d: breaker %+v after %+v", i, w.s.Breaker, w.s.History[0])
 		}

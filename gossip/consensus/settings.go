@@ -6,7 +6,7 @@ import (
 	"maps"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -82,7 +82,7 @@ func (n *Node) Configure(ctx context.Context, set map[string]*string, by string)
 	for {
 		_, was := n.Settings()
 		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Was: was})
-		if _, now := n.Settings(); !errors.Is(err, watchdog.ErrChanged) || now == was && !sleep(ctx, time.Second) {
+		if _, now := n.Settings(); !errors.Is(err, model.ErrChanged) || now == was && !sleep(ctx, time.Second) {
 			return err
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -85,13 +85,13 @@ func TestJoiningIsNoHealing(t *testing.T) {
 	w := newWorld(t)
 	for i := range 9 {
 		node := fmt.Sprint("db", 4+i)
-		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &watchdog.Request{ID: node, Donor: "db1", Trigger: state.TriggerManual, Joins: true, Budget: watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
+		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &model.Request{ID: node, Donor: "db1", Trigger: state.TriggerManual, Joins: true, Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
 		w.want(codeOK, a)
-		outcome := watchdog.Healed
+		outcome := model.Healed
 		if i%2 > 0 {
-			outcome = watchdog.Failed
+			outcome = model.Failed
 		}
-		w.want(codeOK, w.release(node, a.Lease.Token, watchdog.Record{Outcome: outcome}))
+		w.want(codeOK, w.release(node, a.Lease.Token, model.Record{Outcome: outcome}))
 		if r := w.s.History[0]; !r.Joins || len(w.s.Charges) > 0 || w.s.Nodes[node].Ended != 0 || w.s.Breaker.Open {
 			t.Fatalf("%s: %+v, charges %v, %+v", node, r, w.s.Charges, w.s.Nodes[node])
 		}

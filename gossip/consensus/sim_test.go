@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 var (
@@ -95,7 +95,7 @@ func simulate(t *testing.T, seed uint64, h *history, struck *atomic.Int64) int {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(*simMinutes)*time.Minute)
 	defer cancel()
 	h.began = time.Now()
-	r := &referee{t: t, acting: map[string]watchdog.Lease{}}
+	r := &referee{t: t, acting: map[string]model.Lease{}}
 	var running sync.WaitGroup
 	for _, name := range g.names {
 		w := &worker{group: g, referee: r, history: h, name: name}
@@ -216,11 +216,11 @@ func index(list []string, name string) int {
 type referee struct {
 	t      *testing.T
 	mu     sync.Mutex
-	acting map[string]watchdog.Lease
+	acting map[string]model.Lease
 	grants int
 }
 
-func (r *referee) granted(name string, l watchdog.Lease) {
+func (r *referee) granted(name string, l model.Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.acting[name] = l

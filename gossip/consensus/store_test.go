@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // disk is one that can hang or be full.
@@ -107,7 +107,7 @@ func TestStuckDiskLeader(t *testing.T) {
 		if g.node(lead).State().Quorum {
 			t.Error("a node without a disk claims a quorum")
 		}
-		if err := g.node(lead).Check(l.ClusterID(), l.Token(), lead); !errors.Is(err, watchdog.ErrTokenAhead) {
+		if err := g.node(lead).Check(l.ClusterID(), l.Token(), lead); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("check without raft: %v", err)
 		}
 		if l.Context().Err() == nil {
@@ -123,7 +123,7 @@ func TestStuckDiskLeader(t *testing.T) {
 		d.hang = nil
 		d.mu.Unlock()
 		g.until("back", func() bool { return g.node(lead).State().Quorum })
-		if err := again.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := again.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 		if n := g.node(lead).restarts.Load(); n != 1 {
@@ -152,7 +152,7 @@ func TestDiskFull(t *testing.T) {
 		d.fail = nil
 		d.mu.Unlock()
 		g.until("back", func() bool { return g.node(lead).State().Quorum })
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -188,7 +188,7 @@ func ballastHelps(t *testing.T, full error) {
 			t.Errorf("dropped %v, restarts %d", dropped, g.node(lead).restarts.Load())
 		}
 		g.until("ballast laid again", func() bool { _, err := os.Stat(path); return err == nil })
-		if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const (
@@ -53,7 +53,7 @@ func (n *Node) submit(ctx context.Context, c command) (a answer, unsure bool, er
 		}
 		at.unsure = at.unsure || errors.Is(err, errUnknownOutcome)
 		if !sleep(ctx, pause) {
-			return answer{}, at.unsure, fmt.Errorf("%w: %w", watchdog.ErrNoQuorum, err)
+			return answer{}, at.unsure, fmt.Errorf("%w: %w", model.ErrNoQuorum, err)
 		}
 		pause = min(2*pause, retryMax)
 	}
@@ -175,7 +175,7 @@ func (n *Node) ask(ctx context.Context, peer string, q question) (reply, error) 
 	}
 	b, err := n.opts.Call(ctx, peer, body)
 	var said interface{ Answer() string }
-	if errors.Is(err, watchdog.ErrRemoved) && errors.As(err, &said) {
+	if errors.Is(err, model.ErrRemoved) && errors.As(err, &said) {
 		n.refused.Store(new(said.Answer()))
 	} else if err == nil {
 		n.refused.Store(nil)

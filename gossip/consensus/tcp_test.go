@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // tcpStream is raft over plain TCP on loopback.
@@ -87,7 +87,7 @@ func TestOverTCP(t *testing.T) {
 		return true
 	})
 	r := request("a")
-	r.Budget = watchdog.Budget{NodePerDay: 1, ClusterPerHour: 1}
+	r.Budget = model.Budget{NodePerDay: 1, ClusterPerHour: 1}
 	l, err := byName["db2"].Acquire(t.Context(), *r)
 	if err != nil {
 		t.Fatal(err)
@@ -104,10 +104,10 @@ func TestOverTCP(t *testing.T) {
 	if err := l.EnterCritical(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Release(t.Context(), watchdog.Record{Outcome: watchdog.Healed}); err != nil {
+	if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 		t.Fatal(err)
 	}
-	var refusal *watchdog.Refusal
+	var refusal *model.Refusal
 	r.ID = "b"
 	if _, err := byName["db2"].Acquire(t.Context(), *r); !errors.As(err, &refusal) || refusal.Guard != "budget-node" {
 		t.Errorf("over budget: %v", err)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // worker asks for the lease of one node, again and again, and does with it what
@@ -58,7 +58,7 @@ func (w *worker) rebuild(ctx context.Context, n *Node, id string) {
 }
 
 // finish releases the lease, after a restart by its token alone.
-func (w *worker) finish(l watchdog.Lease, id string) {
+func (w *worker) finish(l model.Lease, id string) {
 	for range 1000 {
 		if n := w.group.node(w.name); n != nil && w.release(n, l, id) { // else it is being restarted
 			return
@@ -68,14 +68,14 @@ func (w *worker) finish(l watchdog.Lease, id string) {
 	w.group.t.Errorf("%s could never release", w.name)
 }
 
-func (w *worker) acquire(ctx context.Context, n *Node, id string) (l watchdog.Lease) {
+func (w *worker) acquire(ctx context.Context, n *Node, id string) (l model.Lease) {
 	req := request(id)
 	req.Donor = w.group.other(w.name)
-	req.Budget = watchdog.Budget{NodePerDay: 1 << 20, ClusterPerHour: 1 << 20}
+	req.Budget = model.Budget{NodePerDay: 1 << 20, ClusterPerHour: 1 << 20}
 	req.Override = []string{"breaker"}
 	w.history.note(asked{opAcquire, id}, func() told {
 		var err error
-		var no *watchdog.Refusal
+		var no *model.Refusal
 		l, err = n.Acquire(ctx, *req)
 		switch {
 		case err == nil:
@@ -89,17 +89,17 @@ func (w *worker) acquire(ctx context.Context, n *Node, id string) (l watchdog.Le
 }
 
 // refused reads who has the lease out of the refusal's words.
-func (w *worker) refused(no *watchdog.Refusal) told {
+func (w *worker) refused(no *model.Refusal) told {
 	var node, id, donor, phase string
 	if _, err := fmt.Sscanf(no.Reason, "held by %s for rebuild %s from %s %s", &node, &id, &donor, &phase); err != nil {
 		w.group.t.Errorf("%s is refused by %s: %s", w.name, no.Guard, no.Reason)
 	}
-	return told{code: codeRefused, holder: id, phase: watchdog.Phase(phase)}
+	return told{code: codeRefused, holder: id, phase: model.Phase(phase)}
 }
 
 // enter says whether the critical phase was entered. After any error it may
 // have been: the answer can have come too late to count.
-func (w *worker) enter(ctx context.Context, l watchdog.Lease, id string) bool {
+func (w *worker) enter(ctx context.Context, l model.Lease, id string) bool {
 	return w.history.note(asked{opEnter, id}, func() told {
 		if l.EnterCritical(ctx) != nil {
 			return told{}
@@ -108,15 +108,15 @@ func (w *worker) enter(ctx context.Context, l watchdog.Lease, id string) bool {
 	}).code == codeOK
 }
 
-func (w *worker) release(n *Node, l watchdog.Lease, id string) bool {
+func (w *worker) release(n *Node, l model.Lease, id string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	end := l.Release
 	if l.(*held).node != n {
-		end = func(ctx context.Context, rec watchdog.Record) error { return n.Conclude(ctx, l.Token(), rec) }
+		end = func(ctx context.Context, rec model.Record) error { return n.Conclude(ctx, l.Token(), rec) }
 	}
 	return w.history.note(asked{opRelease, id}, func() told {
-		if end(ctx, watchdog.Record{Outcome: watchdog.Cancelled, Untouched: true}) != nil {
+		if end(ctx, model.Record{Outcome: model.Cancelled, Untouched: true}) != nil {
 			return told{}
 		}
 		return told{code: codeOK}

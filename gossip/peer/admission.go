@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Membership judges nodes whose certificates are good: a good one alone says only that
@@ -50,7 +50,7 @@ func (p *Port) admit(who bearer, joins bool) error {
 		return err
 	}
 	if !joins && !(*membership).Member(who.node) {
-		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", who.node, watchdog.ErrNoMember)
+		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", who.node, model.ErrNoMember)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/gossip/peer/peertest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // everyPath are the routes of the port, and one that there is not.
@@ -26,16 +26,16 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	h := refuse()
 	h.Lease = func(context.Context, string, []byte) ([]byte, error) { return []byte("join"), nil }
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
-	h.State = func(context.Context, string) (watchdog.PeerState, error) { return watchdog.PeerState{}, nil }
+	h.State = func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }
 	handle(t, a, h)
 	ctx := within(t)
 	if _, err := guest.Client().State(ctx, "db1"); err != nil {
 		t.Errorf("a node that is being installed does not learn who is the primary: %v", err)
 	}
-	if _, err := guest.Client().Objects(ctx, "db1"); !errors.Is(err, watchdog.ErrNoMember) {
+	if _, err := guest.Client().Objects(ctx, "db1"); !errors.Is(err, model.ErrNoMember) {
 		t.Errorf("a guest got an answer: %v", err)
 	}
-	if _, err := guest.Client().Account(ctx, "db1"); !errors.Is(err, watchdog.ErrNoMember) {
+	if _, err := guest.Client().Account(ctx, "db1"); !errors.Is(err, model.ErrNoMember) {
 		t.Errorf("a guest is told a password: %v", err)
 	}
 	if got, err := guest.Client().Call(ctx, a.Address(), nil); err != nil || string(got) != "join" {
@@ -61,7 +61,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	old.AdmitBy(peertest.Everybody{}) // it does not believe it
 	for _, path := range everyPath {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			if answer, err := old.Client().do(ctx, old.Client().byNode, method, "db1", path, nil); !errors.Is(err, watchdog.ErrRemoved) {
+			if answer, err := old.Client().do(ctx, old.Client().byNode, method, "db1", path, nil); !errors.Is(err, model.ErrRemoved) {
 				t.Errorf("%s %s: %s, %v", method, path, answer, err)
 			}
 		}
@@ -69,7 +69,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	if _, err := conn.Write([]byte("vote")); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := far.Read(make([]byte, 4)); n != 0 || !errors.Is(err, watchdog.ErrRemoved) {
+	if n, err := far.Read(make([]byte, 4)); n != 0 || !errors.Is(err, model.ErrRemoved) {
 		t.Errorf("raft reads %d bytes of a removed node, %v", n, err)
 	}
 	if conn, err := old.Raft().Dial(raft.ServerAddress(a.Address()), time.Second); err == nil {
@@ -78,7 +78,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 			t.Error("raft takes a new connection of a removed node")
 		}
 	}
-	if _, err := a.Client().State(ctx, "db4"); !errors.Is(err, watchdog.ErrRemoved) {
+	if _, err := a.Client().State(ctx, "db4"); !errors.Is(err, model.ErrRemoved) {
 		t.Errorf("a member asks a removed node: %v", err)
 	}
 }

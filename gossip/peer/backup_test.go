@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // A backup's stream is asked for by the tool's name and a number, under the
@@ -22,9 +22,9 @@ func TestBackupStream(t *testing.T) {
 	h.Backup = func(_ context.Context, req BackupRequest) (Serve, error) {
 		switch req.Token {
 		case 41:
-			return nil, fmt.Errorf("look: %w", watchdog.ErrTokenStale)
+			return nil, fmt.Errorf("look: %w", model.ErrTokenStale)
 		case 43:
-			return nil, fmt.Errorf("look: %w", watchdog.ErrTokenAhead)
+			return nil, fmt.Errorf("look: %w", model.ErrTokenAhead)
 		}
 		return func(_ context.Context, conn net.Conn) error {
 			fmt.Fprintf(conn, "%s %s %d %s %d", req.Caller, req.ClusterID, req.Token, req.Tool, req.Parallel)
@@ -43,7 +43,7 @@ func TestBackupStream(t *testing.T) {
 	if got, err := io.ReadAll(conn); err != nil || string(got) != "db1 c1 42 mariabackup 2" {
 		t.Errorf("%q, %v", got, err)
 	}
-	for token, want := range map[uint64]error{41: watchdog.ErrTokenStale, 43: watchdog.ErrTokenAhead} {
+	for token, want := range map[uint64]error{41: model.ErrTokenStale, 43: model.ErrTokenAhead} {
 		if _, err := a.Client().Backup(within(t), "db2", "c1", token, "mariabackup", 0); !errors.Is(err, want) {
 			t.Errorf("token %d: %v", token, err)
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestChecksums: the order and the answer come over as they are, under the
@@ -16,18 +16,18 @@ func TestChecksums(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.port("a"), c.port("b")
 	ctx := within(t)
-	order := watchdog.ChecksumOrder{ClusterID: "id", Token: 7, Rows: 5, Walks: []watchdog.Walk{
-		{TableName: watchdog.TableName{Schema: "s", Table: "t"}, After: watchdog.Key{"1", "0x00"}, Single: true}}}
-	want := watchdog.Checksums{Position: "u:1-7", Ended: 1, Chunks: []watchdog.Chunk{{TableName: order.Walks[0].TableName, After: watchdog.Key{"1", "0x00"}, Rows: 3, Sum: "12345678901234567890123", Shape: "x"}}}
+	order := model.ChecksumOrder{ClusterID: "id", Token: 7, Rows: 5, Walks: []model.Walk{
+		{TableName: model.TableName{Schema: "s", Table: "t"}, After: model.Key{"1", "0x00"}, Single: true}}}
+	want := model.Checksums{Position: "u:1-7", Ended: 1, Chunks: []model.Chunk{{TableName: order.Walks[0].TableName, After: model.Key{"1", "0x00"}, Rows: 3, Sum: "12345678901234567890123", Shape: "x"}}}
 	h := refuse()
-	h.Checksums = func(_ context.Context, caller string, got watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+	h.Checksums = func(_ context.Context, caller string, got model.ChecksumOrder) (model.Checksums, error) {
 		switch {
 		case got.Token != 7:
-			return watchdog.Checksums{}, watchdog.ErrTokenStale
+			return model.Checksums{}, model.ErrTokenStale
 		case caller != "a" || !reflect.DeepEqual(got, order):
 			t.Errorf("%s asks %+v", caller, got)
 		case got.Rows == 0:
-			return watchdog.Checksums{}, nil
+			return model.Checksums{}, nil
 		}
 		return want, nil
 	}
@@ -36,7 +36,7 @@ func TestChecksums(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	order.Token = 6
-	if _, err := a.Client().Checksums(ctx, "b", order); !errors.Is(err, watchdog.ErrTokenStale) {
+	if _, err := a.Client().Checksums(ctx, "b", order); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("a stale token: %v", err)
 	}
 	order.Token, order.Rows = 7, 0

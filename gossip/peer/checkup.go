@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const checkupPath = "/v1/checkup"
@@ -35,8 +35,8 @@ func (c *Client) Clock(ctx context.Context, node string) (ahead time.Duration, e
 
 // Reach tries the way to the peer port of the named node at address, by a new
 // connection: those that are kept say nothing of a firewall. Any answer will do.
-func (c *Client) Reach(ctx context.Context, node, address string) watchdog.Way {
-	way := watchdog.Way{Port: watchdog.PortPeer, Net: "tcp", Address: address}
+func (c *Client) Reach(ctx context.Context, node, address string) model.Way {
+	way := model.Way{Port: model.PortPeer, Net: "tcp", Address: address}
 	conn, err := c.port.dial(ctx, protoPeer, address, node)
 	if err != nil {
 		var dialled *net.OpError

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -19,21 +19,21 @@ func TestCheckup(t *testing.T) {
 	a, b := c.port("db1"), c.port("db2")
 	ctx := within(t)
 	h := refuse()
-	h.Checkup = func(_ context.Context, caller string) (watchdog.Checkup, error) {
-		return watchdog.Checkup{Time: state.StampOf(time.Now()), Release: "asked by " + caller}, nil
+	h.Checkup = func(_ context.Context, caller string) (model.Checkup, error) {
+		return model.Checkup{Time: state.StampOf(time.Now()), Release: "asked by " + caller}, nil
 	}
 	handle(t, b, h)
 	if got, err := a.Client().Checkup(ctx, "db2"); err != nil || got.Release != "asked by db1" {
 		t.Errorf("checkup %+v, %v", got, err)
 	}
-	h.Checkup = func(context.Context, string) (watchdog.Checkup, error) { return watchdog.Checkup{}, errors.New("no") }
+	h.Checkup = func(context.Context, string) (model.Checkup, error) { return model.Checkup{}, errors.New("no") }
 	handle(t, b, h)
-	if _, err := a.Client().Checkup(ctx, "db2"); err == nil || errors.Is(err, watchdog.ErrOlder) {
+	if _, err := a.Client().Checkup(ctx, "db2"); err == nil || errors.Is(err, model.ErrOlder) {
 		t.Errorf("one that fails: %v", err)
 	}
 	b.api.http.Handler = http.NotFoundHandler()
 	a.Client().byNode.CloseIdleConnections()
-	if _, err := a.Client().Checkup(ctx, "db2"); !errors.Is(err, watchdog.ErrOlder) {
+	if _, err := a.Client().Checkup(ctx, "db2"); !errors.Is(err, model.ErrOlder) {
 		t.Errorf("one of an older release: %v", err)
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
-var _ watchdog.Peers = (*Client)(nil)
+var _ model.Peers = (*Client)(nil)
 
 // Client asks other sidecars over their ports. Every request without a
 // deadline of its own gets one.

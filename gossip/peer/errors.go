@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/http"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // problem is the body of an answer that is an error.
@@ -20,18 +20,18 @@ var meanings = []struct {
 	code   string
 	status int
 }{
-	{watchdog.ErrTokenAhead, "token-ahead", http.StatusTooEarly},
-	{watchdog.ErrTokenStale, "token-stale", http.StatusForbidden},
-	{watchdog.ErrRemoved, "removed", http.StatusForbidden},
-	{watchdog.ErrNoMember, "no-member", http.StatusForbidden},
-	{watchdog.ErrNoQuorum, "no-quorum", http.StatusServiceUnavailable},
-	{watchdog.ErrChanged, "changed", http.StatusConflict},
-	{watchdog.ErrNoDonor, "no-donor", http.StatusConflict},
-	{watchdog.ErrTooSlow, "too-slow", http.StatusGatewayTimeout},
-	{watchdog.ErrTooLarge, "too-large", http.StatusRequestEntityTooLarge},
-	{watchdog.ErrOtherKey, "other-key", http.StatusConflict},
-	{watchdog.ErrNoRows, "no-rows", http.StatusConflict},
-	{watchdog.ErrNotPrimary, "not-primary", http.StatusConflict},
+	{model.ErrTokenAhead, "token-ahead", http.StatusTooEarly},
+	{model.ErrTokenStale, "token-stale", http.StatusForbidden},
+	{model.ErrRemoved, "removed", http.StatusForbidden},
+	{model.ErrNoMember, "no-member", http.StatusForbidden},
+	{model.ErrNoQuorum, "no-quorum", http.StatusServiceUnavailable},
+	{model.ErrChanged, "changed", http.StatusConflict},
+	{model.ErrNoDonor, "no-donor", http.StatusConflict},
+	{model.ErrTooSlow, "too-slow", http.StatusGatewayTimeout},
+	{model.ErrTooLarge, "too-large", http.StatusRequestEntityTooLarge},
+	{model.ErrOtherKey, "other-key", http.StatusConflict},
+	{model.ErrNoRows, "no-rows", http.StatusConflict},
+	{model.ErrNotPrimary, "not-primary", http.StatusConflict},
 	{errNotReady, "not-ready", http.StatusServiceUnavailable},
 	{errBadRequest, "bad-request", http.StatusBadRequest},
 	{context.DeadlineExceeded, "deadline", http.StatusGatewayTimeout},

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // refusedTLS is a client that the port must refuse; it returns what the client
@@ -41,9 +41,9 @@ func TestStrangersRefused(t *testing.T) {
 	c := newCluster(t, "orders")
 	p := c.port("db1")
 	h := refuse()
-	h.State = func(context.Context, string) (watchdog.PeerState, error) {
+	h.State = func(context.Context, string) (model.PeerState, error) {
 		t.Error("a stranger reached the API")
-		return watchdog.PeerState{}, nil
+		return model.PeerState{}, nil
 	}
 	handle(t, p, h)
 	layer := p.Raft()

@@ -4,16 +4,16 @@ import (
 	"context"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestOrigin: a question about one transaction, and the answer as it is.
 func TestOrigin(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.port("a"), c.port("b")
-	want := watchdog.Origin{GTID: "u:9", At: 1790000000123456}
+	want := model.Origin{GTID: "u:9", At: 1790000000123456}
 	h := refuse()
-	h.Origin = func(_ context.Context, gtid string) (watchdog.Origin, error) {
+	h.Origin = func(_ context.Context, gtid string) (model.Origin, error) {
 		if gtid != "u:7" {
 			t.Errorf("asked for %s", gtid)
 		}

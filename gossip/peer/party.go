@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // The questions of a switch.
@@ -37,14 +37,14 @@ type party struct {
 }
 
 // Party is the named node's sidecar, for a switch.
-func (c *Client) Party(node string) watchdog.Party { return party{c, node} }
+func (c *Client) Party(node string) model.Party { return party{c, node} }
 
-func (p party) Switch(ctx context.Context, o watchdog.SwitchOrder) (watchdog.Switched, error) {
-	return question[watchdog.Switched]{path: switchPath, what: "to perform the switchover"}.ask(ctx, p.c, p.node, o)
+func (p party) Switch(ctx context.Context, o model.SwitchOrder) (model.Switched, error) {
+	return question[model.Switched]{path: switchPath, what: "to perform the switchover"}.ask(ctx, p.c, p.node, o)
 }
 
-func (p party) Standing(ctx context.Context, next string) (watchdog.Standing, error) {
-	return question[watchdog.Standing]{path: standingPath, what: "whether it is ready for a switchover"}.ask(ctx, p.c, p.node, asking{Next: next})
+func (p party) Standing(ctx context.Context, next string) (model.Standing, error) {
+	return question[model.Standing]{path: standingPath, what: "whether it is ready for a switchover"}.ask(ctx, p.c, p.node, asking{Next: next})
 }
 
 func (p party) Await(ctx context.Context, position string, within time.Duration) error {
@@ -56,8 +56,8 @@ func (p party) Move(ctx context.Context) (time.Duration, error) {
 	return question[time.Duration]{path: movePath, what: "to apply the change of primary"}.ask(ctx, p.c, p.node, asking{})
 }
 
-func (p party) Testify(ctx context.Context) (watchdog.Testimony, error) {
-	return question[watchdog.Testimony]{path: testifyPath, what: "for its view of the primary"}.ask(ctx, p.c, p.node, nil)
+func (p party) Testify(ctx context.Context) (model.Testimony, error) {
+	return question[model.Testimony]{path: testifyPath, what: "for its view of the primary"}.ask(ctx, p.c, p.node, nil)
 }
 
 func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
@@ -67,7 +67,7 @@ func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
 
 // Renew asks a node for the primary's lease. It goes by the address, as not every asker has gossip:
 // who agrees says his name.
-func (c *Client) Renew(ctx context.Context, node, address string, r watchdog.Renewal) error {
+func (c *Client) Renew(ctx context.Context, node, address string, r model.Renewal) error {
 	body, err := json.Marshal(r)
 	if err == nil {
 		body, err = c.do(ctx, c.byAddr, http.MethodPost, address, renewPath, body)

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -87,7 +87,7 @@ func (c *cluster) Refuse(node string, issued time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if issued.Before(c.removed[node]) {
-		return fmt.Errorf("%s %w", node, watchdog.ErrRemoved)
+		return fmt.Errorf("%s %w", node, model.ErrRemoved)
 	}
 	return nil
 }
@@ -116,13 +116,13 @@ func (c *cluster) port(node string) *Port {
 func refuse() Handlers {
 	no := errors.New("not here")
 	return Handlers{
-		State:        func(context.Context, string) (watchdog.PeerState, error) { return watchdog.PeerState{}, no },
+		State:        func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, no },
 		Objects:      func(context.Context) ([]string, error) { return nil, no },
-		Structure:    func(context.Context) (watchdog.Structure, error) { return watchdog.Structure{}, no },
+		Structure:    func(context.Context) (model.Structure, error) { return model.Structure{}, no },
 		GTIDSubtract: func(context.Context, string, string) (string, error) { return "", no },
 		GTIDBeyond:   func(context.Context, string, uint32, state.Observation) (string, error) { return "", no },
 		Lease:        func(context.Context, string, []byte) ([]byte, error) { return nil, no },
-		Checkup:      func(context.Context, string) (watchdog.Checkup, error) { return watchdog.Checkup{}, no },
+		Checkup:      func(context.Context, string) (model.Checkup, error) { return model.Checkup{}, no },
 		Tunnel:       func(context.Context, TunnelRequest) (Serve, error) { return nil, no },
 	}
 }
@@ -147,8 +147,8 @@ func TestAPI(t *testing.T) {
 		t.Errorf("before Handle: %v", err)
 	}
 	h := refuse()
-	h.State = func(_ context.Context, caller string) (watchdog.PeerState, error) {
-		return watchdog.PeerState{Report: state.Report{Node: "db2", Reason: state.ID("asked by " + caller)}}, nil
+	h.State = func(_ context.Context, caller string) (model.PeerState, error) {
+		return model.PeerState{Report: state.Report{Node: "db2", Reason: state.ID("asked by " + caller)}}, nil
 	}
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
 	h.GTIDSubtract = func(_ context.Context, a, b string) (string, error) { return a + "-" + b, nil }
@@ -158,9 +158,9 @@ func TestAPI(t *testing.T) {
 	h.Lease = func(_ context.Context, caller string, body []byte) ([]byte, error) {
 		return append([]byte(caller+":"), body...), nil
 	}
-	table := watchdog.Definition{Kind: "index", Schema: "shop", Table: "orders", Name: "by_day"}
-	h.Structure = func(context.Context) (watchdog.Structure, error) {
-		return watchdog.Structure{Flavor: "mysql", ServerID: 7, Executed: "e", Defined: map[watchdog.Definition]string{table: "1"}}, nil
+	table := model.Definition{Kind: "index", Schema: "shop", Table: "orders", Name: "by_day"}
+	h.Structure = func(context.Context) (model.Structure, error) {
+		return model.Structure{Flavor: "mysql", ServerID: 7, Executed: "e", Defined: map[model.Definition]string{table: "1"}}, nil
 	}
 	handle(t, b, h)
 	s, err := a.Client().State(ctx, "db2")
@@ -206,13 +206,13 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 	a, b := c.port("db1"), c.port("db2")
 	h := refuse()
 	var now error
-	h.State = func(context.Context, string) (watchdog.PeerState, error) {
-		return watchdog.PeerState{}, fmt.Errorf("look: %w", now)
+	h.State = func(context.Context, string) (model.PeerState, error) {
+		return model.PeerState{}, fmt.Errorf("look: %w", now)
 	}
 	h.Tunnel = func(context.Context, TunnelRequest) (Serve, error) { return nil, now }
 	handle(t, b, h)
-	for want, status := range map[error]int{watchdog.ErrTokenAhead: http.StatusTooEarly,
-		watchdog.ErrTokenStale: http.StatusForbidden, watchdog.ErrNoQuorum: http.StatusServiceUnavailable,
+	for want, status := range map[error]int{model.ErrTokenAhead: http.StatusTooEarly,
+		model.ErrTokenStale: http.StatusForbidden, model.ErrNoQuorum: http.StatusServiceUnavailable,
 		context.DeadlineExceeded: http.StatusGatewayTimeout} {
 		now = want
 		var remote *RemoteError

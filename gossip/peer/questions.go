@@ -8,7 +8,7 @@ import (
 	"io"
 	"net/http"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -46,13 +46,13 @@ var routes = map[string]answering{
 		result, err := h.GTIDBeyond(ctx, q.Set, q.ServerID, state.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
 		return computed{&result}, err
 	}),
-	"POST /v1/checksums": reading(func(ctx context.Context, h *Handlers, caller string, q watchdog.ChecksumOrder) (any, error) {
+	"POST /v1/checksums": reading(func(ctx context.Context, h *Handlers, caller string, q model.ChecksumOrder) (any, error) {
 		return h.Checksums(ctx, caller, q)
 	}),
-	"POST /v1/origin": reading(func(ctx context.Context, h *Handlers, caller string, q watchdog.Origin) (any, error) {
+	"POST /v1/origin": reading(func(ctx context.Context, h *Handlers, caller string, q model.Origin) (any, error) {
 		return h.Origin(ctx, q.GTID)
 	}),
-	"POST " + switchPath: reading(func(ctx context.Context, h *Handlers, _ string, q watchdog.SwitchOrder) (any, error) {
+	"POST " + switchPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.SwitchOrder) (any, error) {
 		return h.Party.Switch(ctx, q)
 	}),
 	"POST " + standingPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
@@ -66,7 +66,7 @@ var routes = map[string]answering{
 	"POST " + fetchPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
 		return true, h.Party.Fetch(ctx, q.Epoch, q.From)
 	}),
-	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q watchdog.Renewal) (any, error) {
+	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q model.Renewal) (any, error) {
 		node, err := h.Renew(caller, q)
 		return []byte(node), err
 	}),
@@ -109,7 +109,7 @@ func (q question[A]) ask(ctx context.Context, c *Client, node string, given any)
 		err = errors.New("the response is incomplete")
 	}
 	if no, is := errors.AsType[*RemoteError](err); is && no.Status == http.StatusNotFound {
-		err = watchdog.ErrOlder
+		err = model.ErrOlder
 	}
 	if err != nil {
 		return *new(A), fmt.Errorf("ask %s %s: %w", node, q.what, err)
@@ -118,31 +118,31 @@ func (q question[A]) ask(ctx context.Context, c *Client, node string, given any)
 }
 
 // State asks the named node to probe its mysqld now (watchdog.Peers).
-func (c *Client) State(ctx context.Context, node string) (watchdog.PeerState, error) {
-	return question[watchdog.PeerState]{path: statePath, what: "for its state"}.ask(ctx, c, node, nil)
+func (c *Client) State(ctx context.Context, node string) (model.PeerState, error) {
+	return question[model.PeerState]{path: statePath, what: "for its state"}.ask(ctx, c, node, nil)
 }
 
 // Account asks the named node by which account its server replicates. Neither the answer nor
 // an error of it may be logged.
-func (c *Client) Account(ctx context.Context, node string) (watchdog.Account, error) {
-	return question[watchdog.Account]{path: "/v1/account", what: "for its replication account"}.ask(ctx, c, node, nil)
+func (c *Client) Account(ctx context.Context, node string) (model.Account, error) {
+	return question[model.Account]{path: "/v1/account", what: "for its replication account"}.ask(ctx, c, node, nil)
 }
 
 // Config asks the named node for the keys that can be set for all nodes.
-func (c *Client) Config(ctx context.Context, node string) (watchdog.Settings, error) {
-	return question[watchdog.Settings]{path: "/v1/config", what: "for its configuration"}.ask(ctx, c, node, nil)
+func (c *Client) Config(ctx context.Context, node string) (model.Settings, error) {
+	return question[model.Settings]{path: "/v1/config", what: "for its configuration"}.ask(ctx, c, node, nil)
 }
 
 // Checkup asks the named node how it sees the way back, and what its server is set to.
-func (c *Client) Checkup(ctx context.Context, node string) (watchdog.Checkup, error) {
-	return question[watchdog.Checkup]{checkupPath, "for its doctor checks",
-		func(a watchdog.Checkup) bool { return !a.Time.IsZero() }}.ask(ctx, c, node, nil)
+func (c *Client) Checkup(ctx context.Context, node string) (model.Checkup, error) {
+	return question[model.Checkup]{checkupPath, "for its doctor checks",
+		func(a model.Checkup) bool { return !a.Time.IsZero() }}.ask(ctx, c, node, nil)
 }
 
 // Login has the named node log in at this one's server as a replica of it would; nil where
 // there is no call for that.
-func (c *Client) Login(ctx context.Context, node string) (*watchdog.Login, error) {
-	return question[*watchdog.Login]{path: "/v1/login", what: "to test its replication login"}.ask(ctx, c, node, nil)
+func (c *Client) Login(ctx context.Context, node string) (*model.Login, error) {
+	return question[*model.Login]{path: "/v1/login", what: "to test its replication login"}.ask(ctx, c, node, nil)
 }
 
 // inventory is what was made by SQL.
@@ -159,14 +159,14 @@ func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 
 // Origin asks the named node when a transaction was made that is in its binary logs. Where
 // it is not, the answer is the first one there of the same server.
-func (c *Client) Origin(ctx context.Context, node, gtid string) (watchdog.Origin, error) {
-	return question[watchdog.Origin]{path: "/v1/origin", what: "when " + gtid + " was committed"}.ask(ctx, c, node, watchdog.Origin{GTID: gtid})
+func (c *Client) Origin(ctx context.Context, node, gtid string) (model.Origin, error) {
+	return question[model.Origin]{path: "/v1/origin", what: "when " + gtid + " was committed"}.ask(ctx, c, node, model.Origin{GTID: gtid})
 }
 
 // Checksums asks the named node for checksums of its tables, under the lease.
-func (c *Client) Checksums(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
-	return question[watchdog.Checksums]{"/v1/checksums", "for checksums",
-		func(a watchdog.Checksums) bool { return order.Tables || a.Position != "" }}.ask(ctx, c, node, order)
+func (c *Client) Checksums(ctx context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
+	return question[model.Checksums]{"/v1/checksums", "for checksums",
+		func(a model.Checksums) bool { return order.Tables || a.Position != "" }}.ask(ctx, c, node, order)
 }
 
 // subtraction asks for a - b.

@@ -8,7 +8,7 @@ import (
 	"io"
 	"net/http"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const secretsPath = "/v1/secrets"
@@ -21,7 +21,7 @@ type Shown struct {
 	// here does, and the name is a mere claim.
 	Authority string
 	// Says is nil where it refuses this node's certificate, or does not know the question.
-	Says *watchdog.Secrets
+	Says *model.Secrets
 }
 
 // Secrets asks whoever is at a peer address. That takes a new connection: its certificate says
@@ -44,7 +44,7 @@ func (c *Client) Secrets(ctx context.Context, address string) Shown {
 		return shown
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var says watchdog.Secrets
+	var says model.Secrets
 	if resp.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&says) == nil && len(says.Valid) > 0 {
 		shown.Says = &says
 	}

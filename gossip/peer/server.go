@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -29,31 +29,31 @@ const (
 // watchdog.ErrTokenAhead, ErrTokenStale or ErrNoQuorum keep their meaning on
 // the way to the caller.
 type Handlers struct {
-	State        func(ctx context.Context, caller string) (watchdog.PeerState, error)
+	State        func(ctx context.Context, caller string) (model.PeerState, error)
 	Objects      func(ctx context.Context) ([]string, error)
-	Structure    func(ctx context.Context) (watchdog.Structure, error)
+	Structure    func(ctx context.Context) (model.Structure, error)
 	GTIDSubtract func(ctx context.Context, a, b string) (string, error)
 	// GTIDBeyond is the errant rule, see watchdog.Peers; of primary only the
 	// sets and the server_id are given.
 	GTIDBeyond func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	Lease      func(ctx context.Context, caller string, body []byte) ([]byte, error)
-	Checkup    func(ctx context.Context, caller string) (watchdog.Checkup, error)
+	Checkup    func(ctx context.Context, caller string) (model.Checkup, error)
 	// Login tries the replication account at the caller's server; nil: there is no call for that.
-	Login func(ctx context.Context, caller string) (*watchdog.Login, error)
+	Login func(ctx context.Context, caller string) (*model.Login, error)
 	// Checksums reads this node's tables for the lease's holder.
-	Checksums func(ctx context.Context, caller string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
+	Checksums func(ctx context.Context, caller string, order model.ChecksumOrder) (model.Checksums, error)
 	// Account is by which account this node's server replicates.
-	Account func(ctx context.Context) (watchdog.Account, error)
+	Account func(ctx context.Context) (model.Account, error)
 	// Config are this node's keys that can be set for all.
-	Config func(ctx context.Context) (watchdog.Settings, error)
+	Config func(ctx context.Context) (model.Settings, error)
 	// Secrets are those that this node's keys are made of; none outside containers.
-	Secrets func() watchdog.Secrets
+	Secrets func() model.Secrets
 	// Origin finds a transaction in this node's binary logs.
-	Origin func(ctx context.Context, gtid string) (watchdog.Origin, error)
+	Origin func(ctx context.Context, gtid string) (model.Origin, error)
 	// Party does this node's part in a switch.
-	Party watchdog.Party
+	Party model.Party
 	// Renew gives the primary more time, and this node's name.
-	Renew func(caller string, r watchdog.Renewal) (node string, err error)
+	Renew func(caller string, r model.Renewal) (node string, err error)
 	// Tunnel admits a tunnel or refuses it with an error. The function it
 	// returns is given the opened tunnel, and closes it; its context ends with
 	// the port, and its error is logged.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const structurePath = "/v1/structure"
@@ -33,11 +33,11 @@ type structure struct {
 }
 
 type defined struct {
-	watchdog.Definition
+	model.Definition
 	Hash string `json:"h"`
 }
 
-func structureOf(is watchdog.Structure) structure {
+func structureOf(is model.Structure) structure {
 	out := structure{is.Flavor, is.VersionNumber, is.ServerID, is.Executed, is.Logged, is.Unlogged, make([]defined, 0, len(is.Defined))}
 	for d, hash := range is.Defined {
 		out.Defined = append(out.Defined, defined{d, hash})
@@ -47,13 +47,13 @@ func structureOf(is watchdog.Structure) structure {
 
 // Structure asks the named node how all that was made by SQL there is defined
 // (watchdog.Peers).
-func (c *Client) Structure(ctx context.Context, node string) (watchdog.Structure, error) {
+func (c *Client) Structure(ctx context.Context, node string) (model.Structure, error) {
 	is, err := question[structure]{structurePath, "for its schema", func(a structure) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
 	if err != nil {
-		return watchdog.Structure{}, err
+		return model.Structure{}, err
 	}
-	out := watchdog.Structure{Flavor: is.Flavor, VersionNumber: is.VersionNumber, ServerID: is.ServerID, Executed: is.Executed, Logged: is.Logged, Unlogged: is.Unlogged,
-		Defined: make(map[watchdog.Definition]string, len(is.Defined))}
+	out := model.Structure{Flavor: is.Flavor, VersionNumber: is.VersionNumber, ServerID: is.ServerID, Executed: is.Executed, Logged: is.Logged, Unlogged: is.Unlogged,
+		Defined: make(map[model.Definition]string, len(is.Defined))}
 	for _, d := range is.Defined {
 		out.Defined[d.Definition] = d.Hash
 	}

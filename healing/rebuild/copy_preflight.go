@@ -15,8 +15,9 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 )
 
 // preflight asks every guard once more, now that the lease is held and the
@@ -26,10 +27,10 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		return err
 	}
 	r.survey.Forget()
-	err := r.ask(ctx, watchdog.UnderLease, allFacts)
+	err := r.ask(ctx, policy.UnderLease, allFacts)
 	facts := r.facts
 	if err == nil && !r.j.Record.Drill() && !r.wanted() && facts.Down == nil && facts.Self.BothRun() {
-		err = endf(errCancelled, watchdog.RunsAgain)
+		err = endf(errCancelled, policy.RunsAgain)
 	}
 	if err != nil {
 		return err
@@ -57,7 +58,7 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 		return endf(errCancelled, "safety check raft-leader: %w", err)
 	}
 	facts := r.facts
-	if i := slices.IndexFunc(facts.Donors, func(d watchdog.DonorFacts) bool { return d.Node == r.j.Record.Donor }); i >= 0 && facts.Donors[i].State != nil {
+	if i := slices.IndexFunc(facts.Donors, func(d policy.DonorFacts) bool { return d.Node == r.j.Record.Donor }); i >= 0 && facts.Donors[i].State != nil {
 		r.donor = facts.Donors[i].State.Observation
 	}
 	r.fitness = method.Facts{Flavor: facts.Self.Flavor, VersionNumber: facts.Self.VersionNumber}
@@ -109,7 +110,7 @@ func (r *Rebuild) howItRuns(ctx context.Context) error {
 	var program service.Program
 	var paths map[string]string
 	var source mysql.SourceConfig
-	err := r.insist(ctx, watchdog.Patience, func() (err error) {
+	err := r.insist(ctx, policy.Patience, func() (err error) {
 		paths, source, err = r.configured(ctx)
 		return err
 	})
@@ -176,16 +177,16 @@ func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	}
 	r.log.Warn("cannot read this node's local entries in the mysql schema, such as plugins; the clone keeps the donor's", "error", err)
 	return r.note(func(j *journal.Journal) {
-		j.Record.Extensions = &watchdog.Extensions{Foreign: "plugins: " + err.Error()}
+		j.Record.Extensions = &model.Extensions{Foreign: "plugins: " + err.Error()}
 	})
 }
 
 // keptExtensions is what the copy was given of it, for history.
-func (r *Rebuild) keptExtensions(out sandbox.Rehearsed) *watchdog.Extensions {
+func (r *Rebuild) keptExtensions(out sandbox.Rehearsed) *model.Extensions {
 	if len(out.Kept) == 0 && len(out.Foreign) == 0 {
 		return r.j.Record.Extensions
 	}
-	own := &watchdog.Extensions{Kept: out.Kept}
+	own := &model.Extensions{Kept: out.Kept}
 	if len(out.Foreign) > 0 {
 		own.Foreign = strings.Join(out.Foreign, ", ") + ": could not apply the entries of " + r.o.Node + " to the clone"
 		r.log.Warn("the clone keeps the donor's entries in some tables of the mysql schema", "tables", out.Foreign)
@@ -194,7 +195,7 @@ func (r *Rebuild) keptExtensions(out sandbox.Rehearsed) *watchdog.Extensions {
 }
 
 // scatteredAt are the donor's.
-func scatteredAt(facts watchdog.Facts, donor string) []string {
+func scatteredAt(facts policy.Facts, donor string) []string {
 	for _, d := range facts.Donors {
 		if d.Node == donor && d.State != nil {
 			return d.State.Contents.Scattered
@@ -230,7 +231,7 @@ func (r *Rebuild) ownScattered(ctx context.Context) (own []string, err error) {
 		}
 		return last.KnownScattered()
 	}
-	err = r.insist(ctx, watchdog.Patience, func() error {
+	err = r.insist(ctx, policy.Patience, func() error {
 		own, err = r.o.Server.Scattered(ctx)
 		return err
 	})

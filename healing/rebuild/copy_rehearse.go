@@ -18,9 +18,10 @@ import (
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/scan"
 	"resilver/healing/rows/schemadiff"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -100,7 +101,7 @@ func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.RehearseOptions) (san
 // donorExecuted asks the donor what it has executed, for a while: one hiccup
 // must not cost the copy.
 func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
-	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
+	err = retry.Until(ctx, policy.Patience, time.Second, func() (bool, error) {
 		set, err = preflight.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
 		return err == nil, err
 	})
@@ -117,10 +118,10 @@ func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 func (r *Rebuild) lookFirst(ctx context.Context) error {
 	primary := r.ownRole().Primary
 	first, err := r.structure(ctx, primary)
-	if errors.Is(err, watchdog.ErrOlder) {
+	if errors.Is(err, model.ErrOlder) {
 		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
 		return r.note(func(j *journal.Journal) {
-			j.Record.Held = &watchdog.Held{With: primary, Skipped: watchdog.ErrOlder.Error()}
+			j.Record.Held = &model.Held{With: primary, Skipped: model.ErrOlder.Error()}
 		})
 	}
 	if err != nil {
@@ -149,24 +150,24 @@ func (r *Rebuild) hasAll(ctx context.Context, db *mysql.Server) error {
 	settled := r.first.Settled(later)
 	missing := settled.Missing(copied)
 	if len(missing) == 0 {
-		return r.note(func(j *journal.Journal) { j.Record.Held = &watchdog.Held{With: primary, Objects: len(settled.Defined)} })
+		return r.note(func(j *journal.Journal) { j.Record.Held = &model.Held{With: primary, Objects: len(settled.Defined)} })
 	}
 	if err := r.donorShort(ctx, primary, later); err != nil {
 		return err
 	}
-	return endf(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", watchdog.Few(missing))
+	return endf(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", model.Few(missing))
 }
 
 // donorShort blames a donor that lacks something of the primary's.
-func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog.Structure) error {
+func (r *Rebuild) donorShort(ctx context.Context, primary string, first model.Structure) error {
 	donor := r.j.Record.Donor
 	if donor == primary {
 		return nil
 	}
 	l := schemadiff.Look{
-		Sets: r.sets(), Patience: watchdog.Patience + r.o.Policy().Donor.MaxLag,
-		Primary: func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, primary) },
-		There:   func(ctx context.Context) (watchdog.Structure, error) { return r.structure(ctx, donor) },
+		Sets: r.sets(), Patience: policy.Patience + r.o.Policy().Donor.MaxLag,
+		Primary: func(ctx context.Context) (model.Structure, error) { return r.structure(ctx, primary) },
+		There:   func(ctx context.Context) (model.Structure, error) { return r.structure(ctx, donor) },
 		Observe: func(ctx context.Context) (state.Observation, error) {
 			state, err := preflight.AskState(ctx, r.o.Peers, donor)
 			return state.Observation, err
@@ -174,12 +175,12 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first watchdog
 	}
 	missing, err := l.Missing(ctx, first)
 	switch {
-	case errors.Is(err, watchdog.ErrOlder):
+	case errors.Is(err, model.ErrOlder):
 		return nil // the copy itself tells
 	case err != nil:
 		return endf(errCancelled, "list the donor's tables: %w", err)
 	case len(missing) > 0:
-		return &donorError{fmt.Errorf("%s lacks objects that the primary has: %s", donor, watchdog.Few(missing)), false}
+		return &donorError{fmt.Errorf("%s lacks objects that the primary has: %s", donor, model.Few(missing)), false}
 	}
 	return nil
 }
@@ -193,11 +194,11 @@ func (r *Rebuild) sets() gtids.Sets {
 }
 
 // structure asks a node for its structure, again where it was only slow.
-func (r *Rebuild) structure(ctx context.Context, node string) (out watchdog.Structure, err error) {
-	err = retry.Until(ctx, watchdog.Patience, time.Second, func() (bool, error) {
+func (r *Rebuild) structure(ctx context.Context, node string) (out model.Structure, err error) {
+	err = retry.Until(ctx, policy.Patience, time.Second, func() (bool, error) {
 		out, err = r.o.Peers.Structure(ctx, node)
 		out = out.Without(r.o.PrimaryOnly)
-		return err == nil || errors.Is(err, watchdog.ErrOlder), err
+		return err == nil || errors.Is(err, model.ErrOlder), err
 	})
 	return out, err
 }
@@ -229,7 +230,7 @@ func (r *Rebuild) comparable(ctx context.Context, source mysql.SourceConfig) err
 	case r.password.IsZero():
 		err = errors.New("the replication password is unknown: set the account in mysql.replication")
 	default:
-		_, err = r.comparison(compare.Options{Patience: watchdog.Patience}).Tables(ctx)
+		_, err = r.comparison(compare.Options{Patience: policy.Patience}).Tables(ctx)
 	}
 	if err != nil {
 		return endf(errCancelled, "verify.checksum: %w", err)
@@ -303,7 +304,7 @@ func (r *Rebuild) compare(ctx context.Context, db *mysql.Server) error {
 
 // named says that the fault's message names a table, as of errors 1032 and
 // 1062: "Could not execute Write_rows event on table shop.orders; …".
-func (r *Rebuild) named(t watchdog.TableName) bool {
+func (r *Rebuild) named(t model.TableName) bool {
 	src := r.facts.Self.Source()
 	return src != nil && strings.Contains(src.Applier.Message, " on table "+t.String()+";")
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -46,7 +46,7 @@ func TestTableOfTheFault(t *testing.T) {
 	r := Rebuild{}
 	r.facts.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{
 		Message: "Could not execute Update_rows event on table lab.faults; Can't find record in 'faults', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND"}}}
-	for table, want := range map[watchdog.TableName]bool{{Schema: "lab", Table: "faults"}: true, {Schema: "lab", Table: "fault"}: false, {Schema: "b", Table: "faults"}: false} {
+	for table, want := range map[model.TableName]bool{{Schema: "lab", Table: "faults"}: true, {Schema: "lab", Table: "fault"}: false, {Schema: "b", Table: "faults"}: false} {
 		if r.named(table) != want {
 			t.Errorf("%s: %v", table, !want)
 		}

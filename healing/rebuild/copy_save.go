@@ -14,10 +14,11 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -58,7 +59,7 @@ func (r *Rebuild) keepRows(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	if err != nil {
-		kept = &watchdog.OnlyHere{Unread: err.Error()}
+		kept = &model.OnlyHere{Unread: err.Error()}
 	}
 	if kept == nil {
 		return nil
@@ -124,7 +125,7 @@ func (r *Rebuild) givesUp() bool { return r.j.Record.Cause.State().Has(state.Oth
 // archives says that what only this node has is archived.
 func (r *Rebuild) archives() bool { return r.o.Policy().Archives() || r.j.Archives }
 
-func (r *Rebuild) trailOf(self state.Observation, primary watchdog.PeerState, sets gtids.Sets) archive.Trail {
+func (r *Rebuild) trailOf(self state.Observation, primary model.PeerState, sets gtids.Sets) archive.Trail {
 	return archive.Trail{Datadir: r.j.Live.Path, Paths: r.j.Paths,
 		Self: self, Primary: primary.Observation, Then: r.o.WhenFound(primary.Observation), Sets: sets,
 		Objects: r.o.Server.Objects, AtPrimary: primary.Contents,
@@ -173,10 +174,10 @@ func (r *Rebuild) nothingLost(ctx context.Context) error {
 	}
 	err := r.stillSpared()
 	if err == nil {
-		err = r.ask(ctx, watchdog.Closed, facts)
+		err = r.ask(ctx, policy.Closed, facts)
 	}
 	no, _ := errors.AsType[*refusedError](err)
-	if no == nil || !r.replaces() || len(no.guards) > 1 || no.guards[0].ID != "nothing-lost" || no.guards[0].Verdict != watchdog.Fail {
+	if no == nil || !r.replaces() || len(no.guards) > 1 || no.guards[0].ID != "nothing-lost" || no.guards[0].Verdict != model.Fail {
 		return err
 	}
 	only := no.guards[0].Value
@@ -192,7 +193,7 @@ func (r *Rebuild) nothingLost(ctx context.Context) error {
 			return fmt.Errorf("%w; %w", no, err)
 		}
 	}
-	return r.ask(ctx, watchdog.Closed, facts)
+	return r.ask(ctx, policy.Closed, facts)
 }
 
 // archive keeps the transactions of set, which only this node has, beside the
@@ -240,7 +241,7 @@ func (r *Rebuild) dropArchive() error {
 
 // spareFound leaves behind what the guards found to be without data. The numbers
 // of these transactions are not given again.
-func (r *Rebuild) spareFound(ctx context.Context, f watchdog.Facts, sets gtids.Sets) error {
+func (r *Rebuild) spareFound(ctx context.Context, f policy.Facts, sets gtids.Sets) error {
 	if !f.Strays.Spared() || f.Strays.GTIDs == r.j.Spared.GTIDs {
 		return nil
 	}
@@ -266,7 +267,7 @@ func (r *Rebuild) spare(ctx context.Context, t archive.Trail, set string) (bool,
 	}
 	d, err := found.Effects(ctx)
 	if err != nil || !d.Harmless {
-		r.log.Warn("errant transactions may contain data that exists only on this node", "gtids", set, "what", watchdog.Few(d.What), "error", err)
+		r.log.Warn("errant transactions may contain data that exists only on this node", "gtids", set, "what", model.Few(d.What), "error", err)
 		return false, nil
 	}
 	return true, r.leaveBehind(ctx, t, set, d.What)
@@ -284,7 +285,7 @@ func (r *Rebuild) leaveBehind(ctx context.Context, t archive.Trail, set string, 
 	if err != nil {
 		return err
 	}
-	r.log.Info("the errant transactions change no data; they remain in the old datadir", "gtids", set, "what", watchdog.Few(what))
+	r.log.Info("the errant transactions change no data; they remain in the old datadir", "gtids", set, "what", model.Few(what))
 	return r.note(func(j *journal.Journal) { j.Spared = journal.Spared{GTIDs: all, Log: newest} })
 }
 
@@ -360,7 +361,7 @@ func (r *Rebuild) define(ctx context.Context) error {
 	if m, err = m.Save(dir, r.facts.Self); err != nil {
 		return err
 	}
-	r.log.Warn("saved the definitions of objects that exist only on this node; the clone will not contain them", "objects", watchdog.Few(m.Objects), "path", dir.Ref.Path)
+	r.log.Warn("saved the definitions of objects that exist only on this node; the clone will not contain them", "objects", model.Few(m.Objects), "path", dir.Ref.Path)
 	return r.noteArchive(m, dir.Ref.Path)
 }
 
@@ -378,7 +379,7 @@ func (r *Rebuild) definition(ctx context.Context, o mysql.Object) string {
 func (r *Rebuild) noteArchive(m archive.Manifest, path string) error {
 	return r.note(func(j *journal.Journal) {
 		j.Archived = m
-		j.Record.Archive = &watchdog.Archive{Path: path, GTIDs: gtids.Short(m.GTIDs), Transactions: m.Transactions, Bytes: m.Bytes, Objects: len(m.Objects)}
+		j.Record.Archive = &model.Archive{Path: path, GTIDs: gtids.Short(m.GTIDs), Transactions: m.Transactions, Bytes: m.Bytes, Objects: len(m.Objects)}
 	})
 }
 
@@ -400,7 +401,7 @@ func (r *Rebuild) existsOnlyThere() string {
 	case r.j.Record.Archive != nil || f.Errant.Open() != "" || f.Errant.Text != "":
 		return "errant transactions"
 	case f.Local.Err != "" || len(f.Local.Objects) > 0:
-		return "objects that existed on no other node: " + cmp.Or(f.Local.Err, watchdog.Few(f.Local.Objects))
+		return "objects that existed on no other node: " + cmp.Or(f.Local.Err, model.Few(f.Local.Objects))
 	case !cause.State().OnlyLacks():
 		return "possibly local rows or objects, because the node's fault was " + string(cause.Reason)
 	}

@@ -4,14 +4,15 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
 // TestWhatExistsOnlyInTheOldDatadir: where anything speaks for that, or was not
 // looked for, it is said, and the old datadir is never let go for it.
 func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
-	asked := watchdog.Answer{Asked: true}
+	asked := policy.Answer{Asked: true}
 	for name, c := range map[string]struct {
 		do   func(r *Rebuild)
 		want string
@@ -23,17 +24,17 @@ func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
 		"history lost":          {func(r *Rebuild) { r.j.Record.Cause.Reason = state.HistoryLost }, "history-lost"},
 		"given up":              {func(r *Rebuild) { r.j.Record.Cause.Reason = state.OtherHistory }, "chose to discard"},
 		"errant":                {func(r *Rebuild) { r.facts.Errant.Text = "b:1" }, "transactions"},
-		"errant not known":      {func(r *Rebuild) { r.facts.Errant = watchdog.Answer{} }, "transactions"},
-		"archived in stop":      {func(r *Rebuild) { r.j.Record.Archive = &watchdog.Archive{} }, "transactions"},
+		"errant not known":      {func(r *Rebuild) { r.facts.Errant = policy.Answer{} }, "transactions"},
+		"archived in stop":      {func(r *Rebuild) { r.j.Record.Archive = &model.Archive{} }, "transactions"},
 		"objects":               {func(r *Rebuild) { r.facts.Local.Objects = []string{"table a.b"} }, "table a.b"},
 		"objects not known":     {func(r *Rebuild) { r.facts.Local.Err = "no right" }, "no right"},
-		"objects never asked":   {func(r *Rebuild) { r.facts.Local = watchdog.Local{} }, "not checked for unique data"},
+		"objects never asked":   {func(r *Rebuild) { r.facts.Local = policy.Local{} }, "not checked for unique data"},
 		"filters overridden":    {func(r *Rebuild) { r.j.Override = []string{"budget-node", "same-filters"} }, "same-filters"},
 		"a budget overridden":   {func(r *Rebuild) { r.j.Override = []string{"budget-node"} }, ""},
 		"a rollback":            {func(r *Rebuild) { r.j.Record.Trigger = state.TriggerRollback }, "not checked for unique data"},
-		"nothing known at all":  {func(r *Rebuild) { r.facts = watchdog.Facts{} }, "not checked for unique data"},
+		"nothing known at all":  {func(r *Rebuild) { r.facts = policy.Facts{} }, "not checked for unique data"},
 	} {
-		r := &Rebuild{inHand: inHand{facts: watchdog.Facts{Errant: asked, Local: watchdog.Local{Asked: true}}}}
+		r := &Rebuild{inHand: inHand{facts: policy.Facts{Errant: asked, Local: policy.Local{Asked: true}}}}
 		r.j.Record.Trigger, r.j.Record.Cause.Reason = state.TriggerAuto, state.RowMissing
 		c.do(r)
 		if got := r.existsOnlyThere(); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {

@@ -15,7 +15,7 @@ import (
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -151,14 +151,14 @@ func (e *donorError) Unwrap() error { return e.err }
 // opened takes a stream that a donor does not open for one that it does not open now, unless it says
 // that this lasts, as where it lacks the tool.
 func opened(conn net.Conn, err error) (net.Conn, error) {
-	if err == nil || aboutLease(err) || errors.Is(err, watchdog.ErrNoDonor) || errors.Is(err, context.Canceled) {
+	if err == nil || aboutLease(err) || errors.Is(err, model.ErrNoDonor) || errors.Is(err, context.Canceled) {
 		return conn, err
 	}
 	return conn, &donorError{err, true}
 }
 
 func aboutLease(err error) bool {
-	return errors.Is(err, watchdog.ErrTokenAhead) || errors.Is(err, watchdog.ErrTokenStale) || errors.Is(err, watchdog.ErrNoQuorum)
+	return errors.Is(err, model.ErrTokenAhead) || errors.Is(err, model.ErrTokenStale) || errors.Is(err, model.ErrNoQuorum)
 }
 
 // blame makes a *donorError of what a copy broke by, where the donor is away or has said no.

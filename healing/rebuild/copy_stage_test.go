@@ -14,54 +14,54 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // donorSays answers for the donor.
 type donorSays struct {
-	watchdog.Peers
-	state watchdog.PeerState
+	model.Peers
+	state model.PeerState
 	err   error
 }
 
-func (d donorSays) State(context.Context, string) (watchdog.PeerState, error) { return d.state, d.err }
+func (d donorSays) State(context.Context, string) (model.PeerState, error) { return d.state, d.err }
 
 // TestWhatPassesAtTheDonor: it costs no budget, is no failure, of a drill neither,
 // and the donor is left alone for a short while only.
 func TestWhatPassesAtTheDonor(t *testing.T) {
-	well := donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true}}}
+	well := donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true}}}
 	full, down := well, well
 	full.state.Observation.Connections, full.state.Observation.MaxConnections = 151, 151
 	down.state.Observation = state.Observation{Err: "connection refused"}
 	tool := &transfer.DonorError{Text: "mariadb-backup: exit status 1: Zu viele Verbindungen"}
 	_, unopened := opened(nil, errors.New("db3 answered: dial mysqld for a tunnel: connection refused"))
-	_, toolless := opened(nil, fmt.Errorf("db3 answered: %w: xtrabackup is not there", watchdog.ErrNoDonor))
+	_, toolless := opened(nil, fmt.Errorf("db3 answered: %w: xtrabackup is not there", model.ErrNoDonor))
 	_, givenUp := opened(nil, fmt.Errorf("open a backup stream of db3: %w", context.Canceled))
-	_, stale := opened(nil, fmt.Errorf("db3 answered: %w", watchdog.ErrTokenStale))
+	_, stale := opened(nil, fmt.Errorf("db3 answered: %w", model.ErrTokenStale))
 	for _, c := range []struct {
 		name   string
 		err    error
 		donor  donorSays
 		passes bool
-		ends   watchdog.Result
+		ends   model.Result
 	}{
-		{"no connection left", &method.RefusedError{Errno: 1040}, well, true, watchdog.Cancelled},
-		{"nothing after the login, as while an instance is locked", &method.StallError{After: time.Minute}, well, true, watchdog.Cancelled},
-		{"no right to be copied", &method.RefusedError{Errno: 1227}, well, false, watchdog.Cancelled},
-		{"a stream that is not opened", unopened, well, true, watchdog.Cancelled},
-		{"a donor without the tool", toolless, well, false, watchdog.Failed},
-		{"a rebuild that is given up meanwhile", givenUp, well, false, watchdog.Failed},
-		{"a tool's complaint at a full donor", tool, full, true, watchdog.Cancelled},
-		{"a tool's complaint while mysqld restarts", tool, down, true, watchdog.Cancelled},
-		{"a tool's own complaint", tool, well, false, watchdog.Cancelled},
-		{"a stream that breaks off as the sidecar restarts", transfer.ErrTorn, donorSays{err: errors.New("connection refused")}, true, watchdog.Cancelled},
-		{"a stream that is damaged", transfer.ErrTorn, well, false, watchdog.Failed},
-		{"a lease that is gone", stale, down, false, watchdog.Failed},
+		{"no connection left", &method.RefusedError{Errno: 1040}, well, true, model.Cancelled},
+		{"nothing after the login, as while an instance is locked", &method.StallError{After: time.Minute}, well, true, model.Cancelled},
+		{"no right to be copied", &method.RefusedError{Errno: 1227}, well, false, model.Cancelled},
+		{"a stream that is not opened", unopened, well, true, model.Cancelled},
+		{"a donor without the tool", toolless, well, false, model.Failed},
+		{"a rebuild that is given up meanwhile", givenUp, well, false, model.Failed},
+		{"a tool's complaint at a full donor", tool, full, true, model.Cancelled},
+		{"a tool's complaint while mysqld restarts", tool, down, true, model.Cancelled},
+		{"a tool's own complaint", tool, well, false, model.Cancelled},
+		{"a stream that breaks off as the sidecar restarts", transfer.ErrTorn, donorSays{err: errors.New("connection refused")}, true, model.Cancelled},
+		{"a stream that is damaged", transfer.ErrTorn, well, false, model.Failed},
+		{"a lease that is gone", stale, down, false, model.Failed},
 	} {
 		for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
 			r := &Rebuild{bytes: 300, o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
-				j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{Donor: "db3", Trigger: trigger}}}}
+				j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{Donor: "db3", Trigger: trigger}}}}
 			err := fmt.Errorf("copy from the donor: %w", c.err)
 			if err = r.blame(t.Context(), err); !errors.Is(err, c.err) {
 				t.Errorf("%s: %v", c.name, err)
@@ -69,7 +69,7 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 			r.conclude(err)
 			ends := c.ends
 			if trigger == state.TriggerDrill && !c.passes {
-				ends = watchdog.Failed
+				ends = model.Failed
 			}
 			if rec := r.j.Record; rec.Outcome != ends || rec.DonorPasses != c.passes || c.passes && (!rec.Untouched || rec.DonorFault == "") {
 				t.Errorf("%s, %s: %+v", c.name, trigger, rec)
@@ -88,11 +88,11 @@ func TestWhoseFaultACopyIs(t *testing.T) {
 		{says("mariadb-backup: exit status 1: Was only able to copy log from 1 to 2"), true},
 		{says("mariadb-backup: exit status 1: [00] FATAL ERROR: Can't open datafile s0/t1"), false},
 		{says("mbstream: out-of-order chunk: real offset = 0"), false},
-		{&transfer.DonorError{Text: watchdog.ErrTokenStale.Error(), Blameless: true}, false},
+		{&transfer.DonorError{Text: model.ErrTokenStale.Error(), Blameless: true}, false},
 		{errors.New("no space left on device"), false},
 		{nil, false},
 	} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Peers: donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true}}}}}}
+		r := &Rebuild{o: &Options{Options: preflight.Options{Peers: donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true}}}}}}
 		if _, got := errors.AsType[*donorError](r.blame(t.Context(), c.err)); got != c.donors {
 			t.Errorf("%v: the donor's fault: %t", c.err, got)
 		}

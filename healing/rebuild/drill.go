@@ -15,7 +15,8 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -43,7 +44,7 @@ func (r *Rebuild) giveWay(ctx context.Context, giveUp context.CancelCauseFunc) {
 			return
 		case <-tick.C:
 		}
-		why := watchdog.GivesWay(r.o.Cluster.View(), r.o.Policy().Fresh)
+		why := policy.GivesWay(r.o.Cluster.View(), r.o.Policy().Fresh)
 		switch {
 		case why == "":
 			since = time.Time{}
@@ -75,7 +76,7 @@ func (r *Rebuild) leave() []string {
 // known of the donor's, and before the copy is kept, of the copy's.
 func (r *Rebuild) keepable() error {
 	if has := r.j.Scattered; len(has) > 0 {
-		return endf(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead", watchdog.Few(has))
+		return endf(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead", model.Few(has))
 	}
 	if err := r.place.Apart(r.j.Into); err != nil {
 		return endf(errCancelled, "backup directory: %w", err)

@@ -20,7 +20,7 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -40,7 +40,7 @@ func TestDrillNeverGoesLive(t *testing.T) {
 			t.Errorf("%s: the copy is kept: %t", trigger, kept)
 		}
 		r.conclude(nil)
-		if r.j.Record.Outcome != watchdog.Passed {
+		if r.j.Record.Outcome != model.Passed {
 			t.Errorf("%s: outcome %s", trigger, r.j.Record.Outcome)
 		}
 	}
@@ -48,7 +48,7 @@ func TestDrillNeverGoesLive(t *testing.T) {
 
 // seen is a cluster whose view changes.
 type seen struct {
-	watchdog.Cluster
+	model.Cluster
 	view func() state.View
 }
 

@@ -13,18 +13,19 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
 // refusedError is a job that guards have ended.
-type refusedError struct{ guards []watchdog.Guard }
+type refusedError struct{ guards []model.Guard }
 
 // first is the guard that says most.
-func (e *refusedError) first() *watchdog.Guard {
-	return cmp.Or(watchdog.Voiding(e.guards), &e.guards[0])
+func (e *refusedError) first() *model.Guard {
+	return cmp.Or(policy.Voiding(e.guards), &e.guards[0])
 }
 
 func (e *refusedError) Error() string {
@@ -32,7 +33,7 @@ func (e *refusedError) Error() string {
 }
 
 func (e *refusedError) Unwrap() []error {
-	switch void := watchdog.Voiding(e.guards); {
+	switch void := policy.Voiding(e.guards); {
 	case void == nil:
 		return []error{errCancelled}
 	case void.ID == "same-primary":
@@ -50,7 +51,7 @@ const (
 
 // ask wants the guards of a moment to pass. What is merely unknown, or may pass by itself soon, is
 // asked again for a while.
-func (r *Rebuild) ask(ctx context.Context, at watchdog.Moment, all bool) error {
+func (r *Rebuild) ask(ctx context.Context, at policy.Moment, all bool) error {
 	defer r.waitFor("", "")
 	for began := time.Now(); ; {
 		gs, err := r.weigh(ctx, at, all)
@@ -60,8 +61,8 @@ func (r *Rebuild) ask(ctx context.Context, at watchdog.Moment, all bool) error {
 		if err != nil {
 			return err
 		}
-		failing := watchdog.Failing(gs)
-		if len(failing) == 0 || slices.ContainsFunc(failing, func(g watchdog.Guard) bool { return time.Since(began) >= watchdog.RetryTimeout(g) }) {
+		failing := model.Failing(gs)
+		if len(failing) == 0 || slices.ContainsFunc(failing, func(g model.Guard) bool { return time.Since(began) >= policy.RetryTimeout(g) }) {
 			return r.noteGuards(at, gs)
 		}
 		r.waitFor(failing[0].ID+": "+failing[0].Reason, failing[0].Cure)
@@ -76,27 +77,27 @@ const askPace = time.Second
 
 // noteGuards keeps for history the guards of preflight as they were asked last, and those that have
 // refused since.
-func (r *Rebuild) noteGuards(at watchdog.Moment, gs []watchdog.Guard) error {
+func (r *Rebuild) noteGuards(at policy.Moment, gs []model.Guard) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	kept := slices.DeleteFunc(slices.Clone(r.j.Record.Guards), func(g watchdog.Guard) bool { return g.Verdict != watchdog.Pass || at == watchdog.UnderLease })
+	kept := slices.DeleteFunc(slices.Clone(r.j.Record.Guards), func(g model.Guard) bool { return g.Verdict != model.Pass || at == policy.UnderLease })
 	for _, g := range gs {
-		if i := slices.IndexFunc(kept, func(was watchdog.Guard) bool { return was.ID == g.ID }); i >= 0 {
+		if i := slices.IndexFunc(kept, func(was model.Guard) bool { return was.ID == g.ID }); i >= 0 {
 			kept[i] = g
-		} else if at == watchdog.UnderLease || g.Verdict != watchdog.Pass {
+		} else if at == policy.UnderLease || g.Verdict != model.Pass {
 			kept = append(kept, g)
 		}
 	}
 	r.j.Record.Guards = kept
-	if failing := watchdog.Failing(gs); len(failing) > 0 {
+	if failing := model.Failing(gs); len(failing) > 0 {
 		return &refusedError{failing}
 	}
 	return nil
 }
 
 // weigh asks the guards of a moment once.
-func (r *Rebuild) weigh(ctx context.Context, at watchdog.Moment, all bool) ([]watchdog.Guard, error) {
-	var facts *watchdog.Facts
+func (r *Rebuild) weigh(ctx context.Context, at policy.Moment, all bool) ([]model.Guard, error) {
+	var facts *policy.Facts
 	if all {
 		w := r.wish()
 		w.From, w.Rows, w.Manual = r.from, r.repairs || r.j.Rewind != nil, r.j.Manual && r.j.Rejoin
@@ -107,33 +108,33 @@ func (r *Rebuild) weigh(ctx context.Context, at watchdog.Moment, all bool) ([]wa
 		return nil, context.Cause(ctx)
 	}
 	if all {
-		d := watchdog.Decide(r.input(facts), time.Now())
+		d := policy.Decide(r.input(facts), time.Now())
 		switch r.already = d.Already; {
 		case r.repairs && !d.Repairs: // then all is asked
 			r.repairs = false
 			return r.weigh(ctx, at, all)
-		case r.j.Rejoin && d.Rung == state.RungFollow && (at == watchdog.UnderLease || r.facts.Errant.Open() == ""):
+		case r.j.Rejoin && d.Rung == state.RungFollow && (at == policy.UnderLease || r.facts.Errant.Open() == ""):
 			return nil, ended{errCancelled, endf(errUseless, "the node can now replicate from %s without a rebuild", r.ownRole().Primary)}
 		case r.j.Rewind != nil && !d.Rewinds:
-			return nil, fmt.Errorf("%w: %s", errCopies, watchdog.Few(d.Warnings))
+			return nil, fmt.Errorf("%w: %s", errCopies, model.Few(d.Warnings))
 		}
 	}
-	var recheck *watchdog.Recheck
-	if at != watchdog.UnderLease {
+	var recheck *policy.Recheck
+	if at != policy.UnderLease {
 		recheck = r.recheck(ctx, at)
 	}
-	if all && at&watchdog.BeforeClosing != 0 {
+	if all && at&policy.BeforeClosing != 0 {
 		facts.Account = r.letIn(ctx, at)
 	}
 	in := r.input(facts)
 	in.Recheck = recheck
-	return watchdog.Ask(at, in, time.Now()), nil
+	return policy.Ask(at, in, time.Now()), nil
 }
 
 // input is what the guards are asked under the lease: only the reserved donor
 // counts, and the cause is the one that the lease was granted for.
-func (r *Rebuild) input(facts *watchdog.Facts) watchdog.Input {
-	in := watchdog.Input{
+func (r *Rebuild) input(facts *policy.Facts) policy.Input {
+	in := policy.Input{
 		View: r.o.Cluster.View(), Lease: r.o.Leases.State(), Policy: r.o.Policy().Archiving(r.j.Archives), Facts: facts, Wiped: r.o.Wiped(),
 		Wish: r.wish(), State: r.j.Record.Cause.State(), Holding: r.j.Record.ID, Underway: !r.j.At(state.StepPreflight),
 	}
@@ -141,10 +142,10 @@ func (r *Rebuild) input(facts *watchdog.Facts) watchdog.Input {
 		in.State.Turn.Rung = state.RungFollow
 	}
 	if facts != nil && r.j.Rejoin && r.j.Rewind == nil { // a copy has been decided on
-		facts.Rejoin.Undo = watchdog.AnswerOf("a rebuild has already been chosen", nil)
+		facts.Rejoin.Undo = policy.AnswerOf("a rebuild has already been chosen", nil)
 	}
 	if facts != nil && !r.repairs {
-		facts.Repair = watchdog.Answer{} // what needs a copy is refused without room for one
+		facts.Repair = policy.Answer{} // what needs a copy is refused without room for one
 	}
 	if in.Lease.Lease != nil && in.Lease.Lease.ID == r.j.Record.ID {
 		in.Lease.Lease = nil // the donor is BACKUPING for us
@@ -153,8 +154,8 @@ func (r *Rebuild) input(facts *watchdog.Facts) watchdog.Input {
 }
 
 // wish is what this rebuild was asked for, of the donor that is reserved.
-func (r *Rebuild) wish() watchdog.Wish {
-	return watchdog.Wish{Manual: r.j.Manual, Drill: r.j.Record.Drill(), Rollback: r.j.Record.Rollback(), WipeFirst: r.j.Wiping(), Provision: r.j.Provision,
+func (r *Rebuild) wish() policy.Wish {
+	return policy.Wish{Manual: r.j.Manual, Drill: r.j.Record.Drill(), Rollback: r.j.Record.Rollback(), WipeFirst: r.j.Wiping(), Provision: r.j.Provision,
 		Rejoin: r.j.Rejoin, Archive: r.j.Archives, From: r.j.Record.Donor, Method: r.only, Override: r.j.Override}
 }
 
@@ -167,34 +168,34 @@ func (r *Rebuild) wanted() bool {
 
 // letIn tries the very login that attach will use: a change of it meanwhile, or the death of a server
 // that had it stored, makes no difference. While a copy waits the source is spared that.
-func (r *Rebuild) letIn(ctx context.Context, at watchdog.Moment) watchdog.Answer {
+func (r *Rebuild) letIn(ctx context.Context, at policy.Moment) policy.Answer {
 	dead := r.facts.Down != nil
 	switch {
-	case r.j.Record.Rollback(), at&watchdog.Waited != 0 && dead: // an old server has its own password
-		return watchdog.AnswerOf("", nil)
-	case at&watchdog.Waited != 0:
+	case r.j.Record.Rollback(), at&policy.Waited != 0 && dead: // an old server has its own password
+		return policy.AnswerOf("", nil)
+	case at&policy.Waited != 0:
 		return r.facts.Account
 	case !dead && !r.j.Rejoin && preflight.RefusedReceiver(r.facts.Self) != "":
-		return watchdog.AnswerOf(preflight.RefusedReceiver(r.facts.Self), nil)
+		return policy.AnswerOf(preflight.RefusedReceiver(r.facts.Self), nil)
 	}
 	if r.tookUp && (r.j.Rejoin || !r.j.SamePassword) { // the account may be another one by now; spare ones are stored nowhere
 		if err := r.nextSource(ctx, r.j.Follows); err != nil {
-			return watchdog.AnswerOf("", err)
+			return policy.AnswerOf("", err)
 		}
 		if err := r.keepPassword(); err != nil {
-			return watchdog.AnswerOf("", err)
+			return policy.AnswerOf("", err)
 		}
 	}
 	source, err := r.source()
 	if err != nil {
-		return watchdog.AnswerOf("", err)
+		return policy.AnswerOf("", err)
 	}
-	return watchdog.AnswerOf(r.survey.Refused(ctx, source, r.facts.Self, dead, true), nil)
+	return policy.AnswerOf(r.survey.Refused(ctx, source, r.facts.Self, dead, true), nil)
 }
 
 // recheck holds the server, and then its primary, against the label.
-func (r *Rebuild) recheck(ctx context.Context, at watchdog.Moment) *watchdog.Recheck {
-	s := &watchdog.Recheck{UUID: r.j.UUID, Primary: r.j.Primary, Wanted: r.wanted() || r.facts.Down != nil, Needless: r.needless, Copy: r.usable()}
+func (r *Rebuild) recheck(ctx context.Context, at policy.Moment) *policy.Recheck {
+	s := &policy.Recheck{UUID: r.j.UUID, Primary: r.j.Primary, Wanted: r.wanted() || r.facts.Down != nil, Needless: r.needless, Copy: r.usable()}
 	if !r.j.Alone {
 		s.Source = r.j.Follows.Address()
 	}
@@ -206,19 +207,19 @@ func (r *Rebuild) recheck(ctx context.Context, at watchdog.Moment) *watchdog.Rec
 		s.Self, held, err = r.atRest(ctx, at, sets)
 	} else if s.Self = r.observe(ctx, subsetPatience); !s.Self.Reachable {
 		err = fmt.Errorf("mysqld on %s is unreachable: %s", r.o.Node, s.Self.Err)
-	} else if at&watchdog.Closed != 0 {
+	} else if at&policy.Closed != 0 {
 		held, err = gtids.Held(ctx, sets, s.Self)
 	}
 	if s.Silent = err; err == nil {
-		s.Self, s.Changed = r.withoutLeft(ctx, s.Self), watchdog.AnswerOf(r.changed(ctx, at))
+		s.Self, s.Changed = r.withoutLeft(ctx, s.Self), policy.AnswerOf(r.changed(ctx, at))
 	}
 	primary, replaced := r.samePrimary(ctx)
-	if s.Replaced = replaced; err != nil || replaced != watchdog.AnswerOf("", nil) {
+	if s.Replaced = replaced; err != nil || replaced != policy.AnswerOf("", nil) {
 		return s
 	}
-	s.Unfit = watchdog.AnswerOf(r.unfit(ctx, sets, s.Self.ServerID, primary.Observation, primary.Coverable()))
-	if at&watchdog.Closed != 0 {
-		s.Lost = watchdog.AnswerOf(r.lost(ctx, sets, held, s.Self.ServerID, primary.Observation))
+	s.Unfit = policy.AnswerOf(r.unfit(ctx, sets, s.Self.ServerID, primary.Observation, primary.Coverable()))
+	if at&policy.Closed != 0 {
+		s.Lost = policy.AnswerOf(r.lost(ctx, sets, held, s.Self.ServerID, primary.Observation))
 		r.trail = r.trailOf(s.Self, primary, sets)
 		r.leaves = datadir.Served{Executed: s.Self.Executed, UUID: s.Self.ServerUUID, Source: s.Source, Version: s.Self.Version}
 	}
@@ -230,45 +231,45 @@ const subsetPatience = 5 * time.Second
 
 // atRest is a dead server as it was last seen; once it is held down, with what its files hold, by the
 // primary's own arithmetic.
-func (r *Rebuild) atRest(ctx context.Context, at watchdog.Moment, sets gtids.Sets) (self state.Observation, held string, err error) {
+func (r *Rebuild) atRest(ctx context.Context, at policy.Moment, sets gtids.Sets) (self state.Observation, held string, err error) {
 	last, err := r.o.Last()
-	if self = last.Observation; err == nil && at&watchdog.Closed != 0 {
+	if self = last.Observation; err == nil && at&policy.Closed != 0 {
 		self.Executed, held, err = r.o.AtRest(ctx, &last, sets)
 	}
 	return self, held, err
 }
 
 // usable says why a finished copy is not what its label says, or is in the way.
-func (r *Rebuild) usable() watchdog.Answer {
+func (r *Rebuild) usable() policy.Answer {
 	if r.j.Old != "" || r.j.Wiping() || r.j.Rewind != nil { // there is none
-		return watchdog.AnswerOf("", nil)
+		return policy.AnswerOf("", nil)
 	}
 	if lacks := r.j.Lacks(); lacks != "" {
-		return watchdog.AnswerOf("the clone's metadata does not record "+lacks, nil)
+		return policy.AnswerOf("the clone's metadata does not record "+lacks, nil)
 	}
 	if _, err := datadir.RefOf(r.j.Live.Path); err != nil { // its volume may come later
-		return watchdog.AnswerOf("", err)
+		return policy.AnswerOf("", err)
 	}
 	err := cmp.Or(r.j.Live.There(), r.j.Staged.There())
 	if gone(err) {
-		return watchdog.AnswerOf(err.Error(), nil)
+		return policy.AnswerOf(err.Error(), nil)
 	}
 	if lacks := r.archiveLacks(); err == nil && lacks != "" {
-		return watchdog.AnswerOf(lacks, nil)
+		return policy.AnswerOf(lacks, nil)
 	}
 	if err == nil && r.j.Record.CopyWaits {
 		space := r.spaceLeft(nil)
 		space.keep = func(total int64) int64 { return max(r.o.MinFree(total), 1) } // it never stays on a disk that is full
 		if _, err = space.spare(); errors.Is(err, errNoRoom) {
-			return watchdog.AnswerOf(err.Error(), nil)
+			return policy.AnswerOf(err.Error(), nil)
 		}
 	}
-	return watchdog.AnswerOf("", err)
+	return policy.AnswerOf("", err)
 }
 
 // changed says in what the server is configured otherwise than it was found: old logs must not meet
 // the new data, and nothing that an operator has changed since is taken back.
-func (r *Rebuild) changed(ctx context.Context, at watchdog.Moment) (string, error) {
+func (r *Rebuild) changed(ctx context.Context, at policy.Moment) (string, error) {
 	paths, is, err := r.configured(ctx)
 	if err != nil {
 		return "", fmt.Errorf("check for configuration changes: %w", err)
@@ -285,14 +286,14 @@ func (r *Rebuild) changed(ctx context.Context, at watchdog.Moment) (string, erro
 	if changes := is.Changes(was); len(changes) > 0 && !r.j.Record.Rollback() {
 		return "replication was reconfigured: " + strings.Join(changes, ", "), nil
 	}
-	if at&watchdog.Waited == 0 {
+	if at&policy.Waited == 0 {
 		return "", nil
 	}
 	sum, err := datadir.SumPreserved(r.j.Live, r.j.Brought)
 	if err != nil || sum == r.j.BroughtSum {
 		return "", err
 	}
-	return "preserved files changed after they were copied into the clone: " + watchdog.Few(r.j.Brought), nil
+	return "preserved files changed after they were copied into the clone: " + model.Few(r.j.Brought), nil
 }
 
 // withoutLeft is obs without the replicas that say themselves, asked now, that they are

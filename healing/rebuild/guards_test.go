@@ -13,8 +13,9 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -23,7 +24,7 @@ import (
 // during the copy is left as it is; no secret is told.
 func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 	was := mysql.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
-	dead := watchdog.Facts{Down: &watchdog.Down{}}
+	dead := policy.Facts{Down: &policy.Down{}}
 	for name, c := range map[string]struct {
 		change  func(*mysql.SourceConfig)
 		trigger string
@@ -40,12 +41,12 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{Known: remembered{mysqld.Last{Source: &now}}}}}
 		r := &Rebuild{o: o, inHand: inHand{facts: dead}}
 		r.j.Record.Trigger, r.j.Follows, r.j.SamePassword = c.trigger, was, true
-		if got, err := r.changed(t.Context(), watchdog.BeforeClosing); err != nil || got != c.want {
+		if got, err := r.changed(t.Context(), policy.BeforeClosing); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
 	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{Known: remembered{}}}}, inHand: inHand{facts: dead}}
-	if _, err := r.changed(t.Context(), watchdog.BeforeClosing); !errors.Is(err, mysql.ErrNotReplica) {
+	if _, err := r.changed(t.Context(), policy.BeforeClosing); !errors.Is(err, mysql.ErrNotReplica) {
 		t.Errorf("without a source: %v", err)
 	}
 }
@@ -154,8 +155,8 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 
 // movedReplica is db3, as the view has it and as it answers.
 type movedReplica struct {
-	watchdog.Cluster
-	watchdog.Peers
+	model.Cluster
+	model.Peers
 	answer state.Observation
 	err    error
 	leads  bool // the group has it on record as the primary
@@ -170,8 +171,8 @@ func (m movedReplica) View() state.View {
 	return view
 }
 
-func (m movedReplica) State(context.Context, string) (watchdog.PeerState, error) {
-	return watchdog.PeerState{Observation: m.answer}, m.err
+func (m movedReplica) State(context.Context, string) (model.PeerState, error) {
+	return model.PeerState{Observation: m.answer}, m.err
 }
 
 // TestOnlyItsOwnAnswerExcusesAReplica: right before the server is stopped a report is not

@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -236,7 +236,7 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 	}
 	note := r.note(func(j *journal.Journal) {
 		j.Done = err == nil
-		j.Record.Steps = append(j.Record.Steps, watchdog.StepTime{Name: s.name, Seconds: took.Seconds()})
+		j.Record.Steps = append(j.Record.Steps, model.StepTime{Name: s.name, Seconds: took.Seconds()})
 	})
 	r.o.Stepped(s.name, took)
 	if err == nil {

@@ -20,7 +20,7 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -154,9 +154,9 @@ func TestOutliving(t *testing.T) {
 
 // grant is a lease that a test ends, and that keeps the record it was given.
 type grant struct {
-	watchdog.Lease
+	model.Lease
 	ctx  context.Context
-	with *watchdog.Record
+	with *model.Record
 }
 
 func (grant) Token() uint64 { return 7 }
@@ -165,9 +165,9 @@ func (grant) ClusterID() string { return "c" }
 
 func (g grant) Context() context.Context { return g.ctx }
 
-func (g grant) Release(_ context.Context, rec watchdog.Record) error {
+func (g grant) Release(_ context.Context, rec model.Record) error {
 	*g.with = rec
-	return watchdog.ErrLeaseLost
+	return model.ErrLeaseLost
 }
 
 // endless is a method whose copy is never done; begun is called once there is
@@ -207,20 +207,20 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	if err := os.RemoveAll(place.Path(datadir.NameNew)); err != nil {
 		t.Fatal(err)
 	}
-	var recorded watchdog.Record
+	var recorded model.Record
 	ctx, lose := context.WithCancelCause(t.Context())
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
-		endless{name: "first", begun: func() { lose(watchdog.ErrLeaseLost) }},
+		endless{name: "first", begun: func() { lose(model.ErrLeaseLost) }},
 		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
 	}}, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Copied: func(int64) {}}
 	r := &Rebuild{o: o, place: place}
-	r.j.Record = watchdog.Record{ID: "r1", Node: "db2", Method: "first"}
+	r.j.Record = model.Record{ID: "r1", Node: "db2", Method: "first"}
 	r.j.Live, r.j.Was = place.Live.Ref, place.Live
 	r.Bind(t.Context())
 	r.hold(grant{ctx: ctx, with: &recorded})
 	err := r.steps(r.ctx, makeCopy.from(state.StepStage))
-	if !errors.Is(err, watchdog.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
-		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.j.Step, r.j.Done, err, watchdog.ErrLeaseLost)
+	if !errors.Is(err, model.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
+		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.j.Step, r.j.Done, err, model.ErrLeaseLost)
 	}
 	if _, err := os.Stat(place.Path(datadir.NameNew)); err != nil {
 		t.Fatalf("there is nothing to be removed: %v", err)
@@ -228,7 +228,7 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	if !r.finish(err) {
 		t.Error("it is left to the next process")
 	}
-	if recorded.Outcome != watchdog.Cancelled || !recorded.Untouched || recorded.DonorFault != "" || !strings.Contains(recorded.Error, watchdog.ErrLeaseLost.Error()) {
+	if recorded.Outcome != model.Cancelled || !recorded.Untouched || recorded.DonorFault != "" || !strings.Contains(recorded.Error, model.ErrLeaseLost.Error()) {
 		t.Errorf("recorded %s, untouched %t: %s", recorded.Outcome, recorded.Untouched, recorded.Error)
 	}
 	if _, err := os.Stat(place.Path(datadir.NameNew)); !errors.Is(err, os.ErrNotExist) {

@@ -19,7 +19,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
@@ -199,7 +199,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 // presentSource derives the source anew: the cluster may have another primary
 // than when the copy began. Where it has not, the address stays as this node
 // had it.
-func (r *Rebuild) presentSource(primary *watchdog.PeerState) (mysql.SourceConfig, error) {
+func (r *Rebuild) presentSource(primary *model.PeerState) (mysql.SourceConfig, error) {
 	source, err := r.source()
 	if err != nil || primary.Report.Node == r.j.Primary {
 		return source, err

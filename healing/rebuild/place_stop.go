@@ -13,8 +13,8 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -53,7 +53,7 @@ func (r *Rebuild) ready(ctx context.Context) error {
 	defer lost()
 	ctx, end := r.underPrimary(ctx)
 	defer end()
-	err := r.beforeClosing(ctx, watchdog.BeforeClosing)
+	err := r.beforeClosing(ctx, policy.BeforeClosing)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, settleAttempt)
 		defer cancel()
@@ -70,7 +70,7 @@ func (r *Rebuild) ready(ctx context.Context) error {
 
 // beforeClosing asks the guards once more, and finds the process anew: mysqld may have been restarted
 // during the copy, or have died.
-func (r *Rebuild) beforeClosing(ctx context.Context, at watchdog.Moment) error {
+func (r *Rebuild) beforeClosing(ctx context.Context, at policy.Moment) error {
 	err := r.ask(ctx, at, allFacts)
 	dead := r.facts.Down != nil
 	if err == nil && !dead && r.replaces() { // so that no log is read with the server closed
@@ -95,7 +95,7 @@ func (r *Rebuild) beforeClosing(ctx context.Context, at watchdog.Moment) error {
 // change until then.
 func (r *Rebuild) closeAndLook(ctx context.Context) error {
 	// The last look at who is attached: offline_mode drops the replicas.
-	if err := r.ask(ctx, watchdog.BeforeClosing, fewFacts); err != nil {
+	if err := r.ask(ctx, policy.BeforeClosing, fewFacts); err != nil {
 		return err
 	}
 	r.o.Failpoint(string(r.j.Step) + ".closing")

@@ -7,7 +7,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
@@ -135,7 +135,7 @@ func (r *Rebuild) replicates(ctx context.Context) error {
 
 // primaryInTime asks the present primary, for as long as a stalled replica
 // would be waited for.
-func (r *Rebuild) primaryInTime(ctx context.Context) (watchdog.PeerState, error) {
+func (r *Rebuild) primaryInTime(ctx context.Context) (model.PeerState, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.o.VerifyStall)
 	defer cancel()
 	return r.presentPrimary(ctx)

@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -17,7 +18,7 @@ import (
 // ownRole is this node's role, and the primary that it is judged by. Between stop and
 // verify the node has none: then presentPrimary finds the primary.
 func (r *Rebuild) ownRole() state.RoleVerdict {
-	return watchdog.OwnRoleOf(r.o.Cluster.View(), r.wish(), r.o.Policy())
+	return policy.OwnRoleOf(r.o.Cluster.View(), r.wish(), r.o.Policy())
 }
 
 // leaders names the nodes that are the primary now, without the empty one that is to be
@@ -64,16 +65,16 @@ func (r *Rebuild) underPrimary(ctx context.Context) (_ context.Context, end func
 }
 
 // findPrimary asks the present primary.
-func (r *Rebuild) findPrimary(ctx context.Context) (watchdog.PeerState, error) {
+func (r *Rebuild) findPrimary(ctx context.Context) (model.PeerState, error) {
 	view := r.o.Cluster.View()
 	others := slices.DeleteFunc(r.leaders(view), func(name string) bool { return name == r.o.Node })
 	switch {
 	case len(others) > 1:
-		return watchdog.PeerState{}, fmt.Errorf("%s and %s are both writable", others[0], others[1])
+		return model.PeerState{}, fmt.Errorf("%s and %s are both writable", others[0], others[1])
 	case len(others) == 0 && view.Primary != nil:
-		return watchdog.PeerState{}, fmt.Errorf("%s is unreachable or read-only", view.Primary.Node)
+		return model.PeerState{}, fmt.Errorf("%s is unreachable or read-only", view.Primary.Node)
 	case len(others) == 0:
-		return watchdog.PeerState{}, errors.New("no node reports itself writable")
+		return model.PeerState{}, errors.New("no node reports itself writable")
 	}
 	state, err := preflight.AskState(ctx, r.o.Peers, others[0])
 	if err == nil && !state.Observation.Writable() {
@@ -85,7 +86,7 @@ func (r *Rebuild) findPrimary(ctx context.Context) (watchdog.PeerState, error) {
 // presentPrimary asks the present primary; this node's own report says nothing while it is
 // rebuilt. It is waited for, and the step's clock stands still: a cut of the network is no
 // fault of the new server.
-func (r *Rebuild) presentPrimary(ctx context.Context) (watchdog.PeerState, error) {
+func (r *Rebuild) presentPrimary(ctx context.Context) (model.PeerState, error) {
 	r.clock.pause()
 	defer r.clock.resume()
 	defer r.waitFor("", "")
@@ -106,16 +107,16 @@ func (r *Rebuild) presentPrimary(ctx context.Context) (watchdog.PeerState, error
 
 // samePrimary asks the primary that preflight found, from here: gossip hears of it by way of others,
 // also where the way between the two is cut. The answer names another one, where the group has that.
-func (r *Rebuild) samePrimary(ctx context.Context) (watchdog.PeerState, watchdog.Answer) {
+func (r *Rebuild) samePrimary(ctx context.Context) (model.PeerState, policy.Answer) {
 	if r.newPrimary() != "" {
 		ctx, cancel := context.WithTimeout(ctx, preflight.AskDeadline)
 		defer cancel()
 		if err := r.o.Leases.Confirm(ctx); err != nil { // this node may have just been started, and know an earlier one
-			return watchdog.PeerState{}, watchdog.AnswerOf("", err)
+			return model.PeerState{}, policy.AnswerOf("", err)
 		}
 	}
 	if err := r.primaryChanged(); err != nil {
-		return watchdog.PeerState{}, watchdog.AnswerOf(err.Error(), nil)
+		return model.PeerState{}, policy.AnswerOf(err.Error(), nil)
 	}
 	primary, err := preflight.AskState(ctx, r.o.Peers, r.j.Primary)
 	if err != nil {
@@ -123,7 +124,7 @@ func (r *Rebuild) samePrimary(ctx context.Context) (watchdog.PeerState, watchdog
 	} else if !primary.Observation.Writable() {
 		err = fmt.Errorf("the primary %s is not writable", r.j.Primary)
 	}
-	return primary, watchdog.AnswerOf("", err)
+	return primary, policy.AnswerOf("", err)
 }
 
 // lookPace is how often a rebuild looks whether the others are there.
@@ -148,5 +149,5 @@ func (r *Rebuild) lookOut() (end func()) {
 // for a while afterwards, and connections break only then.
 func (r *Rebuild) cutLately() bool {
 	cut := r.cut.Load()
-	return cut != nil && time.Since(*cut) < watchdog.Patience
+	return cut != nil && time.Since(*cut) < policy.Patience
 }

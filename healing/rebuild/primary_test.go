@@ -13,24 +13,25 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
 // trio is a cluster of three: db1 is the primary, db2 this node, db3 the donor.
 type trio struct {
-	watchdog.Cluster
-	watchdog.Leases
+	model.Cluster
+	model.Leases
 	cut, dead atomic.Bool // this node is cut off; db3 has died
 	parted    atomic.Bool // the way between db1 and this node is cut, and no other
 	moved     atomic.Bool // db3 is the primary now, and db1 is dead
 	back      atomic.Bool // and db1 is back, and accepts writes
 	record    atomic.Pointer[state.PrimaryRecord]
-	phase     watchdog.Phase // of the lease in force
-	class     state.Class    // of db3
-	refuses   atomic.Pointer[watchdog.Refusal]
+	phase     model.Phase // of the lease in force
+	class     state.Class // of db3
+	refuses   atomic.Pointer[model.Refusal]
 	grants    int
-	released  []watchdog.Record
+	released  []model.Record
 	lease     context.CancelCauseFunc
 }
 
@@ -43,30 +44,30 @@ func (n *trio) View() state.View {
 	}}
 }
 
-func (n *trio) State() watchdog.LeaseState {
-	return watchdog.LeaseState{Quorum: !n.cut.Load(), Lease: &watchdog.Holding{ID: "r1", Phase: n.phase}}
+func (n *trio) State() model.LeaseState {
+	return model.LeaseState{Quorum: !n.cut.Load(), Lease: &model.Holding{ID: "r1", Phase: n.phase}}
 }
 
 // primary is asked by this node.
 type primary struct {
-	watchdog.Peers
+	model.Peers
 	*trio
 }
 
-func (p primary) State(_ context.Context, node string) (watchdog.PeerState, error) {
+func (p primary) State(_ context.Context, node string) (model.PeerState, error) {
 	if p.cut.Load() || p.parted.Load() || node == "db1" && p.moved.Load() && !p.back.Load() {
-		return watchdog.PeerState{}, errors.New("i/o timeout")
+		return model.PeerState{}, errors.New("i/o timeout")
 	}
-	return watchdog.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: "a:1-9", Purged: "a:1-5"}}, nil
+	return model.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: "a:1-9", Purged: "a:1-5"}}, nil
 }
 
 func (p primary) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
 	return strings.TrimPrefix(a, b), nil
 }
 
-func (n *trio) Acquire(context.Context, watchdog.Request) (watchdog.Lease, error) {
+func (n *trio) Acquire(context.Context, model.Request) (model.Lease, error) {
 	if n.cut.Load() {
-		return nil, watchdog.ErrNoQuorum
+		return nil, model.ErrNoQuorum
 	}
 	if no := n.refuses.Load(); no != nil {
 		return nil, no
@@ -86,16 +87,16 @@ func (h holding) Token() uint64                       { return uint64(h.grants) 
 func (h holding) ClusterID() string                   { return "c" }
 func (h holding) Context() context.Context            { return h.ctx }
 func (h holding) EnterCritical(context.Context) error { return nil }
-func (h holding) Release(ctx context.Context, rec watchdog.Record) error {
+func (h holding) Release(ctx context.Context, rec model.Record) error {
 	if h.cut.Load() { // it is tried until the context ends
 		<-ctx.Done()
-		return watchdog.ErrNoQuorum
+		return model.ErrNoQuorum
 	}
-	if slices.ContainsFunc(h.released, func(r watchdog.Record) bool { return r.Token == rec.Token }) {
+	if slices.ContainsFunc(h.released, func(r model.Record) bool { return r.Token == rec.Token }) {
 		return nil // idempotent, as the real one
 	}
 	h.released = append(h.released, rec)
-	h.lease(watchdog.ErrLeaseLost)
+	h.lease(model.ErrLeaseLost)
 	return nil
 }
 
@@ -105,13 +106,13 @@ func copied(t *testing.T, n *trio) *Rebuild {
 	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: anyPolicy},
 		Cluster: n, Leases: n}}
 	r.o.Peers, r.o.MinFree, r.place.Root = primary{trio: n}, func(int64) int64 { return 0 }, t.TempDir()
-	r.j.Record, r.j.Primary = watchdog.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"
+	r.j.Record, r.j.Primary = model.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"
 	r.Bind(t.Context())
 	must(t, r.acquire(t.Context()))
 	return r
 }
 
-func anyPolicy() watchdog.Policy { return watchdog.Policy{Fresh: time.Minute} }
+func anyPolicy() policy.Policy { return policy.Policy{Fresh: time.Minute} }
 
 func recorded(node string) *state.PrimaryRecord { return &state.PrimaryRecord{Node: node} }
 

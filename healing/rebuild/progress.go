@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // SoFar is the record as it stands.
-func (r *Rebuild) SoFar() watchdog.Record {
+func (r *Rebuild) SoFar() model.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rec := r.j.Record

@@ -8,6 +8,8 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -64,14 +66,14 @@ func TestEmptyNodeInStop(t *testing.T) {
 		v := besideEmpty()
 		c.change(v)
 		o := &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
-		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: watchdog.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
+		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
 		r := &Rebuild{o: o}
 		r.j.Order, r.j.Primary = journal.Order{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
-		in, none := r.input(nil), watchdog.AnswerOf("", nil)
-		in.Recheck = &watchdog.Recheck{Primary: "db1", Copy: none, Changed: none, Unfit: none, Lost: none}
+		in, none := r.input(nil), policy.AnswerOf("", nil)
+		in.Recheck = &policy.Recheck{Primary: "db1", Copy: none, Changed: none, Unfit: none, Lost: none}
 		_, in.Recheck.Replaced = r.samePrimary(t.Context())
-		failing := watchdog.Failing(watchdog.Ask(watchdog.Closed, in, time.Now()))
-		if (len(failing) == 0) != (c.want == "") || len(failing) > 0 && (!strings.Contains(failing[0].Reason, c.want) || (watchdog.Voiding(failing) != nil) != c.final) {
+		failing := model.Failing(policy.Ask(policy.Closed, in, time.Now()))
+		if (len(failing) == 0) != (c.want == "") || len(failing) > 0 && (!strings.Contains(failing[0].Reason, c.want) || (policy.Voiding(failing) != nil) != c.final) {
 			t.Errorf("%s: %v, want %q", name, failing, c.want)
 		}
 		if r.overridden("no-replicas-attached") {
@@ -84,10 +86,10 @@ func TestEmptyNodeInStop(t *testing.T) {
 // and nobody provisions and wipes.
 func TestProvisionIsAPersonsAlone(t *testing.T) {
 	for _, o := range []watchdog.Order{
-		{Trigger: state.TriggerAuto, Wish: watchdog.Wish{Provision: true}},
-		{Trigger: state.TriggerDrill, Wish: watchdog.Wish{Provision: true}},
-		{Trigger: state.TriggerRollback, Wish: watchdog.Wish{Provision: true}},
-		{Trigger: state.TriggerManual, Wish: watchdog.Wish{Provision: true, WipeFirst: true}},
+		{Trigger: state.TriggerAuto, Wish: policy.Wish{Provision: true}},
+		{Trigger: state.TriggerDrill, Wish: policy.Wish{Provision: true}},
+		{Trigger: state.TriggerRollback, Wish: policy.Wish{Provision: true}},
+		{Trigger: state.TriggerManual, Wish: policy.Wish{Provision: true, WipeFirst: true}},
 	} {
 		if _, err := New(&Options{}, nil, o); err == nil {
 			t.Errorf("%s: %v", o.Trigger, err)
@@ -97,7 +99,7 @@ func TestProvisionIsAPersonsAlone(t *testing.T) {
 
 // TestEmptyServerHasNothingOfItsOwn: it is not asked for plugins, and gets the donor's.
 func TestEmptyServerHasNothingOfItsOwn(t *testing.T) {
-	r := &Rebuild{o: &Options{}, j: journal.Journal{Label: journal.Label{Record: watchdog.Record{Trigger: state.TriggerManual}, Order: journal.Order{Provision: true}}}}
+	r := &Rebuild{o: &Options{}, j: journal.Journal{Label: journal.Label{Record: model.Record{Trigger: state.TriggerManual}, Order: journal.Order{Provision: true}}}}
 	if err := r.readExtensions(t.Context(), false); err != nil || r.extensions != nil {
 		t.Errorf("%v, %v", r.extensions, err)
 	}

@@ -22,7 +22,9 @@ import (
 	"resilver/healing/rows/archive"
 	"resilver/healing/rows/scan"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -33,7 +35,7 @@ type Rebuild struct {
 	life   context.Context // ends with the process's will to go on
 	left   journal.Next    // what an earlier process has left to do; empty: this one began it
 
-	lease  watchdog.Lease  // nil until it is granted
+	lease  model.Lease     // nil until it is granted
 	ctx    context.Context // of what can be given up: ends with an operator's cancel, or the process
 	cancel context.CancelCauseFunc
 	log    *slog.Logger
@@ -56,21 +58,21 @@ type Rebuild struct {
 
 // inHand is what the steps of one job hand on in memory.
 type inHand struct {
-	facts    watchdog.Facts // that the guards went by last
-	password secret.Secret  // for the source
+	facts    policy.Facts  // that the guards went by last
+	password secret.Secret // for the source
 	process  *service.Process
 
 	// While a copy is made.
 	from, only string // the donor and the method that were asked for
 	// repairs says that single rows are repaired first, and repaired that this was enough.
 	repairs, repaired bool
-	already           bool                // see watchdog.Decision
-	extensions        mysql.Extensions    // what schema mysql says of this node alone
-	fitness           method.Facts        // of this server, for the methods
-	staged            method.Copy         // with what was reported of it
-	donor             state.Observation   // before the copy,
-	after             string              // and what it had executed after it
-	first             *watchdog.Structure // what the primary held before the copy; nil: it was not told
+	already           bool              // see watchdog.Decision
+	extensions        mysql.Extensions  // what schema mysql says of this node alone
+	fitness           method.Facts      // of this server, for the methods
+	staged            method.Copy       // with what was reported of it
+	donor             state.Observation // before the copy,
+	after             string            // and what it had executed after it
+	first             *model.Structure  // what the primary held before the copy; nil: it was not told
 
 	// While data are put in place.
 	needless bool           // see watchdog.Recheck
@@ -88,12 +90,12 @@ func New(o *Options, s *preflight.Survey, order watchdog.Order) (*Rebuild, error
 		return nil, errors.New("wipe-first and provision require a manual rebuild and cannot be combined")
 	}
 	r := &Rebuild{o: o, survey: s, inHand: inHand{from: order.From, only: order.Method, repairs: order.Decision.Repairs}}
-	r.j.Record = watchdog.Record{
-		ID: watchdog.NewID(time.Now()), Node: o.Node, Trigger: order.Trigger, By: order.By, Cause: order.Cause,
+	r.j.Record = model.Record{
+		ID: model.NewID(time.Now()), Node: o.Node, Trigger: order.Trigger, By: order.By, Cause: order.Cause,
 		Donor: order.Decision.Donor, Method: order.Decision.Method, Guards: order.Decision.Guards,
 	}
 	if why := order.Decision.Copies; why != "" {
-		r.j.Record.Repaired = &watchdog.Repaired{Tables: []string{}, GaveUp: why}
+		r.j.Record.Repaired = &model.Repaired{Tables: []string{}, GaveUp: why}
 	}
 	r.j.Order = journal.Order{Manual: order.Manual, Override: order.Override, WipeFirst: order.WipeFirst, Provision: order.Provision, Rejoin: order.Rejoin, Archives: order.Archive}
 	if order.Decision.Rewinds {
@@ -111,7 +113,7 @@ func New(o *Options, s *preflight.Survey, order watchdog.Order) (*Rebuild, error
 }
 
 // Record is the rebuild as history has it, once it has ended.
-func (r *Rebuild) Record() watchdog.Record { return r.j.Record }
+func (r *Rebuild) Record() model.Record { return r.j.Record }
 
 // ID is the name of the rebuild.
 func (r *Rebuild) ID() string { return r.j.Record.ID }
@@ -126,14 +128,14 @@ func (r *Rebuild) Bind(life context.Context) {
 // Acquire takes the lease.
 func (r *Rebuild) Acquire(ctx context.Context) error {
 	if left, err := journal.Load(r.o.StateDir); err != nil || left != nil {
-		return errors.Join(err, &watchdog.Refusal{Guard: "lease", Reason: "an earlier rebuild of " + r.o.Node + " has not finished: see its journal in state_dir"})
+		return errors.Join(err, &model.Refusal{Guard: "lease", Reason: "an earlier rebuild of " + r.o.Node + " has not finished: see its journal in state_dir"})
 	}
 	return r.acquire(ctx)
 }
 
 func (r *Rebuild) acquire(ctx context.Context) error {
 	rec := r.j.Record
-	lease, err := r.o.Leases.Acquire(ctx, watchdog.Request{
+	lease, err := r.o.Leases.Acquire(ctx, model.Request{
 		ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Trigger: rec.Trigger, By: rec.By, Cause: rec.Cause,
 		Budget: r.o.Policy().Limits(), Joins: r.j.Provision, Override: r.j.Override,
 	})
@@ -153,7 +155,7 @@ func (r *Rebuild) note(change func(*journal.Journal)) error {
 }
 
 // hold takes up the lease.
-func (r *Rebuild) hold(lease watchdog.Lease) {
+func (r *Rebuild) hold(lease model.Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lease = lease
@@ -170,9 +172,9 @@ func (r *Rebuild) Cancel(by string) error {
 	defer r.mu.Unlock()
 	switch {
 	case r.j.Record.CopyWaits:
-		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is between two phases: retry in a moment", r.j.Record.ID)}
+		return &model.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is between two phases: retry in a moment", r.j.Record.ID)}
 	case r.past:
-		return &watchdog.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is in step %s and can no longer be cancelled: it will finish or roll back automatically", r.j.Record.ID, r.j.Step)}
+		return &model.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is in step %s and can no longer be cancelled: it will finish or roll back automatically", r.j.Record.ID, r.j.Step)}
 	}
 	r.cancel(fmt.Errorf("%w by %s", errCancelled, by))
 	if r.j.GivenUp = by; !r.j.Finished() || r.j.Record.Outcome != "" {
@@ -208,8 +210,8 @@ func (r *Rebuild) overridden(guard string) bool {
 type Options struct {
 	preflight.Options
 	ClusterName string
-	Leases      watchdog.Leases
-	Cluster     watchdog.Cluster
+	Leases      model.Leases
+	Cluster     model.Cluster
 	// Connect opens this node's own account at a private server.
 	Connect func(socket string) (*mysql.Server, error)
 	// Tunnel opens one connection to the donor's mysqld, under the token.
@@ -217,9 +219,9 @@ type Options struct {
 	// Backup opens the stream of a backup that the donor makes, under the token.
 	Backup func(ctx context.Context, donor, clusterID string, token uint64, tool string, parallel int) (net.Conn, error)
 	// CompareCopy is that of the scanner; needed unless Checksum is off.
-	CompareCopy func(ctx context.Context, of scan.Copy) (watchdog.Compared, error)
+	CompareCopy func(ctx context.Context, of scan.Copy) (model.Compared, error)
 	// Checksums asks a node for checksums of its tables, or for rows.
-	Checksums func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
+	Checksums func(ctx context.Context, node string, order model.ChecksumOrder) (model.Checksums, error)
 
 	Shutdown     bool                         // end the old server cleanly rather than kill it
 	NewUUID      bool                         // the rebuilt server gets another server_uuid
@@ -235,7 +237,7 @@ type Options struct {
 	// KeepRows writes down the rows that comparisons have found here alone, nil for none;
 	// answers says whether the server does, and room whether there is some for so many bytes. It
 	// may be nil.
-	KeepRows func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*watchdog.OnlyHere, error)
+	KeepRows func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.OnlyHere, error)
 	// Refresh brings a copy of these up to date with the configuration, for each rebuild
 	// that begins; nil: they stay.
 	Refresh func(*Options)
@@ -247,7 +249,7 @@ type Options struct {
 	Failpoint func(point string)              // for crash tests; nil: none
 	Stepped   func(state.Step, time.Duration) // for metrics
 	Copied    func(n int64)                   // for metrics: n bytes more of a copy
-	Ended     func(watchdog.Record)           // for metrics
+	Ended     func(model.Record)              // for metrics
 }
 
 // Ends of a rebuild to branch on.

@@ -11,7 +11,8 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -50,7 +51,7 @@ func (r *Rebuild) repair(ctx context.Context) error {
 	note := r.note(func(j *journal.Journal) {
 		j.Record.Repaired = &done
 		if err == nil {
-			j.Record.Method, j.Record.Bytes = watchdog.MethodRepair, bytes
+			j.Record.Method, j.Record.Bytes = model.MethodRepair, bytes
 		}
 	})
 	switch {
@@ -93,11 +94,11 @@ func (r *Rebuild) letGoOn(ctx context.Context) {
 // mayCopy asks all guards once more, those for what a copy takes among them.
 func (r *Rebuild) mayCopy(ctx context.Context, why string) error {
 	r.repairs = false
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*watchdog.Patience) // the step's time may be over
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*policy.Patience) // the step's time may be over
 	defer cancel()
 	ctx, end := r.underPrimary(ctx)
 	defer end()
-	err := r.ask(ctx, watchdog.UnderLease, allFacts)
+	err := r.ask(ctx, policy.UnderLease, allFacts)
 	if err == nil {
 		err = r.beforeCopy(ctx)
 	}
@@ -143,7 +144,7 @@ func (r *Rebuild) onlyAlready() func(context.Context) error {
 // comparison is with the primary, which is asked under the lease.
 func (r *Rebuild) comparison(o compare.Options) *compare.Comparison {
 	o.Primary, o.Exclude, o.MaxLag, o.Logger = r.j.Primary, r.o.Exclude, r.o.MaxLag, r.log
-	o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+	o.Ask = func(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error) {
 		order.ClusterID, order.Token = r.j.ClusterID, r.j.Token
 		return r.o.Checksums(ctx, r.j.Primary, order)
 	}

@@ -9,8 +9,9 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -26,7 +27,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	if err := journal.KeepReserve(r.o.StateDir); err != nil {
 		return err
 	}
-	err := r.ask(ctx, watchdog.UnderLease, allFacts)
+	err := r.ask(ctx, policy.UnderLease, allFacts)
 	if err == nil {
 		err = r.howItRuns(ctx)
 	}
@@ -145,9 +146,9 @@ func (r *Rebuild) wentBack() string {
 }
 
 // rollbackOutcome: what brings a rebuild to naught is what a rollback is for.
-func rollbackOutcome(of watchdog.Result) watchdog.Result {
-	if of == watchdog.Healed {
-		return watchdog.RolledBack
+func rollbackOutcome(of model.Result) model.Result {
+	if of == model.Healed {
+		return model.RolledBack
 	}
 	return of
 }

@@ -14,7 +14,7 @@ import (
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -45,14 +45,14 @@ func (r *Rebuild) conclude(err error) {
 			rec.DonorFault, rec.DonorPasses = fault.err.Error(), fault.passes
 		}
 		if rec.DonorFault != "" && (!rec.Drill() || rec.DonorPasses) {
-			rec.Outcome = watchdog.Cancelled // nothing was touched, and the next donor gets its turn at once
+			rec.Outcome = model.Cancelled // nothing was touched, and the next donor gets its turn at once
 		}
 		if cut {
-			rec.Outcome = watchdog.Cancelled
+			rec.Outcome = model.Cancelled
 		}
 		switch {
-		case rec.Drill() && rec.Outcome == watchdog.Healed:
-			rec.Outcome = watchdog.Passed
+		case rec.Drill() && rec.Outcome == model.Healed:
+			rec.Outcome = model.Passed
 		case rec.Rollback():
 			rec.Outcome = rollbackOutcome(rec.Outcome)
 		}
@@ -67,7 +67,7 @@ func (r *Rebuild) conclude(err error) {
 		if w := r.o.Wiped(); w != nil && err != nil {
 			rec.Error += "; " + w.Condition().Words() + "; the next rebuild starts automatically if policy.mode is heal and the circuit breaker is closed; otherwise run `resilver rebuild` on " + rec.Node
 		}
-		if rec.Outcome == watchdog.Failed {
+		if rec.Outcome == model.Failed {
 			switch {
 			case j.Rewind != nil && j.Rewind.Undone:
 				rec.Error += "; the errant transactions were archived and rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + rec.Node
@@ -86,7 +86,7 @@ func (r *Rebuild) conclude(err error) {
 		// A copy that was begun has cost something, and is charged, unless the system
 		// ended it; so is one whose sidecar died, or one that dies each time would never
 		// meet its budget.
-		rec.Untouched = rec.Outcome == watchdog.Cancelled && !errors.Is(err, errDied) &&
+		rec.Untouched = rec.Outcome == model.Cancelled && !errors.Is(err, errDied) &&
 			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
 		if rec.CopyWaits = r.keeps(err); rec.CopyWaits {
 			rec.Untouched, rec.Error = true, "the finished clone is waiting to be swapped in (to discard it, run `resilver cancel` on "+rec.Node+"): "+err.Error()
@@ -97,7 +97,7 @@ func (r *Rebuild) conclude(err error) {
 	if note != nil {
 		r.log.Error("cannot write the journal", "error", note)
 	}
-	if rec := r.j.Record; rec.Drill() && rec.Outcome == watchdog.Failed {
+	if rec := r.j.Record; rec.Drill() && rec.Outcome == model.Failed {
 		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.j.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", r.j.Record.Trigger, "outcome", r.j.Record.Outcome, "error", r.j.Record.Error, "step", r.j.Step)
@@ -114,7 +114,7 @@ const (
 // and nothing says that it could never take that one's place. The mutex is held.
 func (r *Rebuild) keeps(err error) bool {
 	unmoved := r.j.At(state.StepRehearse) || r.j.At(state.StepStop) && !r.j.Done
-	return r.j.Finished() && unmoved && r.j.Record.Outcome == watchdog.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings && r.j.Tries < mostTries &&
+	return r.j.Finished() && unmoved && r.j.Record.Outcome == model.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings && r.j.Tries < mostTries &&
 		!errors.Is(err, errUseless) && !errors.Is(err, errChanged) && !statedir.Full(err)
 }
 
@@ -125,7 +125,7 @@ func (r *Rebuild) lostTouch(err error) bool {
 	if err == nil || r.past || errors.Is(err, errCancelled) || errors.Is(err, errDied) || errors.Is(err, ErrStopping) {
 		return false
 	}
-	return errors.Is(err, watchdog.ErrLeaseLost) || errors.Is(err, watchdog.ErrNoQuorum) || r.j.At(state.StepStage) && r.cutLately()
+	return errors.Is(err, model.ErrLeaseLost) || errors.Is(err, model.ErrNoQuorum) || r.j.At(state.StepStage) && r.cutLately()
 }
 
 // closedTo says whom a closed server keeps out: MariaDB has no offline_mode, and
@@ -139,18 +139,18 @@ func closedTo(j *journal.Journal) string {
 
 // outcomeOf tells a failure from a rebuild that was only given up: by a guard,
 // an operator, the end of the process or its death.
-func outcomeOf(err error) watchdog.Result {
+func outcomeOf(err error) model.Result {
 	switch {
 	case err == nil:
-		return watchdog.Healed
+		return model.Healed
 	case errors.Is(err, errTaken):
-		return watchdog.Failed
+		return model.Failed
 	case errors.Is(err, errRolledBack):
-		return watchdog.RolledBack
+		return model.RolledBack
 	case errors.Is(err, errCancelled), errors.Is(err, errDied), errors.Is(err, ErrStopping):
-		return watchdog.Cancelled
+		return model.Cancelled
 	}
-	return watchdog.Failed
+	return model.Failed
 }
 
 // settle is the last step: what was left behind goes, the lease is released
@@ -198,8 +198,8 @@ func (r *Rebuild) settle() (done bool) {
 // proves notes that a copy has worked here, on this series of servers.
 func (r *Rebuild) proves() {
 	rec := r.j.Record
-	done := (rec.Outcome == watchdog.Passed || rec.Outcome == watchdog.Healed) && !rec.Rollback()
-	if done && slices.ContainsFunc(rec.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepRehearse }) {
+	done := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.Rollback()
+	if done && slices.ContainsFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepRehearse }) {
 		r.o.Prove(rec.ID)
 	}
 }
@@ -238,7 +238,7 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 		err = r.o.Leases.Conclude(ctx, r.j.Token, r.j.Record)
 	}
 	switch {
-	case err == nil, errors.Is(err, watchdog.ErrLeaseLost), errors.Is(err, watchdog.ErrTokenStale):
+	case err == nil, errors.Is(err, model.ErrLeaseLost), errors.Is(err, model.ErrTokenStale):
 	case waits:
 		r.log.Warn("cannot report the pending clone to the cluster; will report it later", "error", err)
 	default:
@@ -346,7 +346,7 @@ func (r *Rebuild) keepOld() error {
 
 // keepClosed writes the note where there is something to note.
 func (r *Rebuild) keepClosed(context.Context) error {
-	if r.j.Record.Outcome != watchdog.Failed || !slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, r.j.EndedIn) ||
+	if r.j.Record.Outcome != model.Failed || !slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, r.j.EndedIn) ||
 		r.j.Rewind != nil && r.j.Persisted == nil { // it was never closed
 		return nil
 	}

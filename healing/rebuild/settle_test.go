@@ -17,8 +17,9 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -28,16 +29,16 @@ type remembered struct{ is mysqld.Last }
 func (r remembered) Last() (mysqld.Last, error) { return r.is, nil }
 
 // lone is the view of a node that sees nobody.
-type lone struct{ watchdog.Cluster }
+type lone struct{ model.Cluster }
 
 func (lone) View() state.View { return state.View{Self: "db1"} }
 
 // unasked is a lease machine that knows nothing.
-type unasked struct{ watchdog.Leases }
+type unasked struct{ model.Leases }
 
 func (unasked) Confirm(context.Context) error { return nil }
 
-func (unasked) State() watchdog.LeaseState { return watchdog.LeaseState{} }
+func (unasked) State() model.LeaseState { return model.LeaseState{} }
 
 // TestCancelledWhileTheGuardsAreAsked: the record names who cancelled, not a
 // guard that could not be asked any more.
@@ -51,7 +52,7 @@ func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
-	err = (&Rebuild{o: o, survey: &preflight.Survey{Options: o.Options}}).ask(ctx, watchdog.UnderLease, allFacts)
+	err = (&Rebuild{o: o, survey: &preflight.Survey{Options: o.Options}}).ask(ctx, policy.UnderLease, allFacts)
 	if err != by { //nolint:errorlint // this very error, and nothing around it
 		t.Errorf("ended with %v, want %v", err, by)
 	}
@@ -91,8 +92,8 @@ func TestSettleIsAStep(t *testing.T) {
 	var timed []state.Step
 	var seen []*journal.Journal
 	o := &Options{}
-	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}}}}
-	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(watchdog.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
+	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
+	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(model.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return
 		}
@@ -129,10 +130,10 @@ func TestSettleIsAStep(t *testing.T) {
 func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 	for step, goes := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
 		f := journaltest.New(t, step, false)
-		f.J.Staged, f.J.Record.Outcome = datadir.Ref{}, watchdog.Cancelled
+		f.J.Staged, f.J.Record.Outcome = datadir.Ref{}, model.Cancelled
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(model.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: context.Background(), lease: released, place: place, log: o.Logger, j: *f.J}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
@@ -144,11 +145,11 @@ func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 
 // releasing is a lease that looks around when it is released.
 type releasing struct {
-	watchdog.Lease
+	model.Lease
 	look func() error
 }
 
-func (l releasing) Release(context.Context, watchdog.Record) error { return l.look() }
+func (l releasing) Release(context.Context, model.Record) error { return l.look() }
 
 var released = releasing{look: func() error { return nil }}
 
@@ -158,11 +159,11 @@ var released = releasing{look: func() error { return nil }}
 func TestDrillReleasesBeforeItTidies(t *testing.T) {
 	for trigger, first := range map[string]bool{state.TriggerDrill: true, state.TriggerBackup: true, state.TriggerAuto: false} {
 		f := journaltest.New(t, state.StepRehearse, true)
-		f.J.Record.Trigger, f.J.Record.Outcome = trigger, watchdog.Cancelled
+		f.J.Record.Trigger, f.J.Record.Outcome = trigger, model.Cancelled
 		place, err := datadir.PlaceFor(f.J.Live.Path, "")
 		f.Do(t, err)
 		life, die := context.WithCancel(t.Context())
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(watchdog.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(model.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: life, place: place, log: o.Logger, j: *f.J}
 		r.lease = releasing{look: func() error {
 			if _, err := os.Stat(f.J.Staged.Path); (err == nil) != first {
@@ -198,7 +199,7 @@ func TestOpenAs(t *testing.T) {
 	on := "ON"
 	closed := mysql.Persisted{"offline_mode": &on}
 	free := mysql.Persisted{"offline_mode": nil}
-	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: watchdog.Record{ID: "r1", Outcome: watchdog.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &mysql.Openness{}}}
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: model.Record{ID: "r1", Outcome: model.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &mysql.Openness{}}}
 	for name, test := range map[string]struct {
 		ino       uint64
 		persisted mysql.Persisted

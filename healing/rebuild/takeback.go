@@ -10,8 +10,9 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -54,7 +55,7 @@ func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
 	}
 	return r.note(func(j *journal.Journal) {
 		j.Rewind.Own, j.Rewind.Had, j.Executed = own, r.facts.Self.Executed, fork
-		j.Record.Method = watchdog.MethodRewind
+		j.Record.Method = model.MethodRewind
 	})
 }
 
@@ -98,7 +99,7 @@ func (r *Rebuild) mayRewind(ctx context.Context) error {
 		err = r.keepRunTime(ctx)
 	}
 	if err == nil { // what came in since must not go with its logs
-		err = r.ask(ctx, watchdog.Closed, fewFacts)
+		err = r.ask(ctx, policy.Closed, fewFacts)
 	}
 	if err != nil {
 		return err

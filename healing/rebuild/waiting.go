@@ -13,7 +13,8 @@ import (
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -44,40 +45,40 @@ func (r *Rebuild) goBy(j *journal.Journal) {
 }
 
 // asked adds what an operator wants to what the copy was made for.
-func (r *Rebuild) asked(w watchdog.Wish) {
+func (r *Rebuild) asked(w policy.Wish) {
 	r.j.Manual, r.j.Archives = r.j.Manual || w.Manual, r.j.Archives || w.Archive
 	r.j.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.j.Override, w.Override))))
 }
 
 // Weigh decides whether the copy can be placed now, or never. Servers are asked for all only once
 // the little that says most has passed. It changes nothing.
-func (r *Rebuild) Weigh(ctx context.Context, w watchdog.Wish, is state.State) watchdog.Decision {
+func (r *Rebuild) Weigh(ctx context.Context, w policy.Wish, is state.State) model.Decision {
 	rec := r.j.Record
-	d := watchdog.Decision{Rung: state.RungRebuild, Weighed: true, Copy: rec.ID, Donor: rec.Donor, Method: rec.Method}
+	d := model.Decision{Rung: state.RungRebuild, Weighed: true, Copy: rec.ID, Donor: rec.Donor, Method: rec.Method}
 	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.j.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
 		why := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s", rec.ID, rec.Donor, rec.Method, rec.Node)
-		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: watchdog.Fail, Value: why, Want: "none", Reason: why, Cure: "on " + rec.Node + ", " + watchdog.WaitingWays}}
+		d.Guards = []model.Guard{{ID: "copy", Verdict: model.Fail, Value: why, Want: "none", Reason: why, Cure: "on " + rec.Node + ", " + policy.WaitingWays}}
 		return d
 	}
 	r.asked(w)
 	r.needless = !is.Turn.Rung.Weighed()
-	const at = watchdog.Waited | watchdog.BeforeClosing
+	const at = policy.Waited | policy.BeforeClosing
 	var err error
 	silent := !r.o.Server.Observe(ctx).Reachable // whether it is dead, only all facts tell
 	if !silent {
 		d.Guards, err = r.weigh(ctx, at, fewFacts)
 	}
-	if silent || err == nil && len(watchdog.Failing(d.Guards)) == 0 {
+	if silent || err == nil && len(model.Failing(d.Guards)) == 0 {
 		d.Guards, err = r.weigh(ctx, at, allFacts)
 	}
 	if err != nil {
-		verdict := watchdog.Unknown
+		verdict := model.Unknown
 		if errors.Is(err, errUseless) {
-			verdict = watchdog.Fail
+			verdict = model.Fail
 		}
-		d.Guards = []watchdog.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Cure: watchdog.CureOn("copy", rec.Node)}}
+		d.Guards = []model.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Cure: policy.CureOn("copy", rec.Node)}}
 	}
-	d.WouldAct, d.Useless = len(watchdog.Failing(d.Guards)) == 0, watchdog.Voiding(d.Guards)
+	d.WouldAct, d.Useless = len(model.Failing(d.Guards)) == 0, policy.Voiding(d.Guards)
 	return d
 }
 
@@ -99,12 +100,12 @@ func (r *Rebuild) Tell(ctx context.Context) error {
 }
 
 // known is the rebuild as the group has it. A process may have died with a later token than its label's.
-func (r *Rebuild) known() (watchdog.Record, bool) {
+func (r *Rebuild) known() (model.Record, bool) {
 	history := r.o.Leases.State().History
-	if i := slices.IndexFunc(history, func(rec watchdog.Record) bool { return rec.ID == r.ID() }); i >= 0 {
+	if i := slices.IndexFunc(history, func(rec model.Record) bool { return rec.ID == r.ID() }); i >= 0 {
 		return history[i], true
 	}
-	return watchdog.Record{}, false
+	return model.Record{}, false
 }
 
 // wake makes the label the journal of a job.
@@ -119,7 +120,7 @@ func (r *Rebuild) wake() error {
 }
 
 // Place takes the lease for the copy, which Run then puts in place. After an error it waits as before.
-func (r *Rebuild) Place(ctx context.Context, w watchdog.Wish) error {
+func (r *Rebuild) Place(ctx context.Context, w policy.Wish) error {
 	if err := cmp.Or(r.Tell(ctx), r.wake()); err != nil {
 		return errors.Join(err, r.rest())
 	}
@@ -137,7 +138,7 @@ func (r *Rebuild) Place(ctx context.Context, w watchdog.Wish) error {
 	defer r.mu.Unlock()
 	rec := &r.j.Record
 	rec.Outcome, rec.Ended, rec.Error, rec.Untouched, rec.CopyWaits = "", state.Stamp{}, "", false, false
-	rec.Steps = slices.DeleteFunc(rec.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepStop })
+	rec.Steps = slices.DeleteFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepStop })
 	r.j.Step, r.j.Done, r.j.EndedIn, r.j.Placing = state.StepStop, false, "", journal.Placing{Untouched: true} // the step notes it
 	r.tookUp, r.j.Tries = true, r.j.Tries+1
 	return nil
@@ -153,10 +154,10 @@ func (r *Rebuild) rest() error {
 
 // GiveUp ends the rebuild for a guard's refusal, or else at an operator's word. Run then removes the
 // copy.
-func (r *Rebuild) GiveUp(useless *watchdog.Guard, by string) error {
+func (r *Rebuild) GiveUp(useless *model.Guard, by string) error {
 	why := fmt.Errorf("%w by %s", errCancelled, by)
 	if useless != nil {
-		why = &refusedError{[]watchdog.Guard{*useless}}
+		why = &refusedError{[]model.Guard{*useless}}
 	}
 	if err := r.wake(); err != nil {
 		return err

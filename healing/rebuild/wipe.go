@@ -11,8 +11,9 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -55,7 +56,7 @@ func (r *Rebuild) beforeWipe(ctx context.Context) error {
 		err = r.note(func(j *journal.Journal) { j.Executed = donor })
 	}
 	if err == nil {
-		err = r.beforeClosing(ctx, watchdog.UnderLease|watchdog.BeforeClosing)
+		err = r.beforeClosing(ctx, policy.UnderLease|policy.BeforeClosing)
 	}
 	if err == nil && r.facts.Down != nil {
 		err = endf(errCancelled, "safety check wipe-first: mysqld became unreachable")
@@ -222,6 +223,6 @@ func (r *Rebuild) noteWiped(last mysqld.Last) error {
 	return statedir.Store(mysqld.WipedPath(r.o.StateDir), note)
 }
 
-func (r *Rebuild) wipedBy() *watchdog.Wiped {
-	return &watchdog.Wiped{Rebuild: r.j.Record.ID, By: r.j.Record.By, Since: r.j.Away}
+func (r *Rebuild) wipedBy() *model.Wiped {
+	return &model.Wiped{Rebuild: r.j.Record.ID, By: r.j.Record.By, Since: r.j.Away}
 }

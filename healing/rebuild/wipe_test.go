@@ -18,6 +18,8 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -44,7 +46,7 @@ func newWipeCase(t *testing.T) *wipeCase {
 	must(t, place.Prepare())
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
-	r.j = journal.Journal{Step: state.StepWipe, Label: journal.Label{Record: watchdog.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Order: journal.Order{WipeFirst: true}, Replaced: journal.Replaced{Live: place.Live.Ref, Was: place.Live}}, Placing: journal.Placing{Away: state.StampOf(time.Now())}}
+	r.j = journal.Journal{Step: state.StepWipe, Label: journal.Label{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Order: journal.Order{WipeFirst: true}, Replaced: journal.Replaced{Live: place.Live.Ref, Was: place.Live}}, Placing: journal.Placing{Away: state.StampOf(time.Now())}}
 	return &wipeCase{r, stateDir, "t.ibd"}
 }
 
@@ -237,7 +239,7 @@ func TestWipeIsAStepOfItsOwn(t *testing.T) {
 		t.Errorf("steps %v", got)
 	}
 	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill, state.TriggerBackup, state.TriggerRollback} {
-		if _, err := New(&Options{}, nil, watchdog.Order{Trigger: trigger, Wish: watchdog.Wish{WipeFirst: true}}); err == nil {
+		if _, err := New(&Options{}, nil, watchdog.Order{Trigger: trigger, Wish: policy.Wish{WipeFirst: true}}); err == nil {
 			t.Errorf("%s may wipe", trigger)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func TestChangesAreAudited(t *testing.T) {
@@ -33,7 +33,7 @@ func TestChangesAreAudited(t *testing.T) {
 	d.mu.Unlock()
 	_, _ = c.Ack(t.Context())
 	d.mu.Lock()
-	d.err = Refuse([]watchdog.Guard{{ID: "mode", Verdict: watchdog.Fail}, {ID: "lease", Verdict: watchdog.Fail}})
+	d.err = Refuse([]model.Guard{{ID: "mode", Verdict: model.Fail}, {ID: "lease", Verdict: model.Fail}})
 	d.mu.Unlock()
 	_, _ = c.Rebuild(t.Context(), RebuildRequest{From: "db2"})
 	stop()

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/unixhttp"
 )
 
@@ -72,8 +72,8 @@ func (c *Client) Primary(ctx context.Context) (Primary, error) {
 func (c *Client) Doctor(ctx context.Context) (Doctor, error) { return get[Doctor](ctx, c, "doctor") }
 
 // History returns the cluster's rebuilds, newest first.
-func (c *Client) History(ctx context.Context) ([]watchdog.Record, error) {
-	return get[[]watchdog.Record](ctx, c, "history")
+func (c *Client) History(ctx context.Context) ([]model.Record, error) {
+	return get[[]model.Record](ctx, c, "history")
 }
 
 // Rebuild asks for a rebuild of the node, and returns with the grant.
@@ -142,9 +142,9 @@ func (c *Client) Accept(ctx context.Context, r AcceptRequest) error {
 }
 
 // Switch makes another node the primary; its plan is open to those who may only look.
-func (c *Client) Switch(ctx context.Context, o watchdog.SwitchOrder) (out watchdog.Switched, err error) {
+func (c *Client) Switch(ctx context.Context, o model.SwitchOrder) (out model.Switched, err error) {
 	if o.Plan {
-		return get[watchdog.Switched](ctx, c, "switch?"+url.Values{"to": {o.To}, "override": o.Override}.Encode())
+		return get[model.Switched](ctx, c, "switch?"+url.Values{"to": {o.To}, "override": o.Override}.Encode())
 	}
 	err = c.post(ctx, "switch", o, &out)
 	return out, err

@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Config are the keys that can be set for all nodes, as each node has them.
@@ -17,7 +17,7 @@ type NodeConfig struct {
 	Name string `json:"name"`
 	// Unknown is why nothing is known of it; empty: Settings has all.
 	Unknown string `json:"unknown" tell:"always"`
-	watchdog.Settings
+	model.Settings
 }
 
 // ConfigRequest sets keys for all nodes; null takes one back.

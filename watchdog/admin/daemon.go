@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Daemon is what the socket needs from the sidecar. By is the caller's name,
@@ -20,10 +20,10 @@ type Daemon interface {
 	// such a rollback or rebuild begin.
 	Plan(ctx context.Context, w PlanWish) (Plan, error)
 	// History returns the outcomes, newest first.
-	History(ctx context.Context) ([]watchdog.Record, error)
+	History(ctx context.Context) ([]model.Record, error)
 	// Events returns what happened from a time on, the oldest first.
-	Events(ctx context.Context, since time.Time) ([]watchdog.Event, error)
-	Lease(ctx context.Context) (watchdog.LeaseState, error)
+	Events(ctx context.Context, since time.Time) ([]model.Event, error)
+	Lease(ctx context.Context) (model.LeaseState, error)
 	// Primary is the server that a majority holds for the primary now.
 	Primary(ctx context.Context) (Primary, error)
 	// Doctor checks this node and the way to the others; it changes nothing.
@@ -33,7 +33,7 @@ type Daemon interface {
 	Rebuild(ctx context.Context, r RebuildRequest) (RebuildAnswer, error)
 	// Cancel ends this node's rebuild, before its stop.
 	Cancel(ctx context.Context, by string) (CancelAnswer, error)
-	Pause(ctx context.Context, p watchdog.Pause) error
+	Pause(ctx context.Context, p model.Pause) error
 	// Resume ends the pause of the node, or of the cluster where node is empty.
 	Resume(ctx context.Context, node, by string) error
 	Ack(ctx context.Context, by string) (AckAnswer, error)
@@ -43,7 +43,7 @@ type Daemon interface {
 	// the primary once had: the others are rebuilt.
 	Accept(ctx context.Context, r AcceptRequest, by string) error
 	// Switch makes another node the primary, or says whether it would; Open opens this one as that.
-	Switch(ctx context.Context, o watchdog.SwitchOrder, by string) (watchdog.Switched, error)
+	Switch(ctx context.Context, o model.SwitchOrder, by string) (model.Switched, error)
 	Open(ctx context.Context, r OpenRequest, by string) error
 	// Nodes are the sidecars, and until when their certificates are good.
 	Nodes(ctx context.Context) (Nodes, error)
@@ -59,8 +59,8 @@ type Daemon interface {
 	Configure(ctx context.Context, r ConfigRequest, by string) (Config, error)
 	// Scan is how far this node's rows were compared with the primary's, and BeginScan has
 	// tables compared now.
-	Scan(ctx context.Context) (watchdog.Scan, error)
-	BeginScan(ctx context.Context, r ScanRequest, by string) (watchdog.Scan, error)
+	Scan(ctx context.Context) (model.Scan, error)
+	BeginScan(ctx context.Context, r ScanRequest, by string) (model.Scan, error)
 }
 
 // PlanWish is what the operator considers; the zero PlanWish is an automatic rebuild.
@@ -104,8 +104,8 @@ type CancelAnswer struct {
 
 // AckAnswer says what an ack ended.
 type AckAnswer struct {
-	Breaker *watchdog.Breaker `json:"breaker"` // as it was before; nil: an older daemon does not say
-	Lease   *watchdog.Holding `json:"lease"`   // that was in its critical phase for too long; null: none was
+	Breaker *model.Breaker `json:"breaker"` // as it was before; nil: an older daemon does not say
+	Lease   *model.Holding `json:"lease"`   // that was in its critical phase for too long; null: none was
 }
 
 // PauseRequest stops new rebuilds.
@@ -134,11 +134,11 @@ type ResumeRequest struct {
 
 // AckOf says what an ack ended, by what raft held before and after it. A critical
 // lease that its holder ended in that moment has another outcome.
-func AckOf(before, after watchdog.LeaseState) AckAnswer {
+func AckOf(before, after model.LeaseState) AckAnswer {
 	a := AckAnswer{Breaker: new(before.Breaker)}
 	l := before.Lease
-	if l != nil && l.Phase == watchdog.PhaseCritical && slices.ContainsFunc(after.History, func(r watchdog.Record) bool {
-		return r.Token == l.Token && r.Outcome == watchdog.Failed
+	if l != nil && l.Phase == model.PhaseCritical && slices.ContainsFunc(after.History, func(r model.Record) bool {
+		return r.Token == l.Token && r.Outcome == model.Failed
 	}) {
 		a.Lease = l
 	}

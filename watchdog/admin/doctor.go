@@ -1,6 +1,8 @@
 package admin
 
-import "resilver/watchdog"
+import (
+	"resilver/watchdog/model"
+)
 
 // Doctor is what a check of a node found.
 type Doctor struct {
@@ -14,15 +16,15 @@ type Doctor struct {
 
 // Finding is the outcome of one check.
 type Finding struct {
-	ID      string           `json:"id"`
-	Verdict watchdog.Verdict `json:"verdict"`            // pass | warn | fail
-	Node    string           `json:"node" tell:"always"` // the other one that it is about; null: this one, or the cluster
-	Text    string           `json:"text"`
-	Cure    string           `json:"cure" tell:"always"` // what ends it; null: nothing has to
+	ID      string        `json:"id"`
+	Verdict model.Verdict `json:"verdict"`            // pass | warn | fail
+	Node    string        `json:"node" tell:"always"` // the other one that it is about; null: this one, or the cluster
+	Text    string        `json:"text"`
+	Cure    string        `json:"cure" tell:"always"` // what ends it; null: nothing has to
 }
 
 // Warn is of what does not keep a node from being healed, but will be missed.
-const Warn watchdog.Verdict = "warn"
+const Warn model.Verdict = "warn"
 
 // Report says on what a rebuild was rehearsed, for others who run the same: no names, no
 // addresses, and nothing of the data.
@@ -39,9 +41,9 @@ type Report struct {
 
 // ReportedCopy is how a copy went.
 type ReportedCopy struct {
-	Trigger string              `json:"trigger"`
-	Method  string              `json:"method" tell:"always"`
-	Outcome watchdog.Result     `json:"outcome"`
-	Bytes   int64               `json:"bytes"`
-	Steps   []watchdog.StepTime `json:"steps" tell:"always"` // in their order; the last may have failed
+	Trigger string           `json:"trigger"`
+	Method  string           `json:"method" tell:"always"`
+	Outcome model.Result     `json:"outcome"`
+	Bytes   int64            `json:"bytes"`
+	Steps   []model.StepTime `json:"steps" tell:"always"` // in their order; the last may have failed
 }

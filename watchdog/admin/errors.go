@@ -7,7 +7,8 @@ import (
 	"net/http"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 )
 
 // Code says what kind of no an Error is.
@@ -27,9 +28,9 @@ const (
 // Error is a no, from a Daemon to the server, over the wire, and from a
 // Client to its caller.
 type Error struct {
-	Code    Code             `json:"code"`
-	Message string           `json:"error"`
-	Guards  []watchdog.Guard `json:"guards" tell:"always"` // those that do not pass, where refused
+	Code    Code          `json:"code"`
+	Message string        `json:"error"`
+	Guards  []model.Guard `json:"guards" tell:"always"` // those that do not pass, where refused
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -43,8 +44,8 @@ func (e *Error) guardIDs() []string {
 }
 
 // Refuse returns the refusal by the guards that do not pass.
-func Refuse(guards []watchdog.Guard) *Error {
-	failing := watchdog.Failing(guards)
+func Refuse(guards []model.Guard) *Error {
+	failing := model.Failing(guards)
 	texts := make([]string, len(failing))
 	for i, g := range failing {
 		texts[i] = g.ID + ": " + g.Reason
@@ -65,16 +66,16 @@ func Usage(format string, args ...any) *Error {
 // errorOf finds the Error in what a Daemon returned.
 func errorOf(err error) *Error {
 	var known *Error
-	var refusal *watchdog.Refusal
+	var refusal *model.Refusal
 	switch {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &refusal):
-		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []watchdog.Guard{
-			{ID: refusal.Guard, Verdict: watchdog.Fail, Reason: refusal.Reason, Cure: watchdog.CureOf(refusal.Guard)}}}
-	case errors.Is(err, watchdog.ErrNoQuorum):
-		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: []watchdog.Guard{
-			{ID: "lease", Verdict: watchdog.Unknown, Want: "a Raft leader", Reason: err.Error(), Cure: watchdog.CureOf("lease")}}}
+		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []model.Guard{
+			{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason, Cure: policy.CureOf(refusal.Guard)}}}
+	case errors.Is(err, model.ErrNoQuorum):
+		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: []model.Guard{
+			{ID: "lease", Verdict: model.Unknown, Want: "a Raft leader", Reason: err.Error(), Cure: policy.CureOf("lease")}}}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, Message: err.Error()}
 	}

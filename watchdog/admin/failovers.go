@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -18,18 +18,18 @@ type RecentFailover struct {
 	To                   string      `json:"to" tell:"all"`
 	Time                 state.Stamp `json:"time"` // when To became writable
 	WriteDowntimeSeconds float64     `json:"write_downtime_seconds"`
-	watchdog.FailedOver
+	model.FailedOver
 	NeedsAck bool   `json:"needs_ack"`
 	Fix      string `json:"fix" tell:"always,all"`
 }
 
 // AckDataLossAnswer lists the failovers whose data loss was acknowledged.
 type AckDataLossAnswer struct {
-	Failovers []watchdog.Record `json:"failovers" tell:"always"`
+	Failovers []model.Record `json:"failovers" tell:"always"`
 }
 
 // recentFailovers are the last failover, if it is recent, and all with an unacknowledged loss.
-func recentFailovers(group watchdog.LeaseState, now time.Time) []RecentFailover {
+func recentFailovers(group model.LeaseState, now time.Time) []RecentFailover {
 	var out []RecentFailover
 	for i, s := range group.Failovers {
 		recent := i == 0 && now.Sub(s.Failover.Opened.Time) < recentFor
@@ -37,7 +37,7 @@ func recentFailovers(group watchdog.LeaseState, now time.Time) []RecentFailover 
 			continue
 		}
 
-		record := watchdog.FailoverRecord(s)
+		record := model.FailoverRecord(s)
 		shown := RecentFailover{
 			ID:                   record.ID,
 			To:                   s.To,
@@ -55,7 +55,7 @@ func recentFailovers(group watchdog.LeaseState, now time.Time) []RecentFailover 
 }
 
 // recoveryStep is the next step towards getting a failover's missing transactions back.
-func recoveryStep(s state.Switch, history []watchdog.Record) string {
+func recoveryStep(s state.Switch, history []model.Record) string {
 	const checkApplication = "check the application's last writes before the failover"
 
 	// Only the first rebuild after the failover can have archived them.
@@ -66,7 +66,7 @@ func recoveryStep(s state.Switch, history []watchdog.Record) string {
 		if r.Archive != nil {
 			return fmt.Sprintf("review the archived transactions in %s on %s, and replay them on the primary", r.Archive.Path, s.From)
 		}
-		if r.Rebuilds() && r.Outcome == watchdog.Healed {
+		if r.Rebuilds() && r.Outcome == model.Healed {
 			return checkApplication
 		}
 	}

@@ -3,14 +3,14 @@ package admin
 import (
 	"context"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // Nodes are the sidecars of the cluster, and those that were taken out of it.
 type Nodes struct {
-	Nodes   []Member           `json:"nodes" tell:"always"`
-	Removed []watchdog.Removal `json:"removed" tell:"always"` // the oldest first
+	Nodes   []Member        `json:"nodes" tell:"always"`
+	Removed []model.Removal `json:"removed" tell:"always"` // the oldest first
 }
 
 // Member is one sidecar.

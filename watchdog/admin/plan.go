@@ -1,19 +1,19 @@
 package admin
 
 import (
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // Plan is what the node's sidecar would do now, and why.
 type Plan struct {
-	Node      string               `json:"node"`
-	Diagnosis state.Diagnosis      `json:"diagnosis"`
-	Rung      state.Rung           `json:"rung" tell:"always"`
-	WouldAct  bool                 `json:"would_act"`
-	Guards    []watchdog.Guard     `json:"guards" tell:"always"`
-	Donors    []watchdog.Candidate `json:"donors" tell:"always"`
-	Method    string               `json:"method" tell:"always"`
+	Node      string            `json:"node"`
+	Diagnosis state.Diagnosis   `json:"diagnosis"`
+	Rung      state.Rung        `json:"rung" tell:"always"`
+	WouldAct  bool              `json:"would_act"`
+	Guards    []model.Guard     `json:"guards" tell:"always"`
+	Donors    []model.Candidate `json:"donors" tell:"always"`
+	Method    string            `json:"method" tell:"always"`
 	// Repairs says that single rows are repaired first, and maybe nothing is copied.
 	Repairs bool `json:"repairs"`
 	// Rewinds says that nothing is copied: what only this node has is archived and taken back.
@@ -31,7 +31,7 @@ type Estimate struct {
 }
 
 // PlanOf puts a decision on the wire.
-func PlanOf(node string, diag state.Diagnosis, d watchdog.Decision, e Estimate) Plan {
+func PlanOf(node string, diag state.Diagnosis, d model.Decision, e Estimate) Plan {
 	return Plan{
 		Node: node, Diagnosis: diag,
 		Rung: d.Rung, WouldAct: d.WouldAct, Guards: d.Guards, Donors: d.Donors,

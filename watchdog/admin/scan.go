@@ -3,12 +3,12 @@ package admin
 import (
 	"context"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // ScanRequest has a replica's tables compared with the primary's now.
 type ScanRequest struct {
-	Tables []watchdog.TableName `json:"tables"` // none: all
+	Tables []model.TableName `json:"tables"` // none: all
 	// RemoveSurplus has rows removed that only this replica has.
 	RemoveSurplus bool `json:"remove_surplus"`
 	// Stop ends what was asked for, and begins nothing.
@@ -16,12 +16,12 @@ type ScanRequest struct {
 }
 
 // Scan returns how far the node's rows were compared with the primary's.
-func (c *Client) Scan(ctx context.Context) (watchdog.Scan, error) {
-	return get[watchdog.Scan](ctx, c, "scan")
+func (c *Client) Scan(ctx context.Context) (model.Scan, error) {
+	return get[model.Scan](ctx, c, "scan")
 }
 
 // BeginScan has tables compared, and returns at once.
-func (c *Client) BeginScan(ctx context.Context, r ScanRequest) (out watchdog.Scan, err error) {
+func (c *Client) BeginScan(ctx context.Context, r ScanRequest) (out model.Scan, err error) {
 	err = c.post(ctx, "scan", r, &out)
 	return out, err
 }

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/connlimit"
 	"resilver/watchdog/sys/unixhttp"
@@ -139,7 +139,7 @@ func (s *Server) routes() http.Handler {
 	act("/v1/accept", memberRoute, change(d.Accept))
 	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
 		q := r.URL.Query()
-		return d.Switch(r.Context(), watchdog.SwitchOrder{To: q.Get("to"), Override: q["override"], Plan: true}, by)
+		return d.Switch(r.Context(), model.SwitchOrder{To: q.Get("to"), Override: q["override"], Plan: true}, by)
 	})
 	act("/v1/switch", weighRoute, answering(d.Switch))
 	act("/v1/open", memberRoute, change(d.Open))
@@ -168,7 +168,7 @@ func (s *Server) events(r *http.Request, _ string) (any, error) {
 		}
 	}
 	happened, err := s.o.Daemon.Events(r.Context(), since)
-	return append([]watchdog.Event{}, happened...), err
+	return append([]model.Event{}, happened...), err
 }
 
 // done is the answer of a change that has nothing to tell.
@@ -216,8 +216,8 @@ func (s *Server) rebuild(trigger string) handler {
 			req.Trigger, req.Rejoin = state.TriggerManual, true
 		}
 		answer, err := s.o.Daemon.Rebuild(r.Context(), req)
-		if errors.Is(err, watchdog.ErrNoQuorum) { // for a rebuild this is the guard's no
-			return nil, Refuse(errorOf(watchdog.ErrNoQuorum).Guards)
+		if errors.Is(err, model.ErrNoQuorum) { // for a rebuild this is the guard's no
+			return nil, Refuse(errorOf(model.ErrNoQuorum).Guards)
 		}
 		return answer, err
 	}
@@ -234,7 +234,7 @@ func (s *Server) pause(ctx context.Context, req PauseRequest, by string) error {
 	if req.ForSeconds > maxPause.Seconds() {
 		return Usage("a pause lasts at most a year; without a time it lasts until `resilver resume`")
 	}
-	p := watchdog.Pause{By: by, Reason: req.Reason, Node: req.Node}
+	p := model.Pause{By: by, Reason: req.Reason, Node: req.Node}
 	if req.ForSeconds > 0 {
 		p.Until = state.StampOf(time.Now().Add(time.Duration(req.ForSeconds * float64(time.Second))))
 	}

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // daemon is a test double: it answers what it was told to, and remembers
@@ -25,11 +25,11 @@ type daemon struct {
 	status  Status
 	nodes   Nodes
 	plan    Plan
-	history []watchdog.Record
-	lease   watchdog.LeaseState
+	history []model.Record
+	lease   model.LeaseState
 	answer  RebuildAnswer
 	err     error
-	events  []watchdog.Event
+	events  []model.Event
 	boom    bool
 	block   chan struct{}
 	given   time.Duration // until the deadline of the last plan
@@ -66,13 +66,13 @@ func (d *daemon) Plan(ctx context.Context, w PlanWish) (Plan, error) {
 	}
 	return d.plan, d.note("plan")
 }
-func (d *daemon) History(context.Context) ([]watchdog.Record, error) {
+func (d *daemon) History(context.Context) ([]model.Record, error) {
 	return d.history, d.note("history")
 }
-func (d *daemon) Events(_ context.Context, since time.Time) ([]watchdog.Event, error) {
+func (d *daemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
 	return d.events, d.note("events since %v", since)
 }
-func (d *daemon) Lease(context.Context) (watchdog.LeaseState, error) { return d.lease, d.note("lease") }
+func (d *daemon) Lease(context.Context) (model.LeaseState, error) { return d.lease, d.note("lease") }
 func (d *daemon) Primary(context.Context) (Primary, error) {
 	return Primary{Node: "db1"}, d.note("primary")
 }
@@ -85,7 +85,7 @@ func (d *daemon) Rebuild(_ context.Context, r RebuildRequest) (RebuildAnswer, er
 func (d *daemon) Cancel(_ context.Context, by string) (CancelAnswer, error) {
 	return CancelAnswer{UnderWay: new(true), ID: "r1"}, d.note("cancel by %s", by)
 }
-func (d *daemon) Pause(_ context.Context, p watchdog.Pause) error {
+func (d *daemon) Pause(_ context.Context, p model.Pause) error {
 	return d.note("pause %s %q %q until %v", p.By, p.Reason, p.Node, !p.Until.IsZero())
 }
 func (d *daemon) Resume(_ context.Context, node, by string) error {
@@ -115,10 +115,10 @@ func (d *daemon) EndSecret(_ context.Context, r EndSecretRequest, by string) (Se
 
 func (d *daemon) Config(context.Context) (Config, error) { return Config{Node: "db2"}, nil }
 
-func (d *daemon) Scan(context.Context) (watchdog.Scan, error) { return watchdog.Scan{}, d.note("scan") }
+func (d *daemon) Scan(context.Context) (model.Scan, error) { return model.Scan{}, d.note("scan") }
 
-func (d *daemon) BeginScan(_ context.Context, r ScanRequest, by string) (watchdog.Scan, error) {
-	return watchdog.Scan{}, d.note("scan %v %t by %s", r.Tables, r.RemoveSurplus, by)
+func (d *daemon) BeginScan(_ context.Context, r ScanRequest, by string) (model.Scan, error) {
+	return model.Scan{}, d.note("scan %v %t by %s", r.Tables, r.RemoveSurplus, by)
 }
 
 func (d *daemon) Configure(_ context.Context, r ConfigRequest, by string) (Config, error) {
@@ -129,8 +129,8 @@ func (d *daemon) Accept(_ context.Context, r AcceptRequest, by string) error {
 	return d.note("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
 }
 
-func (d *daemon) Switch(_ context.Context, o watchdog.SwitchOrder, by string) (watchdog.Switched, error) {
-	return watchdog.Switched{}, d.note("switch to %s plan %v override %v by %s", o.To, o.Plan, o.Override, by)
+func (d *daemon) Switch(_ context.Context, o model.SwitchOrder, by string) (model.Switched, error) {
+	return model.Switched{}, d.note("switch to %s plan %v override %v by %s", o.To, o.Plan, o.Override, by)
 }
 
 func (d *daemon) Open(_ context.Context, r OpenRequest, by string) error {
@@ -222,10 +222,10 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 		"ack by " + me:                          func() error { _, err := c.Ack(ctx); return err },
 		"open without a majority true by " + me: func() error { return c.Open(ctx, OpenRequest{NoMajority: true}) },
 		"switch to db&2 plan true override [series] by " + me: func() error {
-			_, err := c.Switch(ctx, watchdog.SwitchOrder{To: "db&2", Plan: true, Override: []string{"series"}})
+			_, err := c.Switch(ctx, model.SwitchOrder{To: "db&2", Plan: true, Override: []string{"series"}})
 			return err
 		},
-		"switch to db2 plan false override [] by " + me: func() error { _, err := c.Switch(ctx, watchdog.SwitchOrder{To: "db2"}); return err },
+		"switch to db2 plan false override [] by " + me: func() error { _, err := c.Switch(ctx, model.SwitchOrder{To: "db2"}); return err },
 		"remove db4 force true by " + me:                func() error { return c.RemoveNode(ctx, RemoveRequest{Node: "db4", Force: true}) },
 		"configure 2 by " + me: func() error {
 			_, err := c.Configure(ctx, ConfigRequest{Set: map[string]*string{"policy.cooldown": nil, "policy.mode": new("heal")}})
@@ -285,10 +285,10 @@ func TestErrorsComeThroughAsTheyAre(t *testing.T) {
 	socket := filepath.Join(tempDir(t), "s")
 	run(t, Options{Socket: socket, Daemon: d})
 	c := client(t, socket)
-	guards := []watchdog.Guard{
-		{ID: "mode", Verdict: watchdog.Pass},
-		{ID: "lease", Verdict: watchdog.Fail, Value: "db2", Want: "free", Reason: "held by db2", Overridable: true},
-		{ID: "donor", Verdict: watchdog.Unknown, Reason: "no answer"},
+	guards := []model.Guard{
+		{ID: "mode", Verdict: model.Pass},
+		{ID: "lease", Verdict: model.Fail, Value: "db2", Want: "free", Reason: "held by db2", Overridable: true},
+		{ID: "donor", Verdict: model.Unknown, Reason: "no answer"},
 	}
 	for name, test := range map[string]struct {
 		err    error
@@ -297,8 +297,8 @@ func TestErrorsComeThroughAsTheyAre(t *testing.T) {
 		guards int
 	}{
 		"refused":   {fmt.Errorf("rebuild: %w", Refuse(guards)), CodeRefused, "refused by 2 guards: lease: held by db2; donor: no answer", 2},
-		"refusal":   {fmt.Errorf("x: %w", &watchdog.Refusal{Guard: "paused", Reason: "by ann"}), CodeRefused, "by ann", 1},
-		"no quorum": {watchdog.ErrNoQuorum, CodeRefused, "no quorum", 1},
+		"refusal":   {fmt.Errorf("x: %w", &model.Refusal{Guard: "paused", Reason: "by ann"}), CodeRefused, "by ann", 1},
+		"no quorum": {model.ErrNoQuorum, CodeRefused, "no quorum", 1},
 		"usage":     {Usage("there is no node %s", "db9"), CodeUsage, "there is no node db9", 0},
 		"deadline":  {fmt.Errorf("ask raft: %w", context.DeadlineExceeded), CodeTimeout, "ask raft", 0},
 		"other":     {errors.New("disk on fire"), CodeFailed, "disk on fire", 0},
@@ -310,7 +310,7 @@ func TestErrorsComeThroughAsTheyAre(t *testing.T) {
 			t.Errorf("%s: %#v", name, err)
 		}
 	}
-	d.err = watchdog.ErrNoQuorum
+	d.err = model.ErrNoQuorum
 	var e *Error
 	if _, err := c.Ack(t.Context()); !errors.As(err, &e) || e.Code != CodeNoQuorum {
 		t.Errorf("ack without quorum: %v", err)

@@ -3,7 +3,8 @@ package admin
 import (
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -13,18 +14,18 @@ import (
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
-	Cluster string            `json:"cluster" tell:"all"`
-	Node    string            `json:"node" tell:"all"` // the one that answers
-	Time    state.Stamp       `json:"time"`
-	Leader  string            `json:"leader" tell:"always,all"` // raft's
-	Nodes   []NodeStatus      `json:"nodes" tell:"always,all"`
-	Lease   *watchdog.Holding `json:"lease" tell:"all"`
+	Cluster string         `json:"cluster" tell:"all"`
+	Node    string         `json:"node" tell:"all"` // the one that answers
+	Time    state.Stamp    `json:"time"`
+	Leader  string         `json:"leader" tell:"always,all"` // raft's
+	Nodes   []NodeStatus   `json:"nodes" tell:"always,all"`
+	Lease   *model.Holding `json:"lease" tell:"all"`
 	// Paused is the pause that matters most here: the cluster's, this node's,
 	// another's. Pauses are all of them.
-	Paused  *watchdog.Pause  `json:"paused" tell:"all"`
-	Pauses  []watchdog.Pause `json:"pauses" tell:"always,all"`
-	Breaker watchdog.Breaker `json:"breaker" tell:"all"`
-	Quorum  bool             `json:"quorum"` // without it nothing can be rebuilt
+	Paused  *model.Pause  `json:"paused" tell:"all"`
+	Pauses  []model.Pause `json:"pauses" tell:"always,all"`
+	Breaker model.Breaker `json:"breaker" tell:"all"`
+	Quorum  bool          `json:"quorum"` // without it nothing can be rebuilt
 	// Unheard are the gossip addresses of nodes that were not heard since this sidecar started;
 	// until the cluster has formed, those of cluster.join.
 	Unheard []string `json:"unheard" tell:"always,all"`
@@ -51,7 +52,7 @@ type Status struct {
 	Failover *state.Readiness `json:"failover" tell:"all"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
-	FirstStart *watchdog.FirstStart `json:"first_start"`
+	FirstStart *policy.FirstStart `json:"first_start"`
 	// Secret is what is amiss with the secret of a cluster of containers, or under way; a finding
 	// that fails says that this node's is not the group's.
 	Secret []Finding `json:"secret" tell:"always"`
@@ -97,24 +98,24 @@ const (
 
 // RowsStatus is what of a replica's rows is compared with the primary's.
 type RowsStatus struct {
-	Oldest  string             `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
-	Overdue bool               `json:"overdue"`
-	LeftOut []watchdog.LeftOut `json:"left_out" tell:"always"` // are not compared: the first ten
-	Omitted int                `json:"omitted"`                // how many these are in all
+	Oldest  string          `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
+	Overdue bool            `json:"overdue"`
+	LeftOut []model.LeftOut `json:"left_out" tell:"always"` // are not compared: the first ten
+	Omitted int             `json:"omitted"`                // how many these are in all
 }
 
 // DrillStatus is how a node's last drill or backup ended.
 type DrillStatus struct {
-	ID      string          `json:"id" tell:"all"`
-	Trigger string          `json:"trigger" tell:"all"`
-	Outcome watchdog.Result `json:"outcome" tell:"all"`
-	Ended   state.Stamp     `json:"ended"`
-	Error   string          `json:"error" tell:"always,history"`
-	Cure    string          `json:"cure" tell:"always,all"` // where more is told of one that failed
+	ID      string       `json:"id" tell:"all"`
+	Trigger string       `json:"trigger" tell:"all"`
+	Outcome model.Result `json:"outcome" tell:"all"`
+	Ended   state.Stamp  `json:"ended"`
+	Error   string       `json:"error" tell:"always,history"`
+	Cure    string       `json:"cure" tell:"always,all"` // where more is told of one that failed
 }
 
 // StatusOf puts what raft holds on the wire; Nodes are added by the caller.
-func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Status {
+func StatusOf(cluster, node string, now state.Stamp, l model.LeaseState) Status {
 	return Status{
 		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.InForce(),
 		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.Lapsed,
@@ -124,7 +125,7 @@ func StatusOf(cluster, node string, now state.Stamp, l watchdog.LeaseState) Stat
 
 // NodeOf puts a node's report on the wire. Lease is the one in force, which
 // alone says who is being copied from.
-func NodeOf(n state.NodeView, role state.Role, lease *watchdog.Holding) NodeStatus {
+func NodeOf(n state.NodeView, role state.Role, lease *model.Holding) NodeStatus {
 	s := NodeStatus{
 		Name: n.Node, Address: n.SQLAddress, Role: role, Health: n.Health, Reason: n.Reason, Sentences: n.Say(), Conditions: n.Conditions, Outlook: n.Outlook,
 		LagSeconds: n.LagSeconds, GTIDExecuted: n.Executed, Version: n.Version,
@@ -140,32 +141,32 @@ func NodeOf(n state.NodeView, role state.Role, lease *watchdog.Holding) NodeStat
 }
 
 // DrillOf puts the node's last drill in history on the wire, nil for none.
-func DrillOf(history []watchdog.Record, node string) *DrillStatus {
-	r := watchdog.LastDrill(history, node)
+func DrillOf(history []model.Record, node string) *DrillStatus {
+	r := model.LastDrill(history, node)
 	if r == nil {
 		return nil
 	}
 	d := &DrillStatus{ID: r.ID, Trigger: r.Trigger, Outcome: r.Outcome, Ended: r.Ended, Error: r.Error}
-	if r.Outcome == watchdog.Failed {
+	if r.Outcome == model.Failed {
 		d.Cure = r.WayOn()
 	}
 	return d
 }
 
 // RowsOf puts on the wire what of this node's rows is compared, nil where nothing is.
-func RowsOf(is watchdog.Scan) *RowsStatus {
+func RowsOf(is model.Scan) *RowsStatus {
 	if is.Off != "" {
 		return nil
 	}
 	return &RowsStatus{Oldest: is.Oldest, Overdue: is.Overdue, LeftOut: is.LeftOut[:min(len(is.LeftOut), 10)], Omitted: len(is.LeftOut)}
 }
 
-func pausedOf(pauses []watchdog.Pause, node string) *watchdog.Pause {
+func pausedOf(pauses []model.Pause, node string) *model.Pause {
 	if len(pauses) == 0 {
 		return nil
 	}
 	of := func(node string) int {
-		return slices.IndexFunc(pauses, func(p watchdog.Pause) bool { return p.Node == node })
+		return slices.IndexFunc(pauses, func(p model.Pause) bool { return p.Node == node })
 	}
 	if i := of(""); i >= 0 {
 		return &pauses[i]
@@ -180,20 +181,20 @@ type Primary struct {
 
 // Lease is what this node's copy of the group's document says.
 type Lease struct {
-	ClusterID string            `json:"cluster_id" tell:"always"`
-	Quorum    bool              `json:"quorum"`
-	Leader    string            `json:"leader" tell:"always"`
-	Lease     *watchdog.Holding `json:"lease"`
-	Pauses    []watchdog.Pause  `json:"pauses" tell:"always"`
-	Breaker   watchdog.Breaker  `json:"breaker"`
-	LastToken uint64            `json:"last_token"`
-	Voters    []string          `json:"voters" tell:"always"`
-	Applied   uint64            `json:"applied"`
+	ClusterID string         `json:"cluster_id" tell:"always"`
+	Quorum    bool           `json:"quorum"`
+	Leader    string         `json:"leader" tell:"always"`
+	Lease     *model.Holding `json:"lease"`
+	Pauses    []model.Pause  `json:"pauses" tell:"always"`
+	Breaker   model.Breaker  `json:"breaker"`
+	LastToken uint64         `json:"last_token"`
+	Voters    []string       `json:"voters" tell:"always"`
+	Applied   uint64         `json:"applied"`
 	// LeaseUnknownSince is as in Status.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 }
 
-func leaseStateOf(l watchdog.LeaseState) Lease {
+func leaseStateOf(l model.LeaseState) Lease {
 	return Lease{
 		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.InForce(),
 		Pauses: l.Pauses, Breaker: l.Breaker, LastToken: l.LastToken,
@@ -203,8 +204,8 @@ func leaseStateOf(l watchdog.LeaseState) Lease {
 
 // HistoryOf are records as history shows them. Steps and guards of a rebuild under way are known on
 // its own node alone. Cures without a copy have no donor, and those of a silent sidecar are missing.
-func HistoryOf(records []watchdog.Record) []watchdog.Record {
-	out := append([]watchdog.Record{}, records...)
+func HistoryOf(records []model.Record) []model.Record {
+	out := append([]model.Record{}, records...)
 	for i := range out {
 		out[i].Outcome = out[i].Result()
 	}

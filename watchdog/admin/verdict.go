@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -152,7 +152,7 @@ func (n *NodeStatus) problem() string {
 		return "has too many connections"
 	case n.Reason != "", n.Detail != "":
 		return "has a warning"
-	case n.Role != state.RolePrimary && n.Drill != nil && n.Drill.Outcome == watchdog.Failed:
+	case n.Role != state.RolePrimary && n.Drill != nil && n.Drill.Outcome == model.Failed:
 		return "failed its last " + n.Drill.Trigger
 	}
 	return ""

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -25,7 +25,7 @@ func TestVerdict(t *testing.T) {
 		"no contact with db3":      {func(s *Status) { s.Unheard = []string{"db3:7373"} }, ClusterDegraded},
 		"failover is not ready":    {func(s *Status) { s.Failover = &state.Readiness{} }, ClusterDegraded},
 		"circuit breaker":          {func(s *Status) { s.Breaker.Open = true }, ClusterDegraded},
-		"paused":                   {func(s *Status) { s.Pauses = []watchdog.Pause{{}} }, ClusterDegraded},
+		"paused":                   {func(s *Status) { s.Pauses = []model.Pause{{}} }, ClusterDegraded},
 		"may have lost data":       {func(s *Status) { s.RecentFailovers = []RecentFailover{{NeedsAck: true}} }, ClusterDegraded},
 	} {
 		s := Status{Node: "db1", Quorum: true, Writes: &state.Writes{Node: "db1"}, Nodes: []NodeStatus{
@@ -46,7 +46,7 @@ func TestVerdict(t *testing.T) {
 
 func TestRecentFailovers(t *testing.T) {
 	then := state.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
-	group := watchdog.LeaseState{Failovers: []state.Switch{
+	group := model.LeaseState{Failovers: []state.Switch{
 		{From: "db3", Failover: &state.Failover{Opened: then, Lossless: true}},
 		{From: "db2", Failover: &state.Failover{Opened: then, AckedBy: "ann"}},
 		{From: "db1", Failover: &state.Failover{Opened: then}},

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -74,9 +74,9 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 		Unheard Unreached Verdict.Failover Verdict.State Verdict.Summary Writes.Cure Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)
 	}
-	var r watchdog.Record
+	var r model.Record
 	name(reflect.ValueOf(&r).Elem(), "")
-	if got, want := shown(t, Open([]watchdog.Record{r})), strings.Fields(`
+	if got, want := shown(t, Open([]model.Record{r})), strings.Fields(`
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Compared.Mode Compared.Position Compared.With Donor
 		Failover.AckedBy Failover.DataLoss Failover.Death Failover.From Failover.Kept Failover.Lacks
 		Guards.Cure Guards.ID Guards.Verdict Guards.Want Held.With ID Method Node OnlyHere.File Outcome Repaired.File Repaired.Followers Repaired.From Repaired.Unlogged
@@ -102,7 +102,7 @@ func TestWhatIsLeftOutIsToldOf(t *testing.T) {
 			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Cure)
 		}
 	}
-	if r := opened(t, watchdog.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
+	if r := opened(t, model.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
 		t.Errorf("%+v", r)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -18,9 +18,9 @@ func ptr[T any](v T) *T { return &v }
 
 // The shapes that scripts rely on: fields may be added, never renamed.
 func TestShapes(t *testing.T) {
-	holding := &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: watchdog.PhaseCopying, Since: stamp(1)}
-	full := StatusOf("orders", "db2", stamp(9), watchdog.LeaseState{Leader: "db1", Quorum: true, Lease: holding, Awaited: []string{"db1"}, KeptOut: []string{"db3"},
-		Pauses: []watchdog.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
+	holding := &model.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: model.PhaseCopying, Since: stamp(1)}
+	full := StatusOf("orders", "db2", stamp(9), model.LeaseState{Leader: "db1", Quorum: true, Lease: holding, Awaited: []string{"db1"}, KeptOut: []string{"db3"},
+		Pauses: []model.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
 	full.Unheard = []string{"10.0.0.4:7373"}
 	full.Nodes = append(full.Nodes,
 		NodeOf(state.NodeView{Address: "db2:7373", Report: state.Report{Node: "db2", SQLAddress: "db2:3306",
@@ -28,17 +28,17 @@ func TestShapes(t *testing.T) {
 			Progress: &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepStage, Method: "clone", Donor: "db3", Bytes: 5, BytesTotal: 10, Rate: 2}}},
 			state.RoleReplica, holding),
 		NodeOf(state.NodeView{Report: state.Report{Node: "db3"}}, state.RoleUnknown, holding))
-	full.Nodes[0].Drill = DrillOf([]watchdog.Record{
-		{ID: "d3", Node: "db2", Trigger: "drill"}, {ID: "d2", Node: "db3", Trigger: "drill", Outcome: watchdog.Passed},
-		{ID: "r0", Node: "db2", Trigger: "auto", Outcome: watchdog.Failed}, {ID: "d1", Node: "db2", Trigger: "backup", Outcome: watchdog.Failed, Ended: stamp(2), Error: "e"},
+	full.Nodes[0].Drill = DrillOf([]model.Record{
+		{ID: "d3", Node: "db2", Trigger: "drill"}, {ID: "d2", Node: "db3", Trigger: "drill", Outcome: model.Passed},
+		{ID: "r0", Node: "db2", Trigger: "auto", Outcome: model.Failed}, {ID: "d1", Node: "db2", Trigger: "backup", Outcome: model.Failed, Ended: stamp(2), Error: "e"},
 	}, "db2")
-	full.Nodes[0].Rows = RowsOf(watchdog.Scan{Oldest: "shop.orders", LeftOut: []watchdog.LeftOut{{Table: "shop.log", Reason: "r"}}})
+	full.Nodes[0].Rows = RowsOf(model.Scan{Oldest: "shop.orders", LeftOut: []model.LeftOut{{Table: "shop.log", Reason: "r"}}})
 	for name, test := range map[string]struct {
 		daemon *daemon
 		route  string
 		want   string
 	}{
-		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, watchdog.LeaseState{})}, "status",
+		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, model.LeaseState{})}, "status",
 			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
 		"status": {&daemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
@@ -51,23 +51,23 @@ func TestShapes(t *testing.T) {
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "run `resilver resume --node db3` on any node" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"}],` +
 				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"kept_out":["db3"],"writes":null,"failover_seconds":null,"failover":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
-		"empty plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, watchdog.Decision{}, Estimate{})}, "plan",
+		"empty plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, model.Decision{}, Estimate{})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"healthy","reason":null,"detail":null,"cure":null,"since":null,"ladder":null},"rung":null,"would_act":false,"guards":[],"donors":[],"method":null,"repairs":false,"rewinds":false,"estimate":{"bytes":null,"copy_seconds":null,"outage_seconds":null},"warnings":[]}`},
 		"plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
-			watchdog.Decision{Rung: state.RungRebuild, WouldAct: true, Method: "clone",
-				Guards: []watchdog.Guard{{ID: "mode", Verdict: watchdog.Pass, Value: "heal", Want: "heal", Reason: "r", Overridable: true}},
-				Donors: []watchdog.Candidate{{Name: "db2", Score: 0.5, Fit: true}}},
+			model.Decision{Rung: state.RungRebuild, WouldAct: true, Method: "clone",
+				Guards: []model.Guard{{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "r", Overridable: true}},
+				Donors: []model.Candidate{{Name: "db2", Score: 0.5, Fit: true}}},
 			Estimate{Bytes: ptr(int64(7)), CopySeconds: ptr(1.5)})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"purged","reason":"purged","detail":"d","cure":null,"since":"2026-01-02T02:04:01.005Z","ladder":null},"rung":"rebuild","would_act":true,` +
 				`"guards":[{"id":"mode","verdict":"pass","value":"heal","want":"heal","reason":"r","overridable":true,"cure":""}],` +
 				`"donors":[{"name":"db2","score":0.5,"fit":true,"reasons":[]}],"method":"clone","repairs":false,"rewinds":false,"estimate":{"bytes":7,"copy_seconds":1.5,"outage_seconds":null},"warnings":[]}`},
 		"empty history": {&daemon{}, "history", `[]`},
 		"no events":     {&daemon{}, "events", `[]`},
-		"events": {&daemon{events: []watchdog.Event{{Time: stamp(1), Kind: watchdog.EventBreaker, Text: "breaker opened"}, {Time: stamp(2), Node: "db2", Kind: watchdog.EventRebuild, Text: "healed", ID: "r1"}}}, "events",
+		"events": {&daemon{events: []model.Event{{Time: stamp(1), Kind: model.EventBreaker, Text: "breaker opened"}, {Time: stamp(2), Node: "db2", Kind: model.EventRebuild, Text: "healed", ID: "r1"}}}, "events",
 			`[{"time":"2026-01-02T02:04:01.005Z","node":null,"kind":"breaker","text":"breaker opened","cure":null,"id":null},{"time":"2026-01-02T02:04:02.005Z","node":"db2","kind":"rebuild","text":"healed","cure":null,"id":"r1"}]`},
-		"history": {&daemon{history: []watchdog.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
-			Donor: "db3", Method: "clone", Token: 9, Started: stamp(1), Ended: stamp(4), Outcome: watchdog.Healed, Bytes: 10, OutageSeconds: ptr(1.25),
-			Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
+		"history": {&daemon{history: []model.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
+			Donor: "db3", Method: "clone", Token: 9, Started: stamp(1), Ended: stamp(4), Outcome: model.Healed, Bytes: 10, OutageSeconds: ptr(1.25),
+			Steps: []model.StepTime{{Name: state.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
 			`[{"id":"r1","node":"db2","trigger":"auto","by":null,"cause":{"class":"divergent","reason":"row-missing","gtid":null,"since":null,"words":"divergent (row-missing)"},"donor":"db3","method":"clone","token":9,` +
 				`"started":"2026-01-02T02:04:01.005Z","ended":"2026-01-02T02:04:04.005Z","outcome":"healed","error":null,"bytes":10,"outage_seconds":1.25,` +
 				`"steps":[{"name":"stage","seconds":2}],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false},` +
@@ -75,7 +75,7 @@ func TestShapes(t *testing.T) {
 				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"steps":[],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false}]`},
 		"no nodes": {&daemon{}, "nodes", `{"nodes":[],"removed":[]}`},
 		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Votes: true, Release: "v2", CertificateEnds: stamp(2)}, {Name: "db2"}},
-			Removed: []watchdog.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",
+			Removed: []model.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",
 			`{"nodes":[{"name":"db1","address":"db1:7374","alive":true,"since":"2026-01-02T02:04:01.005Z","joined":true,"votes":true,"release":"v2","certificate_ends":"2026-01-02T02:04:02.005Z"},` +
 				`{"name":"db2","address":null,"alive":false,"since":null,"joined":false,"votes":false,"release":null,"certificate_ends":null}],` +
 				`"removed":[{"node":"db4","by":"ann","at":"2026-01-02T02:04:03.005Z","address":"db4:7373"}]}`},
@@ -98,18 +98,18 @@ func TestShapes(t *testing.T) {
 }
 
 func TestHistoryComesBack(t *testing.T) {
-	want := []watchdog.Record{{ID: "r1", Started: stamp(1), Outcome: watchdog.Failed, Error: "e", OutageSeconds: ptr(2.0)}, {ID: "r0"}}
+	want := []model.Record{{ID: "r1", Started: stamp(1), Outcome: model.Failed, Error: "e", OutageSeconds: ptr(2.0)}, {ID: "r0"}}
 	socket := filepath.Join(tempDir(t), "s")
 	run(t, Options{Socket: socket, Daemon: &daemon{history: want}})
 	got, err := client(t, socket).History(t.Context())
-	if err != nil || len(got) != 2 || got[0].Outcome != watchdog.Failed || got[1].Outcome != "" || got[0].Started != want[0].Started || *got[0].OutageSeconds != 2 {
+	if err != nil || len(got) != 2 || got[0].Outcome != model.Failed || got[1].Outcome != "" || got[0].Started != want[0].Started || *got[0].OutageSeconds != 2 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
 // TestLapsedLeaseIsNotShown: one that must have expired is held by nobody.
 func TestLapsedLeaseIsNotShown(t *testing.T) {
-	l := watchdog.LeaseState{Lease: &watchdog.Holding{Holder: "db2", Donor: "db3", Phase: watchdog.PhaseCopying}, Lapsed: stamp(3)}
+	l := model.LeaseState{Lease: &model.Holding{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, Lapsed: stamp(3)}
 	if s := StatusOf("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("status: %+v", s)
 	}
@@ -119,21 +119,21 @@ func TestLapsedLeaseIsNotShown(t *testing.T) {
 }
 
 func TestAckOf(t *testing.T) {
-	open := watchdog.Breaker{Open: true, Reason: "db2 has not left its critical phase", Since: stamp(5)}
-	held := func(p watchdog.Phase) *watchdog.Holding {
-		return &watchdog.Holding{Token: 9, Holder: "db2", ID: "r1", Phase: p, Since: stamp(1)}
+	open := model.Breaker{Open: true, Reason: "db2 has not left its critical phase", Since: stamp(5)}
+	held := func(p model.Phase) *model.Holding {
+		return &model.Holding{Token: 9, Holder: "db2", ID: "r1", Phase: p, Since: stamp(1)}
 	}
-	ended := func(o watchdog.Result) []watchdog.Record { return []watchdog.Record{{Token: 9, Outcome: o}} }
+	ended := func(o model.Result) []model.Record { return []model.Record{{Token: 9, Outcome: o}} }
 	for name, test := range map[string]struct {
-		before, after watchdog.LeaseState
+		before, after model.LeaseState
 		open, lease   bool
 	}{
 		"nothing":               {},
-		"the breaker":           {before: watchdog.LeaseState{Breaker: open}, open: true},
-		"an overdue lease":      {watchdog.LeaseState{Breaker: open, Lease: held(watchdog.PhaseCritical)}, watchdog.LeaseState{History: ended(watchdog.Failed)}, true, true},
-		"one that goes on":      {watchdog.LeaseState{Lease: held(watchdog.PhaseCritical)}, watchdog.LeaseState{Lease: held(watchdog.PhaseCritical), History: ended("")}, false, false},
-		"one that just ended":   {watchdog.LeaseState{Lease: held(watchdog.PhaseCritical)}, watchdog.LeaseState{History: ended(watchdog.Healed)}, false, false},
-		"a copy that just fell": {watchdog.LeaseState{Lease: held(watchdog.PhaseCopying)}, watchdog.LeaseState{History: ended(watchdog.Failed)}, false, false},
+		"the breaker":           {before: model.LeaseState{Breaker: open}, open: true},
+		"an overdue lease":      {model.LeaseState{Breaker: open, Lease: held(model.PhaseCritical)}, model.LeaseState{History: ended(model.Failed)}, true, true},
+		"one that goes on":      {model.LeaseState{Lease: held(model.PhaseCritical)}, model.LeaseState{Lease: held(model.PhaseCritical), History: ended("")}, false, false},
+		"one that just ended":   {model.LeaseState{Lease: held(model.PhaseCritical)}, model.LeaseState{History: ended(model.Healed)}, false, false},
+		"a copy that just fell": {model.LeaseState{Lease: held(model.PhaseCopying)}, model.LeaseState{History: ended(model.Failed)}, false, false},
 	} {
 		a := AckOf(test.before, test.after)
 		if a.Breaker == nil || a.Breaker.Open != test.open || (a.Lease != nil) != test.lease {

@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -15,7 +16,7 @@ import (
 func well() Facts {
 	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: state.RoleVerdict{Role: state.RoleReplica, Primary: "db1"},
 		Server:   state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
-		Guards:   []watchdog.Guard{{ID: "role-known", Verdict: watchdog.Pass, Value: "replica"}, {ID: "mode", Verdict: watchdog.Pass}},
+		Guards:   []model.Guard{{ID: "role-known", Verdict: model.Pass, Value: "replica"}, {ID: "mode", Verdict: model.Pass}},
 		Settings: map[string]string{"server_id": "2", "sql_mode": "A,B"},
 		Peers:    []Peer{answered("db1", "1", 0), answered("db3", "3", 0)}}
 }
@@ -25,11 +26,11 @@ var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // answered is a node that answers within 100 ms, its clock ahead by so much.
 func answered(node, id string, ahead time.Duration) Peer {
 	host := "10.0.0." + id
-	ways := func(host string) []watchdog.Way {
-		return []watchdog.Way{{Port: "peer", Net: "tcp", Address: host + ":7374", Open: true}, {Port: "gossip", Net: "udp", Address: host + ":7373"}}
+	ways := func(host string) []model.Way {
+		return []model.Way{{Port: "peer", Net: "tcp", Address: host + ":7374", Open: true}, {Port: "gossip", Net: "udp", Address: host + ":7373"}}
 	}
 	return Peer{Node: node, Alive: true, Ways: ways(host), Asked: began, Answered: began.Add(100 * time.Millisecond),
-		Said: &watchdog.Checkup{Asked: state.StampOf(began.Add(ahead + 50*time.Millisecond)), Time: state.StampOf(began.Add(ahead + 50*time.Millisecond)),
+		Said: &model.Checkup{Asked: state.StampOf(began.Add(ahead + 50*time.Millisecond)), Time: state.StampOf(began.Add(ahead + 50*time.Millisecond)),
 			Ways: ways("10.0.0.2"), Settings: map[string]string{"server_id": id, "sql_mode": "A,B"}}}
 }
 
@@ -37,15 +38,15 @@ func answered(node, id string, ahead time.Duration) Peer {
 func found(f Findings) []string {
 	var out []string
 	for _, one := range f.Sorted() {
-		if one.Verdict != watchdog.Pass {
+		if one.Verdict != model.Pass {
 			out = append(out, strings.TrimSpace(fmt.Sprintf("%s %s %s", one.Verdict, one.ID, one.Node)))
 		}
 	}
 	return out
 }
 
-func guard(id string, v watchdog.Verdict, reason string) watchdog.Guard {
-	return watchdog.Guard{ID: id, Verdict: v, Value: "seen", Want: "wanted", Reason: reason}
+func guard(id string, v model.Verdict, reason string) model.Guard {
+	return model.Guard{ID: id, Verdict: v, Value: "seen", Want: "wanted", Reason: reason}
 }
 
 func TestJudge(t *testing.T) {
@@ -61,7 +62,7 @@ func TestJudge(t *testing.T) {
 			"root user on db2: SET GLOBAL super_read_only=OFF; SET sql_log_bin=0; GRANT X ON *.* TO 'r'; SET GLOBAL super_read_only=ON;"},
 		"and what follows": {func(f *Facts) {
 			f.Grants, f.Lacks = []string{"GRANT X ON *.* TO 'r'"}, []string{"not known: account may not do this"}
-			f.Guards = append(f.Guards, guard("source-account", watchdog.Unknown, "account may not do this"))
+			f.Guards = append(f.Guards, guard("source-account", model.Unknown, "account may not do this"))
 		}, []string{"fail rights"}, "", ""},
 		"a right to repair rows": {func(f *Facts) { f.Repairs = []string{"GRANT INSERT ON *.* TO 'r'"} }, []string{"warn repair"}, "full rebuild: the sidecar's account lacks INSERT on *.*", "repair.max_rows"},
 		"a right to compare rows": {func(f *Facts) { f.Compares = []string{"GRANT SELECT ON *.* TO 'r'"} }, []string{"warn scan"}, "cannot compare the replicas' rows with the primary's: the sidecar's account lacks SELECT on *.*",
@@ -71,7 +72,7 @@ func TestJudge(t *testing.T) {
 		}, []string{"warn repair"}, "full rebuild, and scans cannot compare the replicas' rows", "GRANT SELECT, INSERT"},
 		"no server": {func(f *Facts) {
 			f.Server = down
-			f.Guards = append(f.Guards, guard("server", watchdog.Fail, "down"), guard("service", watchdog.Fail, "stopped"), guard("errant", watchdog.Unknown, "not asked"))
+			f.Guards = append(f.Guards, guard("server", model.Fail, "down"), guard("service", model.Fail, "stopped"), guard("errant", model.Unknown, "not asked"))
 		}, []string{"fail server"}, "is not responding at /s: no such file or directory", "start mysqld"},
 		"no account": {func(f *Facts) { f.Server = state.Observation{Trouble: state.TroubleDenied, Err: "1698"} }, []string{"fail server"}, "the sidecar cannot log in", "resilver grants"},
 		"a server that is refused": {func(f *Facts) {
@@ -81,7 +82,7 @@ func TestJudge(t *testing.T) {
 		"observes": {func(f *Facts) { f.Observe = true }, []string{"warn mode"}, "policy.mode is observe", "resilver mode heal"},
 		"unit": {func(f *Facts) {
 			f.Unit = []Lack{{"it has no start guard", "install the drop-in"}}
-			f.Guards = append(f.Guards, guard("service", watchdog.Fail, "x"))
+			f.Guards = append(f.Guards, guard("service", model.Fail, "x"))
 		}, []string{"fail unit"}, "no start guard", "install the drop-in"},
 		"socket": {func(f *Facts) { f.Sockets = []string{"mariadb.socket"} }, []string{"warn socket"}, "mariadb.socket", "FlushPending=yes"},
 		"a missing table": {func(f *Facts) {
@@ -93,17 +94,17 @@ func TestJudge(t *testing.T) {
 			f.Unproven, f.Waits, f.State = "rebuilds are untested on MySQL 8.0", true, f.State.With(state.Condition{ID: state.RowMissing})
 		}, []string{"fail series", "warn replication"}, "will not rebuild db2 automatically", "resilver rebuild"},
 		"never drilled": {func(f *Facts) { f.Unproven = "rebuilds are untested on MySQL 8.0" }, []string{"warn series"}, "rebuilds are untested on MySQL 8.0", "resilver drill"},
-		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", watchdog.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts", "on db2, change the reported option or mount"},
-		"a measure":     {func(f *Facts) { f.Guards = append(f.Guards, guard("keep-serving", watchdog.Fail, "too few")) }, []string{"fail keep-serving"}, "too few (seen; required: wanted)", "heal the other nodes"},
-		"lease held":    {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", watchdog.Fail, "held by db3")) }, []string{"warn lease"}, "held by db3", "wait for the other rebuild"},
-		"no quorum":     {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", watchdog.Unknown, "no quorum")) }, []string{"fail lease"}, "could not be checked: no quorum", "a majority"},
-		"paused":        {func(f *Facts) { f.Guards = append(f.Guards, guard("paused", watchdog.Fail, "by ann")) }, []string{"warn paused"}, "by ann", "resilver resume"},
+		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", model.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts", "on db2, change the reported option or mount"},
+		"a measure":     {func(f *Facts) { f.Guards = append(f.Guards, guard("keep-serving", model.Fail, "too few")) }, []string{"fail keep-serving"}, "too few (seen; required: wanted)", "heal the other nodes"},
+		"lease held":    {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", model.Fail, "held by db3")) }, []string{"warn lease"}, "held by db3", "wait for the other rebuild"},
+		"no quorum":     {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", model.Unknown, "no quorum")) }, []string{"fail lease"}, "could not be checked: no quorum", "a majority"},
+		"paused":        {func(f *Facts) { f.Guards = append(f.Guards, guard("paused", model.Fail, "by ann")) }, []string{"warn paused"}, "by ann", "resilver resume"},
 		"a donor serves": {func(f *Facts) {
-			f.Guards = append(f.Guards, guard("donor", watchdog.Fail, "db3 serves"), guard("donor-not-backuping", watchdog.Fail, "db3 serves"))
+			f.Guards = append(f.Guards, guard("donor", model.Fail, "db3 serves"), guard("donor-not-backuping", model.Fail, "db3 serves"))
 		}, []string{"warn donor-not-backuping"}, "", ""},
 		"one cause": {func(f *Facts) {
-			f.Guards = []watchdog.Guard{guard("role-known", watchdog.Unknown, "db1 is silent"), guard("not-primary", watchdog.Unknown, "db1 is silent"),
-				guard("primary-alive", watchdog.Unknown, "no answer"), guard("errant", watchdog.Unknown, "db1 was not asked"), guard("disk-space", watchdog.Fail, "full")}
+			f.Guards = []model.Guard{guard("role-known", model.Unknown, "db1 is silent"), guard("not-primary", model.Unknown, "db1 is silent"),
+				guard("primary-alive", model.Unknown, "no answer"), guard("errant", model.Unknown, "db1 was not asked"), guard("disk-space", model.Fail, "full")}
 		}, []string{"fail role-known", "fail disk-space"}, "could not be checked: db1 is silent", "unreachable sidecar"},
 		"the primary": {func(f *Facts) { f.Role.Role, f.Guards = state.RolePrimary, nil }, nil, "", ""},
 		"the primary closes": {func(f *Facts) { f.Role.Role, f.Guards, f.Closes = state.RolePrimary, nil, []string{"/etc/my.cnf:4"} }, []string{"warn next-start"},
@@ -118,7 +119,7 @@ func TestJudge(t *testing.T) {
 		"a replica that opens": {func(f *Facts) { f.Opens = true }, []string{"warn next-start"}, "after its next restart", "super_read_only=ON"},
 		"perhaps the primary": {func(f *Facts) {
 			f.Server.ReadOnly = false
-			f.Role.Role, f.Guards = state.RoleUnknown, []watchdog.Guard{guard("starts-read-only", watchdog.Fail, "no option file says read_only=ON")}
+			f.Role.Role, f.Guards = state.RoleUnknown, []model.Guard{guard("starts-read-only", model.Fail, "no option file says read_only=ON")}
 		}, nil, "", ""},
 		"the primary without quorum": {func(f *Facts) { f.Role.Role, f.Quorum = state.RolePrimary, false }, []string{"fail lease"}, "no quorum", "start the unreachable sidecars"},
 		"twins":                      {func(f *Facts) { f.Settings["server_id"] = "3" }, []string{"fail identity"}, "db2 and db3 have the same server_id, 3", "unique server_id"},
@@ -146,7 +147,7 @@ func TestJudge(t *testing.T) {
 func curable(t *testing.T, name string, f Findings) {
 	t.Helper()
 	for _, one := range f {
-		if (one.Cure == "") != (one.Verdict == watchdog.Pass) || strings.Contains(one.Cure, "](") || one.Text == "" && one.Verdict != watchdog.Pass {
+		if (one.Cure == "") != (one.Verdict == model.Pass) || strings.Contains(one.Cure, "](") || one.Text == "" && one.Verdict != model.Pass {
 			t.Errorf("%s: %+v", name, one)
 		}
 	}
@@ -177,7 +178,7 @@ func TestPeers(t *testing.T) {
 		"dead":             {func(p *Peer) { p.Alive, p.Said = false, nil; closed(p, "dial tcp: connect: connection refused", false) }, []string{"warn peers db3"}, "sidecar on db3 is unreachable: connection refused", "start resilver on db3"},
 		"dead, but no why": {func(p *Peer) { p.Alive, p.Said = false, nil }, []string{"warn peers db3"}, "unreachable", "systemctl status resilver"},
 		"never heard": {func(p *Peer) {
-			*p = Peer{Ways: []watchdog.Way{{Port: "gossip", Net: "tcp", Address: "10.0.0.3:7373", Err: "EOF", Open: true}}}
+			*p = Peer{Ways: []model.Way{{Port: "gossip", Net: "tcp", Address: "10.0.0.3:7373", Err: "EOF", Open: true}}}
 		}, []string{"warn peers"}, "no sidecar has ever responded at 10.0.0.3:7373", "gossip_key_file"},
 	} {
 		facts := well()
@@ -199,7 +200,7 @@ func TestPeers(t *testing.T) {
 
 // TestEveryGuardHasAPlainCure: what the manual says is fit for a terminal.
 func TestEveryGuardHasAPlainCure(t *testing.T) {
-	for _, id := range watchdog.GuardIDs() {
+	for _, id := range policy.GuardIDs() {
 		if cure := cureOf(id, "db2"); cure == "" || strings.Contains(cure, "](") {
 			t.Errorf("%s: %q", id, cure)
 		}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -198,7 +198,7 @@ func (f *Findings) privileged(facts Facts) {
 		if accounts := facts.Live[node].Privileged; len(accounts) > 0 {
 			f.add("read-only-bypass", admin.Warn, node,
 				fmt.Sprintf("read_only does not stop these accounts, which are connected to %s: %s. They can write to a replica or a former primary, and such writes never reach the primary", node, strings.Join(accounts, ", ")),
-				fmt.Sprintf("run `%s` on %s, then reconnect these clients", watchdog.RevokeReadOnlyBypass(facts.Live[node].Grantees), cmp.Or(facts.primary(), "the primary")))
+				fmt.Sprintf("run `%s` on %s, then reconnect these clients", model.RevokeReadOnlyBypass(facts.Live[node].Grantees), cmp.Or(facts.primary(), "the primary")))
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -20,7 +20,7 @@ func losslessCluster() Facts {
 	}
 	lease := &state.WriteLease{After: 10 * time.Second, SemiSync: map[string]string{"timeout": "3600000"}}
 	return Facts{Node: "db2", Settings: settings(), Failover: Failover{Auto: true, StandsBy: true, Primary: "db1", Lease: lease},
-		Peers: []Peer{{Node: "db1", Alive: true, Said: &watchdog.Checkup{Settings: settings()}}},
+		Peers: []Peer{{Node: "db1", Alive: true, Said: &model.Checkup{Settings: settings()}}},
 		Live:  map[string]Live{"db1": {SemiSync: state.SemiSync{On: true, Clients: 1, Wants: 1}}}}
 }
 

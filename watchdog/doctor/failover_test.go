@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -21,17 +21,17 @@ func TestFailover(t *testing.T) {
 	marks := []string{"account orchestrator"}
 	for _, c := range []struct {
 		is      Failover
-		verdict watchdog.Verdict
+		verdict model.Verdict
 		says    string
 	}{
-		{Failover{}, watchdog.Pass, "never"},
-		{Failover{Marks: marks}, watchdog.Pass, "account orchestrator"},
+		{Failover{}, model.Pass, "never"},
+		{Failover{Marks: marks}, model.Pass, "account orchestrator"},
 		{Failover{Auto: true, StandsBy: true, Marks: marks}, admin.Warn, "account orchestrator"},
 		{Failover{Auto: true, StandsBy: true}, admin.Warn, "has not acquired the primary lease"},
 		{Failover{Auto: true}, admin.Warn, "no fence process is running on db2"},
-		{leased(""), watchdog.Pass, "without semi-sync"},
+		{leased(""), model.Pass, "without semi-sync"},
 		{leased("7000"), admin.Warn, "may lose acknowledged writes"},
-		{leased("10000"), watchdog.Pass, "no acknowledged write is lost"},
+		{leased("10000"), model.Pass, "no acknowledged write is lost"},
 	} {
 		var f Findings
 		f.failover("db2", c.is, true)

@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 )
 
 // decided are guards by which an operator keeps a node from being healed.
@@ -18,24 +19,24 @@ var measured = []string{"keep-serving", "single-source", "not-delayed", "same-fi
 
 // guards judges what a rebuild's guards say of a node that is asked for one now.
 // Where one cause leaves much unknown, that is reported once.
-func (f *Findings) guards(node string, all []watchdog.Guard, skip ...string) {
-	cause := slices.IndexFunc(all, func(g watchdog.Guard) bool { return g.Verdict != watchdog.Pass && slices.Contains(causes, g.ID) })
-	waits := slices.ContainsFunc(all, func(g watchdog.Guard) bool { return g.ID == "donor-not-backuping" && g.Verdict == watchdog.Fail })
+func (f *Findings) guards(node string, all []model.Guard, skip ...string) {
+	cause := slices.IndexFunc(all, func(g model.Guard) bool { return g.Verdict != model.Pass && slices.Contains(causes, g.ID) })
+	waits := slices.ContainsFunc(all, func(g model.Guard) bool { return g.ID == "donor-not-backuping" && g.Verdict == model.Fail })
 	said := map[string]bool{}
 	for _, g := range all {
 		switch {
 		case slices.Contains(skip, g.ID):
-		case g.Verdict == watchdog.Pass:
+		case g.Verdict == model.Pass:
 			f.Pass(g.ID, "%s", g.Value)
 		case said[g.Reason], g.ID == "donor" && waits:
-		case g.Verdict == watchdog.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
-		case watchdog.ClearsAutomatically(g), slices.Contains(decided, g.ID):
+		case g.Verdict == model.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
+		case policy.ClearsAutomatically(g), slices.Contains(decided, g.ID):
 			said[g.Reason] = true
 			f.Warn(g.ID, g.Reason, cmp.Or(g.Cure, cureOf(g.ID, node)))
 		default:
 			said[g.Reason] = true
 			text := g.Reason
-			if g.Verdict == watchdog.Unknown {
+			if g.Verdict == model.Unknown {
 				text = "could not be checked: " + text
 			} else if slices.Contains(measured, g.ID) {
 				text += " (" + g.Value + "; required: " + g.Want + ")"
@@ -59,7 +60,7 @@ var here = map[string]string{
 const noQuorum = "start the unreachable sidecars to restore quorum (a majority of all nodes); if most hosts are permanently lost, see `resilver node remove --help`"
 
 // cureOf is what ends a guard's refusal, or more.
-func cureOf(id, node string) string { return cmp.Or(here[id], watchdog.CureOn(id, node)) }
+func cureOf(id, node string) string { return cmp.Or(here[id], policy.CureOn(id, node)) }
 
 // size is the one limit that an operator's rebuild passes by.
 func (f *Findings) size(node string, bytes, limit int64) {

@@ -5,15 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 const idLogins = "replication-account"
 
 // tried is a login of one node at the server of another.
 type tried struct {
-	watchdog.Login
+	model.Login
 	from, at string
 }
 
@@ -33,9 +33,9 @@ func (f *Findings) logins(facts Facts) {
 	var untried []tried
 	for _, t := range all {
 		switch t.Outcome {
-		case watchdog.LoginIn:
+		case model.LoginIn:
 			in = append(in, t.at)
-		case watchdog.LoginRefused, watchdog.LoginUnreached:
+		case model.LoginRefused, model.LoginUnreached:
 			alike := slices.DeleteFunc(slices.Clone(all), func(o tried) bool { return o.at != t.at || o.Outcome != t.Outcome })
 			if bad = append(bad, t.at); alike[0] == t {
 				f.turnedAway(alike)
@@ -59,7 +59,7 @@ func (f *Findings) turnedAway(logins []tried) {
 	}
 	t := logins[0]
 	after := fmt.Sprintf("%s could not replicate from %s after a failover", list(from), t.at)
-	if t.Outcome == watchdog.LoginUnreached {
+	if t.Outcome == model.LoginUnreached {
 		f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because its mysqld is unreachable: %s", after, t.Why),
 			fmt.Sprintf("allow connections from %s to that address; if the address is wrong, set report_host and report_port on %s", list(from), t.at))
 		return

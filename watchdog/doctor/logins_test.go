@@ -6,34 +6,34 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func TestLogins(t *testing.T) {
-	login := func(o watchdog.LoginOutcome, why string) *watchdog.Login {
-		return &watchdog.Login{Outcome: o, User: "repl", Why: why}
+	login := func(o model.LoginOutcome, why string) *model.Login {
+		return &model.Login{Outcome: o, User: "repl", Why: why}
 	}
-	in, refused := login(watchdog.LoginIn, ""), login(watchdog.LoginRefused, "Access denied")
-	unreached, untried := login(watchdog.LoginUnreached, "no route"), login(watchdog.LoginUntried, "PARSEC")
+	in, refused := login(model.LoginIn, ""), login(model.LoginRefused, "Access denied")
+	unreached, untried := login(model.LoginUnreached, "no route"), login(model.LoginUntried, "PARSEC")
 	const (
 		passes = "pass : the replication account "
 		denied = " after a failover, because it refuses the account repl: Access denied -> recreate the account on the primary"
 	)
 	for name, c := range map[string]struct {
-		at, from [2]*watchdog.Login // db1 and db3, as db2 sees them
-		want     []string           // beginnings
+		at, from [2]*model.Login // db1 and db3, as db2 sees them
+		want     []string        // beginnings
 	}{
 		"none was tried": {},
-		"all let it in":  {[2]*watchdog.Login{in, in}, [2]*watchdog.Login{in, in}, []string{passes + "can log in to db1, db2 and db3 ->"}},
-		"one way":        {at: [2]*watchdog.Login{in, in}, want: []string{passes + "can log in to db1 and db3 ->"}},
-		"another refuses": {[2]*watchdog.Login{in, refused}, [2]*watchdog.Login{in, in},
+		"all let it in":  {[2]*model.Login{in, in}, [2]*model.Login{in, in}, []string{passes + "can log in to db1, db2 and db3 ->"}},
+		"one way":        {at: [2]*model.Login{in, in}, want: []string{passes + "can log in to db1 and db3 ->"}},
+		"another refuses": {[2]*model.Login{in, refused}, [2]*model.Login{in, in},
 			[]string{"warn db3: db2 could not replicate from db3" + denied, passes + "can log in to db1 and db2 ->"}},
-		"this one refuses all": {[2]*watchdog.Login{in, in}, [2]*watchdog.Login{refused, refused},
+		"this one refuses all": {[2]*model.Login{in, in}, [2]*model.Login{refused, refused},
 			[]string{"warn db2: db1 and db3 could not replicate from db2" + denied, passes + "can log in to db1 and db3 ->"}},
-		"this one refuses one host": {from: [2]*watchdog.Login{refused, in}, want: []string{"warn db2: db1 could not replicate from db2" + denied}},
-		"out of reach": {at: [2]*watchdog.Login{nil, unreached},
+		"this one refuses one host": {from: [2]*model.Login{refused, in}, want: []string{"warn db2: db1 could not replicate from db2" + denied}},
+		"out of reach": {at: [2]*model.Login{nil, unreached},
 			want: []string{"warn db3: db2 could not replicate from db3 after a failover, because its mysqld is unreachable: no route -> allow connections from db2"}},
-		"untried": {[2]*watchdog.Login{in, untried}, [2]*watchdog.Login{login("of a later release", "new"), nil},
+		"untried": {[2]*model.Login{in, untried}, [2]*model.Login{login("of a later release", "new"), nil},
 			[]string{passes + "can log in to db1 ->", "pass : the replication login could not be tested from db1 to db2 (new), from db2 to db3 (PARSEC) ->"}},
 	} {
 		facts := well()

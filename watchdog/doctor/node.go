@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -27,17 +27,17 @@ type Facts struct {
 	Compares  []string // those without which rows are not compared with the primary's
 	Alone     bool     // mysqld listens where no other machine reaches it
 	GrantsErr string
-	Lacks     []string         // what keeps others from copying this server
-	Unit      []Lack           // what mysqld's unit lacks
-	Sockets   []string         // units that start a dead server for ever
-	Closes    []string         // what has the server come up read-only the next time
-	Opens     bool             // nothing does
-	Reopens   bool             // its sidecar opens it then, while it is the primary
-	Guards    []watchdog.Guard // of a rebuild; none of the primary
-	Unproven  string           // that no copy was rehearsed here on this series of servers
-	Waits     bool             // for that, before a copy heals this node by itself
-	Bytes     int64            // of the copy
-	MaxBytes  int64            // policy.max_bytes; 0: no limit
+	Lacks     []string      // what keeps others from copying this server
+	Unit      []Lack        // what mysqld's unit lacks
+	Sockets   []string      // units that start a dead server for ever
+	Closes    []string      // what has the server come up read-only the next time
+	Opens     bool          // nothing does
+	Reopens   bool          // its sidecar opens it then, while it is the primary
+	Guards    []model.Guard // of a rebuild; none of the primary
+	Unproven  string        // that no copy was rehearsed here on this series of servers
+	Waits     bool          // for that, before a copy heals this node by itself
+	Bytes     int64         // of the copy
+	MaxBytes  int64         // policy.max_bytes; 0: no limit
 	Failover  Failover
 	Live      map[string]Live // by node, of those that answered
 	Peers     []Peer
@@ -214,7 +214,7 @@ func (f *Findings) unit(facts Facts) {
 
 // replica is whether the guards would let this node be healed if it broke now.
 func (f *Findings) replica(facts Facts) {
-	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "provision" && g.Verdict == watchdog.Pass }) {
+	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass }) {
 		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
 	} else if way := facts.State.MachineWay(facts.Node); facts.Server.Reachable && way != "" {
 		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Say().Detail, way)
@@ -227,7 +227,7 @@ func (f *Findings) replica(facts Facts) {
 	case facts.Waits && facts.State.Is(state.NeedsCopy):
 		f.Fail("series", facts.Unproven+": resilver will not rebuild "+facts.Node+" automatically", "run `resilver rebuild --follow` on "+facts.Node+"; once that succeeds, later rebuilds are automatic")
 	default:
-		f.Warn("series", facts.Unproven+": no clone has been test-started on "+facts.Node, "run "+watchdog.ProvesHow+" on "+facts.Node)
+		f.Warn("series", facts.Unproven+": no clone has been test-started on "+facts.Node, "run "+model.ProvesHow+" on "+facts.Node)
 	}
 	skip := []string{"mode", "fixable-by-rebuild", "broken-long-enough"}
 	if !facts.Server.Reachable {
@@ -240,7 +240,7 @@ func (f *Findings) replica(facts Facts) {
 		skip = append(skip, "service")
 	}
 	for _, g := range facts.Guards {
-		if len(facts.Grants) > 0 && g.Verdict == watchdog.Unknown && g.ID != "lease" && !slices.Contains(causes, g.ID) {
+		if len(facts.Grants) > 0 && g.Verdict == model.Unknown && g.ID != "lease" && !slices.Contains(causes, g.ID) {
 			skip = append(skip, g.ID)
 		}
 	}
@@ -257,7 +257,7 @@ func (f *Findings) writable(facts Facts) {
 	if facts.Server.Writable() {
 		f.Warn("read-only", "the replica "+facts.Node+" is writable", "run on "+facts.Node+": SET GLOBAL "+option+"=ON")
 	}
-	said := mariadb && slices.ContainsFunc(facts.Guards, func(g watchdog.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == watchdog.Fail })
+	said := mariadb && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == model.Fail })
 	if facts.Opens && !said {
 		f.Warn("next-start", "after its next restart, the replica "+facts.Node+" will be writable", "add "+option+"=ON to the option file on "+facts.Node)
 	}

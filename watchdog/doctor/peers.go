@@ -9,20 +9,20 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // Peer is what was learnt of another node by asking it.
 type Peer struct {
-	Node  string            // empty: an address of cluster.join that was never heard
-	Alive bool              // by gossip
-	Ways  []watchdog.Way    // to it
-	Older bool              // its sidecar does not know the question
-	Err   string            // why it gave no answer
-	Said  *watchdog.Checkup // nil: no answer
+	Node  string         // empty: an address of cluster.join that was never heard
+	Alive bool           // by gossip
+	Ways  []model.Way    // to it
+	Older bool           // its sidecar does not know the question
+	Err   string         // why it gave no answer
+	Said  *model.Checkup // nil: no answer
 	// Login is this node's at its server, LoginHere its own at this node's; nil: there was no call for one.
-	Login, LoginHere *watchdog.Login
+	Login, LoginHere *model.Login
 	// Asked and Answered are by this node's clock.
 	Asked, Answered time.Time
 }
@@ -31,7 +31,7 @@ type Peer struct {
 const maxSkew = 2 * time.Second
 
 func (f *Findings) peer(self string, p Peer, quorum bool) {
-	closed := !slices.ContainsFunc(p.Ways, func(w watchdog.Way) bool { return w.Err == "" || w.Open })
+	closed := !slices.ContainsFunc(p.Ways, func(w model.Way) bool { return w.Err == "" || w.Open })
 	if p.Node == "" || !p.Alive || closed && p.Said == nil {
 		f.silent(self, p, quorum)
 		return
@@ -49,7 +49,7 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 		return
 	}
 	if back := f.ways(p.Node, self, p.Node, p.Said.Ways); back && ways {
-		f.add("ports", watchdog.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.Ways)), "")
+		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.Ways)), "")
 	}
 	if p.Said.Err != "" {
 		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Said.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
@@ -64,7 +64,7 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 			"check time synchronization with `timedatectl` on both hosts")
 		return
 	}
-	f.add("clock", watchdog.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
+	f.add("clock", model.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
 }
 
 // skew is how far the other's clock is ahead, and how wrong that may be: half of
@@ -77,7 +77,7 @@ func skew(p Peer) (ahead, unsure time.Duration) {
 
 // ways notes the ports that are closed on the way from one node to another, and
 // says whether none is.
-func (f *Findings) ways(from, to, about string, ways []watchdog.Way) bool {
+func (f *Findings) ways(from, to, about string, ways []model.Way) bool {
 	fine := true
 	for _, w := range ways {
 		if w.Err == "" {
@@ -85,8 +85,8 @@ func (f *Findings) ways(from, to, about string, ways []watchdog.Way) bool {
 		}
 		fine = false
 		verdict := admin.Warn // reports travel by way of others, too
-		if w.Port == watchdog.PortPeer {
-			verdict = watchdog.Fail
+		if w.Port == model.PortPeer {
+			verdict = model.Fail
 		}
 		f.add("ports", verdict, about, fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, w.Port, to, w.Net, w.Address, why(w)), opens(w, from, to))
 	}
@@ -94,7 +94,7 @@ func (f *Findings) ways(from, to, about string, ways []watchdog.Way) bool {
 }
 
 // why is the end of an error, which says what happened.
-func why(w watchdog.Way) string {
+func why(w model.Way) string {
 	for _, timeout := range []string{"i/o timeout", "deadline exceeded", "timed out"} {
 		if strings.Contains(w.Err, timeout) {
 			return "no response"
@@ -112,12 +112,12 @@ func lastWords(err string) string {
 }
 
 // opens is what to do about a way that is closed.
-func opens(w watchdog.Way, from, to string) string {
+func opens(w model.Way, from, to string) string {
 	_, port, _ := net.SplitHostPort(w.Address)
 	switch {
 	case strings.Contains(w.Err, "refused"):
 		return fmt.Sprintf("nothing is listening on that port; start resilver on %s, and check cluster.bind, cluster.advertise and cluster.%s_port", to, w.Port)
-	case w.Open && w.Port == watchdog.PortPeer:
+	case w.Open && w.Port == model.PortPeer:
 		return "run `resilver certs show` on " + from + " and " + to + ", and check that the same CA issued both certificates"
 	case w.Open:
 		return "use the same cluster.name and the same key in cluster.gossip_key_file on " + from + " and " + to
@@ -134,20 +134,20 @@ func (f *Findings) silent(self string, p Peer, quorum bool) {
 		who = "no sidecar has ever responded at " + there + ", which is in cluster.join"
 	}
 	cure := fmt.Sprintf("see `systemctl status resilver` on %s", there)
-	if i := slices.IndexFunc(p.Ways, func(w watchdog.Way) bool { return w.Err != "" }); i >= 0 {
+	if i := slices.IndexFunc(p.Ways, func(w model.Way) bool { return w.Err != "" }); i >= 0 {
 		who += ": " + why(p.Ways[i])
 		cure = opens(p.Ways[i], self, there)
 	}
 	cure += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
 	verdict := admin.Warn
 	if !quorum {
-		verdict = watchdog.Fail
+		verdict = model.Fail
 	}
 	f.add("peers", verdict, p.Node, who, cure)
 }
 
 // ports are the ways that work, such as tcp 7374, tcp 7373 and udp 7373.
-func ports(ways []watchdog.Way) string {
+func ports(ways []model.Way) string {
 	var out []string
 	for _, w := range ways {
 		_, port, _ := net.SplitHostPort(w.Address)

@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // maxFile bounds the file and the older one beside it, each, in bytes.
@@ -28,7 +28,7 @@ type file struct {
 func (f *file) older() string { return f.path + ".1" }
 
 // add appends all events or, where the disk does not take them, none.
-func (f *file) add(events []watchdog.Event) error {
+func (f *file) add(events []model.Event) error {
 	if len(events) == 0 {
 		return nil
 	}
@@ -80,7 +80,7 @@ func appendTo(to *os.File, lines []byte) error {
 }
 
 // since reads the events from a time on.
-func (f *file) since(t time.Time) (out []watchdog.Event) {
+func (f *file) since(t time.Time) (out []model.Event) {
 	for _, path := range []string{f.older(), f.path} {
 		if info, err := os.Stat(path); err == nil && info.ModTime().Before(t) {
 			continue // nothing in it is as new
@@ -90,7 +90,7 @@ func (f *file) since(t time.Time) (out []watchdog.Event) {
 			f.complain(path, err)
 		}
 		for line := range bytes.Lines(b) {
-			var e watchdog.Event
+			var e model.Event
 			if err := json.Unmarshal(line, &e); err != nil && len(bytes.TrimSpace(line)) > 0 {
 				f.complain(path, err)
 			}

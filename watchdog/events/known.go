@@ -7,22 +7,22 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // Known is what was told last, so that only changes are told. It is kept from one
 // process to the next.
 type Known struct {
-	Nodes    map[string]*Track  `json:"nodes"`
-	Primary  Track              `json:"primary"`
-	Touch    Track              `json:"touch"` // of this node with its group
-	Cluster  string             `json:"cluster"`
-	Applied  uint64             `json:"applied"` // of raft's log, when it was last told of
-	Breaker  watchdog.Breaker   `json:"breaker"`
-	Pauses   []watchdog.Pause   `json:"pauses"`
-	Accepted *watchdog.Accepted `json:"accepted,omitempty"`
-	Restarts Restarts           `json:"restarts"`
+	Nodes    map[string]*Track `json:"nodes"`
+	Primary  Track             `json:"primary"`
+	Touch    Track             `json:"touch"` // of this node with its group
+	Cluster  string            `json:"cluster"`
+	Applied  uint64            `json:"applied"` // of raft's log, when it was last told of
+	Breaker  model.Breaker     `json:"breaker"`
+	Pauses   []model.Pause     `json:"pauses"`
+	Accepted *model.Accepted   `json:"accepted,omitempty"`
+	Restarts Restarts          `json:"restarts"`
 	// Switched is the last switch that was told, and Programs when each node's own has run last.
 	Switched uint64                 `json:"switched,omitempty"`
 	Programs map[string]state.Stamp `json:"programs,omitempty"`
@@ -36,13 +36,13 @@ type Restarts struct {
 }
 
 // Restarted returns the line of a start after a gap, in which this node saw nothing.
-func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []watchdog.Event {
+func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []model.Event {
 	r := &k.Restarts
 	if now.Sub(r.Since.Time) >= reminder {
 		*r = Restarts{Since: state.StampOf(now)}
 	}
 	r.Times++
-	e := watchdog.Event{Time: state.StampOf(now), Node: node, Kind: watchdog.EventSidecar,
+	e := model.Event{Time: state.StampOf(now), Node: node, Kind: model.EventSidecar,
 		Text: "sidecar restarted; events may be missing for up to " + state.Took(gap.Round(time.Second))}
 	switch {
 	case r.Times > tooMany:
@@ -50,20 +50,20 @@ func (k *Known) Restarted(node string, gap time.Duration, now time.Time) []watch
 	case r.Times == tooMany:
 		e.Text = "sidecar keeps restarting: check its log"
 	}
-	return []watchdog.Event{e}
+	return []model.Event{e}
 }
 
 // Seen is the cluster as this node sees it now.
 type Seen struct {
 	View  state.View
-	Lease watchdog.LeaseState
+	Lease model.LeaseState
 	Fresh time.Duration // how old a report may be
 }
 
 // Compare returns what has changed since it was last asked, by node. It reads no
 // clock and asks nobody.
-func (k *Known) Compare(s Seen, now time.Time) []watchdog.Event {
-	var out []watchdog.Event
+func (k *Known) Compare(s Seen, now time.Time) []model.Event {
+	var out []model.Event
 	if k.Nodes == nil {
 		k.Nodes = map[string]*Track{}
 	}
@@ -85,7 +85,7 @@ func (k *Known) Compare(s Seen, now time.Time) []watchdog.Event {
 	out = append(out, k.primary(s, now)...)
 	out = append(out, k.touch(s, now)...)
 	out = append(out, k.raft(s.Lease, now)...)
-	slices.SortStableFunc(out, func(a, b watchdog.Event) int { return strings.Compare(a.Node, b.Node) })
+	slices.SortStableFunc(out, func(a, b model.Event) int { return strings.Compare(a.Node, b.Node) })
 	return out
 }
 
@@ -95,7 +95,7 @@ func (s *Seen) has(name string) bool { _, ok := s.View.Nodes[name]; return ok }
 const nobody = "-"
 
 // primary tells which node is the primary.
-func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
+func (k *Known) primary(s Seen, now time.Time) []model.Event {
 	who, why := primaryOf(s)
 	hold := holds
 	if who == nobody {
@@ -105,7 +105,7 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 	if !tell {
 		return nil
 	}
-	e := watchdog.Event{Time: state.StampOf(c.at), Kind: watchdog.EventPrimary}
+	e := model.Event{Time: state.StampOf(c.at), Kind: model.EventPrimary}
 	switch {
 	case c.now.is == unsteady:
 		e.Text = "the primary keeps changing: " + c.often()
@@ -116,11 +116,11 @@ func (k *Known) primary(s Seen, now time.Time) []watchdog.Event {
 	default:
 		e.Node, e.Text = who, "is the primary now, replacing "+c.was.Is
 	}
-	return []watchdog.Event{e}
+	return []model.Event{e}
 }
 
 // switched tells what a switch has come to, in the place of the change that the roles show.
-func (k *Known) switched(r *state.PrimaryRecord, now time.Time) []watchdog.Event {
+func (k *Known) switched(r *state.PrimaryRecord, now time.Time) []model.Event {
 	if r.Stage() != state.StageDone || r.Switch.Begun == k.Switched {
 		return nil
 	}
@@ -130,11 +130,11 @@ func (k *Known) switched(r *state.PrimaryRecord, now time.Time) []watchdog.Event
 	if r.FailedOver() != nil && r.Switch.GivenUp == "" { // the history tells it, also where this sidecar was away
 		return nil
 	}
-	return []watchdog.Event{{Time: state.StampOf(now), Node: r.Node, Kind: watchdog.EventPrimary, Text: r.Switch.Outcome()}}
+	return []model.Event{{Time: state.StampOf(now), Node: r.Node, Kind: model.EventPrimary, Text: r.Switch.Outcome()}}
 }
 
 // programs tells what came of those of node.on_role.
-func (k *Known) programs(v state.View, now time.Time) (out []watchdog.Event) {
+func (k *Known) programs(v state.View, now time.Time) (out []model.Event) {
 	for name, n := range v.Nodes {
 		told := n.Told()
 		c := cmp.Or(told.Get(state.OnRoleFailed), told.Get(state.OnRoleRan))
@@ -145,7 +145,7 @@ func (k *Known) programs(v state.View, now time.Time) (out []watchdog.Event) {
 			k.Programs = map[string]state.Stamp{}
 		}
 		k.Programs[name] = c.At
-		out = append(out, watchdog.Event{Time: state.StampOf(now), Node: name, Kind: watchdog.EventOnRole, Text: c.Detail(), Cure: c.CureOn(name)})
+		out = append(out, model.Event{Time: state.StampOf(now), Node: name, Kind: model.EventOnRole, Text: c.Detail(), Cure: c.CureOn(name)})
 	}
 	return out
 }
@@ -170,8 +170,8 @@ const (
 	cutOff  = "cut-off"
 )
 
-func (k *Known) touch(s Seen, now time.Time) []watchdog.Event {
-	f, cut := fact{is: inTouch}, watchdog.CutOffOf(s.View, s.Lease, now)
+func (k *Known) touch(s Seen, now time.Time) []model.Event {
+	f, cut := fact{is: inTouch}, model.CutOffOf(s.View, s.Lease, now)
 	if cut != nil {
 		f.is = cutOff
 	}
@@ -179,7 +179,7 @@ func (k *Known) touch(s Seen, now time.Time) []watchdog.Event {
 	if !tell || c.was.Is == "" && cut == nil {
 		return nil
 	}
-	e := watchdog.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: watchdog.EventQuorum}
+	e := model.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: model.EventQuorum}
 	switch {
 	case c.now.is == unsteady:
 		e.Text = "its connection to the cluster is flapping: " + c.often()
@@ -188,5 +188,5 @@ func (k *Known) touch(s Seen, now time.Time) []watchdog.Event {
 	default:
 		e.Text = "reconnected to the cluster after " + state.Took(c.at.Sub(c.was.Since.Time))
 	}
-	return []watchdog.Event{e}
+	return []model.Event{e}
 }

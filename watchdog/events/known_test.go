@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -17,7 +18,7 @@ var begin0 = time.Date(2026, 12, 20, 2, 0, 0, 0, time.UTC)
 // cluster is db1, the primary, with db2 and db3, as db1 sees them.
 func cluster() Seen {
 	s := Seen{Fresh: 8 * time.Second, View: state.View{Self: "db1", Nodes: map[string]state.NodeView{}},
-		Lease: watchdog.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, Heard: state.StampOf(begin0)}}
+		Lease: model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, Heard: state.StampOf(begin0)}}
 	for _, name := range []string{"db1", "db2", "db3"} {
 		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Health: state.HealthHealthy,
 			ServerUUID: name, SQLAddress: name + ":3306", Reachable: true, Writable: name == "db1"}}
@@ -41,7 +42,7 @@ type night struct {
 	Known
 	Seen
 	now  time.Time
-	told []watchdog.Event
+	told []model.Event
 }
 
 func (n *night) pass(d time.Duration) {
@@ -91,11 +92,11 @@ func TestCompare(t *testing.T) {
 	db2 := func(how func(*state.NodeView)) func(*night) {
 		return func(n *night) { n.change("db2", how) }
 	}
-	lease := func(how func(*watchdog.LeaseState)) func(*night) {
+	lease := func(how func(*model.LeaseState)) func(*night) {
 		return func(n *night) { n.Lease.Applied++; how(&n.Lease) }
 	}
 	purged := state.Condition{ID: state.Purged}
-	pause := watchdog.Pause{By: "ann", Reason: "racks", Node: "db3", Until: state.StampOf(begin0.Add(3 * time.Minute))}
+	pause := model.Pause{By: "ann", Reason: "racks", Node: "db3", Until: state.StampOf(begin0.Add(3 * time.Minute))}
 	for name, c := range map[string]struct {
 		then []func(*night) // a minute each
 		want []string
@@ -139,23 +140,23 @@ func TestCompare(t *testing.T) {
 		}}, []string{"1m0s db2 is the primary now, replacing db1"}},
 		"two are writable": {[]func(*night){db2(func(n *state.NodeView) { n.Writable = true })},
 			[]string{"1m0s  the primary is unknown, so rebuilds are suspended: several nodes are writable: db1, db2"}},
-		"breaker": {[]func(*night){lease(func(l *watchdog.LeaseState) {
-			l.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0.Add(55 * time.Second))}
+		"breaker": {[]func(*night){lease(func(l *model.LeaseState) {
+			l.Breaker = model.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0.Add(55 * time.Second))}
 		}),
-			lease(func(l *watchdog.LeaseState) { l.Breaker = watchdog.Breaker{} })},
-			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + watchdog.CureOf("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
-		"paused for a while": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{pause} }), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
+			lease(func(l *model.LeaseState) { l.Breaker = model.Breaker{} })},
+			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + policy.CureOf("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
+		"paused for a while": {[]func(*night){lease(func(l *model.LeaseState) { l.Pauses = []model.Pause{pause} }), func(*night) {}, lease(func(l *model.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
-		"the shorter of two pauses": {[]func(*night){lease(func(l *watchdog.LeaseState) {
-			l.Pauses = []watchdog.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause}
-		}), func(*night) {}, lease(func(l *watchdog.LeaseState) { l.Pauses = l.Pauses[:1] })},
+		"the shorter of two pauses": {[]func(*night){lease(func(l *model.LeaseState) {
+			l.Pauses = []model.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause}
+		}), func(*night) {}, lease(func(l *model.LeaseState) { l.Pauses = l.Pauses[:1] })},
 			[]string{"1m0s db3 paused by bob: disk -> run `resilver resume --node db3` on any node", "1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
-		"resumed": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *watchdog.LeaseState) { l.Pauses = nil })},
+		"resumed": {[]func(*night){lease(func(l *model.LeaseState) { l.Pauses = []model.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *model.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s  paused by ann: racks -> run `resilver resume` on any node", "2m0s  resumed: the pause by ann was lifted"}},
-		"accepted": {[]func(*night){lease(func(l *watchdog.LeaseState) {
-			l.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
+		"accepted": {[]func(*night){lease(func(l *model.LeaseState) {
+			l.Accepted = &model.Accepted{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
 		})}, []string{"1m0s db1 declared the source of truth by ann: diverged nodes will be rebuilt"}},
-		"no quorum": {[]func(*night){lease(func(l *watchdog.LeaseState) { l.Quorum, l.Pauses = false, []watchdog.Pause{pause} }), lease(func(l *watchdog.LeaseState) { l.Quorum, l.Pauses = true, nil })},
+		"no quorum": {[]func(*night){lease(func(l *model.LeaseState) { l.Quorum, l.Pauses = false, []model.Pause{pause} }), lease(func(l *model.LeaseState) { l.Quorum, l.Pauses = true, nil })},
 			[]string{"1m0s db1 isolated since 2026-12-20T02:00:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db2, db3",
 				"2m0s db1 reconnected to the cluster after 1m"}},
 	} {
@@ -179,7 +180,7 @@ func TestHealedIsToldByTheHistory(t *testing.T) {
 	n.change("db2", health(state.HealthBroken, "purged", ""))
 	n.pass(time.Minute)
 	n.lines()
-	n.Lease.History = []watchdog.Record{{ID: "r2", Node: "db2"}, {ID: "r1", Node: "db2", Outcome: watchdog.Healed, Ended: state.StampOf(n.now)}}
+	n.Lease.History = []model.Record{{ID: "r2", Node: "db2"}, {ID: "r1", Node: "db2", Outcome: model.Healed, Ended: state.StampOf(n.now)}}
 	n.change("db2", health(state.HealthHealthy, "", ""))
 	n.pass(time.Minute)
 	if len(n.told) != 1 || n.told[0].ID != "r1" || len(Merge(n.told, nil, begin0)) != 0 {
@@ -210,7 +211,7 @@ func TestFirstStartIsNoFault(t *testing.T) {
 func TestRowsThatDiffer(t *testing.T) {
 	n := settled()
 	n.lines()
-	n.Lease.History = []watchdog.Record{{ID: "r1", Node: "db2", Trigger: state.TriggerScan, Outcome: watchdog.Healed, Ended: state.StampOf(n.now.Add(time.Second))}}
+	n.Lease.History = []model.Record{{ID: "r1", Node: "db2", Trigger: state.TriggerScan, Outcome: model.Healed, Ended: state.StampOf(n.now.Add(time.Second))}}
 	n.change("db2", health(state.HealthHealthy, state.RowsDiffer, "rows are not the primary's, in shop.items: 1 only here"))
 	n.pass(time.Minute)
 	if n.told[0].ID != "" {
@@ -319,7 +320,7 @@ func TestSeveralFaults(t *testing.T) {
 // has changed in between is.
 func TestRestart(t *testing.T) {
 	n := settled()
-	n.Lease.Breaker = watchdog.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0)}
+	n.Lease.Breaker = model.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0)}
 	n.change("db2", health(state.HealthBroken, "purged", "not rebuilt: breaker"))
 	n.pass(time.Minute)
 	n.lines()
@@ -334,7 +335,7 @@ func TestRestart(t *testing.T) {
 	for name := range next.View.Nodes {
 		next.change(name, func(n *state.NodeView) { n.Heard = false })
 	}
-	next.Lease.Breaker, next.Lease.Applied = watchdog.Breaker{}, 3
+	next.Lease.Breaker, next.Lease.Applied = model.Breaker{}, 3
 	next.pass(5 * time.Second)
 	next.Seen = n.Seen
 	for name := range next.View.Nodes {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
@@ -39,9 +39,9 @@ type Log struct {
 
 	mu      sync.Mutex
 	file    file
-	unkept  []watchdog.Event // not on disk yet
-	failing bool             // it was said that the disk takes nothing
-	tried   time.Time        // when the disk was last written to
+	unkept  []model.Event // not on disk yet
+	failing bool          // it was said that the disk takes nothing
+	tried   time.Time     // when the disk was last written to
 }
 
 // New makes a Log that notes nothing until it runs.
@@ -66,7 +66,7 @@ func (l *Log) Run(ctx context.Context) error {
 func (l *Log) knownPath() string { return filepath.Join(l.o.StateDir, knownFile) }
 
 // resume takes up what an earlier process has told, and returns the gap since then.
-func (l *Log) resume(now time.Time) []watchdog.Event {
+func (l *Log) resume(now time.Time) []model.Event {
 	there, err := statedir.Load(l.knownPath(), &l.known)
 	if err != nil {
 		l.o.Logger.Warn("cannot read the event log's saved state; every node will be reported again", "error", err)
@@ -81,7 +81,7 @@ func (l *Log) resume(now time.Time) []watchdog.Event {
 }
 
 // note keeps what has happened. What the disk does not take waits in memory.
-func (l *Log) note(happened []watchdog.Event, now time.Time) {
+func (l *Log) note(happened []model.Event, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.unkept = append(l.unkept, happened...)
@@ -115,7 +115,7 @@ func (l *Log) keep() {
 func (l *Log) touch(now time.Time) { _ = os.Chtimes(l.knownPath(), now, now) }
 
 // Since are the events noted from a time on, in no order.
-func (l *Log) Since(t time.Time) []watchdog.Event {
+func (l *Log) Since(t time.Time) []model.Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append(l.file.since(t), l.unkept...)

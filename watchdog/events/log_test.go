@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -29,7 +29,7 @@ func newLog(t *testing.T, dir string, seen func() Seen) (l *Log, said *bytes.Buf
 	return l, said
 }
 
-func texts(events []watchdog.Event) string {
+func texts(events []model.Event) string {
 	var out []string
 	for _, e := range events {
 		out = append(out, strings.TrimSpace(e.Node+" "+e.Text))
@@ -64,7 +64,7 @@ func TestLogGoesOnAfterARestart(t *testing.T) {
 // TestNothingIsWrittenWhereNothingChanged, but for the sign of life.
 func TestNothingIsWrittenWhereNothingChanged(t *testing.T) {
 	l, _ := newLog(t, t.TempDir(), cluster)
-	l.note([]watchdog.Event{{Time: at(0), Text: "first"}}, begin0)
+	l.note([]model.Event{{Time: at(0), Text: "first"}}, begin0)
 	before, err := os.ReadFile(l.knownPath())
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestLogIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	l, _ := newLog(t, dir, cluster)
 	for i := range 40 {
-		l.note([]watchdog.Event{{Time: at(i), Text: strings.Repeat("x", maxFile/10)}}, begin0)
+		l.note([]model.Event{{Time: at(i), Text: strings.Repeat("x", maxFile/10)}}, begin0)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 3 {
@@ -120,7 +120,7 @@ func TestTornAndStrangeLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, said := newLog(t, dir, cluster)
-	l.note([]watchdog.Event{{Time: at(2), Text: "two"}}, begin0)
+	l.note([]model.Event{{Time: at(2), Text: "two"}}, begin0)
 	for range 2 {
 		if got := texts(l.Since(time.Time{})); got != "one\ntwo" {
 			t.Errorf("got %q", got)
@@ -152,7 +152,7 @@ func TestDiskThatTakesNothing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "gone")
 	l, said := newLog(t, dir, cluster)
 	for i := range 500 {
-		l.note([]watchdog.Event{{Time: at(i), Text: "x"}}, at(i).Time)
+		l.note([]model.Event{{Time: at(i), Text: "x"}}, at(i).Time)
 	}
 	if got := l.Since(time.Time{}); len(got) != maxUnkept || !got[maxUnkept-1].Time.Equal(at(499).Time) {
 		t.Errorf("%d events", len(got))

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -19,7 +19,7 @@ const (
 )
 
 // node tells what has become of a node.
-func (t *Track) node(name string, s Seen, now time.Time) (e watchdog.Event, tell bool) {
+func (t *Track) node(name string, s Seen, now time.Time) (e model.Event, tell bool) {
 	n := s.View.Nodes[name]
 	f, hold := fact{is: silent}, holdsSilent
 	switch {
@@ -37,16 +37,16 @@ func (t *Track) node(name string, s Seen, now time.Time) (e watchdog.Event, tell
 	if !tell {
 		return e, false
 	}
-	return watchdog.Event{Time: state.StampOf(c.at), Node: name, Kind: watchdog.EventHealth, Text: c.text(), Cure: c.now.said().Cure, ID: c.healedBy(name, s.Lease.History)}, true
+	return model.Event{Time: state.StampOf(c.at), Node: name, Kind: model.EventHealth, Text: c.text(), Cure: c.now.said().Cure, ID: c.healedBy(name, s.Lease.History)}, true
 }
 
 // healedBy is the rebuild after which a node is healthy again; empty for none.
-func (c *change) healedBy(node string, history []watchdog.Record) string {
+func (c *change) healedBy(node string, history []model.Record) string {
 	if c.now.is != healthy || c.now.reason != "" || c.was.Is == "" || c.was.Is == silent {
 		return ""
 	}
-	i := slices.IndexFunc(history, func(r watchdog.Record) bool {
-		return r.Node == node && r.Outcome == watchdog.Healed && r.Ended.After(c.was.Since.Time)
+	i := slices.IndexFunc(history, func(r model.Record) bool {
+		return r.Node == node && r.Outcome == model.Healed && r.Ended.After(c.was.Since.Time)
 	})
 	if i < 0 {
 		return ""

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // Merge puts what was noted and what the history of rebuilds tells in order, the
 // oldest first, from a time on. That a node is healthy again after a rebuild is left out:
 // the history says that it was healed.
-func Merge(noted []watchdog.Event, history []watchdog.Record, since time.Time) []watchdog.Event {
-	var all []watchdog.Event
+func Merge(noted []model.Event, history []model.Record, since time.Time) []model.Event {
+	var all []model.Event
 	for _, r := range history {
 		if r.Failover != nil {
 			all = append(all, failedOver(r)...)
@@ -26,27 +26,27 @@ func Merge(noted []watchdog.Event, history []watchdog.Record, since time.Time) [
 		}
 	}
 	all = append(all, noted...) // what follows from an end comes after it
-	all = slices.DeleteFunc(all, func(e watchdog.Event) bool {
-		return e.Text == "" || e.Time.Before(since) || e.Kind == watchdog.EventHealth && e.ID != ""
+	all = slices.DeleteFunc(all, func(e model.Event) bool {
+		return e.Text == "" || e.Time.Before(since) || e.Kind == model.EventHealth && e.ID != ""
 	})
-	slices.SortStableFunc(all, func(a, b watchdog.Event) int { return a.Time.Compare(b.Time.Time) })
+	slices.SortStableFunc(all, func(a, b model.Event) int { return a.Time.Compare(b.Time.Time) })
 	return all
 }
 
-func failedOver(r watchdog.Record) []watchdog.Event {
+func failedOver(r model.Record) []model.Event {
 	f, by := r.Failover, ""
 	if r.By != "" {
 		by = ", requested by " + r.By
 	}
-	return []watchdog.Event{
-		{Time: r.Started, Node: f.From, Kind: watchdog.EventPrimary, Text: "the primary failed: " + f.Death, ID: r.ID},
-		{Time: r.Ended, Node: r.Node, Kind: watchdog.EventPrimary, ID: r.ID,
+	return []model.Event{
+		{Time: r.Started, Node: f.From, Kind: model.EventPrimary, Text: "the primary failed: " + f.Death, ID: r.ID},
+		{Time: r.Ended, Node: r.Node, Kind: model.EventPrimary, ID: r.ID,
 			Text: fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s", f.From, by, state.Took(r.Ended.Sub(r.Started.Time)), f.Kept)},
 	}
 }
 
 // what is the record's kind in a word.
-func what(r watchdog.Record) string {
+func what(r model.Record) string {
 	if r.Drill() || r.Rollback() {
 		return r.Trigger
 	}
@@ -56,7 +56,7 @@ func what(r watchdog.Record) string {
 	return "rebuild"
 }
 
-func begin(r watchdog.Record) watchdog.Event {
+func begin(r model.Record) model.Event {
 	if cure := state.Rung(r.Method).Words(); cure != "" {
 		return event(r, r.Started, cure+" because of "+string(r.Cause.Reason))
 	}
@@ -82,10 +82,10 @@ func begin(r watchdog.Record) watchdog.Event {
 }
 
 // end has no text where a cure has helped: the node is healthy again then.
-func end(r watchdog.Record) watchdog.Event {
+func end(r model.Record) model.Event {
 	if cure := state.Rung(r.Method).Words(); cure != "" {
-		if r.Outcome == watchdog.Healed {
-			return watchdog.Event{}
+		if r.Outcome == model.Healed {
+			return model.Event{}
 		}
 		return event(r, r.Ended, colons("recovery action did not help", cure, short(r.Error)))
 	}
@@ -96,28 +96,28 @@ func end(r watchdog.Record) watchdog.Event {
 	}
 	var text string
 	switch {
-	case r.Result() == watchdog.Healed && r.Trigger == state.TriggerScan:
+	case r.Result() == model.Healed && r.Trigger == state.TriggerScan:
 		text = "rows repaired in " + in
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
 		}
-	case r.Outcome == watchdog.Healed && r.Joins:
+	case r.Outcome == model.Healed && r.Joins:
 		text = "is a replica now, after " + in
-	case r.Outcome == watchdog.Healed:
+	case r.Outcome == model.Healed:
 		text = "healed in " + in + away
-		if r.Method == watchdog.MethodRepair {
+		if r.Method == model.MethodRepair {
 			text += ": rows were repaired in place"
 		}
-		if r.Method == watchdog.MethodRewind {
+		if r.Method == model.MethodRewind {
 			text += ": errant transactions were archived and rolled back in place"
 		}
 	case r.CopyWaits:
 		text = short(r.Error)
-	case r.Outcome == watchdog.Passed && r.Backup != "":
+	case r.Outcome == model.Passed && r.Backup != "":
 		text = "backup made in " + in + ", kept in " + r.Backup
-	case r.Outcome == watchdog.Passed:
+	case r.Outcome == model.Passed:
 		text = r.Trigger + " passed in " + in
-	case r.Rollback() && r.Outcome == watchdog.RolledBack:
+	case r.Rollback() && r.Outcome == model.RolledBack:
 		text = "restored its old datadir in " + in + away
 	default:
 		e := event(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", what(r), r.Outcome, in, away, short(cmp.Or(r.Error, "no reason was given"))))
@@ -127,8 +127,8 @@ func end(r watchdog.Record) watchdog.Event {
 	return event(r, r.Ended, text)
 }
 
-func event(r watchdog.Record, at state.Stamp, text string) watchdog.Event {
-	return watchdog.Event{Time: at, Node: r.Node, Kind: watchdog.EventRebuild, Text: text, ID: r.ID}
+func event(r model.Record, at state.Stamp, text string) model.Event {
+	return model.Event{Time: at, Node: r.Node, Kind: model.EventRebuild, Text: text, ID: r.ID}
 }
 
 // short is what an event has of an error.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -18,41 +18,41 @@ func at(seconds int) state.Stamp {
 
 // TestMerge: what was noted and the history are one story, in order.
 func TestMerge(t *testing.T) {
-	noted := []watchdog.Event{
-		{Time: at(2), Node: "db2", Kind: watchdog.EventHealth, Text: "broken: row-missing"},
-		{Time: at(90), Node: "db2", Kind: watchdog.EventHealth, Text: "healthy again, after 1m28s", ID: "r1"},
-		{Time: at(95), Node: "db3", Kind: watchdog.EventHealth, Text: "healthy again, after 2s"},
-		{Time: at(700), Kind: watchdog.EventBreaker, Text: "breaker opened: db3 failed"},
+	noted := []model.Event{
+		{Time: at(2), Node: "db2", Kind: model.EventHealth, Text: "broken: row-missing"},
+		{Time: at(90), Node: "db2", Kind: model.EventHealth, Text: "healthy again, after 1m28s", ID: "r1"},
+		{Time: at(95), Node: "db3", Kind: model.EventHealth, Text: "healthy again, after 2s"},
+		{Time: at(700), Kind: model.EventBreaker, Text: "breaker opened: db3 failed"},
 	}
-	rebuild := func(how func(*watchdog.Record)) watchdog.Record {
-		r := watchdog.Record{ID: "r1", Node: "db2", Trigger: state.TriggerAuto, By: "resilver", Cause: state.Cause{Reason: "row-missing"},
-			Donor: "db3", Method: "clone", Token: 52, Started: at(62), Ended: at(86), Outcome: watchdog.Healed, OutageSeconds: new(1.8)}
+	rebuild := func(how func(*model.Record)) model.Record {
+		r := model.Record{ID: "r1", Node: "db2", Trigger: state.TriggerAuto, By: "resilver", Cause: state.Cause{Reason: "row-missing"},
+			Donor: "db3", Method: "clone", Token: 52, Started: at(62), Ended: at(86), Outcome: model.Healed, OutageSeconds: new(1.8)}
 		how(&r)
 		return r
 	}
-	history := []watchdog.Record{ // the newest first
-		rebuild(func(r *watchdog.Record) { r.Started, r.Ended, r.Outcome = at(900), state.Stamp{}, "" }),
-		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Trigger, r.Method, r.Donor, r.OutageSeconds = at(870), at(871), state.TriggerScan, watchdog.MethodRepair, "db1", nil
-			r.Repaired = &watchdog.Repaired{Tables: []string{"shop.orders"}, From: "db1", Removed: 1, Added: 2}
+	history := []model.Record{ // the newest first
+		rebuild(func(r *model.Record) { r.Started, r.Ended, r.Outcome = at(900), state.Stamp{}, "" }),
+		rebuild(func(r *model.Record) {
+			r.Started, r.Ended, r.Trigger, r.Method, r.Donor, r.OutageSeconds = at(870), at(871), state.TriggerScan, model.MethodRepair, "db1", nil
+			r.Repaired = &model.Repaired{Tables: []string{"shop.orders"}, From: "db1", Removed: 1, Added: 2}
 		}),
-		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Node, r.Method, r.Donor, r.Outcome, r.Error = at(850), at(853), "db3", string(state.RungRefetch), "", watchdog.Failed, "no room"
+		rebuild(func(r *model.Record) {
+			r.Started, r.Ended, r.Node, r.Method, r.Donor, r.Outcome, r.Error = at(850), at(853), "db3", string(state.RungRefetch), "", model.Failed, "no room"
 		}),
-		rebuild(func(r *watchdog.Record) {
+		rebuild(func(r *model.Record) {
 			r.Started, r.Ended, r.Node, r.Method, r.Donor = at(800), at(803), "db3", string(state.RungRestart), ""
 		}),
-		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(600), at(700), watchdog.Failed, nil, state.TriggerManual, "ann"
+		rebuild(func(r *model.Record) {
+			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(600), at(700), model.Failed, nil, state.TriggerManual, "ann"
 			r.Error = errors.New("the disk is full").Error()
 		}),
-		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(300), at(314), watchdog.Passed, nil, state.TriggerDrill, "policy.drill"
+		rebuild(func(r *model.Record) {
+			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(300), at(314), model.Passed, nil, state.TriggerDrill, "policy.drill"
 		}),
-		rebuild(func(r *watchdog.Record) {
-			r.Started, r.Ended, r.Outcome, r.Trigger, r.By, r.Donor = at(200), at(207), watchdog.RolledBack, state.TriggerRollback, "ann", ""
+		rebuild(func(r *model.Record) {
+			r.Started, r.Ended, r.Outcome, r.Trigger, r.By, r.Donor = at(200), at(207), model.RolledBack, state.TriggerRollback, "ann", ""
 		}),
-		rebuild(func(*watchdog.Record) {}),
+		rebuild(func(*model.Record) {}),
 	}
 	want := []string{
 		"2 db2 broken: row-missing",
@@ -86,8 +86,8 @@ func TestMerge(t *testing.T) {
 
 // TestOtherThanCopiesThatHeal: a donor that gave nothing is not named, and an empty server had no fault.
 func TestOtherThanCopiesThatHeal(t *testing.T) {
-	r := watchdog.Record{Node: "db2", Trigger: state.TriggerManual, By: "ann", Cause: state.Cause{Reason: "errant"}, Donor: "db3",
-		Method: watchdog.MethodRewind, Token: 52, Started: at(1), Ended: at(9), Outcome: watchdog.Healed}
+	r := model.Record{Node: "db2", Trigger: state.TriggerManual, By: "ann", Cause: state.Cause{Reason: "errant"}, Donor: "db3",
+		Method: model.MethodRewind, Token: 52, Started: at(1), Ended: at(9), Outcome: model.Healed}
 	if got := begin(r).Text; got != "rebuild started for errant: by rewind, without a clone, token 52 (by ann)" {
 		t.Error(got)
 	}

@@ -4,55 +4,56 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
 // raft tells what operators and the lease machine have decided. A copy of the machine
 // that is older than what was told last, as right after a start, says nothing new.
-func (k *Known) raft(l watchdog.LeaseState, now time.Time) []watchdog.Event {
+func (k *Known) raft(l model.LeaseState, now time.Time) []model.Event {
 	if l.ClusterID != k.Cluster && l.ClusterID != "" && l.Quorum { // another group, or the first
-		k.Cluster, k.Applied, k.Breaker, k.Pauses, k.Accepted = l.ClusterID, 0, watchdog.Breaker{}, nil, nil
+		k.Cluster, k.Applied, k.Breaker, k.Pauses, k.Accepted = l.ClusterID, 0, model.Breaker{}, nil, nil
 	}
 	if !l.Quorum || l.ClusterID == "" || l.Applied < k.Applied {
 		return nil
 	}
 	out := append(k.breaker(l.Breaker, now), k.pauses(l.Pauses, now)...)
 	if a := l.Accepted; a != nil && (k.Accepted == nil || !k.Accepted.At.Equal(a.At.Time)) {
-		out = append(out, watchdog.Event{Time: a.At, Node: a.Node, Kind: watchdog.EventAccept,
+		out = append(out, model.Event{Time: a.At, Node: a.Node, Kind: model.EventAccept,
 			Text: "declared the source of truth by " + a.By + ": diverged nodes will be rebuilt"})
 	}
 	k.Applied, k.Breaker, k.Pauses, k.Accepted = l.Applied, l.Breaker, l.Pauses, l.Accepted
 	return out
 }
 
-func (k *Known) breaker(b watchdog.Breaker, now time.Time) []watchdog.Event {
-	e := watchdog.Event{Kind: watchdog.EventBreaker}
+func (k *Known) breaker(b model.Breaker, now time.Time) []model.Event {
+	e := model.Event{Kind: model.EventBreaker}
 	switch was := k.Breaker; {
 	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
-		e.Time, e.Text, e.Cure = b.Since, "circuit breaker opened, rebuilds are suspended: "+short(b.Reason), watchdog.CureOf("breaker")
+		e.Time, e.Text, e.Cure = b.Since, "circuit breaker opened, rebuilds are suspended: "+short(b.Reason), policy.CureOf("breaker")
 	case was.Open && !b.Open:
 		e.Time, e.Text = state.StampOf(now), "circuit breaker closed by `resilver ack`, after "+state.Took(now.Sub(was.Since.Time))
 	default:
 		return nil
 	}
-	return []watchdog.Event{e}
+	return []model.Event{e}
 }
 
-func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event) {
+func (k *Known) pauses(ps []model.Pause, now time.Time) (out []model.Event) {
 	for _, p := range ps {
-		if slices.ContainsFunc(k.Pauses, func(was watchdog.Pause) bool { return samePause(was, p) }) {
+		if slices.ContainsFunc(k.Pauses, func(was model.Pause) bool { return samePause(was, p) }) {
 			continue
 		}
-		out = append(out, watchdog.Event{Time: state.StampOf(now), Node: p.Node, Kind: watchdog.EventPause,
+		out = append(out, model.Event{Time: state.StampOf(now), Node: p.Node, Kind: model.EventPause,
 			Text: "paused by " + p.By + ": " + p.Reason, Cure: p.Cure()})
 	}
 	for _, was := range k.Pauses {
 		over := !was.Until.IsZero() && !now.Before(was.Until.Time)
-		if slices.ContainsFunc(ps, func(p watchdog.Pause) bool { return was.Same(p) || !over && p.Node == was.Node }) {
+		if slices.ContainsFunc(ps, func(p model.Pause) bool { return was.Same(p) || !over && p.Node == was.Node }) {
 			continue
 		}
-		e := watchdog.Event{Time: state.StampOf(now), Node: was.Node, Kind: watchdog.EventPause, Text: "resumed: the pause by " + was.By + " was lifted"}
+		e := model.Event{Time: state.StampOf(now), Node: was.Node, Kind: model.EventPause, Text: "resumed: the pause by " + was.By + " was lifted"}
 		if over {
 			e.Time, e.Text = was.Until, "the pause by "+was.By+" has expired"
 		}
@@ -62,6 +63,6 @@ func (k *Known) pauses(ps []watchdog.Pause, now time.Time) (out []watchdog.Event
 }
 
 // samePause allows for an end that is reckoned anew, on a node whose clock is not the leader's.
-func samePause(a, b watchdog.Pause) bool {
-	return a.Same(b) && a.Until.Sub(b.Until.Time).Abs() < watchdog.MaxSkew
+func samePause(a, b model.Pause) bool {
+	return a.Same(b) && a.Until.Sub(b.Until.Time).Abs() < model.MaxSkew
 }

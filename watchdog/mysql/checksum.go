@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // A node is asked for chunks as of one position: it opens a snapshot that it
@@ -30,7 +30,7 @@ var errNoTable = errors.New("no such table")
 // with about how many bytes each holds, and those that cannot. Needs SELECT and
 // REFERENCES on *.*.
 // Views, sequences and schema mysql, with its accounts, are in neither list: their rows are never compared.
-func (s *Server) ComparableTables(ctx context.Context) (tables []watchdog.TableSize, out []watchdog.LeftOut, err error) {
+func (s *Server) ComparableTables(ctx context.Context) (tables []model.TableSize, out []model.LeftOut, err error) {
 	rows, err := in(ctx, s, func(ss *session) (answer, error) {
 		if err := ss.mayCompare(ctx); err != nil {
 			return nil, err
@@ -44,12 +44,12 @@ func (s *Server) ComparableTables(ctx context.Context) (tables []watchdog.TableS
 		return nil, nil, err
 	}
 	for _, r := range rows {
-		t := watchdog.TableSize{TableName: watchdog.TableName{Schema: r.text("db"), Table: r.text("name")}, Bytes: int64(r.int("bytes"))}
+		t := model.TableSize{TableName: model.TableName{Schema: r.text("db"), Table: r.text("name")}, Bytes: int64(r.int("bytes"))}
 		switch kind, engine := r.text("type"), r.text("engine"); {
 		case kind != "BASE TABLE":
-			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
+			out = append(out, model.LeftOut{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
 		case engine != "InnoDB":
-			out = append(out, watchdog.LeftOut{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
+			out = append(out, model.LeftOut{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
 		default:
 			tables = append(tables, t)
 		}
@@ -81,7 +81,7 @@ func (ss *session) mayCompare(ctx context.Context) error {
 // commits a second, 9.7.4): a difference counts only when it is found again
 // and again. Where the very first chunk takes too long the error is
 // watchdog.ErrTooSlow.
-func (s *Server) Checksums(ctx context.Context, order watchdog.ChecksumOrder) (out watchdog.Checksums, err error) {
+func (s *Server) Checksums(ctx context.Context, order model.ChecksumOrder) (out model.Checksums, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return out, err
@@ -92,7 +92,7 @@ func (s *Server) Checksums(ctx context.Context, order watchdog.ChecksumOrder) (o
 	}
 	if order.Primary {
 		if err := ss.mustBeReplica(ctx); !errors.Is(err, errPromoted) {
-			return out, errors.Join(watchdog.ErrNotPrimary, err)
+			return out, errors.Join(model.ErrNotPrimary, err)
 		}
 	}
 	if order.Later {
@@ -113,7 +113,7 @@ func (s *Server) Checksums(ctx context.Context, order watchdog.ChecksumOrder) (o
 	}
 	until := began.Add(span)
 	hash := order.Hash
-	if hash != watchdog.HashCRC && hash != watchdog.HashBefore { // it is of a later release, which knows the first one
+	if hash != model.HashCRC && hash != model.HashBefore { // it is of a later release, which knows the first one
 		hash = ""
 	}
 	var l *layout
@@ -144,10 +144,10 @@ func missing(err error) bool { return errors.Is(err, errNoTable) || errno(err) =
 
 // walk goes on along one table until its end or until, and says whether it is
 // through.
-func (ss *session) walk(ctx context.Context, l *layout, w watchdog.Walk, order watchdog.ChecksumOrder, until time.Time, out *watchdog.Checksums) (through bool, err error) {
+func (ss *session) walk(ctx context.Context, l *layout, w model.Walk, order model.ChecksumOrder, until time.Time, out *model.Checksums) (through bool, err error) {
 	if order.Data {
 		if err := l.writable(); err != nil {
-			return false, fmt.Errorf("%w: %w", watchdog.ErrNoRows, err)
+			return false, fmt.Errorf("%w: %w", model.ErrNoRows, err)
 		}
 	}
 	if order.Rows > 0 {
@@ -155,11 +155,11 @@ func (ss *session) walk(ctx context.Context, l *layout, w watchdog.Walk, order w
 	}
 	if len(l.key) == 0 {
 		if w.After != nil || w.Upto != nil {
-			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, watchdog.ErrOtherKey)
+			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, model.ErrOtherKey)
 		}
 		large, err := ss.largerThan(ctx, l, wholeBytes)
 		if err == nil && large {
-			out.LeftOut = append(out.LeftOut, watchdog.LeftOut{Table: w.String(), Reason: noKey})
+			out.LeftOut = append(out.LeftOut, model.LeftOut{Table: w.String(), Reason: noKey})
 		}
 		if err != nil || large {
 			return err == nil, err
@@ -176,7 +176,7 @@ func (ss *session) walk(ctx context.Context, l *layout, w watchdog.Walk, order w
 		if time.Now().After(until) {
 			return false, nil
 		}
-		var upto watchdog.Key
+		var upto model.Key
 		if !w.Single {
 			if upto, err = ss.nth(ctx, l, after, w.Upto); err != nil {
 				return false, err
@@ -212,7 +212,7 @@ func (ss *session) largerThan(ctx context.Context, l *layout, bytes int64) (bool
 
 // nth is the key of the last row of the chunk after a key, nil where there are
 // not so many rows until the last one.
-func (ss *session) nth(ctx context.Context, l *layout, after, last watchdog.Key) (watchdog.Key, error) {
+func (ss *session) nth(ctx context.Context, l *layout, after, last model.Key) (model.Key, error) {
 	from, err := l.where(after, last)
 	if err != nil {
 		return nil, err
@@ -227,8 +227,8 @@ func (ss *session) nth(ctx context.Context, l *layout, after, last watchdog.Key)
 
 // sum reads one chunk. A sum of hashes is one of rows in any order, and two
 // changes of the same kind do not cancel each other as they would in an XOR.
-func (ss *session) sum(ctx context.Context, limit time.Duration, l *layout, after, upto watchdog.Key) (watchdog.Chunk, error) {
-	c := watchdog.Chunk{TableName: l.TableName, After: after, Upto: upto, Shape: l.shape, Hash: l.hash}
+func (ss *session) sum(ctx context.Context, limit time.Duration, l *layout, after, upto model.Key) (model.Chunk, error) {
+	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, Shape: l.shape, Hash: l.hash}
 	from, err := l.where(after, upto)
 	if err != nil {
 		return c, err
@@ -244,7 +244,7 @@ func (ss *session) sum(ctx context.Context, limit time.Duration, l *layout, afte
 // somewhere is a key, or the first part of one, to begin a random chunk after:
 // of numbers any between the first and the last; of other keys that of one of
 // the first rows or of the last ones. Nil: the beginning.
-func (ss *session) somewhere(ctx context.Context, l *layout) (watchdog.Key, error) {
+func (ss *session) somewhere(ctx context.Context, l *layout) (model.Key, error) {
 	if len(l.key) == 0 {
 		return nil, nil
 	}
@@ -265,7 +265,7 @@ func (ss *session) somewhere(ctx context.Context, l *layout) (watchdog.Key, erro
 	// From below the first on, or its row could never be the first of a chunk.
 	span := new(big.Int).Sub(high, low)
 	at := new(big.Int).Mul(span, big.NewInt(rand.Int64N(1<<53))) //nolint:gosec // a sample, no secret
-	return watchdog.Key{at.Rsh(at, 53).Add(at, low).Sub(at, big.NewInt(1)).String()}, nil
+	return model.Key{at.Rsh(at, 53).Add(at, low).Sub(at, big.NewInt(1)).String()}, nil
 }
 
 // integerPart is a decimal without its fraction.
@@ -275,7 +275,7 @@ func integerPart(text string) string {
 }
 
 // end begins at the first rows or, as often, at the last.
-func (ss *session) end(ctx context.Context, l *layout) (watchdog.Key, error) {
+func (ss *session) end(ctx context.Context, l *layout) (model.Key, error) {
 	if rand.IntN(2) == 0 { //nolint:gosec // a sample, no secret
 		return nil, nil
 	}

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Sums reads the same chunks in a copy, or in a replica.
-func (s *Server) Sums(ctx context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+func (s *Server) Sums(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
@@ -20,7 +20,7 @@ func (s *Server) Sums(ctx context.Context, chunks []watchdog.Chunk) ([]watchdog.
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return nil, err
 	}
-	var out []watchdog.Chunk
+	var out []model.Chunk
 	var l *layout
 	for _, c := range chunks {
 		if l == nil || l.TableName != c.TableName || l.hash != c.Hash {
@@ -28,7 +28,7 @@ func (s *Server) Sums(ctx context.Context, chunks []watchdog.Chunk) ([]watchdog.
 				return nil, err
 			}
 		}
-		own := watchdog.Chunk{TableName: c.TableName, After: c.After, Upto: c.Upto, Rows: -1}
+		own := model.Chunk{TableName: c.TableName, After: c.After, Upto: c.Upto, Rows: -1}
 		switch {
 		case l == nil: // no such table
 		case l.shape != c.Shape:
@@ -48,14 +48,14 @@ const manyRows = 100_000
 
 // ownSum is the sum of the same range here. At the ends of a table a replica may have whatever
 // was ever deleted at the primary alone: an archive.
-func (ss *session) ownSum(ctx context.Context, l *layout, c watchdog.Chunk) (watchdog.Chunk, error) {
+func (ss *session) ownSum(ctx context.Context, l *layout, c model.Chunk) (model.Chunk, error) {
 	if len(l.key) > 0 && (c.After == nil || c.Upto == nil) {
 		n, err := ss.countTo(ctx, l, c, int(c.Rows)+manyRows)
 		if err != nil {
 			return c, err
 		}
 		if n == int(c.Rows)+manyRows {
-			c.Rows, c.Sum = watchdog.ManyRows, ""
+			c.Rows, c.Sum = model.ManyRows, ""
 			return c, nil
 		}
 	}
@@ -63,7 +63,7 @@ func (ss *session) ownSum(ctx context.Context, l *layout, c watchdog.Chunk) (wat
 }
 
 // countTo counts the rows of a range, up to most.
-func (ss *session) countTo(ctx context.Context, l *layout, c watchdog.Chunk, most int) (int, error) {
+func (ss *session) countTo(ctx context.Context, l *layout, c model.Chunk, most int) (int, error) {
 	from, err := l.where(c.After, c.Upto)
 	if err != nil {
 		return 0, err

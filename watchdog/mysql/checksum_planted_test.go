@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // difference is one that is planted in a table, and how it is taken back.
@@ -59,7 +59,7 @@ func planted(t *testing.T, p *pair, source, private *Server) {
 			now[c.table] = c
 		}
 		left = later
-		found := map[string][]watchdog.Chunk{}
+		found := map[string][]model.Chunk{}
 		for _, d := range differing(t, private, batch) {
 			found[d.Table] = append(found[d.Table], d)
 		}
@@ -107,15 +107,15 @@ func randomChunks(t *testing.T, source, private *Server) {
 // refusedKeys: what comes from another node is no part of a statement.
 func refusedKeys(t *testing.T, s *Server) {
 	for table, key := range map[string]string{"ints": "1 OR 1=1", "texts": "0x6b' OR 1", "times": "2020-01-01' OR '1", "bytes": "0x0"} {
-		w := watchdog.Walk{TableName: watchdog.TableName{Schema: "cmp", Table: table}, After: watchdog.Key{key}}
-		if _, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{w}}); err == nil || !strings.Contains(err.Error(), "is not a valid value for column") {
+		w := model.Walk{TableName: model.TableName{Schema: "cmp", Table: table}, After: model.Key{key}}
+		if _, err := s.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{w}}); err == nil || !strings.Contains(err.Error(), "is not a valid value for column") {
 			t.Errorf("%s after %q: %v", table, key, err)
 		}
 	}
 	for _, schema := range []string{"mysql", "MYSQL", "cmp` AS x -- "} {
-		own := watchdog.Walk{TableName: watchdog.TableName{Schema: schema, Table: "user"}}
+		own := model.Walk{TableName: model.TableName{Schema: schema, Table: "user"}}
 		// MariaDB refuses the last name by itself (ER_WRONG_DB_NAME).
-		if batch, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{own}}); err != nil && errno(err) != 1102 || len(batch.Chunks) > 0 {
+		if batch, err := s.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{own}}); err != nil && errno(err) != 1102 || len(batch.Chunks) > 0 {
 			t.Errorf("%s: %+v, %v", schema, batch.Chunks, err)
 		}
 	}
@@ -127,7 +127,7 @@ func exchanged(t *testing.T, p *pair, s *Server) {
 	t.Helper()
 	p.source.must(t, "CREATE TABLE cmp.swap (id INT PRIMARY KEY, s CHAR(4) CHARACTER SET latin1 NOT NULL)", "INSERT INTO cmp.swap VALUES (106, 'open'), (11798, 'done')")
 	sum := func() string {
-		batch, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Hash: watchdog.HashCRC, Walks: []watchdog.Walk{{TableName: watchdog.TableName{Schema: "cmp", Table: "swap"}}}})
+		batch, err := s.Checksums(t.Context(), model.ChecksumOrder{Hash: model.HashCRC, Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "swap"}}}})
 		if err != nil || len(batch.Chunks) != 1 || batch.Chunks[0].Rows != 2 {
 			t.Fatalf("%+v, %v", batch, err)
 		}

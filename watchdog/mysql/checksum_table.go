@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // layout is what of a table its checksum is made from.
 type layout struct {
-	watchdog.TableName
+	model.TableName
 	hash    string   // the function's name, and what goes with it
 	hashed  string   // an expression: the hash of a row
 	length  int      // of a row, about
@@ -38,7 +38,7 @@ const noKey = "larger than 64 MiB, with no primary key usable for chunking"
 
 // layoutAfter is layoutOf for ranges of tables, one after the other: of the same table it
 // is not read again, which takes MariaDB longer than a small range.
-func (ss *session) layoutAfter(ctx context.Context, last *layout, t watchdog.TableName, hash string) (*layout, error) {
+func (ss *session) layoutAfter(ctx context.Context, last *layout, t model.TableName, hash string) (*layout, error) {
 	if last != nil && last.TableName == t && last.hash == hash {
 		return last, nil
 	}
@@ -52,7 +52,7 @@ func (ss *session) showKeys(ctx context.Context, hash string) error {
 		return nil
 	}
 	value := "ON"
-	if hash != watchdog.HashCRC {
+	if hash != model.HashCRC {
 		value = "@@GLOBAL.show_gipk_in_create_table_and_information_schema"
 	}
 	return ss.exec(ctx, closeLimit, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
@@ -61,7 +61,7 @@ func (ss *session) showKeys(ctx context.Context, hash string) error {
 // layoutOf reads a table's columns, as who asks by a hash knows them. It names the table in each part of the join: without,
 // MariaDB opens all that there are. A table that is not there is an error of
 // the server's number 1146, as a statement would get.
-func (ss *session) layoutOf(ctx context.Context, t watchdog.TableName, hash string) (*layout, error) {
+func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string) (*layout, error) {
 	if err := ss.showKeys(ctx, hash); err != nil {
 		return nil, err
 	}
@@ -117,9 +117,9 @@ func (ss *session) layoutOf(ctx context.Context, t watchdog.TableName, hash stri
 // bound is the condition that a row lies beyond a key: behind it with ">",
 // before it with "<", itself included with "<=". The first comparison alone
 // says it again for the optimizer, which finds no range in the rest.
-func (l *layout) bound(sign string, key watchdog.Key) (string, error) {
+func (l *layout) bound(sign string, key model.Key) (string, error) {
 	if len(key) == 0 || len(key) > len(l.key) {
-		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w", l.TableName, len(l.key), len(key), watchdog.ErrOtherKey)
+		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w", l.TableName, len(l.key), len(key), model.ErrOtherKey)
 	}
 	strict := sign[:1]
 	var any []string
@@ -127,7 +127,7 @@ func (l *layout) bound(sign string, key watchdog.Key) (string, error) {
 	for i, value := range key {
 		v, err := l.key[i].literal(value)
 		if err != nil {
-			return "", fmt.Errorf("%s: %w: %w", l.TableName, watchdog.ErrOtherKey, err)
+			return "", fmt.Errorf("%s: %w: %w", l.TableName, model.ErrOtherKey, err)
 		}
 		k := l.key[i]
 		if i == 0 {
@@ -147,11 +147,11 @@ func (l *layout) bound(sign string, key watchdog.Key) (string, error) {
 }
 
 // where is the condition of a range of keys, and the index that it goes by.
-func (l *layout) where(after, upto watchdog.Key) (string, error) {
+func (l *layout) where(after, upto model.Key) (string, error) {
 	var all []string
 	for _, b := range []struct {
 		sign string
-		key  watchdog.Key
+		key  model.Key
 	}{{">", after}, {"<=", upto}} {
 		if b.key == nil {
 			continue
@@ -196,8 +196,8 @@ func (l *layout) keys() string {
 }
 
 // keyOf reads what keys selected.
-func (l *layout) keyOf(r *row) (watchdog.Key, error) {
-	key := make(watchdog.Key, 0, len(l.key))
+func (l *layout) keyOf(r *row) (model.Key, error) {
+	key := make(model.Key, 0, len(l.key))
 	for i, k := range l.key {
 		key = append(key, r.text(fmt.Sprintf("k%d", i)))
 		if _, err := k.literal(key[i]); err != nil {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -57,10 +57,10 @@ func fillCompared(t *testing.T, p *pair) {
 }
 
 // everywhere are walks through all of them.
-func everywhere() []watchdog.Walk {
-	var out []watchdog.Walk
+func everywhere() []model.Walk {
+	var out []model.Walk
 	for name := range compared {
-		out = append(out, watchdog.Walk{TableName: watchdog.TableName{Schema: "cmp", Table: name}})
+		out = append(out, model.Walk{TableName: model.TableName{Schema: "cmp", Table: name}})
 	}
 	return out
 }
@@ -83,13 +83,13 @@ func checksums(t *testing.T, p *pair) {
 			t.Fatalf("round %d: nothing was written since %s", i, before)
 		}
 		before = batch.Position
-		differ := writes.pausedFor(func() []watchdog.Chunk { return differing(t, private, batch) })
+		differ := writes.pausedFor(func() []model.Chunk { return differing(t, private, batch) })
 		for range 4 {
 			if len(differ) > 0 {
 				again++
 				writes.goOn(t)
 				batch := ask(t, source, exactly(differ), 0)
-				differ = writes.pausedFor(func() []watchdog.Chunk { return differing(t, private, batch) })
+				differ = writes.pausedFor(func() []model.Chunk { return differing(t, private, batch) })
 			}
 		}
 		if len(differ) > 0 {
@@ -98,8 +98,8 @@ func checksums(t *testing.T, p *pair) {
 	}
 	writes.stop()
 	t.Logf("%d rounds under %d transactions; %d times something was asked again", rounds, writes.done.Load(), again)
-	for _, hash := range []string{"", watchdog.HashBefore} {
-		older, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: everywhere(), Hash: hash})
+	for _, hash := range []string{"", model.HashBefore} {
+		older, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: everywhere(), Hash: hash})
 		if differ := differing(t, private, older); err != nil || len(differ) > 0 || older.Chunks[0].Hash != hash {
 			t.Errorf("as a node of an older release asks, by %q: %+v, %v", hash, differ, err)
 		}
@@ -164,7 +164,7 @@ func comparePair(t *testing.T, p *pair) (source, private *Server) {
 	if err := p.source.own.FollowTo(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotPrivate) {
 		t.Errorf("a server on the network was to follow: %v", err)
 	}
-	if _, err := p.source.own.Checksums(t.Context(), watchdog.ChecksumOrder{}); !errors.Is(err, ErrDenied) {
+	if _, err := p.source.own.Checksums(t.Context(), model.ChecksumOrder{}); !errors.Is(err, ErrDenied) {
 		t.Errorf("an account without SELECT compares: %v", err)
 	}
 	if err := private.PrepareToFollow(t.Context(), config); err != nil {
@@ -239,7 +239,7 @@ type writers struct {
 }
 
 // pausedFor does something while no client writes: a copy has only to catch up.
-func (w *writers) pausedFor(do func() []watchdog.Chunk) []watchdog.Chunk {
+func (w *writers) pausedFor(do func() []model.Chunk) []model.Chunk {
 	w.pause.Lock()
 	defer w.pause.Unlock()
 	w.seen = w.done.Load()
@@ -301,9 +301,9 @@ func (w *writers) change(ctx context.Context, on *sql.DB, changes []string) erro
 	return nil
 }
 
-func ask(t *testing.T, s *Server, walks []watchdog.Walk, rows int) watchdog.Checksums {
+func ask(t *testing.T, s *Server, walks []model.Walk, rows int) model.Checksums {
 	t.Helper()
-	batch, err := s.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: walks, Rows: rows, Hash: watchdog.HashCRC})
+	batch, err := s.Checksums(t.Context(), model.ChecksumOrder{Walks: walks, Rows: rows, Hash: model.HashCRC})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -311,10 +311,10 @@ func ask(t *testing.T, s *Server, walks []watchdog.Walk, rows int) watchdog.Chec
 }
 
 // ranOutOfTime says that a snapshot has reached its time limit, as on a busy machine.
-func ranOutOfTime(batch watchdog.Checksums) bool { return batch.Seconds >= walkFor.Seconds() }
+func ranOutOfTime(batch model.Checksums) bool { return batch.Seconds >= walkFor.Seconds() }
 
 // askAll continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
-func askAll(t *testing.T, s *Server, walks []watchdog.Walk, rows int) (all watchdog.Checksums) {
+func askAll(t *testing.T, s *Server, walks []model.Walk, rows int) (all model.Checksums) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for left := slices.Clone(walks); len(left) > 0; {
@@ -341,7 +341,7 @@ func askAll(t *testing.T, s *Server, walks []watchdog.Walk, rows int) (all watch
 
 // differing has the copy follow to the batch's position, and are its chunks
 // that are not the same there.
-func differing(t *testing.T, private *Server, batch watchdog.Checksums) []watchdog.Chunk {
+func differing(t *testing.T, private *Server, batch model.Checksums) []model.Chunk {
 	t.Helper()
 	if err := private.FollowTo(t.Context(), "", batch.Position, 30*time.Second); err != nil {
 		t.Fatal(err)
@@ -350,7 +350,7 @@ func differing(t *testing.T, private *Server, batch watchdog.Checksums) []watchd
 	if err != nil || len(own) != len(batch.Chunks) {
 		t.Fatal(len(own), err)
 	}
-	var out []watchdog.Chunk
+	var out []model.Chunk
 	for i, c := range batch.Chunks {
 		if !c.Same(own[i]) {
 			out = append(out, c)
@@ -359,10 +359,10 @@ func differing(t *testing.T, private *Server, batch watchdog.Checksums) []watchd
 	return out
 }
 
-func exactly(chunks []watchdog.Chunk) []watchdog.Walk {
-	var out []watchdog.Walk
+func exactly(chunks []model.Chunk) []model.Walk {
+	var out []model.Walk
 	for _, c := range chunks {
-		out = append(out, watchdog.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true})
+		out = append(out, model.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true})
 	}
 	return out
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // valueKind is how the values of a column are written: as text that says all of them,
@@ -73,7 +73,7 @@ func columnOf(name, kind, whole, charset string) column {
 
 // ordered says that keys can be walked along by it. The release before knows fewer kinds.
 func (c column) ordered(hash string) bool {
-	return c.kind >= wholeNumber && (c.kind <= textValue || hash == watchdog.HashCRC && c.kind <= wordValue)
+	return c.kind >= wholeNumber && (c.kind <= textValue || hash == model.HashCRC && c.kind <= wordValue)
 }
 
 // manyMembers is where a list of them takes longer than to read on.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Contents is what of a server's data and set-up matters to a copy of it.
@@ -43,9 +43,9 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 
 // InMemory lists the user tables of engine MEMORY, which are empty after a restart;
 // never nil. Needs REFERENCES on *.*, as Contents does.
-func (s *Server) InMemory(ctx context.Context) ([]watchdog.TableName, error) {
+func (s *Server) InMemory(ctx context.Context) ([]model.TableName, error) {
 	const what = "list tables of engine MEMORY"
-	return in(ctx, s, func(ss *session) ([]watchdog.TableName, error) {
+	return in(ctx, s, func(ss *session) ([]model.TableName, error) {
 		if err := ss.mustHold(ctx, "REFERENCES"); err != nil {
 			return nil, fmt.Errorf("%s: %w", what, err)
 		}
@@ -54,9 +54,9 @@ func (s *Server) InMemory(ctx context.Context) ([]watchdog.TableName, error) {
 		if err != nil {
 			return nil, err
 		}
-		out := make([]watchdog.TableName, 0, len(rows))
+		out := make([]model.TableName, 0, len(rows))
 		for _, r := range rows {
-			out = append(out, watchdog.TableName{Schema: r.text("db"), Table: r.text("name")})
+			out = append(out, model.TableName{Schema: r.text("db"), Table: r.text("name")})
 		}
 		return out, rows.err()
 	})

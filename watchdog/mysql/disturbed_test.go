@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -21,11 +21,11 @@ func TestMariaDBRepairDisturbed(t *testing.T) { repairDisturbed(t, mariaPair(t))
 // is restarted while the replica is on its way to a position.
 func repairDisturbed(t *testing.T, p *pair) {
 	source, replica := repairer(t, p)
-	table := watchdog.TableName{Schema: "cmp", Table: "d"}
+	table := model.TableName{Schema: "cmp", Table: "d"}
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.d (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.d VALUES (1, 1), (2, 1), (3, 1)")
 	p.healthy(t)
 	p.behind(t, "UPDATE cmp.d SET v = 0")
-	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: table}}, Data: true})
+	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{{TableName: table}}, Data: true})
 	if err != nil {
 		t.Fatal(err)
 	}

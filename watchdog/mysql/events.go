@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -109,7 +109,7 @@ func (ss *session) events(ctx context.Context, enabled bool) (answer, error) {
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
-func (ss *session) eventDuties(ctx context.Context, d *watchdog.Duties) error {
+func (ss *session) eventDuties(ctx context.Context, d *model.Duties) error {
 	if ss.version.flavor == flavorMySQL { // whose list would be empty
 		if err := ss.mustHold(ctx, "EVENT"); err != nil {
 			return fmt.Errorf("list events: %w", err)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Fill adds the last row of each range as the primary has it, where this replica lacks it,
 // in one transaction that is in no binary log. A range that does not end with a row there
 // is an error: then the primary has it no more.
-func (s *Server) Fill(ctx context.Context, want []watchdog.Chunk, record func(rows Mended, text string) error) (Mended, error) {
+func (s *Server) Fill(ctx context.Context, want []model.Chunk, record func(rows Mended, text string) error) (Mended, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return Mended{}, err
@@ -28,7 +28,7 @@ func (s *Server) Fill(ctx context.Context, want []watchdog.Chunk, record func(ro
 }
 
 // last takes in the rows that are to be added.
-func (m *mending) last(ctx context.Context, want []watchdog.Chunk) error {
+func (m *mending) last(ctx context.Context, want []model.Chunk) error {
 	for _, c := range want {
 		l, err := m.ss.layoutOf(ctx, c.TableName, c.Hash)
 		if err != nil {
@@ -50,7 +50,7 @@ func (m *mending) last(ctx context.Context, want []watchdog.Chunk) error {
 }
 
 // keyFrom is a row's key, nil where that is not whole.
-func (l *layout) keyFrom(row watchdog.Row) (key watchdog.Key) {
+func (l *layout) keyFrom(row model.Row) (key model.Key) {
 	for _, k := range l.key {
 		i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == k.name })
 		if i < 0 || i >= len(row) || row[i] == nil {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -33,7 +33,7 @@ func partOfRow(t *testing.T, p *pair) {
 		if err != nil || len(done.Wanted) != 1 || done.Added > 0 || done.Removed > 0 {
 			t.Fatalf("%+v, %v", done, err)
 		}
-		batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: done.Wanted, Data: true})
+		batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: done.Wanted, Data: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestMariaDBFillByWord(t *testing.T) {
 	if err != nil || len(done.Wanted) != 1 {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: done.Wanted, Data: true, Hash: watchdog.HashCRC})
+	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: done.Wanted, Data: true, Hash: model.HashCRC})
 	if err == nil {
 		_, err = replica.Fill(t.Context(), batch.Chunks, func(Mended, string) error { return nil })
 	}

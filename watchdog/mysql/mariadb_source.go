@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // sourceConfig reads what the server tells of its one connection. What it does
@@ -33,7 +33,7 @@ func mariadbConnection(r *row) (SourceConfig, error) {
 		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"),
 		AutoPosition: r.text("Using_Gtid") != "No", ConnectRetry: r.int("Connect_Retry"),
 		Heartbeat: r.decimal("Replica_heartbeat_period"), Delay: r.int("SQL_Delay"),
-		SourceTLS: watchdog.SourceTLS{
+		SourceTLS: model.SourceTLS{
 			TLS: r.yes("Source_SSL_Allowed"), TLSVerify: r.yes("Source_SSL_Verify_Server_Cert"), TLSCA: r.text("Source_SSL_CA_File"),
 			TLSCAPath: r.text("Source_SSL_CA_Path"), TLSCert: r.text("Source_SSL_Cert"), TLSKey: r.text("Source_SSL_Key"),
 			TLSCipher: r.text("Source_SSL_Cipher"), TLSCRL: r.text("Source_SSL_Crl"), TLSCRLPath: r.text("Source_SSL_Crlpath"),

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // MayRepair says in words why this account cannot repair rows here, or not those at which
@@ -45,8 +45,8 @@ func (ss *session) mayNotWrite(ctx context.Context) (string, error) {
 }
 
 // hinders says in words why the rows of a table cannot be repaired; empty: they can.
-func (ss *session) hinders(ctx context.Context, t watchdog.TableName) (string, error) {
-	l, err := ss.layoutOf(ctx, t, watchdog.HashCRC)
+func (ss *session) hinders(ctx context.Context, t model.TableName) (string, error) {
+	l, err := ss.layoutOf(ctx, t, model.HashCRC)
 	if errors.Is(err, errNoTable) {
 		kind, err := ss.scalar(ctx, "read the type of a table",
 			"SELECT COALESCE(MAX(REPLACE(LOWER(TABLE_TYPE), ' ', '-')), 'missing') AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)

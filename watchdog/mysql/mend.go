@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // ErrNotEqual means that rows were written as they should be, and are not the same
@@ -36,7 +36,7 @@ var ErrInTheWay = errors.New("an extra row on the replica conflicts on a unique 
 // there, in one transaction that is in no binary log. It first hands record what it will
 // remove and add, as statements. read_only stays on. Where rows of other ranges are in the
 // way nothing is added yet, and these ranges are to be asked for once more.
-func (s *Server) Mend(ctx context.Context, position string, want []watchdog.Chunk, surplus Surplus, record func(rows Mended, text string) error) (Mended, error) {
+func (s *Server) Mend(ctx context.Context, position string, want []model.Chunk, surplus Surplus, record func(rows Mended, text string) error) (Mended, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return Mended{}, err
@@ -58,7 +58,7 @@ func (s *Server) Mend(ctx context.Context, position string, want []watchdog.Chun
 
 // Hold says how the rows of each range differ from the primary's, with both as statements.
 // Nothing is changed.
-func (s *Server) Hold(ctx context.Context, want []watchdog.Chunk) (rows []watchdog.RowsDiffer, text string, err error) {
+func (s *Server) Hold(ctx context.Context, want []model.Chunk) (rows []model.RowsDiffer, text string, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return rows, "", err
@@ -68,10 +68,10 @@ func (s *Server) Hold(ctx context.Context, want []watchdog.Chunk) (rows []watchd
 	if err := m.compare(ctx); err != nil {
 		return rows, "", named("compare rows", err)
 	}
-	rows = make([]watchdog.RowsDiffer, len(m.changes))
+	rows = make([]model.RowsDiffer, len(m.changes))
 	for i := range m.changes {
 		ch := &m.changes[i]
-		rows[i] = watchdog.RowsDiffer{Missing: len(ch.new) - len(ch.gone), Other: len(ch.gone), Surplus: len(ch.only) + ch.more, Unread: ch.more, Rows: ch.new}
+		rows[i] = model.RowsDiffer{Missing: len(ch.new) - len(ch.gone), Other: len(ch.gone), Surplus: len(ch.only) + ch.more, Unread: ch.more, Rows: ch.new}
 		for _, row := range ch.new {
 			rows[i].Keys = append(rows[i].Keys, ch.keyFrom(row))
 		}
@@ -85,7 +85,7 @@ type mending struct {
 	Mended
 	ss       *session
 	position string
-	want     []watchdog.Chunk
+	want     []model.Chunk
 	surplus  Surplus
 	looks    bool // and changes nothing
 	inTheWay error
@@ -95,10 +95,10 @@ type mending struct {
 // change is what one range lacks, and has too much.
 type change struct {
 	*layout
-	chunk     watchdog.Chunk
-	gone, new []watchdog.Row
-	only      []watchdog.Row // that stay here, and the primary does not have
-	more      int            // of these, which were not read
+	chunk     model.Chunk
+	gone, new []model.Row
+	only      []model.Row // that stay here, and the primary does not have
+	more      int         // of these, which were not read
 }
 
 func (m *mending) compare(ctx context.Context) error {
@@ -139,7 +139,7 @@ const (
 )
 
 // own are the replica's rows of a range, and how many more it has.
-func (m *mending) own(ctx context.Context, l *layout, c watchdog.Chunk) (rows []watchdog.Row, more int, err error) {
+func (m *mending) own(ctx context.Context, l *layout, c model.Chunk) (rows []model.Row, more int, err error) {
 	n := 0
 	if m.surplus == KeepSurplus && len(l.key) > 0 && len(c.Data) <= manyKeys {
 		if n, err = m.ss.countTo(ctx, l, c, len(c.Data)+manyRows); err != nil {
@@ -191,7 +191,7 @@ func (ch *change) keepSurplus() {
 }
 
 // without are the rows of a that b lacks.
-func without(a, b []watchdog.Row) (out []watchdog.Row) {
+func without(a, b []model.Row) (out []model.Row) {
 	there := map[string]bool{}
 	for _, r := range b {
 		there[r.String()] = true

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // MendedHead begins a file of what Mend hands to record. Its settings are those with which the rows
@@ -43,7 +43,7 @@ func (m *mending) text() (string, error) {
 			}
 			b.WriteString(text)
 		}
-		for i, rows := range [][]watchdog.Row{ch.gone, ch.new} {
+		for i, rows := range [][]model.Row{ch.gone, ch.new} {
 			for _, row := range rows {
 				values, err := ch.values(row)
 				if err != nil {
@@ -64,7 +64,7 @@ func (m *mending) text() (string, error) {
 
 // gives is a statement that gives the primary a row, and takes none away there for what is
 // unique in it. Logged as a statement, it changes nothing where the row is already.
-func (l *layout) gives(row watchdog.Row) (string, error) {
+func (l *layout) gives(row model.Row) (string, error) {
 	values, err := l.values(row)
 	key := quote.Identifier(l.key[0].name)
 	return quote.Statement("INSERT INTO " + l.name() + " (" + l.names() + ") VALUES " + values + " ON DUPLICATE KEY UPDATE " + key + " = " + key), err
@@ -81,7 +81,7 @@ func (l *layout) names() string {
 }
 
 // faithful refuses rows that a statement cannot have as they are.
-func (l *layout) faithful(rows []watchdog.Row) error {
+func (l *layout) faithful(rows []model.Row) error {
 	for _, row := range rows {
 		for i, v := range row {
 			if v != nil && i < len(l.columns) && l.columns[i].kind == jsonValue && strings.HasPrefix(*v, beyondText) {
@@ -93,7 +93,7 @@ func (l *layout) faithful(rows []watchdog.Row) error {
 }
 
 // values is a row in a statement.
-func (l *layout) values(row watchdog.Row) (string, error) {
+func (l *layout) values(row model.Row) (string, error) {
 	if len(row) != len(l.columns) {
 		return "", fmt.Errorf("a row of %s has %d columns, not %d", l.TableName, len(row), len(l.columns))
 	}
@@ -112,10 +112,10 @@ func (l *layout) values(row watchdog.Row) (string, error) {
 }
 
 // is is the condition for exactly that row, by its key.
-func (l *layout) is(row watchdog.Row) (string, error) { return l.at(l.keyFrom(row)) }
+func (l *layout) is(row model.Row) (string, error) { return l.at(l.keyFrom(row)) }
 
 // at is the condition for the row of a key.
-func (l *layout) at(key watchdog.Key) (string, error) {
+func (l *layout) at(key model.Key) (string, error) {
 	if len(key) != len(l.key) {
 		return "", fmt.Errorf("a row of %s has an incomplete key", l.TableName)
 	}

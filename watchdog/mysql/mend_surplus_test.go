@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -23,12 +23,12 @@ func TestMendKeepsSurplus(t *testing.T) {
 		p.source.must(t, "SET gtid_next = '"+id+":1'", "BEGIN", "COMMIT", "SET gtid_next = 'AUTOMATIC'")
 	}()
 	p.behind(t, "DELETE FROM cmp.u WHERE id IN (1, 4)", "UPDATE cmp.u SET u = 0 WHERE id = 2", "INSERT INTO cmp.u VALUES (9, 10)")
-	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: watchdog.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
+	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ranges, text, err := replica.Hold(t.Context(), batch.Chunks)
-	var held watchdog.RowsDiffer
+	var held model.RowsDiffer
 	for _, r := range ranges {
 		held.Missing, held.Other, held.Surplus, held.Keys = held.Missing+r.Missing, held.Other+r.Other, held.Surplus+r.Surplus, append(held.Keys, r.Keys...)
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -75,8 +75,8 @@ func mendsHardValues(t *testing.T, p *pair, flavor string) {
 			continue
 		}
 		p.behind(t, "DELETE FROM "+name)
-		walk := watchdog.Walk{TableName: watchdog.TableName{Schema: "cmp", Table: strings.TrimPrefix(name, "cmp.")}}
-		batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{walk}, Data: true})
+		walk := model.Walk{TableName: model.TableName{Schema: "cmp", Table: strings.TrimPrefix(name, "cmp.")}}
+		batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{walk}, Data: true})
 		if err != nil {
 			t.Errorf("%s: %v", hard[i].definition, err)
 			continue
@@ -101,7 +101,7 @@ func TestMendRefusesJSON(t *testing.T) {
 	for i, v := range untextual {
 		p.source.must(t, "DELETE FROM cmp.doc", fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
 		p.healthy(t)
-		order := watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: watchdog.TableName{Schema: "cmp", Table: "doc"}}}, Data: true}
+		order := model.ChecksumOrder{Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "doc"}}}, Data: true}
 		batch, err := source.Checksums(t.Context(), order)
 		if err != nil {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func TestMendInTurns(t *testing.T) {
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20)")
 	p.healthy(t)
 	p.behind(t, "UPDATE cmp.u SET u = 0 WHERE id = 1", "UPDATE cmp.u SET u = 10 WHERE id = 2", "UPDATE cmp.u SET u = 20 WHERE id = 1")
-	batch, err := source.Checksums(t.Context(), watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: watchdog.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
+	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
 	if err != nil || len(batch.Chunks) < 2 {
 		t.Fatal(batch, err)
 	}

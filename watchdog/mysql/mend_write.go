@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // writeBytes is about how long one statement that writes rows gets.
@@ -177,7 +177,7 @@ func (m *mending) equal(ctx context.Context, ch change) error {
 }
 
 // each writes rows, as many with one statement as fit.
-func (m *mending) each(ctx context.Context, what, begin, between string, rows []watchdog.Row, of func(watchdog.Row) (string, error)) error {
+func (m *mending) each(ctx context.Context, what, begin, between string, rows []model.Row, of func(model.Row) (string, error)) error {
 	text := ""
 	for i, row := range rows {
 		part, err := of(row)

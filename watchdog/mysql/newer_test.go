@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
@@ -22,7 +22,7 @@ func TestMariaDBOfTheFuture(t *testing.T) {
 		t.Fatal(err)
 	}
 	obs := n.own.Observe(t.Context())
-	if newer, _ := (watchdog.Proven{}).Lacks(&obs); !obs.Reachable || obs.VersionNumber != 130001 || !strings.Contains(newer, "newer") || !obs.ReadOnly {
+	if newer, _ := (model.Proven{}).Lacks(&obs); !obs.Reachable || obs.VersionNumber != 130001 || !strings.Contains(newer, "newer") || !obs.ReadOnly {
 		t.Fatalf("%s: %+v", obs.Err, obs)
 	}
 	mariaStaysKnown(t, n)

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // This file has a server become the primary, and cease to be.
 
 // Duties reads what the server does as the primary, or could.
-func (s *Server) Duties(ctx context.Context) (watchdog.Duties, error) {
-	return in(ctx, s, func(ss *session) (d watchdog.Duties, err error) {
+func (s *Server) Duties(ctx context.Context) (model.Duties, error) {
+	return in(ctx, s, func(ss *session) (d model.Duties, err error) {
 		if err = errors.Join(ss.semiSyncDuties(ctx, &d), ss.eventDuties(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
 			return d, err
 		}
@@ -68,7 +68,7 @@ type resigned struct{ ss *session }
 // Resign closes the primary to writers, and ends the sessions of its clients, who then look for the
 // next one. It ends no statement for that: where one is in the way for more than a moment it fails,
 // and the server may be closed or not.
-func (s *Server) Resign(ctx context.Context) (watchdog.Resigned, error) {
+func (s *Server) Resign(ctx context.Context) (model.Resigned, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err

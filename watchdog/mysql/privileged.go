@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // remoteUsers are the user names of the clients that are connected over TCP. The process list does
@@ -35,7 +35,7 @@ const roleBypassers = `WITH RECURSIVE
 	WHERE ` + bypassesReadOnly
 
 // readOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
-func (ss *session) readOnlyBypassers(ctx context.Context, d *watchdog.Duties) error {
+func (ss *session) readOnlyBypassers(ctx context.Context, d *model.Duties) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
 		for _, r := range rows {

@@ -6,21 +6,21 @@ import (
 	"fmt"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 )
 
 // RestoredRows is what was done so that an applier can go on by itself.
 type RestoredRows struct {
-	GTID   string               `json:"gtid"`   // of the transaction at which it had stopped
-	Tables []watchdog.TableName `json:"tables"` // whose rows that one, and those looked into with it, change
+	GTID   string            `json:"gtid"`   // of the transaction at which it had stopped
+	Tables []model.TableName `json:"tables"` // whose rows that one, and those looked into with it, change
 	Mended
 	// Doubtful are ranges that end with a row which was removed for what is unique in another,
 	// and which the primary may have with another value.
-	Doubtful []watchdog.Walk `json:"doubtful"`
+	Doubtful []model.Walk `json:"doubtful"`
 	// Wanted are ranges of one row each that is missing, and that the log does not have in
 	// full: Fill takes them as the primary has them.
-	Wanted []watchdog.Walk `json:"wanted"`
+	Wanted []model.Walk `json:"wanted"`
 }
 
 // RestoreRows brings the rows of a live replica into the state that the transaction expects at
@@ -68,7 +68,7 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 		return err
 	}
 	r.GTID = r.stopped.gtid
-	known := map[watchdog.TableName]*rowState{}
+	known := map[model.TableName]*rowState{}
 	for _, c := range changes {
 		name := tableOf(c)
 		st, seen := known[name]
@@ -96,7 +96,7 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 		return r.read(ctx, 0)
 	}
 	if len(r.states) == 0 && len(r.foreign) > 0 {
-		return errors.New(watchdog.Few(r.foreign))
+		return errors.New(model.Few(r.foreign))
 	}
 	if len(r.states) == 0 {
 		return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotOfRows)
@@ -104,8 +104,8 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 	return nil
 }
 
-func tableOf(c rowlog.Change) watchdog.TableName {
-	return watchdog.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
+func tableOf(c rowlog.Change) model.TableName {
+	return model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
 }
 
 // write locks the rows, and changes them where the applier still stands there.
@@ -136,7 +136,7 @@ func (ss *session) writingRows(format string) []statement {
 
 // change has every table's rows as they are expected.
 func (r *restoring) change(ctx context.Context) error {
-	m, others := mending{ss: r.ss}, [][]watchdog.Key(nil)
+	m, others := mending{ss: r.ss}, [][]model.Key(nil)
 	for _, st := range r.states {
 		gone, doubtful, err := st.inTheWay(ctx, r.ss, r.all)
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 )
 
@@ -51,11 +51,11 @@ type expected struct {
 }
 
 // stateOf reads what a table's rows are known by, and refuses one that cannot be restored.
-func (ss *session) stateOf(ctx context.Context, t watchdog.TableName) (*rowState, error) {
+func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, error) {
 	if why, err := ss.hinders(ctx, t); why != "" || err != nil {
 		return nil, errors.Join(err, asError(why))
 	}
-	l, err := ss.layoutOf(ctx, t, watchdog.HashCRC)
+	l, err := ss.layoutOf(ctx, t, model.HashCRC)
 	if err != nil {
 		return nil, err
 	}

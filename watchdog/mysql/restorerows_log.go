@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
@@ -114,7 +114,7 @@ var errNotLogged = errors.New("the relay logs do not contain the complete transa
 // changes are those of the failed transaction, and, as far as so many bytes reach, of those
 // behind it that are to be applied yet, up to one that does more than change rows.
 func (f *failure) changes(ahead int) (out []rowlog.Change, err error) {
-	tables := map[watchdog.TableName]bool{}
+	tables := map[model.TableName]bool{}
 	err = rowlog.Read(f.from, func(t *rowlog.Transaction) (more bool, err error) {
 		if f.gtid == "" {
 			if !f.first(t.GTID) {

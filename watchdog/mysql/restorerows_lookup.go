@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 )
 
@@ -42,7 +42,7 @@ func (st *rowState) missing(ctx context.Context, ss *session) (out []expected, e
 // inTheWay are the rows that hold a value which no row had at the primary, or another one;
 // and the keys of those of which the log says nothing else. All: also by keys that take the whole
 // table to be read.
-func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []watchdog.Row, others []watchdog.Key, err error) {
+func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []model.Row, others []model.Key, err error) {
 	missing, err := st.missing(ctx, ss)
 	if err != nil {
 		return nil, nil, err
@@ -129,7 +129,7 @@ func (st *rowState) exactly(keys answer) (from string, err error) {
 }
 
 // keyIn is the key of a row of the log.
-func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (key watchdog.Key, err error) {
+func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (key model.Key, err error) {
 	for _, at := range st.unique[0].columns {
 		c := st.all[at]
 		text, _, err := image.Text(at, c.unsigned)
@@ -151,8 +151,8 @@ func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image)
 }
 
 // alone is the range that ends with a key, and holds none of the other rows here.
-func (st *rowState) alone(ctx context.Context, ss *session, key watchdog.Key) (watchdog.Walk, error) {
-	walk := watchdog.Walk{TableName: st.TableName, Single: true, Upto: key}
+func (st *rowState) alone(ctx context.Context, ss *session, key model.Key) (model.Walk, error) {
+	walk := model.Walk{TableName: st.TableName, Single: true, Upto: key}
 	before, err := st.bound("<", key)
 	if err != nil {
 		return walk, err

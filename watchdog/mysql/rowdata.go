@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // How much of rows one answer holds, in bytes: no walk is begun after the one, and no
@@ -31,7 +31,7 @@ func (l *layout) writable() error {
 }
 
 // data reads the rows of a range.
-func (ss *session) data(ctx context.Context, limit time.Duration, l *layout, after, upto watchdog.Key) ([]watchdog.Row, error) {
+func (ss *session) data(ctx context.Context, limit time.Duration, l *layout, after, upto model.Key) ([]model.Row, error) {
 	if err := l.writable(); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (ss *session) data(ctx context.Context, limit time.Duration, l *layout, aft
 }
 
 // rowsOf reads the rows of a table that from names.
-func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, from string) ([]watchdog.Row, error) {
+func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, from string) ([]model.Row, error) {
 	var reads, lengths []string
 	for i, c := range l.columns {
 		reads = append(reads, fmt.Sprintf("%s AS c%d", c.reads(), i))
@@ -55,15 +55,15 @@ func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, f
 		return nil, err
 	}
 	if n := size[0].int("size"); 2*n > dataMost || size.err() != nil { // as digits they take twice the room
-		return nil, fmt.Errorf("%s: %w: %d bytes", what, watchdog.ErrTooLarge, n)
+		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrTooLarge, n)
 	}
 	rows, err := ss.within(ctx, limit, what, "SELECT "+strings.Join(reads, ", ")+from+" ORDER BY "+l.ascending())
 	if err != nil {
 		return nil, err
 	}
-	out := make([]watchdog.Row, 0, len(rows))
+	out := make([]model.Row, 0, len(rows))
 	for _, r := range rows {
-		row := make(watchdog.Row, len(l.columns))
+		row := make(model.Row, len(l.columns))
 		for i := range l.columns {
 			if name := fmt.Sprintf("c%d", i); !r.null(name) {
 				row[i] = new(r.text(name))
@@ -74,7 +74,7 @@ func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, f
 	return out, rows.err()
 }
 
-func sizeOf(chunks []watchdog.Chunk) (n int) {
+func sizeOf(chunks []model.Chunk) (n int) {
 	for i := range chunks {
 		n += chunks[i].Size()
 	}

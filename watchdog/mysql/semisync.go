@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // The sides of semi-sync, by the names that MySQL has for their variables since 8.0.26.
@@ -45,7 +45,7 @@ func (v semiSync) set(ctx context.Context, ss *session, name, value string) (cha
 	return true, ss.set(ctx, Setting{is.Name, value})
 }
 
-func (ss *session) semiSyncDuties(ctx context.Context, d *watchdog.Duties) error {
+func (ss *session) semiSyncDuties(ctx context.Context, d *model.Duties) error {
 	v, err := ss.semiSync(ctx)
 	d.Awaits, d.Acknowledges = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
 	if d.Acknowledging = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {

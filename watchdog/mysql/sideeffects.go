@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 )
 
@@ -16,7 +16,7 @@ import (
 
 // sqlChangesMore says in words what else might change if INSERT and DELETE wrote rows of a
 // table; empty: nothing.
-func (ss *session) sqlChangesMore(ctx context.Context, t watchdog.TableName) (string, error) {
+func (ss *session) sqlChangesMore(ctx context.Context, t model.TableName) (string, error) {
 	if err := ss.mustHold(ctx, "TRIGGER"); err != nil { // it would be shown none
 		return "", err
 	}
@@ -30,7 +30,7 @@ func (ss *session) sqlChangesMore(ctx context.Context, t watchdog.TableName) (st
 
 // logChangesMore says the same of rows that are written as a log has them. MySQL runs no
 // triggers for them.
-func (ss *session) logChangesMore(ctx context.Context, t watchdog.TableName) (string, error) {
+func (ss *session) logChangesMore(ctx context.Context, t model.TableName) (string, error) {
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
 	}
@@ -53,7 +53,7 @@ func (ss *session) logChangesMore(ctx context.Context, t watchdog.TableName) (st
 
 // writeLogged changes rows as a log has them, and nothing else.
 func (ss *session) writeLogged(ctx context.Context, changes []rowlog.Change) error {
-	asked := map[watchdog.TableName]bool{}
+	asked := map[model.TableName]bool{}
 	for _, c := range changes {
 		c.Table().WithoutTriggers()
 		t := tableOf(c)

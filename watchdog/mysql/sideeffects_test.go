@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
@@ -64,7 +64,7 @@ func lostRowsRunNoTriggers(t *testing.T, p *pair) {
 		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 		p.apply(t, how)
 		repair, err := replica.MayRepair(t.Context())
-		undo, err2 := replica.MayUndo(t.Context(), []Changed{{TableName: watchdog.TableName{Schema: "cmp", Table: "t"}}})
+		undo, err2 := replica.MayUndo(t.Context(), []Changed{{TableName: model.TableName{Schema: "cmp", Table: "t"}}})
 		if err := errors.Join(err, err2); err != nil || (repair == "") != how.may || repair != undo || !how.may && !strings.Contains(repair, how.setting) {
 			t.Errorf("%+v: %q, %q, %v", how, repair, undo, err)
 		}

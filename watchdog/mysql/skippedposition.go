@@ -3,7 +3,7 @@ package mysql
 import (
 	"context"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // SkippedPosition reports whether a MariaDB replica's gtid_slave_pos is past what its binary log has.
@@ -11,9 +11,9 @@ import (
 //
 // The caller must rule out the other causes of a short log: a crash, replication filters, and
 // log_slave_updates=OFF.
-func (s *Server) SkippedPosition(ctx context.Context) (watchdog.SkippedPosition, error) {
+func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, error) {
 	const what = "compare the replication position with the binary log"
-	return in(ctx, s, func(ss *session) (none watchdog.SkippedPosition, err error) {
+	return in(ctx, s, func(ss *session) (none model.SkippedPosition, err error) {
 		// The applier logs a transaction before it advances the position, so the position is read first.
 		position, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 		if err != nil {
@@ -45,7 +45,7 @@ func (s *Server) SkippedPosition(ctx context.Context) (watchdog.SkippedPosition,
 
 // findSkip trusts gtid_slave_pos for a domain and server_id that the binary log lacks, because a
 // replica that was restored from a backup begins that way.
-func findSkip(binlogState, slavePos string, strict bool) (none watchdog.SkippedPosition, err error) {
+func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
 	logged, err := parseGTIDs(binlogState)
 	if err != nil {
 		return none, err
@@ -65,7 +65,7 @@ func findSkip(binlogState, slavePos string, strict bool) (none watchdog.SkippedP
 		return none, nil
 	}
 
-	return watchdog.SkippedPosition{
+	return model.SkippedPosition{
 		Applied:        logged.plus(position).String(),
 		Correct:        position.String(),
 		StrictConflict: strict && logIsAhead(logged, position),

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // snapshotFor is how long a snapshot with a known set is tried for.
@@ -128,7 +128,7 @@ func (ss *session) within(ctx context.Context, limit time.Duration, what, text s
 	}
 	rows, err := ss.queryWithin(ctx, limit, what, text)
 	if errors.Is(err, ErrHung) {
-		err = fmt.Errorf("%w: %w", watchdog.ErrTooSlow, err)
+		err = fmt.Errorf("%w: %w", model.ErrTooSlow, err)
 	}
 	if err != nil {
 		return nil, err

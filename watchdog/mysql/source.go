@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -36,7 +36,7 @@ type SourceConfig struct {
 	Bind             string `json:"bind"`
 	NetworkNamespace string `json:"network_namespace"`
 
-	watchdog.SourceTLS
+	model.SourceTLS
 	GetSourcePublicKey bool   `json:"get_source_public_key"`
 	PublicKeyPath      string `json:"public_key_path"`
 
@@ -203,7 +203,7 @@ func connectionConfig(r *row) (SourceConfig, error) {
 		AutoPosition: r.yes("Enabled_auto_position"), ConnectRetry: r.int("Connect_retry"),
 		RetryCount: r.int("Retry_count"), Heartbeat: r.decimal("Heartbeat"), Bind: r.text("Bind"),
 		NetworkNamespace: r.text("Network_namespace"),
-		SourceTLS: watchdog.SourceTLS{
+		SourceTLS: model.SourceTLS{
 			TLS: r.yes("Enabled_ssl"), TLSVerify: r.yes("Ssl_verify_server_cert"), TLSCA: r.text("Ssl_ca"),
 			TLSCAPath: r.text("Ssl_capath"), TLSCert: r.text("Ssl_cert"), TLSKey: r.text("Ssl_key"),
 			TLSCipher: r.text("Ssl_cipher"), TLSCRL: r.text("Ssl_crl"), TLSCRLPath: r.text("Ssl_crlpath"), TLSVersion: r.text("Tls_version"),

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -157,7 +157,7 @@ func TestChanges(t *testing.T) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
 		now := was
 		switch f := reflect.ValueOf(&now).Elem().FieldByIndex(field.Index); f.Interface().(type) {
-		case watchdog.SourceTLS, []Login: // its fields follow; no settings of a server
+		case model.SourceTLS, []Login: // its fields follow; no settings of a server
 			continue
 		case string:
 			f.SetString("another")

@@ -13,7 +13,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/quote/quotetest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -132,7 +132,7 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return c, err
 			}
-			if c.layout, err = ss.layoutOf(t.Context(), watchdog.TableName{Schema: o.Schema, Table: o.Name}, watchdog.HashCRC); err == nil {
+			if c.layout, err = ss.layoutOf(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
 				c.gone, err = ss.data(t.Context(), copyLimit, c.layout, nil, nil)
 			}
 			return c, err
@@ -166,7 +166,7 @@ func (n *node) everything(t *testing.T, schemas []string) (out []string) {
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return struct{}{}, err
 			}
-			l, err := ss.layoutOf(t.Context(), watchdog.TableName{Schema: o.Schema, Table: o.Name}, watchdog.HashCRC)
+			l, err := ss.layoutOf(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC)
 			if err != nil {
 				return struct{}{}, err
 			}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // structureLimit is for a server with several 100,000 tables.
@@ -17,10 +17,10 @@ const structureLimit = 100 * time.Second
 // defined. Needs the rights of Objects. It takes long where there are many
 // tables.
 // Not read, and so never compared: how views are defined, partitions, table options, and accounts.
-func (s *Server) Structure(ctx context.Context) (watchdog.Structure, error) {
+func (s *Server) Structure(ctx context.Context) (model.Structure, error) {
 	const what = "read the schema definitions"
-	return in(ctx, s, func(ss *session) (watchdog.Structure, error) {
-		out := watchdog.Structure{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Defined: map[watchdog.Definition]string{}}
+	return in(ctx, s, func(ss *session) (model.Structure, error) {
+		out := model.Structure{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Defined: map[model.Definition]string{}}
 		if err := ss.mustSeeAll(ctx, what); err != nil {
 			return out, err
 		}
@@ -34,15 +34,15 @@ func (s *Server) Structure(ctx context.Context) (watchdog.Structure, error) {
 			return out, err
 		}
 		for _, r := range columns {
-			out.Defined[watchdog.Definition{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
+			out.Defined[model.Definition{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
 		}
 		for _, r := range rows {
-			d := watchdog.Definition{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
+			d := model.Definition{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
 			out.Defined[d] = r.text("hash")
 		}
 		for d := range out.Defined { // columns do not say whose they are
 			if d.Kind == "view" || d.Kind == "sequence" {
-				delete(out.Defined, watchdog.Definition{Kind: "table", Schema: d.Schema, Name: d.Name})
+				delete(out.Defined, model.Definition{Kind: "table", Schema: d.Schema, Name: d.Name})
 			}
 		}
 		id, err := ss.one(ctx, what, "SELECT @@GLOBAL.server_id AS id")

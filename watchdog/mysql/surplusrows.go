@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // onlyAtOnce is how many rows are read at a time of those that may be here alone.
@@ -15,7 +15,7 @@ const onlyAtOnce = 1000
 
 // OnlyHere hands write the rows of ranges whose keys the primary's answer does not have, as
 // statements that give them to it, a few at a time. Nothing is changed.
-func (s *Server) OnlyHere(ctx context.Context, there []watchdog.Chunk, write func(rows int, text string) error) error {
+func (s *Server) OnlyHere(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
@@ -40,9 +40,9 @@ func (s *Server) OnlyHere(ctx context.Context, there []watchdog.Chunk, write fun
 }
 
 // LastKey is that of the last row of a table, nil where it has none.
-func (s *Server) LastKey(ctx context.Context, t watchdog.TableName) (watchdog.Key, error) {
-	return in(ctx, s, func(ss *session) (watchdog.Key, error) {
-		l, err := ss.layoutOf(ctx, t, watchdog.HashCRC)
+func (s *Server) LastKey(ctx context.Context, t model.TableName) (model.Key, error) {
+	return in(ctx, s, func(ss *session) (model.Key, error) {
+		l, err := ss.layoutOf(ctx, t, model.HashCRC)
 		if err == nil {
 			err = l.writable()
 		}
@@ -59,7 +59,7 @@ func (s *Server) LastKey(ctx context.Context, t watchdog.TableName) (watchdog.Ke
 }
 
 // onlyIn goes along a range by the replica's own keys.
-func (ss *session) onlyIn(ctx context.Context, l *layout, c watchdog.Chunk, write func(int, string) error) error {
+func (ss *session) onlyIn(ctx context.Context, l *layout, c model.Chunk, write func(int, string) error) error {
 	there := map[string]bool{}
 	for _, row := range c.Data {
 		there[fmt.Sprintf("%q", l.keyFrom(row))] = true
@@ -75,7 +75,7 @@ func (ss *session) onlyIn(ctx context.Context, l *layout, c watchdog.Chunk, writ
 			upto = c.Upto
 		}
 		rows, err := ss.data(ctx, copyLimit, l, after, upto)
-		if errors.Is(err, watchdog.ErrTooLarge) && paged.rows > 1 {
+		if errors.Is(err, model.ErrTooLarge) && paged.rows > 1 {
 			paged.rows, last = (paged.rows+9)/10, false
 			continue
 		}

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Trace says how the rows of tables are found again later, under whatever name.
-func (s *Server) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
-	return in(ctx, s, func(ss *session) ([]watchdog.Traced, error) {
+func (s *Server) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
+	return in(ctx, s, func(ss *session) ([]model.Traced, error) {
 		ids, err := ss.tableIDs(ctx, 0)
 		if err != nil {
 			return nil, err
@@ -24,9 +24,9 @@ func (s *Server) Trace(ctx context.Context, tables []watchdog.TableName) ([]watc
 			}
 			newest = ids[i].id
 		}
-		out := make([]watchdog.Traced, len(tables))
+		out := make([]model.Traced, len(tables))
 		for i, t := range tables {
-			out[i] = watchdog.Traced{TableName: t, Newest: newest}
+			out[i] = model.Traced{TableName: t, Newest: newest}
 			for _, is := range ids {
 				if !is.building && is.name == fileName(t) {
 					out[i].IDs = append(out[i].IDs, is.id)
@@ -40,16 +40,16 @@ func (s *Server) Trace(ctx context.Context, tables []watchdog.TableName) ([]watc
 // Find says which tables have the rows now that others had. Where some are not found any more,
 // because their table was rebuilt, partitioned otherwise or dropped, they may be in one of that
 // name, or in any made since, which are newer.
-func (s *Server) Find(ctx context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, err error) {
+func (s *Server) Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error) {
 	err = s.with(ctx, func(ss *session) error {
 		rows, err := ss.queryWithin(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`)
 		if err != nil {
 			return err
 		}
-		named := map[string][]watchdog.TableName{}
+		named := map[string][]model.TableName{}
 		for _, r := range rows {
-			t := watchdog.TableName{Schema: r.text("db"), Table: r.text("name")}
+			t := model.TableName{Schema: r.text("db"), Table: r.text("name")}
 			named[fileName(t)] = append(named[fileName(t)], t)
 		}
 		from := uint64(1) << 63
@@ -83,12 +83,12 @@ func (s *Server) Find(ctx context.Context, traced []watchdog.Traced) (found, new
 		return rows.err()
 	})
 	found = sorted(found)
-	newer = slices.DeleteFunc(sorted(newer), func(t watchdog.TableName) bool { return slices.Contains(found, t) })
+	newer = slices.DeleteFunc(sorted(newer), func(t model.TableName) bool { return slices.Contains(found, t) })
 	return found, newer, err
 }
 
-func sorted(tables []watchdog.TableName) []watchdog.TableName {
-	slices.SortFunc(tables, func(a, b watchdog.TableName) int { return strings.Compare(a.String(), b.String()) })
+func sorted(tables []model.TableName) []model.TableName {
+	slices.SortFunc(tables, func(a, b model.TableName) int { return strings.Compare(a.String(), b.String()) })
 	return slices.Compact(tables)
 }
 
@@ -123,7 +123,7 @@ var encoded = regexp.MustCompile("@([0-9a-f]{4}|..)")
 
 // fileName is how InnoDB names a table: as its files are, but for the letters beyond ASCII, which
 // are all alike here.
-func fileName(t watchdog.TableName) string {
+func fileName(t model.TableName) string {
 	var b strings.Builder
 	for i, part := range []string{t.Schema, t.Table} {
 		if i > 0 {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -36,7 +36,7 @@ func zonedIndex(t *testing.T, p *pair) {
 		p.source.must(t, "DROP TABLE IF EXISTS cmp.z", "CREATE TABLE cmp.z (id INT PRIMARY KEY, ts TIMESTAMP(3) NULL, at DATETIME, n INT, "+definition+")")
 		p.healthy(t)
 		err := replica.with(t.Context(), func(ss *session) error {
-			l, err := ss.layoutOf(t.Context(), watchdog.TableName{Schema: "cmp", Table: "z"}, watchdog.HashCRC)
+			l, err := ss.layoutOf(t.Context(), model.TableName{Schema: "cmp", Table: "z"}, model.HashCRC)
 			return errors.Join(err, ss.mustTakeSQL(t.Context(), l))
 		})
 		if is := err != nil && strings.Contains(err.Error(), "time zone"); is != want || err != nil && !is {

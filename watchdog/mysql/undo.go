@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 )
 
 // Changed is a table whose rows were changed, and what a log has of that.
 type Changed struct {
-	watchdog.TableName
+	model.TableName
 	Lacks    []int // columns that some of the rows there do not have
 	Cascades bool  // what foreign keys have changed with them is there, too
 }
@@ -80,7 +80,7 @@ func (ss *session) lacks(ctx context.Context, t Changed) (bool, error) {
 	if len(t.Lacks) == 0 {
 		return false, nil
 	}
-	if err := ss.showKeys(ctx, watchdog.HashCRC); err != nil {
+	if err := ss.showKeys(ctx, model.HashCRC); err != nil {
 		return false, err
 	}
 	rows, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS
@@ -129,7 +129,7 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 // tellsRows refuses rows of a table that has no primary key: taken back twice, others of the
 // same values would change.
 func (s *Server) tellsRows(ctx context.Context, changes []rowlog.Change) error {
-	seen := map[watchdog.TableName]bool{}
+	seen := map[model.TableName]bool{}
 	return s.with(ctx, func(ss *session) error {
 		for _, c := range changes {
 			t := tableOf(c)

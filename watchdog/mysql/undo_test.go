@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/sys/testtier"
 )
@@ -100,7 +100,7 @@ func (n *node) undoes(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	inLog := Changed{TableName: watchdog.TableName{Schema: "t", Table: "made"}}
+	inLog := Changed{TableName: model.TableName{Schema: "t", Table: "made"}}
 	for _, c := range made {
 		if c.Table().Name == inLog.Table {
 			inLog.Add(c)
@@ -176,7 +176,7 @@ func (n *node) undoes(t *testing.T) {
 		silent, want string // where cascades are in no log, and where they are
 	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "not an InnoDB table", "not an InnoDB table"}} {
 		for cascades, want := range map[bool]string{false: c.silent, true: c.want} {
-			why, err := n.own.MayUndo(ctx, []Changed{{TableName: watchdog.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
+			why, err := n.own.MayUndo(ctx, []Changed{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
 			if err != nil || (why == "") != (want == "") || !strings.Contains(why, want) {
 				t.Errorf("%s, logged %t: %q, %v", c.table, cascades, why, err)
 			}

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/connlimit"
 	"resilver/watchdog/sys/unixhttp"
@@ -38,7 +38,7 @@ type Options struct {
 type Node interface {
 	Status(ctx context.Context) (admin.Status, error)
 	// History returns the outcomes, newest first.
-	History(ctx context.Context) ([]watchdog.Record, error)
+	History(ctx context.Context) ([]model.Record, error)
 	// Serving is what is known now of whether clients may be sent to this node.
 	Serving() state.Serving
 	// NotCandidate says why this replica should not be promoted; empty if it may be.

@@ -23,8 +23,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"resilver/config/quote/quotetest"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -42,8 +42,8 @@ func (n *node) Status(context.Context) (admin.Status, error) {
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: said}}, state.RoleReplica, nil)}}, nil
 }
 
-func (n *node) History(context.Context) ([]watchdog.Record, error) {
-	return []watchdog.Record{{ID: "one", Error: n.said}}, nil
+func (n *node) History(context.Context) ([]model.Record, error) {
+	return []model.Record{{ID: "one", Error: n.said}}, nil
 }
 
 func (n *node) Serving() state.Serving {

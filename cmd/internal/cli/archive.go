@@ -4,7 +4,7 @@ import (
 	"io"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // printArchiveHint tells an operator who does not wait for a rejoin how to find its
@@ -15,7 +15,7 @@ func printArchiveHint(w io.Writer, id string) {
 }
 
 // printArchive shows where a rejoin or rebuild saved errant transactions.
-func printArchive(w io.Writer, r watchdog.Record) {
+func printArchive(w io.Writer, r model.Record) {
 	archive := r.Archive
 	if archive == nil || archive.Transactions == 0 {
 		return
@@ -23,7 +23,7 @@ func printArchive(w io.Writer, r watchdog.Record) {
 
 	// After a failure the node may still have the transactions, and the next attempt
 	// archives them again. A reminder now could get them replayed twice.
-	if r.Outcome != watchdog.Healed {
+	if r.Outcome != model.Healed {
 		return
 	}
 

@@ -5,20 +5,20 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 func TestRejoinPointsToArchive(t *testing.T) {
 	const path = "/var/lib/mysql.resilver/old/r1.archive"
 	archived := healed()
-	archived.Archive = &watchdog.Archive{Path: path, Transactions: 250}
+	archived.Archive = &model.Archive{Path: path, Transactions: 250}
 	failed := archived
-	failed.Outcome = watchdog.Failed
+	failed.Outcome = model.Failed
 
 	for name, test := range map[string]struct {
 		args    string
-		record  watchdog.Record
+		record  model.Record
 		want    string
 		reminds bool
 		code    int
@@ -32,7 +32,7 @@ func TestRejoinPointsToArchive(t *testing.T) {
 		"background json": {args: "rejoin -o json", record: archived},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{history: []watchdog.Record{test.record}, statuses: []admin.Status{{}}}
+			d := &daemon{history: []model.Record{test.record}, statuses: []admin.Status{{}}}
 			args := append(strings.Fields(test.args), "--socket", serve(t, d))
 
 			stdout, stderr, code := run(t.Context(), args...)

@@ -18,8 +18,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -31,13 +31,13 @@ type daemon struct {
 	err      error // of every change
 	asked    []string
 	statuses []admin.Status // one after the other; the last one stays
-	history  []watchdog.Record
-	losses   []watchdog.Record // the failovers that AckDataLoss acknowledges
+	history  []model.Record
+	losses   []model.Record // the failovers that AckDataLoss acknowledges
 	doctor   admin.Doctor
 	config   admin.Config
-	scan     watchdog.Scan
-	secrets  []admin.Secrets                        // one after the other; the last one stays. None: it is in no container
-	events   func(since time.Time) []watchdog.Event // nil: one
+	scan     model.Scan
+	secrets  []admin.Secrets                     // one after the other; the last one stays. None: it is in no container
+	events   func(since time.Time) []model.Event // nil: one
 	onStatus func(n int)
 	n        int
 }
@@ -60,26 +60,26 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 }
 func (d *daemon) Plan(_ context.Context, w admin.PlanWish) (admin.Plan, error) {
 	if w.Rollback {
-		return admin.Plan{Node: "db2", Rung: state.RungRollback, WouldAct: true, Guards: []watchdog.Guard{{ID: "old-datadir", Verdict: watchdog.Pass, Value: "of rebuild r1"}}}, nil
+		return admin.Plan{Node: "db2", Rung: state.RungRollback, WouldAct: true, Guards: []model.Guard{{ID: "old-datadir", Verdict: model.Pass, Value: "of rebuild r1"}}}, nil
 	}
 	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
-		watchdog.Decision{Rung: state.RungRebuild, Method: "clone", Guards: []watchdog.Guard{
-			{ID: "mode", Verdict: watchdog.Pass, Value: "heal", Want: "heal", Reason: "policy"},
-			{ID: "lease", Verdict: watchdog.Fail, Value: "db3", Want: "free", Reason: "held by db3", Cure: "wait for it to finish"}},
-			Donors: []watchdog.Candidate{{Name: "db3", Score: 1, Fit: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
+		model.Decision{Rung: state.RungRebuild, Method: "clone", Guards: []model.Guard{
+			{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "policy"},
+			{ID: "lease", Verdict: model.Fail, Value: "db3", Want: "free", Reason: "held by db3", Cure: "wait for it to finish"}},
+			Donors: []model.Candidate{{Name: "db3", Score: 1, Fit: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
 		admin.Estimate{Bytes: ptr(int64(3 << 29)), CopySeconds: ptr(75.0), OutageSeconds: ptr(1.1)}), nil
 }
-func (d *daemon) History(context.Context) ([]watchdog.Record, error) { return d.history, nil }
-func (d *daemon) Events(_ context.Context, since time.Time) ([]watchdog.Event, error) {
+func (d *daemon) History(context.Context) ([]model.Record, error) { return d.history, nil }
+func (d *daemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
 	if d.events != nil {
 		return d.events(since), d.err
 	}
-	return []watchdog.Event{{Time: at(1), Node: "db2", Kind: watchdog.EventHealth, Text: "broken: purged"}}, d.err
+	return []model.Event{{Time: at(1), Node: "db2", Kind: model.EventHealth, Text: "broken: purged"}}, d.err
 }
 func (d *daemon) Primary(context.Context) (admin.Primary, error) { return admin.Primary{}, nil }
 
-func (d *daemon) Lease(context.Context) (watchdog.LeaseState, error) {
-	return watchdog.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Voters: []string{"db1", "db2"}, LastToken: 9}, nil
+func (d *daemon) Lease(context.Context) (model.LeaseState, error) {
+	return model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Voters: []string{"db1", "db2"}, LastToken: 9}, nil
 }
 func (d *daemon) Doctor(context.Context) (admin.Doctor, error) { return d.doctor, d.note("doctor") }
 func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildAnswer, error) {
@@ -92,21 +92,21 @@ func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.Rebui
 func (d *daemon) Cancel(context.Context, string) (admin.CancelAnswer, error) {
 	return admin.CancelAnswer{UnderWay: new(true), ID: "r1"}, d.note("cancel")
 }
-func (d *daemon) Pause(_ context.Context, p watchdog.Pause) error {
+func (d *daemon) Pause(_ context.Context, p model.Pause) error {
 	return d.note("pause node=%s reason=%s until=%v", p.Node, p.Reason, !p.Until.IsZero())
 }
 func (d *daemon) Resume(_ context.Context, node, _ string) error {
 	return d.note("resume node=%s", node)
 }
 func (d *daemon) Ack(context.Context, string) (admin.AckAnswer, error) {
-	return admin.AckAnswer{Breaker: &watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
+	return admin.AckAnswer{Breaker: &model.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
 }
 func (d *daemon) AckDataLoss(context.Context, string) (admin.AckDataLossAnswer, error) {
 	return admin.AckDataLossAnswer{Failovers: d.losses}, d.note("ack of data loss")
 }
 func (d *daemon) Nodes(context.Context) (admin.Nodes, error) {
 	return admin.Nodes{Nodes: []admin.Member{{Name: "db1", Address: "db1:7374", Alive: true, Joined: true, Votes: true, Release: "v2"}, {Name: "db3"}},
-		Removed: []watchdog.Removal{{Node: "db4", By: "ann"}, {By: "ann"}}}, nil
+		Removed: []model.Removal{{Node: "db4", By: "ann"}, {By: "ann"}}}, nil
 }
 
 func (d *daemon) RemoveNode(_ context.Context, r admin.RemoveRequest, _ string) error {
@@ -137,10 +137,10 @@ func (d *daemon) EndSecret(ctx context.Context, _ admin.EndSecretRequest, _ stri
 
 func (d *daemon) Config(context.Context) (admin.Config, error) { return d.config, nil }
 
-func (d *daemon) Scan(context.Context) (watchdog.Scan, error) { return d.scan, nil }
+func (d *daemon) Scan(context.Context) (model.Scan, error) { return d.scan, nil }
 
-func (d *daemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (watchdog.Scan, error) {
-	return watchdog.Scan{Asked: 1}, d.note("scan %v %t", r.Tables, r.RemoveSurplus)
+func (d *daemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (model.Scan, error) {
+	return model.Scan{Asked: 1}, d.note("scan %v %t", r.Tables, r.RemoveSurplus)
 }
 
 func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (admin.Config, error) {
@@ -158,8 +158,8 @@ func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) erro
 	return d.note("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
-func (d *daemon) Switch(_ context.Context, o watchdog.SwitchOrder, _ string) (watchdog.Switched, error) {
-	s := watchdog.Switched{From: "db1", To: "db2", Steps: []string{"close db1"}, Left: []string{"db3 follows once it is back"}}
+func (d *daemon) Switch(_ context.Context, o model.SwitchOrder, _ string) (model.Switched, error) {
+	s := model.Switched{From: "db1", To: "db2", Steps: []string{"close db1"}, Left: []string{"db3 follows once it is back"}}
 	if !o.Plan {
 		s.RestedSeconds = new(0.04)
 	}
@@ -176,20 +176,20 @@ func at(seconds int) state.Stamp {
 
 func ptr[T any](v T) *T { return &v }
 
-func healed() watchdog.Record {
-	return watchdog.Record{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassPurged, Reason: "purged"}, Donor: "db3", Method: "clone",
-		Token: 9, Started: at(1), Ended: at(13), Outcome: watchdog.Healed, Bytes: 5 << 20, OutageSeconds: ptr(1.25),
-		Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 8}}}
+func healed() model.Record {
+	return model.Record{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassPurged, Reason: "purged"}, Donor: "db3", Method: "clone",
+		Token: 9, Started: at(1), Ended: at(13), Outcome: model.Healed, Bytes: 5 << 20, OutageSeconds: ptr(1.25),
+		Steps: []model.StepTime{{Name: state.StepStage, Seconds: 8}}}
 }
 
 // status is a cluster in which db2 is at a step of its rebuild, or at none.
 func status(step state.Step, bytes int64) admin.Status {
 	var progress *state.Progress
-	group := watchdog.LeaseState{Leader: "db1"}
+	group := model.LeaseState{Leader: "db1"}
 	health := state.HealthCatchingUp
 	if step != "" {
 		progress = &state.Progress{ID: "r1", Step: step, Method: "clone", Donor: "db3", Bytes: bytes, BytesTotal: 5 << 20, Rate: 1 << 20, ETASeconds: ptr(2.0)}
-		group.Lease = &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: watchdog.PhaseCopying, Since: at(1)}
+		group.Lease = &model.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: model.PhaseCopying, Since: at(1)}
 		health = state.HealthRebuilding
 	}
 	s := admin.StatusOf("orders", "db2", at(5), group)
@@ -232,9 +232,9 @@ func run(ctx context.Context, args ...string) (stdout, stderr string, code int) 
 }
 
 func TestCommands(t *testing.T) {
-	refused := admin.Refuse([]watchdog.Guard{
-		{ID: "not-primary", Verdict: watchdog.Fail, Value: "primary", Want: "replica", Reason: "db2 accepts the writes"},
-		{ID: "budget-node", Verdict: watchdog.Fail, Value: "2", Want: "< 2", Reason: "two in a day", Overridable: true}})
+	refused := admin.Refuse([]model.Guard{
+		{ID: "not-primary", Verdict: model.Fail, Value: "primary", Want: "replica", Reason: "db2 accepts the writes"},
+		{ID: "budget-node", Verdict: model.Fail, Value: "2", Want: "< 2", Reason: "two in a day", Overridable: true}})
 	for name, test := range map[string]struct {
 		args   string
 		err    error
@@ -272,7 +272,7 @@ func TestCommands(t *testing.T) {
 		"pause why":           {args: "pause", code: 2, stderr: "resilver: required flag(s) \"reason\" not set; see `resilver --help`\n"},
 		"pause backwards":     {args: "pause --reason x --for -1s", code: 2, stderr: "resilver: --for -1s is negative\n"},
 		"pause nobody":        {args: "pause --reason x --node db9", err: admin.Usage("no node is called db9"), code: 2, asked: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},
-		"no quorum":           {args: "ack", err: watchdog.ErrNoQuorum, code: 1, asked: "ack", stderr: "resilver: no quorum: no Raft leader responded; start the unreachable sidecars (`resilver status`): quorum needs a majority of them\n"},
+		"no quorum":           {args: "ack", err: model.ErrNoQuorum, code: 1, asked: "ack", stderr: "resilver: no quorum: no Raft leader responded; start the unreachable sidecars (`resilver status`): quorum needs a majority of them\n"},
 		"failed":              {args: "cancel", err: errors.New("disk on fire"), code: 1, asked: "cancel", stderr: "resilver: disk on fire\n"},
 		"rebuild": {args: "rebuild --from db3 --method clone --override budget-node --override cooldown",
 			asked: "rebuild from=db3 method=clone override=[budget-node cooldown]", stdout: "rebuild r1 started (lease token 9): cloning from db3, method clone\n"},
@@ -282,9 +282,9 @@ func TestCommands(t *testing.T) {
 			stderr: "resilver: rebuild refused by not-primary, budget-node\n"},
 		"rebuild refused json": {args: "rebuild -o json", err: refused, code: 3, asked: "rebuild from= method= override=[]", stdout: `"code": "refused"`,
 			stderr: "resilver: rebuild refused by not-primary, budget-node\n"},
-		"rebuild lost the lease": {args: "rebuild", err: &watchdog.Refusal{Guard: "lease", Reason: "held by db3"}, code: 3, asked: "rebuild from= method= override=[]",
+		"rebuild lost the lease": {args: "rebuild", err: &model.Refusal{Guard: "lease", Reason: "held by db3"}, code: 3, asked: "rebuild from= method= override=[]",
 			stdout: "FAIL  lease: held by db3\n      Fix: wait for the other rebuild", stderr: "resilver: rebuild refused by lease: held by db3\n"},
-		"rebuild without quorum": {args: "rebuild", err: watchdog.ErrNoQuorum, code: 3, asked: "rebuild from= method= override=[]",
+		"rebuild without quorum": {args: "rebuild", err: model.ErrNoQuorum, code: 3, asked: "rebuild from= method= override=[]",
 			stdout: "FAIL  lease: unknown: no quorum", stderr: "resilver: rebuild refused by lease: no quorum: no Raft leader responded\n"},
 		"drill":          {args: "drill --from db3", asked: "drill from=db3 method= override=[]", stdout: "drill r1 started (lease token 9): cloning from db3, method clone\n"},
 		"drill refused":  {args: "drill", err: refused, code: 3, asked: "drill from= method= override=[]", stdout: "budget-node", stderr: "resilver: drill refused by not-primary, budget-node\n"},
@@ -309,7 +309,7 @@ func TestCommands(t *testing.T) {
 		"grants nobody":   {args: "grants --role king", code: 2, stderr: "resilver: unknown role \"king\": use sidecar or donor\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{err: test.err, history: []watchdog.Record{healed()}, statuses: []admin.Status{status(state.StepStage, 1<<20)}}
+			d := &daemon{err: test.err, history: []model.Record{healed()}, statuses: []admin.Status{status(state.StepStage, 1<<20)}}
 			args := append(strings.Fields(test.args), "--socket", serve(t, d))
 			stdout, stderr, code := run(t.Context(), args...)
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
@@ -325,7 +325,7 @@ func TestCommands(t *testing.T) {
 // TestResumeNamesThePauses: those that it ends, which may be another operator's, and those that stay.
 func TestResumeNamesThePauses(t *testing.T) {
 	s := status("", 0)
-	s.Pauses = []watchdog.Pause{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
+	s.Pauses = []model.Pause{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
 	stdout, _, code := run(t.Context(), "resume", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
 	if want := "the cluster is not paused; lifted the pause by ann (racks); lifted the pause by bob (backup); " +
 		"still paused: db3, by bob, until `resilver resume --node db3`: disk\n"; code != 0 || stdout != want {
@@ -349,7 +349,7 @@ func TestDaemonAway(t *testing.T) {
 
 // What the daemon says in JSON goes out as it came, unknown fields included.
 func TestJSONIsThatOfTheWire(t *testing.T) {
-	d := &daemon{history: []watchdog.Record{healed(), {ID: "r0"}}, statuses: []admin.Status{status("", 0)}}
+	d := &daemon{history: []model.Record{healed(), {ID: "r0"}}, statuses: []admin.Status{status("", 0)}}
 	socket := serve(t, d)
 	c, err := admin.Dial(socket)
 	if err != nil {
@@ -367,18 +367,18 @@ func TestJSONIsThatOfTheWire(t *testing.T) {
 		}
 	}
 	stdout, _, code := run(t.Context(), "history", "r0", "-o", "json", "--socket", socket)
-	var one []watchdog.Record
+	var one []model.Record
 	if err := json.Unmarshal([]byte(stdout), &one); err != nil || code != 0 || len(one) != 1 || one[0].ID != "r0" {
 		t.Errorf("history r0: exit %d, %v\n%s", code, err, stdout)
 	}
 }
 
 func TestAckAndCancelText(t *testing.T) {
-	open := &watchdog.Breaker{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
-	overdue := &watchdog.Holding{Holder: "db2", ID: "r1", Since: at(1)}
+	open := &model.Breaker{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
+	overdue := &model.Holding{Holder: "db2", ID: "r1", Since: at(1)}
 	for want, ended := range map[string]admin.AckAnswer{
 		"the circuit breaker is closed": {}, // by an older daemon
-		"nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)": {Breaker: &watchdog.Breaker{}},
+		"nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)": {Breaker: &model.Breaker{}},
 		"the circuit breaker is closed; it was open since 2026-01-02T03:04:05.000Z: db2 has not left its critical phase: rebuild r1\n" +
 			"revoked the rebuild lease of db2, held since 2026-01-02T03:04:01.000Z and stuck in its critical phase: rebuild r1": {Breaker: open, Lease: overdue},
 	} {
@@ -420,10 +420,10 @@ db1    no        0.00   is the primary; lags
 }
 
 func TestPlanTextWhereNothingIsToDo(t *testing.T) {
-	guard := func(id string) watchdog.Guard {
-		return watchdog.Guard{ID: id, Verdict: watchdog.Fail, Reason: "because"}
+	guard := func(id string) model.Guard {
+		return model.Guard{ID: id, Verdict: model.Fail, Reason: "because"}
 	}
-	for want, guards := range map[string][]watchdog.Guard{
+	for want, guards := range map[string][]model.Guard{
 		"node db1 is healthy\nnothing to do\n": {guard("fixable-by-rebuild"), guard("broken-long-enough")},
 		"node db1 is healthy\nnothing to do\n" +
 			"if replication broke, a safety check would block the rebuild: not-primary: because (--all shows every check)\n": {guard("broken-long-enough"), guard("not-primary"), guard("donor")},

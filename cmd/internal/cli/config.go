@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -104,9 +104,9 @@ func nodeOf(is admin.Config, name string) admin.NodeConfig {
 }
 
 // fromText is where a value comes from.
-func fromText(file string, k watchdog.Setting) string {
-	from := map[string]string{watchdog.FromDefault: "default", watchdog.FromSetup: "setup", "": "not supported by the node's release",
-		watchdog.FromFile: fmt.Sprintf("local file %s:%d", file, k.Line), watchdog.FromCluster: "cluster-wide, set by " + k.By + " at " + stampText(k.At)}[k.From]
+func fromText(file string, k model.Setting) string {
+	from := map[string]string{model.FromDefault: "default", model.FromSetup: "setup", "": "not supported by the node's release",
+		model.FromFile: fmt.Sprintf("local file %s:%d", file, k.Line), model.FromCluster: "cluster-wide, set by " + k.By + " at " + stampText(k.At)}[k.From]
 	if k.Refused != "" {
 		from += "; the node rejected the cluster-wide value: " + k.Refused
 	}
@@ -121,7 +121,7 @@ func settledText(is admin.Config, path string, wanted *string) string {
 		value = *wanted
 	}
 	for _, n := range is.Nodes {
-		if k := n.Key(path); k.From == watchdog.FromCluster || wanted == nil && !known && n.Unknown == "" {
+		if k := n.Key(path); k.From == model.FromCluster || wanted == nil && !known && n.Unknown == "" {
 			value, known = k.Value, true // as it is written everywhere
 		}
 	}

@@ -4,18 +4,18 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // fourNodes are db1, which has what was set for all, db2 with a file of its own, db3 that is
 // away, and db4 that cannot have it.
 func fourNodes() admin.Config {
-	key := watchdog.Setting{Path: "policy.broken_for", Value: "2m", From: watchdog.FromCluster, By: "ann", At: at(1)}
-	cooldown := watchdog.Setting{Path: "policy.cooldown", Value: "10m", From: watchdog.FromDefault}
-	own, cannot := watchdog.Setting{Path: key.Path, Value: "5m", From: watchdog.FromFile, Line: 12}, watchdog.Setting{Path: key.Path, Value: "1m", From: watchdog.FromDefault, Refused: "2m is not longer than probe.interval, 3m"}
-	node := func(name string, keys ...watchdog.Setting) admin.NodeConfig {
-		return admin.NodeConfig{Name: name, Settings: watchdog.Settings{File: "/etc/resilver/resilver.yaml", Keys: keys}}
+	key := model.Setting{Path: "policy.broken_for", Value: "2m", From: model.FromCluster, By: "ann", At: at(1)}
+	cooldown := model.Setting{Path: "policy.cooldown", Value: "10m", From: model.FromDefault}
+	own, cannot := model.Setting{Path: key.Path, Value: "5m", From: model.FromFile, Line: 12}, model.Setting{Path: key.Path, Value: "1m", From: model.FromDefault, Refused: "2m is not longer than probe.interval, 3m"}
+	node := func(name string, keys ...model.Setting) admin.NodeConfig {
+		return admin.NodeConfig{Name: name, Settings: model.Settings{File: "/etc/resilver/resilver.yaml", Keys: keys}}
 	}
 	away := admin.NodeConfig{Name: "db3", Unknown: "it is unreachable"}
 	return admin.Config{Node: "db1", Nodes: []admin.NodeConfig{node("db1", key, cooldown), node("db2", own, cooldown), away, node("db4", cannot, cooldown)}}
@@ -67,8 +67,8 @@ func TestConfigSet(t *testing.T) {
 
 // TestModeTellsWhoWaits: and waits itself until each node knows.
 func TestModeTellsWhoWaits(t *testing.T) {
-	mode := watchdog.Setting{Path: "policy.mode", Value: "heal", From: watchdog.FromCluster}
-	waits := admin.NodeConfig{Name: "db1", Settings: watchdog.Settings{Keys: []watchdog.Setting{mode}, Waits: "the donor is missing"}}
+	mode := model.Setting{Path: "policy.mode", Value: "heal", From: model.FromCluster}
+	waits := admin.NodeConfig{Name: "db1", Settings: model.Settings{Keys: []model.Setting{mode}, Waits: "the donor is missing"}}
 	d := &daemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{waits}}}
 	stdout, _, code := run(t.Context(), "mode", "heal", "--socket", serve(t, d))
 	if code != 0 || stdout != "policy.mode is heal on every node\ndb1 starts healing once `resilver doctor` on db1 finds no blocking problem: the donor is missing\n" {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -21,16 +21,16 @@ func failoverWith(f state.Failover) state.Switch {
 }
 
 func TestAckDataLoss(t *testing.T) {
-	lost := watchdog.FailoverRecord(failoverWith(state.Failover{Missing: lostThree}))
+	lost := model.FailoverRecord(failoverWith(state.Failover{Missing: lostThree}))
 	const line = "acknowledged the failover db3 -> db1 at 2026-01-02T03:04:13.000Z: " + lostThreeText + "\n"
 
 	for name, c := range map[string]struct {
-		losses []watchdog.Record
+		losses []model.Record
 		want   string
 	}{
 		"none": {nil, "there is no data loss to acknowledge\n"},
-		"one":  {[]watchdog.Record{lost}, line},
-		"two":  {[]watchdog.Record{lost, lost}, line + line},
+		"one":  {[]model.Record{lost}, line},
+		"two":  {[]model.Record{lost, lost}, line + line},
 	} {
 		d := &daemon{losses: c.losses}
 		stdout, stderr, code := run(t.Context(), "ack", "--data-loss", "--socket", serve(t, d))
@@ -62,7 +62,7 @@ func TestStatusAfterAFailover(t *testing.T) {
 		"data loss":    {state.Failover{Missing: lostThree}, "DEGRADED: the primary db1 is writable; a failover LOST DATA\n", lostThreeText + fix},
 		"acknowledged": {state.Failover{Missing: lostThree, AckedBy: "ann"}, healthy, lostThreeText + "\n  acknowledged by ann"},
 	} {
-		group := watchdog.LeaseState{Leader: "db1", Quorum: true, Failovers: []state.Switch{failoverWith(c.failover)}}
+		group := model.LeaseState{Leader: "db1", Quorum: true, Failovers: []state.Switch{failoverWith(c.failover)}}
 		s := admin.StatusOf("orders", "db1", at(43), group)
 		s.Nodes = []admin.NodeStatus{{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy}}
 
@@ -86,8 +86,8 @@ func TestHistoryOfAFailover(t *testing.T) {
 		"acknowledged":     {state.Failover{Missing: lostThree, AckedBy: "ann"}, "DATA-LOSS", lostThreeText},
 		"an older release": {state.Failover{Lacks: "0-3-7"}, "DATA-LOSS", "at least 0-3-7"},
 	} {
-		record := watchdog.FailoverRecord(failoverWith(c.failover))
-		socket := serve(t, &daemon{history: []watchdog.Record{record}})
+		record := model.FailoverRecord(failoverWith(c.failover))
+		socket := serve(t, &daemon{history: []model.Record{record}})
 
 		for _, args := range [][]string{{"history"}, {"history", record.ID}} {
 			stdout, stderr, code := run(t.Context(), append(args, "--socket", socket)...)

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 func (a *app) doctorCommand() *cobra.Command {
@@ -85,21 +85,21 @@ func (a *app) askDoctor(ctx context.Context, file string) (admin.Doctor, error) 
 
 // doctorText has a line for each finding, and one below it for what ends it.
 func doctorText(w io.Writer, d doctored, all bool) {
-	marks := map[watchdog.Verdict]string{watchdog.Fail: "FAIL", admin.Warn: "WARN", watchdog.Pass: "ok"}
-	count := map[watchdog.Verdict]int{}
+	marks := map[model.Verdict]string{model.Fail: "FAIL", admin.Warn: "WARN", model.Pass: "ok"}
+	count := map[model.Verdict]int{}
 	for _, f := range d.Findings {
 		count[f.Verdict]++
-		if f.Verdict == watchdog.Pass && !all {
+		if f.Verdict == model.Pass && !all {
 			continue
 		}
 		say(w, "%-4s  %s: %s\n", marks[f.Verdict], f.ID, f.Text)
 		printFix(w, f.Cure)
 	}
-	fine := fmt.Sprintf("%d checks passed", count[watchdog.Pass])
+	fine := fmt.Sprintf("%d checks passed", count[model.Pass])
 	if !all {
 		fine += " (--all shows them)"
 	}
-	say(w, "%s: %s; %s\n", cmp.Or(d.Node, "this node"), toMend(count[watchdog.Fail], count[admin.Warn]), fine)
+	say(w, "%s: %s; %s\n", cmp.Or(d.Node, "this node"), toMend(count[model.Fail], count[admin.Warn]), fine)
 }
 
 // toMend sums up what was found.

@@ -13,9 +13,9 @@ import (
 
 	"resilver/gossip/peer"
 	"resilver/healing/node/service"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -33,9 +33,9 @@ func certified(t *testing.T, left time.Duration) string {
 func TestDoctor(t *testing.T) {
 	fine, short := certified(t, 90*day), certified(t, 5*day+time.Hour)
 	open := write(t, loopback)
-	right := admin.Finding{ID: "rights", Verdict: watchdog.Fail, Text: "lacks\nX", Cure: "GRANT X"}
+	right := admin.Finding{ID: "rights", Verdict: model.Fail, Text: "lacks\nX", Cure: "GRANT X"}
 	clock := admin.Finding{ID: "clock", Verdict: admin.Warn, Node: "db3", Text: "ahead", Cure: "timedatectl"}
-	server := admin.Finding{ID: "server", Verdict: watchdog.Pass, Text: "answers"}
+	server := admin.Finding{ID: "server", Verdict: model.Pass, Text: "answers"}
 	for name, c := range map[string]struct {
 		args  string
 		found []admin.Finding
@@ -87,7 +87,7 @@ func TestReport(t *testing.T) {
 	if want := "server: 8.0.42 MySQL Community Server - GPL\nresilver: v1, service manager systemd\nsystem: Debian, Linux 6.1 x86_64\ngtid_mode = ON\nno clone yet: run `resilver drill"; code != 0 || !strings.HasPrefix(stdout, want) {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
-	r.Copy = &admin.ReportedCopy{Trigger: "drill", Method: "clone", Outcome: watchdog.Passed, Bytes: 2 << 20, Steps: []watchdog.StepTime{{Name: state.StepStage, Seconds: 1.25}}}
+	r.Copy = &admin.ReportedCopy{Trigger: "drill", Method: "clone", Outcome: model.Passed, Bytes: 2 << 20, Steps: []model.StepTime{{Name: state.StepStage, Seconds: 1.25}}}
 	if stdout, _, code = run(t.Context(), args...); code != 0 || !strings.HasSuffix(stdout, "drill using clone: passed, 2.0 MiB\n  stage: 1.2 s\n") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}

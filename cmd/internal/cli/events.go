@@ -12,8 +12,8 @@ import (
 
 	"resilver/config"
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -99,7 +99,7 @@ func (s *story) more(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	happened, err := read[[]came[watchdog.Event]](raw)
+	happened, err := read[[]came[model.Event]](raw)
 	if err != nil {
 		return err
 	}

@@ -9,13 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func TestEventsText(t *testing.T) {
 	var asked time.Time
-	happened := []watchdog.Event{{Time: at(1), Text: "paused by ann"}, {Time: at(2), Node: "db2", Text: "broken\x1b[2J:\npurged"}, {Time: at(2), Node: "node10", Text: "healed in 24s"}}
-	d := &daemon{events: func(since time.Time) []watchdog.Event { asked = since; return happened }}
+	happened := []model.Event{{Time: at(1), Text: "paused by ann"}, {Time: at(2), Node: "db2", Text: "broken\x1b[2J:\npurged"}, {Time: at(2), Node: "node10", Text: "healed in 24s"}}
+	d := &daemon{events: func(since time.Time) []model.Event { asked = since; return happened }}
 	socket := serve(t, d)
 	stdout, stderr, code := run(t.Context(), "events", "--since", "2026-01-02", "--socket", socket)
 	if want := `2026-01-02T03:04:01Z  -       paused by ann

@@ -5,29 +5,30 @@ import (
 	"fmt"
 	"io"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 )
 
 // refusalsText has a line for each guard that does not pass, and one below it for
 // what ends that, as doctor has them.
-func refusalsText(w io.Writer, guards []watchdog.Guard) {
-	for _, g := range watchdog.Failing(guards) {
+func refusalsText(w io.Writer, guards []model.Guard) {
+	for _, g := range model.Failing(guards) {
 		reason := g.Reason
-		if g.Verdict == watchdog.Unknown {
+		if g.Verdict == model.Unknown {
 			reason = "unknown: " + reason
 		}
 		say(w, "FAIL  %s: %s\n", g.ID, reason)
 		// A daemon of an earlier release sends no cure.
-		printFix(w, cmp.Or(g.Cure, watchdog.CureOf(g.ID)))
+		printFix(w, cmp.Or(g.Cure, policy.CureOf(g.ID)))
 	}
 }
 
 // guardsText shows guards, those that do not pass first.
-func guardsText(w io.Writer, guards []watchdog.Guard) {
+func guardsText(w io.Writer, guards []model.Guard) {
 	refusalsText(w, guards)
 	rows := [][]string{{"CHECK", "ACTUAL", "REQUIRED", "NOTE"}}
 	for _, g := range guards {
-		if g.Verdict == watchdog.Pass {
+		if g.Verdict == model.Pass {
 			rows = append(rows, []string{g.ID, orDash(g.Value), orDash(g.Want), g.Reason})
 		}
 	}
@@ -41,8 +42,8 @@ func guardsText(w io.Writer, guards []watchdog.Guard) {
 }
 
 // refusing counts the guards that do not pass, or names the only one.
-func refusing(guards []watchdog.Guard) string {
-	if f := watchdog.Failing(guards); len(f) == 1 {
+func refusing(guards []model.Guard) string {
+	if f := model.Failing(guards); len(f) == 1 {
 		return "safety check " + f[0].ID + " failed"
 	} else {
 		return fmt.Sprintf("%d safety checks failed", len(f))

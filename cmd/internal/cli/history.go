@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config/size"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -23,7 +23,7 @@ func (a *app) historyCommand() *cobra.Command {
 		Short: "List rebuilds and failovers, newest first, or show one in full",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return show(a, c, "history", func(rs []watchdog.Record) { historyText(a.Stdout, rs) })
+				return show(a, c, "history", func(rs []model.Record) { historyText(a.Stdout, rs) })
 			}
 			return a.ask(c, quickAnswer, func(daemon *admin.Client, ctx context.Context) error {
 				return a.oneRecord(ctx, daemon, args[0])
@@ -38,14 +38,14 @@ func (a *app) oneRecord(ctx context.Context, daemon *admin.Client, id string) er
 	if err != nil {
 		return err
 	}
-	found, err := read[[]came[watchdog.Record]](raw)
+	found, err := read[[]came[model.Record]](raw)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(found, func(r came[watchdog.Record]) bool { return r.is.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(found, func(r came[model.Record]) bool { return r.is.ID == id }); i >= 0 {
 		found = found[i : i+1]
 	}
-	found = slices.DeleteFunc(found, func(r came[watchdog.Record]) bool { return !strings.HasPrefix(r.is.ID, id) })
+	found = slices.DeleteFunc(found, func(r came[model.Record]) bool { return !strings.HasPrefix(r.is.ID, id) })
 	switch {
 	case len(found) == 0:
 		return &usageError{fmt.Errorf("the history has no entry %s: `resilver history` lists them", id)}
@@ -58,7 +58,7 @@ func (a *app) oneRecord(ctx context.Context, daemon *admin.Client, id string) er
 	return nil
 }
 
-func historyText(w io.Writer, records []watchdog.Record) {
+func historyText(w io.Writer, records []model.Record) {
 	if len(records) == 0 {
 		say(w, "no rebuilds or failovers yet\n")
 		return
@@ -78,13 +78,13 @@ func historyText(w io.Writer, records []watchdog.Record) {
 	table(w, rows)
 }
 
-func recordText(w io.Writer, r watchdog.Record) {
+func recordText(w io.Writer, r model.Record) {
 	cause := orDash(r.Cause.Words())
 	if chief := r.Cause.State().Chief(); r.Cause.Reason != "" {
 		cause += ": " + chief.Words()
 	}
 	remark := "error"
-	if r.Rollback() && r.Outcome == watchdog.RolledBack { // as was asked for: the field says where the data are
+	if r.Rollback() && r.Outcome == model.RolledBack { // as was asked for: the field says where the data are
 		remark = "remark"
 	}
 	rows := [][]string{
@@ -144,14 +144,14 @@ func recordText(w io.Writer, r watchdog.Record) {
 	}
 }
 
-func triggerText(r watchdog.Record) string {
+func triggerText(r model.Record) string {
 	if r.Joins { // by an operator or a container's first start
 		return "provision"
 	}
 	return orDash(r.Trigger)
 }
 
-func outcomeText(r watchdog.Record) string {
+func outcomeText(r model.Record) string {
 	if r.CopyWaits {
 		return "waiting"
 	}
@@ -162,7 +162,7 @@ func outcomeText(r watchdog.Record) string {
 }
 
 // failoverOutcome replaces "healed", which JSON keeps for every finished failover.
-func failoverOutcome(f *watchdog.FailedOver) string {
+func failoverOutcome(f *model.FailedOver) string {
 	switch {
 	case f.Lossless, f.DataLoss == state.LossNone:
 		return "promoted"
@@ -182,7 +182,7 @@ func causeText(c state.Cause) string {
 	return string(c.Class) + "/" + string(c.Reason)
 }
 
-func totalText(r watchdog.Record) string {
+func totalText(r model.Record) string {
 	if r.Started.IsZero() || r.Ended.IsZero() {
 		return "-"
 	}

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"resilver/healing/node/datadir"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // With -o json stdout is one JSON value, whatever goes wrong; the line for
@@ -38,7 +38,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	certs := filepath.Join(dir, "certs")
-	refused := admin.Refuse([]watchdog.Guard{{ID: "not-primary", Verdict: watchdog.Fail}})
+	refused := admin.Refuse([]model.Guard{{ID: "not-primary", Verdict: model.Fail}})
 	for _, test := range []struct {
 		args string
 		err  error // of the daemon
@@ -66,7 +66,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		{args: "pause --reason x --for -1s", code: 2, says: `{"code":"usage"`},
 		{args: "resume", says: `{}`},
 		{args: "ack", says: `{"breaker":{"open":true`},
-		{args: "ack", err: watchdog.ErrNoQuorum, code: 1, says: `{"code":"no-quorum"`},
+		{args: "ack", err: model.ErrNoQuorum, code: 1, says: `{"code":"no-quorum"`},
 		{args: "--version", says: `"version":"1.2.3"`},
 		{args: "version", says: `"version":"1.2.3"`},
 		{args: "grants", says: `[{"role":"sidecar"`},
@@ -92,7 +92,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		{args: "reboot", code: 2, says: `{"code":"usage","error":"unknown command`},
 		{args: "status --loud", code: 2, says: `{"code":"usage","error":"unknown flag`},
 	} {
-		d := &daemon{err: test.err, history: []watchdog.Record{healed()}, statuses: []admin.Status{status("", 0)}}
+		d := &daemon{err: test.err, history: []model.Record{healed()}, statuses: []admin.Status{status("", 0)}}
 		args := append(strings.Fields(test.args), "--socket", serve(t, d), "-o", "json")
 		stdout, stderr, code := run(t.Context(), args...)
 		if got := onlyJSON(t, stdout); code != test.code || !strings.Contains(got, test.says) {

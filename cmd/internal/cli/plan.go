@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config/size"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -87,8 +87,8 @@ func planText(w io.Writer, p admin.Plan, all bool) {
 
 // obstacle is the first guard that would refuse even a broken node, nil for
 // none.
-func obstacle(guards []watchdog.Guard) *watchdog.Guard {
-	for _, g := range watchdog.Failing(guards) {
+func obstacle(guards []model.Guard) *model.Guard {
+	for _, g := range model.Failing(guards) {
 		if g.ID != "fixable-by-rebuild" && g.ID != "broken-long-enough" {
 			return &g
 		}

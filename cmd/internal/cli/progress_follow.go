@@ -9,8 +9,9 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/size"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -25,7 +26,7 @@ const (
 // asker is the part of admin.Client that following needs.
 type asker interface {
 	Status(ctx context.Context) (admin.Status, error)
-	History(ctx context.Context) ([]watchdog.Record, error)
+	History(ctx context.Context) ([]model.Record, error)
 }
 
 // follower shows one rebuild until it ends: on a terminal in place, else one
@@ -45,14 +46,14 @@ type follower struct {
 }
 
 // followed shows a rebuild on out, and returns its record.
-func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildAnswer) (watchdog.Record, error) {
+func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildAnswer) (model.Record, error) {
 	f := follower{ask: daemon, out: out, width: terminalWidth(out), id: begun.ID, token: begun.Token}
 	return f.run(ctx)
 }
 
 // run returns the record of the rebuild that ended. It bears a daemon that is
 // restarted in between.
-func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
+func (f *follower) run(ctx context.Context) (model.Record, error) {
 	known := time.Now() // when something was last known of the rebuild
 	for {
 		record, seen, err := f.look(ctx)
@@ -83,12 +84,12 @@ func (f *follower) run(ctx context.Context) (watchdog.Record, error) {
 }
 
 // goesOn says that its copy waits for nothing that somebody has to mend.
-func goesOn(r watchdog.Record) bool {
-	return r.CopyWaits && !slices.ContainsFunc(watchdog.Failing(r.Guards), func(g watchdog.Guard) bool { return !watchdog.WorthWaiting(g) })
+func goesOn(r model.Record) bool {
+	return r.CopyWaits && !slices.ContainsFunc(model.Failing(r.Guards), func(g model.Guard) bool { return !policy.WorthWaiting(g) })
 }
 
 // look asks once: the record where it has ended, or whether it is under way.
-func (f *follower) look(ctx context.Context) (record watchdog.Record, seen bool, err error) {
+func (f *follower) look(ctx context.Context) (record model.Record, seen bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, quickAnswer)
 	defer cancel()
 	status, err := f.ask.Status(ctx)
@@ -108,7 +109,7 @@ func (f *follower) look(ctx context.Context) (record watchdog.Record, seen bool,
 	if err != nil {
 		return record, seen, explained(err)
 	}
-	if i := slices.IndexFunc(records, func(r watchdog.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyWaits) }); i >= 0 {
+	if i := slices.IndexFunc(records, func(r model.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyWaits) }); i >= 0 {
 		return records[i], true, nil
 	}
 	return record, seen, nil
@@ -160,7 +161,7 @@ func (f *follower) endLine() {
 	}
 }
 
-func (f *follower) finished(r watchdog.Record) {
+func (f *follower) finished(r model.Record) {
 	f.endStep(time.Now())
 	end := "downtime " + secondsOrDash(r.OutageSeconds)
 	switch {

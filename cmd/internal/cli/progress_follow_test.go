@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -24,7 +24,7 @@ type script struct {
 type look struct {
 	status  admin.Status
 	err     error
-	history []watchdog.Record
+	history []model.Record
 }
 
 func (s *script) now() look { return s.looks[min(s.n, len(s.looks))-1] }
@@ -33,7 +33,7 @@ func (s *script) Status(context.Context) (admin.Status, error) {
 	s.n++
 	return s.now().status, s.now().err
 }
-func (s *script) History(context.Context) ([]watchdog.Record, error) { return s.now().history, nil }
+func (s *script) History(context.Context) ([]model.Record, error) { return s.now().history, nil }
 
 var away = &admin.Unreachable{Socket: "/s", Err: fs.ErrNotExist}
 
@@ -47,8 +47,8 @@ func aRebuild() []look {
 		{err: away}, {err: away}, // the sidecar is restarted
 		{status: status(state.StepStage, 4<<20)},
 		{status: status(state.StepSwap, 5<<20)},
-		{status: status("", 0), history: []watchdog.Record{running}},
-		{status: status("", 0), history: []watchdog.Record{{ID: "r9", Outcome: watchdog.Failed}, healed()}},
+		{status: status("", 0), history: []model.Record{running}},
+		{status: status("", 0), history: []model.Record{{ID: "r9", Outcome: model.Failed}, healed()}},
 	}
 }
 
@@ -57,7 +57,7 @@ func TestFollowPlain(t *testing.T) {
 		var b strings.Builder
 		f := follower{ask: &script{looks: aRebuild()}, out: &b, id: "r1"}
 		record, err := f.run(t.Context())
-		if err != nil || record.ID != "r1" || record.Outcome != watchdog.Healed {
+		if err != nil || record.ID != "r1" || record.Outcome != model.Healed {
 			t.Fatalf("%+v, %v", record, err)
 		}
 		want := `preflight
@@ -77,7 +77,7 @@ func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 		for i := range 13 {
 			looks = append(looks, look{status: status(state.StepStage, int64(i)<<18)})
 		}
-		looks = append(looks, look{history: []watchdog.Record{healed()}})
+		looks = append(looks, look{history: []model.Record{healed()}})
 		var b strings.Builder
 		f := follower{ask: &script{looks: looks}, out: &b, id: "r1"}
 		if _, err := f.run(t.Context()); err != nil {
@@ -150,9 +150,9 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 // The whole way: rebuild --follow over a socket, by the outcome.
 func TestRebuildFollow(t *testing.T) {
 	rolledBack := healed()
-	rolledBack.Outcome, rolledBack.Error = watchdog.RolledBack, "start: mysqld died three times"
+	rolledBack.Outcome, rolledBack.Error = model.RolledBack, "start: mysqld died three times"
 	for name, test := range map[string]struct {
-		record watchdog.Record
+		record model.Record
 		flags  []string
 		code   int
 		stdout string
@@ -163,7 +163,7 @@ func TestRebuildFollow(t *testing.T) {
 		"rolled back": {rolledBack, nil, 1, "rolled-back: 5.0 MiB from db3", "resilver: rebuild r1 of db2 ended with outcome rolled-back: start: mysqld died three times; see `resilver history r1`\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}, history: []watchdog.Record{test.record}}
+			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}, history: []model.Record{test.record}}
 			stdout, stderr, code := run(t.Context(), append(test.flags, "rebuild", "--follow", "--socket", serve(t, d))...)
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
 				t.Errorf("exit %d\nstdout:\n%s\nstderr:\n%s", code, stdout, stderr)
@@ -209,8 +209,8 @@ func TestFollowACopyThatWaits(t *testing.T) {
 		ends  bool
 	}{{"closable", 9, false}, {"errant", 9, true}, {"errant", 8, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			waits := watchdog.Record{ID: "r1", Token: c.token, Outcome: watchdog.Cancelled, CopyWaits: true, Guards: []watchdog.Guard{{ID: c.guard, Verdict: watchdog.Fail}}}
-			looks := []look{{status: status("", 0), history: []watchdog.Record{waits}}, {status: status("", 0), history: []watchdog.Record{healed()}}}
+			waits := model.Record{ID: "r1", Token: c.token, Outcome: model.Cancelled, CopyWaits: true, Guards: []model.Guard{{ID: c.guard, Verdict: model.Fail}}}
+			looks := []look{{status: status("", 0), history: []model.Record{waits}}, {status: status("", 0), history: []model.Record{healed()}}}
 			f := follower{ask: &script{looks: looks}, out: io.Discard, id: "r1", token: 9}
 			if r, err := f.run(t.Context()); err != nil || r.CopyWaits != c.ends {
 				t.Errorf("%+v: ended with %+v, %v", c, r, err)

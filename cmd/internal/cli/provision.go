@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/term"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -73,7 +73,7 @@ func passing(err error) bool {
 	}
 	no := failureOf(err)
 	return no.Code == codeUnreachable || no.Code == admin.CodeRefused &&
-		slices.ContainsFunc(no.Guards, func(g watchdog.Guard) bool { return g.Verdict == watchdog.Unknown })
+		slices.ContainsFunc(no.Guards, func(g model.Guard) bool { return g.Verdict == model.Unknown })
 }
 
 // agree asks whether an empty server is to become a replica; nil means that nobody is

@@ -4,22 +4,22 @@ import (
 	"errors"
 	"testing"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // TestPassing: a sidecar that has just started does not know the others yet, which is no
 // refusal; one by what is known is.
 func TestPassing(t *testing.T) {
-	guard := func(v watchdog.Verdict) watchdog.Guard { return watchdog.Guard{ID: "provision", Verdict: v} }
+	guard := func(v model.Verdict) model.Guard { return model.Guard{ID: "provision", Verdict: v} }
 	for name, c := range map[string]struct {
 		err  error
 		want bool
 	}{
 		"done":               {nil, false},
 		"not started":        {&admin.Unreachable{}, true},
-		"not known yet":      {admin.Refuse([]watchdog.Guard{guard(watchdog.Fail), guard(watchdog.Unknown)}), true},
-		"refused":            {admin.Refuse([]watchdog.Guard{guard(watchdog.Fail), guard(watchdog.Pass)}), false},
+		"not known yet":      {admin.Refuse([]model.Guard{guard(model.Fail), guard(model.Unknown)}), true},
+		"refused":            {admin.Refuse([]model.Guard{guard(model.Fail), guard(model.Pass)}), false},
 		"a mistake":          {admin.Usage("no"), false},
 		"something else yet": {errors.New("x"), false},
 	} {

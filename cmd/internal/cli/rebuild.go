@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -94,7 +94,7 @@ func (a *app) act(c *cobra.Command, ask asking, req admin.RebuildRequest, follow
 	case answer.ID == "":
 		a.printf("this node now replicates from %s\n", answer.Donor)
 		return nil
-	case !a.json() && answer.Method == watchdog.MethodRewind:
+	case !a.json() && answer.Method == model.MethodRewind:
 		a.printf("%s %s started (lease token %d): archiving and rolling back errant transactions, then replicating from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
 	case !a.json() && answer.Waited:
 		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
@@ -151,8 +151,8 @@ func (a *app) refused(what string, err error) error {
 
 // outcomeError is nil for a healed node, a drill that passed, and a rollback
 // that went back.
-func outcomeError(r watchdog.Record) error {
-	if r.Outcome == watchdog.Healed || r.Outcome == watchdog.Passed || r.Rollback() && r.Outcome == watchdog.RolledBack {
+func outcomeError(r model.Record) error {
+	if r.Outcome == model.Healed || r.Outcome == model.Passed || r.Rollback() && r.Outcome == model.RolledBack {
 		return nil
 	}
 	reason := cmp.Or(r.Error, "no reason is recorded")

@@ -13,8 +13,8 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/size"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -29,7 +29,7 @@ func (a *app) scanCommand() *cobra.Command {
 		Example: "  resilver scan shop.orders\n  resilver scan --status",
 		RunE: func(c *cobra.Command, args []string) error {
 			if status {
-				return show(a, c, "scan", func(is watchdog.Scan) { scanText(a.Stdout, is) })
+				return show(a, c, "scan", func(is model.Scan) { scanText(a.Stdout, is) })
 			}
 			if stop {
 				done := "the manual scan is stopped; the background scan continues if scan.every is set"
@@ -43,7 +43,7 @@ func (a *app) scanCommand() *cobra.Command {
 				if !whole || schema == "" || name == "" {
 					return &usageError{fmt.Errorf("%q: specify a table as SCHEMA.TABLE", arg)}
 				}
-				req.Tables = append(req.Tables, watchdog.TableName{Schema: schema, Table: name})
+				req.Tables = append(req.Tables, model.TableName{Schema: schema, Table: name})
 			}
 			return a.scan(c, req)
 		},
@@ -100,14 +100,14 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 const scanPace = 50 * time.Millisecond
 
 // scanning is a comparison under way in one line.
-func scanning(is watchdog.Scan) string {
+func scanning(is model.Scan) string {
 	if is.Waits != "" {
 		return "waiting: " + is.Waits
 	}
 	return fmt.Sprintf("%s  %d tables left  %s", copyText(state.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Asked, is.Table)
 }
 
-func scanText(w io.Writer, is watchdog.Scan) {
+func scanText(w io.Writer, is model.Scan) {
 	switch {
 	case is.Off != "":
 		say(w, "this node is not scanned: %s\n", is.Off)

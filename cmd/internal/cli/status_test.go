@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 func TestStatusText(t *testing.T) {
 	s := status(state.StepStage, 1<<20)
-	s.Pauses = append(s.Pauses, watchdog.Pause{By: "ann", Reason: "backup", Node: "db3"}, watchdog.Pause{By: "bob", Reason: "upgrade\x1b[2J", Until: at(9)})
-	s.Breaker = watchdog.Breaker{Open: true, Reason: "rolled back", Since: at(2)}
+	s.Pauses = append(s.Pauses, model.Pause{By: "ann", Reason: "backup", Node: "db3"}, model.Pause{By: "bob", Reason: "upgrade\x1b[2J", Until: at(9)})
+	s.Breaker = model.Breaker{Open: true, Reason: "rolled back", Since: at(2)}
 	var b strings.Builder
 	statusText(&b, s)
 	want := `DEGRADED: the primary db1 is writable; db2 is being rebuilt; the circuit breaker is open; automatic recovery is paused for all nodes
@@ -42,7 +42,7 @@ rebuild lease: db2 rebuilds from db3, copying, token 9
 // TestStatusOfANewCluster: a sidecar that never ran is named, and so is what
 // comes of that.
 func TestStatusOfANewCluster(t *testing.T) {
-	s := admin.StatusOf("orders", "db1", at(5), watchdog.LeaseState{})
+	s := admin.StatusOf("orders", "db1", at(5), model.LeaseState{})
 	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
 	s.Unheard, s.Awaited = append(s.Unheard, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
@@ -72,8 +72,8 @@ func TestStatusOfANodeCutOff(t *testing.T) {
 	const cut = "db2: isolated since 2026-01-02T03:04:01.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1\n" +
 		"  Fix: start the unreachable sidecars, or restore the network\n\n" +
 		"cluster orders, seen by db2 at 2026-01-02T03:04:59.000Z; Raft leader (unrelated to the primary): none\n"
-	held := &watchdog.Holding{Token: 9, Holder: "db2", Donor: "db3", Phase: watchdog.PhaseCritical}
-	for want, state := range map[string]watchdog.LeaseState{
+	held := &model.Holding{Token: 9, Holder: "db2", Donor: "db3", Phase: model.PhaseCritical}
+	for want, state := range map[string]model.LeaseState{
 		cut: {},
 		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, Lapsed: at(3)},
 		cut + "rebuild lease: db2 rebuilds from db3, critical, token 9 (last known state)\n":               {Lease: held},
@@ -128,19 +128,19 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 // TestStatusOfRows: it ends with what is known of the replicas' rows, where anything is.
 func TestStatusOfRows(t *testing.T) {
 	const first = "rows last verified by checksum: "
-	compared := watchdog.Scan{Oldest: "shop.orders"}
-	log := watchdog.LeftOut{Table: "shop.log"}
+	compared := model.Scan{Oldest: "shop.orders"}
+	log := model.LeftOut{Table: "shop.log"}
 	for name, c := range map[string]struct {
 		db2, db3 state.Stamp
-		here     watchdog.Scan // of db2
+		here     model.Scan // of db2
 		want     string
 	}{
-		"nobody compares": {here: watchdog.Scan{Off: "it is delayed"}},
+		"nobody compares": {here: model.Scan{Off: "it is delayed"}},
 		"not yet":         {here: compared, want: first + "db2 pending, db3 pending\n"},
-		"of the others":   {db3: at(2), here: watchdog.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
+		"of the others":   {db3: at(2), here: model.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
 		"all": {db2: at(1), db3: at(2), here: compared,
 			want: first + "db2 at 2026-01-02T03:04:01.000Z (oldest table: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
-		"overdue, and tables left out": {db3: at(2), here: watchdog.Scan{Oldest: "shop.orders", Overdue: true, LeftOut: []watchdog.LeftOut{log, log, log, log}},
+		"overdue, and tables left out": {db3: at(2), here: model.Scan{Oldest: "shop.orders", Overdue: true, LeftOut: []model.LeftOut{log, log, log, log}},
 			want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n" +
 				"db2: the scan of shop.orders is overdue (scan.every)\n  Fix: run `resilver scan --status` on db2 to see why\n" +
 				"db2: tables excluded from scans: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` on db2 says why\n"},
@@ -157,14 +157,14 @@ func TestStatusOfRows(t *testing.T) {
 
 // TestLeaseLine says what its holder does.
 func TestLeaseLine(t *testing.T) {
-	for want, held := range map[string]watchdog.Holding{
+	for want, held := range map[string]model.Holding{
 		"db2 rebuilds from db3, copying, token 9":        {Donor: "db3", Trigger: state.TriggerAuto},
 		"db2 runs a backup from db3, copying, token 9":   {Donor: "db3", Trigger: state.TriggerBackup},
 		"db2 restores its old datadir, copying, token 9": {Trigger: state.TriggerRollback},
 		"db2 repairs rows from db1, token 9":             {Donor: "db1", Trigger: state.TriggerScan},
 	} {
-		held.Holder, held.Token, held.Phase = "db2", 9, watchdog.PhaseCopying
-		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), watchdog.LeaseState{Leader: "db1", Lease: &held})); got != want {
+		held.Holder, held.Token, held.Phase = "db2", 9, model.PhaseCopying
+		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), model.LeaseState{Leader: "db1", Lease: &held})); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -139,7 +139,7 @@ func nodeProblems(w io.Writer, n admin.NodeStatus) {
 		fixLine(w, n.Cure)
 	}
 
-	if n.Drill != nil && n.Drill.Outcome == watchdog.Failed {
+	if n.Drill != nil && n.Drill.Outcome == model.Failed {
 		say(w, "%s: %s failed at %s: %s\n", n.Name, n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
 		fixLine(w, n.Drill.Cure)
 	}
@@ -175,7 +175,7 @@ func clusterProblems(w io.Writer, s admin.Status) {
 	}
 
 	if !s.CutOffSince.IsZero() {
-		say(w, "%s: %s\n", s.Node, &watchdog.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})
+		say(w, "%s: %s\n", s.Node, &model.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})
 		if s.Refused == "" {
 			fixLine(w, "start the unreachable sidecars, or restore the network")
 		}
@@ -225,7 +225,7 @@ func nodeText(n admin.NodeStatus) string {
 	return string(n.Reason)
 }
 
-func pauseText(p watchdog.Pause) string {
+func pauseText(p model.Pause) string {
 	until := resumeOf(p.Node)
 	if !p.Until.IsZero() {
 		until = p.Until.String()

@@ -8,12 +8,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/healing/topology/role"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 func (a *app) switchCommand() *cobra.Command {
-	var order watchdog.SwitchOrder
+	var order model.SwitchOrder
 	c := &cobra.Command{
 		Use: "switch [NODE]", GroupID: "act", Args: cobra.MaximumNArgs(1),
 		Aliases:    []string{"switchover"},
@@ -47,7 +47,7 @@ func (a *app) switchCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) switchText(s watchdog.Switched, plan bool) {
+func (a *app) switchText(s model.Switched, plan bool) {
 	switch {
 	case s.From != "" && s.From == s.To:
 		a.printf("%s is already the primary\n", s.To)
@@ -57,7 +57,7 @@ func (a *app) switchText(s watchdog.Switched, plan bool) {
 		if f := s.Failover; f != nil {
 			a.printf("%s; %s\n", f.Death(s.From), f.Kept(s.From))
 		}
-	case len(watchdog.Failing(s.Guards)) > 0:
+	case len(model.Failing(s.Guards)) > 0:
 		a.printf("the switchover would be refused: %s\n", refusing(s.Guards))
 	default:
 		a.printf("%s would become the primary, replacing %s:\n", s.To, s.From)

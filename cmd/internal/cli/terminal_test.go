@@ -17,8 +17,8 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/quote/quotetest"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -34,25 +34,25 @@ func (f full) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error) {
 	p, _ := f.daemon.Plan(ctx, w)
 	return filled(p, f.text), f.no
 }
-func (f full) History(context.Context) ([]watchdog.Record, error) {
-	return []watchdog.Record{filled(healed(), f.text)}, f.no
+func (f full) History(context.Context) ([]model.Record, error) {
+	return []model.Record{filled(healed(), f.text)}, f.no
 }
-func (f full) Events(context.Context, time.Time) ([]watchdog.Event, error) {
-	return []watchdog.Event{filled(watchdog.Event{Time: at(1)}, f.text)}, f.no
+func (f full) Events(context.Context, time.Time) ([]model.Event, error) {
+	return []model.Event{filled(model.Event{Time: at(1)}, f.text)}, f.no
 }
-func (f full) Lease(ctx context.Context) (watchdog.LeaseState, error) {
+func (f full) Lease(ctx context.Context) (model.LeaseState, error) {
 	l, _ := f.daemon.Lease(ctx)
-	l.Lease, l.Pauses, l.Breaker = &watchdog.Holding{}, []watchdog.Pause{{}}, watchdog.Breaker{Open: true}
+	l.Lease, l.Pauses, l.Breaker = &model.Holding{}, []model.Pause{{}}, model.Breaker{Open: true}
 	return filled(l, f.text), f.no
 }
 func (f full) Doctor(context.Context) (admin.Doctor, error) {
-	return filled(admin.Doctor{Findings: []admin.Finding{{Verdict: watchdog.Fail}, {Verdict: admin.Warn}}}, f.text), f.no
+	return filled(admin.Doctor{Findings: []admin.Finding{{Verdict: model.Fail}, {Verdict: admin.Warn}}}, f.text), f.no
 }
 func (f full) Cancel(context.Context, string) (admin.CancelAnswer, error) {
 	return admin.CancelAnswer{UnderWay: new(true), ID: f.text}, f.no
 }
 func (f full) Ack(context.Context, string) (admin.AckAnswer, error) {
-	return filled(admin.AckAnswer{Breaker: &watchdog.Breaker{Open: true}, Lease: &watchdog.Holding{}}, f.text), f.no
+	return filled(admin.AckAnswer{Breaker: &model.Breaker{Open: true}, Lease: &model.Holding{}}, f.text), f.no
 }
 func (f full) AckDataLoss(context.Context, string) (admin.AckDataLossAnswer, error) {
 	return filled(admin.AckDataLossAnswer{}, f.text), f.no
@@ -63,7 +63,7 @@ func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildAnswe
 
 func (f full) status() admin.Status {
 	s := status(state.StepStage, 1<<20)
-	s.Pauses, s.Breaker, s.Unheard = append(s.Pauses, watchdog.Pause{}), watchdog.Breaker{Open: true}, append(s.Unheard, "")
+	s.Pauses, s.Breaker, s.Unheard = append(s.Pauses, model.Pause{}), model.Breaker{Open: true}, append(s.Unheard, "")
 	return filled(s, f.text)
 }
 
@@ -76,7 +76,7 @@ func filled[T any](value T, text string) T {
 func fill(v reflect.Value, text string) {
 	switch v.Kind() {
 	case reflect.String:
-		if _, known := v.Interface().(watchdog.Verdict); !known && v.CanSet() {
+		if _, known := v.Interface().(model.Verdict); !known && v.CanSet() {
 			v.SetString(v.String() + text)
 		}
 	case reflect.Pointer:
@@ -116,7 +116,7 @@ func TestTextOfOthersStaysText(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	looks := func(text string) map[string]string {
 		out := map[string]string{}
-		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]watchdog.Guard{{ID: "lease" + text, Verdict: watchdog.Fail, Reason: text, Cure: text}})} {
+		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]model.Guard{{ID: "lease" + text, Verdict: model.Fail, Reason: text, Cure: text}})} {
 			socket := serve(t, full{&daemon{}, text, no})
 			for _, args := range []string{"status", "plan", "plan --all", "history", "history r", "events", "lease", "doctor --all --config " + file, "rebuild", "cancel", "ack", "ack --data-loss", "resume --node"} {
 				words := append(strings.Fields(args), "--socket", socket)
@@ -142,7 +142,7 @@ func TestTextOfOthersStaysText(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := filled(healed(), text)
 			r.ID = "r1"
-			seen := []look{{status: waiting(text)}, {history: []watchdog.Record{r}}}
+			seen := []look{{status: waiting(text)}, {history: []model.Record{r}}}
 			f := follower{ask: &script{looks: seen}, out: onTerminal(&b), id: "r1", width: 500}
 			if _, err := f.run(t.Context()); err != nil {
 				t.Error(err)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // FindingID is that of all findings about secrets. One that fails says that this node's secret is
@@ -20,7 +20,7 @@ const Change = "generate a new secret with `" + Make + "`, add it as a line `" +
 func (r *Ring) Findings(others Others) (out []admin.Finding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	say := func(v watchdog.Verdict, node, cure, format string, args ...any) {
+	say := func(v model.Verdict, node, cure, format string, args ...any) {
 		out = append(out, admin.Finding{ID: FindingID, Verdict: v, Node: node, Text: fmt.Sprintf(format, args...), Cure: cure})
 	}
 	oldest, newest, source := r.valid[0], r.valid[len(r.valid)-1], r.o.Source
@@ -29,13 +29,13 @@ func (r *Ring) Findings(others Others) (out []admin.Finding) {
 	})
 	switch cure := "put the cluster's secret into " + source + ", and restart the container of " + r.o.Node + " if it does not pick up the change"; {
 	case oldest.id == r.outcast:
-		say(watchdog.Fail, "", cure, "the secret of %s, in %s, was revoked: the node is excluded from the cluster and changes no accounts", r.o.Node, source)
+		say(model.Fail, "", cure, "the secret of %s, in %s, was revoked: the node is excluded from the cluster and changes no accounts", r.o.Node, source)
 		return out
 	case others.most(false, func(p Peer) bool { return slices.Contains(apart, p.Node) }):
-		say(watchdog.Fail, "", cure, "the secret of %s, in %s, differs from that of %s: the node is excluded from the cluster and changes no accounts", r.o.Node, source, strings.Join(apart, ", "))
+		say(model.Fail, "", cure, "the secret of %s, in %s, differs from that of %s: the node is excluded from the cluster and changes no accounts", r.o.Node, source, strings.Join(apart, ", "))
 		return out
 	case len(apart) > 0 && !others.most(true, func(p Peer) bool { return p.There && !slices.Contains(apart, p.Node) }):
-		say(watchdog.Fail, "", "compare the secrets and restore the one that was changed", "the secret of %s, in %s, differs from that of %s, and neither has a majority: no accounts are changed",
+		say(model.Fail, "", "compare the secrets and restore the one that was changed", "the secret of %s, in %s, differs from that of %s, and neither has a majority: no accounts are changed",
 			r.o.Node, source, strings.Join(apart, ", "))
 		return out
 	}

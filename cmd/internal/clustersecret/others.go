@@ -3,16 +3,16 @@ package clustersecret
 import (
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Peer is another node, as it was found just now.
 type Peer struct {
 	Node  string // empty: an address of the join list where nobody answers
 	Votes bool
-	There bool              // it has shown a certificate
-	Uses  string            // the secret that has made it; empty: one that is not valid here
-	Says  *watchdog.Secrets // nil: it refuses this node, or is of an earlier release
+	There bool           // it has shown a certificate
+	Uses  string         // the secret that has made it; empty: one that is not valid here
+	Says  *model.Secrets // nil: it refuses this node, or is of an earlier release
 }
 
 // Has are the secrets that it is known to accept, the oldest first; nil where it is away, or uses
@@ -87,7 +87,7 @@ func (o Others) lack(id string) bool {
 // toUse is the secret that an operator has chosen, or the only one that most voters let in; else
 // the newest that shuts nobody out. Nobody begins with that while a node is away: it may be the
 // primary, for a moment.
-func (o Others) toUse(own watchdog.Secrets) string {
+func (o Others) toUse(own model.Secrets) string {
 	for _, id := range own.Valid[1:] {
 		announces := func(p Peer) bool { return p.Uses == id && p.Says != nil && p.Says.Ends }
 		insists := func(p Peer) bool { return p.Uses == id && p.Says == nil }

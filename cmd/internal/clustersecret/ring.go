@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -124,7 +124,7 @@ func (r *Ring) set(oldest material, uses string) {
 }
 
 // Reread takes in what the file has now, and says what this node has then.
-func (r *Ring) Reread() watchdog.Secrets {
+func (r *Ring) Reread() model.Secrets {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.read()
@@ -133,14 +133,14 @@ func (r *Ring) Reread() watchdog.Secrets {
 }
 
 // Said is what this node has.
-func (r *Ring) Said() watchdog.Secrets {
+func (r *Ring) Said() model.Secrets {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.said()
 }
 
-func (r *Ring) said() watchdog.Secrets {
-	out := watchdog.Secrets{Uses: r.uses, Ended: slices.Clone(r.ended), Ends: r.ends, Password: r.password}
+func (r *Ring) said() model.Secrets {
+	out := model.Secrets{Uses: r.uses, Ended: slices.Clone(r.ended), Ends: r.ends, Password: r.password}
 	for _, m := range r.valid {
 		out.Valid = append(out.Valid, m.id)
 	}

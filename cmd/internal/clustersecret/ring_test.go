@@ -12,7 +12,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config/secret"
 	"resilver/gossip/peer"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const (
@@ -203,7 +203,7 @@ func TestUsedOnceAllHaveIt(t *testing.T) {
 // TestOldSecretEndsNothing: a thief says what he likes under it.
 func TestOldSecretEndsNothing(t *testing.T) {
 	n, ids := started(t, "db1", both), []string{materialOf(old).id, materialOf(next).id}
-	thief := Peer{Node: "db2", Votes: true, There: true, Uses: ids[0], Says: &watchdog.Secrets{Valid: ids[1:], Uses: ids[1], Ended: ids, Ends: true}}
+	thief := Peer{Node: "db2", Votes: true, There: true, Uses: ids[0], Says: &model.Secrets{Valid: ids[1:], Uses: ids[1], Ended: ids, Ends: true}}
 	n.Hear(Others{thief, thief})
 	if is := n.Said(); !slices.Equal(is.Valid, ids) || len(is.Ended) > 0 {
 		t.Errorf("%+v", is)

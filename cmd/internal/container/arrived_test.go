@@ -12,8 +12,8 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -26,7 +26,7 @@ type asked struct {
 
 func (a asked) Status(context.Context) (admin.Status, error) {
 	a.before()
-	return admin.Status{FirstStart: &watchdog.FirstStart{As: a.role, Why: "as the test says"}}, nil
+	return admin.Status{FirstStart: &policy.FirstStart{As: a.role, Why: "as the test says"}}, nil
 }
 
 // TestDataPutIntoAWaitingVolume: whenever a user puts data into the volume of a node that

@@ -13,8 +13,8 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -93,7 +93,7 @@ func (n *node) settle(ctx context.Context, phase boot.Phase) error {
 	return n.makeData(ctx)
 }
 
-var errArrived = errors.New(watchdog.DataArrived)
+var errArrived = errors.New(policy.DataArrived)
 
 // claim notes what the new data are to be, before they are made: by then the others must not
 // take this node for one without any.
@@ -174,10 +174,10 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 
 var errNotAsked = errors.New("the sidecar has not detected the empty datadir yet")
 
-func (n *node) askRole(ctx context.Context) (watchdog.FirstStart, error) {
+func (n *node) askRole(ctx context.Context) (policy.FirstStart, error) {
 	status, err := n.status(ctx)
 	if err != nil || status.FirstStart == nil {
-		return watchdog.FirstStart{}, errors.Join(err, errNotAsked)
+		return policy.FirstStart{}, errors.Join(err, errNotAsked)
 	}
 	return *status.FirstStart, nil
 }

@@ -9,8 +9,8 @@ import (
 	"resilver/config"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -77,9 +77,9 @@ func TestFirstStartGoesOn(t *testing.T) {
 func TestFirstCopyWaitsItsTurn(t *testing.T) {
 	for _, c := range []struct {
 		own   state.Health
-		lease *watchdog.Holding
+		lease *model.Holding
 		want  bool
-	}{{state.HealthUnreachable, nil, false}, {state.HealthUnknown, &watchdog.Holding{}, false}, {state.HealthUnknown, nil, true}} {
+	}{{state.HealthUnreachable, nil, false}, {state.HealthUnknown, &model.Holding{}, false}, {state.HealthUnknown, nil, true}} {
 		nodes := []admin.NodeStatus{{Name: "db1", Health: state.HealthHealthy}, {Name: "db2", Health: c.own}}
 		if got := mayAsk(admin.Status{Node: "db2", Lease: c.lease, Nodes: nodes}); got != c.want {
 			t.Errorf("%s, with the lease %v: %t", c.own, c.lease, got)

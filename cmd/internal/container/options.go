@@ -12,8 +12,8 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -45,7 +45,7 @@ func (n *node) beforeStart(ctx context.Context) error {
 // hasOtherSecret says that the sidecar has found this node's secret not to be the group's.
 func (n *node) hasOtherSecret(ctx context.Context) bool {
 	status, _ := n.status(ctx)
-	return slices.ContainsFunc(status.Secret, func(f admin.Finding) bool { return f.Verdict == watchdog.Fail })
+	return slices.ContainsFunc(status.Secret, func(f admin.Finding) bool { return f.Verdict == model.Fail })
 }
 
 // phase is how far the first start is. That of the first primary is over once it was seen open.

@@ -11,7 +11,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
 	"resilver/gossip/peer"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const (
@@ -93,7 +93,7 @@ func (o *Others) ask(ctx context.Context, client *peer.Client, name string) {
 		return
 	}
 	for _, way := range said.Ways {
-		if way.Port == watchdog.PortPeer && way.Err == "" {
+		if way.Port == model.PortPeer && way.Err == "" {
 			o.Namesakes = append(o.Namesakes, way.Address)
 		}
 	}

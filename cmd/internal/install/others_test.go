@@ -15,7 +15,7 @@ import (
 	"resilver/config"
 	"resilver/gossip/peer"
 	"resilver/gossip/peer/peertest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -61,13 +61,13 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 	return cfg, nodes
 }
 
-func handlers(ways ...watchdog.Way) peer.Handlers {
+func handlers(ways ...model.Way) peer.Handlers {
 	return peer.Handlers{
-		State: func(context.Context, string) (watchdog.PeerState, error) {
-			return watchdog.PeerState{Observation: state.Observation{Reachable: true}}, nil
+		State: func(context.Context, string) (model.PeerState, error) {
+			return model.PeerState{Observation: state.Observation{Reachable: true}}, nil
 		},
-		Checkup: func(context.Context, string) (watchdog.Checkup, error) {
-			return watchdog.Checkup{Time: state.StampOf(time.Now()), Ways: ways}, nil
+		Checkup: func(context.Context, string) (model.Checkup, error) {
+			return model.Checkup{Time: state.StampOf(time.Now()), Ways: ways}, nil
 		},
 	}
 }
@@ -75,8 +75,8 @@ func handlers(ways ...watchdog.Way) peer.Handlers {
 // TestAskOthers: who is the primary, where a node of this one's name is, and what time it
 // is there; one that is no member is told where by nobody but that node itself.
 func TestAskOthers(t *testing.T) {
-	h := handlers(watchdog.Way{Port: watchdog.PortPeer, Address: "192.0.2.7:7374"}, watchdog.Way{Port: watchdog.PortPeer, Address: "192.0.2.8:7374", Open: true, Err: "another answers"},
-		watchdog.Way{Port: watchdog.PortGossip, Address: "192.0.2.9:7373"})
+	h := handlers(model.Way{Port: model.PortPeer, Address: "192.0.2.7:7374"}, model.Way{Port: model.PortPeer, Address: "192.0.2.8:7374", Open: true, Err: "another answers"},
+		model.Way{Port: model.PortGossip, Address: "192.0.2.9:7373"})
 	for name, c := range map[string]struct {
 		membership peer.Membership
 		others     []string

@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/pflag"
 
 	"resilver/cmd/internal/cli"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 func guardsText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Check | Runs at | Passes if | Fix |\n|---|---|---|---|\n")
-	for _, g := range watchdog.GuardTexts() {
+	for _, g := range policy.GuardTexts() {
 		cure := g.Cure
 		if g.Overridable {
 			cure += "; or use `--override " + g.ID + "`"

@@ -7,8 +7,9 @@ import (
 	"strings"
 
 	"resilver/healing/node/datadir"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -30,7 +31,7 @@ func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
 // Plan asks everything anew and says what would be done now, or whether an
 // operator's rollback, or rebuild that wipes first or provisions, could.
 func (d *daemon) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error) {
-	decision, _ := d.loop.Weigh(ctx, watchdog.Wish{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
+	decision, _ := d.loop.Weigh(ctx, policy.Wish{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
 		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin})
 	if w.Rejoin && d.homeAt(decision) != "" {
 		return d.Plan(ctx, admin.PlanWish{})
@@ -41,17 +42,17 @@ func (d *daemon) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error)
 // estimate goes by what this cluster has seen last: the copy by a rebuild that healed or a
 // drill that passed, the outage by a rebuild that did not wipe first. One that does is away
 // for as long as it copies, too.
-func estimate(history []watchdog.Record, bytes int64, wipes bool) admin.Estimate {
+func estimate(history []model.Record, bytes int64, wipes bool) admin.Estimate {
 	var e admin.Estimate
 	if bytes > 0 {
 		e.Bytes = &bytes
 	}
 	for _, r := range history {
-		wiped := slices.ContainsFunc(r.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepWipe })
-		if r.Outcome == watchdog.Healed && !wiped && e.OutageSeconds == nil {
+		wiped := slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepWipe })
+		if r.Outcome == model.Healed && !wiped && e.OutageSeconds == nil {
 			e.OutageSeconds = r.OutageSeconds
 		}
-		if (r.Outcome == watchdog.Healed || r.Outcome == watchdog.Passed) && e.CopySeconds == nil && e.Bytes != nil {
+		if (r.Outcome == model.Healed || r.Outcome == model.Passed) && e.CopySeconds == nil && e.Bytes != nil {
 			e.CopySeconds = copySeconds(r, *e.Bytes)
 		}
 	}
@@ -66,7 +67,7 @@ func estimate(history []watchdog.Record, bytes int64, wipes bool) admin.Estimate
 
 // copySeconds is how long bytes take at the rate of that rebuild's copy; nil
 // where it tells none.
-func copySeconds(r watchdog.Record, bytes int64) *float64 {
+func copySeconds(r model.Record, bytes int64) *float64 {
 	for _, s := range r.Steps {
 		if s.Name == state.StepStage && s.Seconds > 0 && r.Bytes > 0 {
 			seconds := float64(bytes) / (float64(r.Bytes) / s.Seconds)
@@ -77,7 +78,7 @@ func copySeconds(r watchdog.Record, bytes int64) *float64 {
 }
 
 // Lease is this node's copy of the lease machine.
-func (d *daemon) Lease(context.Context) (watchdog.LeaseState, error) { return d.leases.State(), nil }
+func (d *daemon) Lease(context.Context) (model.LeaseState, error) { return d.leases.State(), nil }
 
 // Rebuild is an operator's rebuild of this node, or a drill or backup: by the same
 // guards, which can be overridden one by one where that is allowed at all. A
@@ -87,21 +88,21 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 		return admin.RebuildAnswer{}, admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", r.Method)
 	}
 	for _, id := range r.Override {
-		if !slices.Contains(watchdog.GuardIDs(), id) {
+		if !slices.Contains(policy.GuardIDs(), id) {
 			return admin.RebuildAnswer{}, admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
 		}
-		if !slices.Contains(watchdog.Overridable(), id) {
-			return admin.RebuildAnswer{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(watchdog.Overridable(), ", "))
+		if !slices.Contains(policy.Overridable(), id) {
+			return admin.RebuildAnswer{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(policy.Overridable(), ", "))
 		}
 	}
-	if wrong := watchdog.WrongDonor(d.gossip.View(), r.From); wrong != "" {
+	if wrong := policy.WrongDonor(d.gossip.View(), r.From); wrong != "" {
 		return admin.RebuildAnswer{}, admin.Usage("--from %s", wrong)
 	}
 	into, err := d.into(r)
 	if err != nil {
 		return admin.RebuildAnswer{}, err
 	}
-	wish := watchdog.Wish{Manual: true, Drill: state.Drill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
+	wish := policy.Wish{Manual: true, Drill: state.Drill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
 		WipeFirst: r.WipeFirst, Provision: r.Provision, Rejoin: r.Rejoin, Archive: r.Rejoin}
 	if r.Method == "auto" {
 		wish.Method = ""
@@ -111,14 +112,14 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 		return admin.RebuildAnswer{}, admin.Usage("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
-		return admin.RebuildAnswer{}, admin.Refuse(watchdog.Failing(decision.Guards))
+		return admin.RebuildAnswer{}, admin.Refuse(model.Failing(decision.Guards))
 	}
 	order.Trigger, order.By, order.Into = r.Trigger, d.asker(r), into
 	if decision.Rung == state.RungFollow {
 		return admin.RebuildAnswer{Donor: order.Primary, Method: string(state.RungFollow)}, d.loop.Follow(ctx, order)
 	}
 	rec, err := d.healer.Begin(ctx, order)
-	if refusal, is := errors.AsType[*watchdog.Refusal](err); is {
+	if refusal, is := errors.AsType[*model.Refusal](err); is {
 		return admin.RebuildAnswer{}, atTheGrant(decision, refusal)
 	}
 	if err != nil {
@@ -126,7 +127,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	}
 	answer := admin.RebuildAnswer{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token, Waited: decision.Copy != ""}
 	if decision.Rewinds {
-		answer.Donor, answer.Method = order.Primary, watchdog.MethodRewind
+		answer.Donor, answer.Method = order.Primary, model.MethodRewind
 	}
 	return answer, nil
 }
@@ -134,7 +135,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 // homeAt is the primary, where this node follows that and has nothing of its own, so that it
 // need not rejoin; else empty. The decision has just looked for such transactions, which the
 // node's state knows only from the next census on.
-func (d *daemon) homeAt(decision watchdog.Decision) string {
+func (d *daemon) homeAt(decision model.Decision) string {
 	obs, is, view := d.seen(), d.loop.State(), d.gossip.View()
 	src, s := obs.Source(), state.RoleOf(view, d.cfg.Node.Name, d.fresh())
 	own := decision.Own || is.Has(state.OwnTransactions) || is.Has(state.Errant)
@@ -161,14 +162,14 @@ func (d *daemon) into(r admin.RebuildRequest) (string, error) {
 
 // atTheGrant is a refusal that came after every guard had passed, told as that
 // guard's: what it wants, and whether it may be overridden.
-func atTheGrant(d watchdog.Decision, no *watchdog.Refusal) error {
-	i := slices.IndexFunc(d.Guards, func(g watchdog.Guard) bool { return g.ID == no.Guard })
+func atTheGrant(d model.Decision, no *model.Refusal) error {
+	i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == no.Guard })
 	if i < 0 {
 		return no
 	}
 	g := d.Guards[i]
-	g.Verdict, g.Reason = watchdog.Fail, no.Reason
-	return admin.Refuse([]watchdog.Guard{g})
+	g.Verdict, g.Reason = model.Fail, no.Reason
+	return admin.Refuse([]model.Guard{g})
 }
 
 // Cancel ends this node's rebuild, before its stop, and says which.
@@ -178,7 +179,7 @@ func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelAnswer, error
 }
 
 // Pause stops new rebuilds.
-func (d *daemon) Pause(ctx context.Context, p watchdog.Pause) error {
+func (d *daemon) Pause(ctx context.Context, p model.Pause) error {
 	if err := d.isNode(p.Node); err != nil {
 		return err
 	}
@@ -195,7 +196,7 @@ func (d *daemon) isNode(node string) error {
 
 // Resume ends a pause, also that of a node which is gone.
 func (d *daemon) Resume(ctx context.Context, node, by string) error {
-	if !slices.ContainsFunc(d.leases.State().Pauses, func(p watchdog.Pause) bool { return p.Node == node }) {
+	if !slices.ContainsFunc(d.leases.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
 		if err := d.isNode(node); err != nil {
 			return err
 		}
@@ -214,7 +215,7 @@ func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 		return err
 	}
 	err := d.appoint(ctx, r, by)
-	if errors.Is(err, watchdog.ErrChanged) { // as by the leader, which has seen the same promotion
+	if errors.Is(err, model.ErrChanged) { // as by the leader, which has seen the same promotion
 		err = d.appoint(ctx, r, by)
 	}
 	if err != nil || r.RoleOnly {

@@ -3,29 +3,29 @@ package sidecar
 import (
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // TestEstimateOfTheOutage: only a rebuild that wipes first is away while it copies.
 func TestEstimateOfTheOutage(t *testing.T) {
-	stage := watchdog.StepTime{Name: state.StepStage, Seconds: 100}
-	beside := watchdog.Record{Outcome: watchdog.Healed, Bytes: 1000, OutageSeconds: new(2.0), Steps: []watchdog.StepTime{stage}}
-	wiped := watchdog.Record{Outcome: watchdog.Healed, Bytes: 1000, OutageSeconds: new(110.0), Steps: []watchdog.StepTime{{Name: state.StepWipe}, stage}}
+	stage := model.StepTime{Name: state.StepStage, Seconds: 100}
+	beside := model.Record{Outcome: model.Healed, Bytes: 1000, OutageSeconds: new(2.0), Steps: []model.StepTime{stage}}
+	wiped := model.Record{Outcome: model.Healed, Bytes: 1000, OutageSeconds: new(110.0), Steps: []model.StepTime{{Name: state.StepWipe}, stage}}
 	for name, c := range map[string]struct {
-		history []watchdog.Record
+		history []model.Record
 		wipes   bool
 		want    float64
 	}{
-		"beside, after a wipe":     {[]watchdog.Record{wiped, beside}, false, 2},
-		"a wipe, after one beside": {[]watchdog.Record{beside}, true, 202},
-		"a wipe, after a wipe":     {[]watchdog.Record{wiped}, true, 200},
+		"beside, after a wipe":     {[]model.Record{wiped, beside}, false, 2},
+		"a wipe, after one beside": {[]model.Record{beside}, true, 202},
+		"a wipe, after a wipe":     {[]model.Record{wiped}, true, 200},
 	} {
 		if got := estimate(c.history, 2000, c.wipes); got.OutageSeconds == nil || *got.OutageSeconds != c.want {
 			t.Errorf("%s: want an outage of %v s: %+v", name, c.want, got)
 		}
 	}
-	if got := estimate([]watchdog.Record{wiped}, 2000, false); got.OutageSeconds != nil {
+	if got := estimate([]model.Record{wiped}, 2000, false); got.OutageSeconds != nil {
 		t.Errorf("an outage of %v s is told by a wipe alone", *got.OutageSeconds)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"go.yaml.in/yaml/v4"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -40,15 +40,15 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 	}()
 	now, outage := time.Now(), 1.5
 	s.metrics.observed(state.State{Lag: state.Lag{Known: true}}.With(state.Condition{ID: state.Filtered}, state.Condition{ID: state.Unleased},
-		state.Condition{ID: state.SemiSyncWait}), watchdog.Decision{})
+		state.Condition{ID: state.SemiSyncWait}), model.Decision{})
 	s.metrics.failedOver([]state.Switch{{Failover: &state.Failover{}}})
 	s.metrics.serves(true)
 	s.metrics.showReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
-	s.metrics.inTouch(&watchdog.CutOff{Since: state.StampOf(now)})
+	s.metrics.inTouch(&model.CutOff{Since: state.StampOf(now)})
 	s.metrics.purges(state.StampOf(now.Add(time.Hour)), now)
-	s.metrics.scan.show(watchdog.Scan{Proven: state.StampOf(now)})
-	s.metrics.drilled(&watchdog.Record{Outcome: watchdog.Passed, Ended: state.StampOf(now)})
-	s.metrics.ended(watchdog.Record{Outcome: watchdog.Healed, OutageSeconds: &outage})
+	s.metrics.scan.show(model.Scan{Proven: state.StampOf(now)})
+	s.metrics.drilled(&model.Record{Outcome: model.Passed, Ended: state.StampOf(now)})
+	s.metrics.ended(model.Record{Outcome: model.Healed, OutageSeconds: &outage})
 	families, err := s.metrics.registry.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/retention"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
@@ -168,8 +169,8 @@ func (s *Sidecar) goneSince(node string) state.Stamp {
 }
 
 // cutOff is what keeps this node from the others, nil while it is in touch.
-func (s *Sidecar) cutOff() *watchdog.CutOff {
-	return watchdog.CutOffOf(s.gossip.View(), s.leases.State(), time.Now())
+func (s *Sidecar) cutOff() *model.CutOff {
+	return model.CutOffOf(s.gossip.View(), s.leases.State(), time.Now())
 }
 
 func (s *Sidecar) buildLease() error {
@@ -251,7 +252,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Interval: s.cfg.Probe.Interval, Timeout: s.cfg.Probe.Timeout, Policy: s.policy,
 		Limits: s.limits,
 		Prober: crashProber{mysqld.NewProber(s.instance), s}, Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
-		Curer: s.curer, Cured: recall[watchdog.Cures](s, keptCures), KeepCures: func(c watchdog.Cures) { s.keep(keptCures, c) },
+		Curer: s.curer, Cured: recall[model.Cures](s, keptCures), KeepCures: func(c model.Cures) { s.keep(keptCures, c) },
 		Confirmed: recall[state.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, state.StampOf(started)) },
 		Proven: s.instance.Proven,
 		Began:  sandbox.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&historyloss.NewestLog{Known: s.known}).Name,
@@ -266,7 +267,7 @@ func (s *Sidecar) buildLoop() (err error) {
 	return err
 }
 
-func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Decision) {
+func (s *Sidecar) observed(obs state.Observation, is state.State, d model.Decision) {
 	s.o.Beat()
 	s.once.Do(func() { close(s.looked) })
 	s.metrics.observed(is, d)
@@ -285,10 +286,10 @@ func (s *Sidecar) observed(obs state.Observation, is state.State, d watchdog.Dec
 	s.leads = leads
 	s.seenInRole(obs, &serving)
 	s.errant.Observed(obs)
-	s.metrics.purges(watchdog.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
+	s.metrics.purges(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.show(s.scanner.Status())
 	group := s.leases.State()
-	s.metrics.drilled(watchdog.LastDrill(group.History, s.cfg.Node.Name))
+	s.metrics.drilled(model.LastDrill(group.History, s.cfg.Node.Name))
 	s.metrics.failedOver(group.Failovers)
 }
 

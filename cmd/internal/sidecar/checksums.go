@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/clone/donor"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // errComparing means that an earlier question for checksums is still answered.
@@ -18,24 +18,24 @@ const comparingFor = 10 * time.Second
 // peerChecksums reads this node's tables for a member, one question at a time. Who holds the
 // lease says so, and is refused once he does no more. The sidecar's account may lack the
 // right to.
-func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.ChecksumOrder) (model.Checksums, error) {
 	asked := time.Now()
 	if order.Token != 0 {
 		if err := donor.AwaitToken(ctx, func() error { return s.leases.CheckHolder(order.ClusterID, order.Token, caller) }); err != nil {
-			return watchdog.Checksums{}, err
+			return model.Checksums{}, err
 		}
 	}
 	select {
 	case s.comparing <- struct{}{}:
 		defer func() { <-s.comparing }()
 	case <-ctx.Done():
-		return watchdog.Checksums{}, context.Cause(ctx)
+		return model.Checksums{}, context.Cause(ctx)
 	case <-time.After(comparingFor):
-		return watchdog.Checksums{}, errComparing
+		return model.Checksums{}, errComparing
 	}
 	if order.Tables {
 		tables, out, err := s.server.ComparableTables(ctx)
-		return watchdog.Checksums{Tables: tables, LeftOut: out}, err
+		return model.Checksums{Tables: tables, LeftOut: out}, err
 	}
 	now := s.seen()
 	if sums, there := s.answers.find(order, asked); there && (!order.Primary || now.Writable()) {

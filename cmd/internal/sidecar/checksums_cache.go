@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // maxAnswers bounds what is kept: replicas that compare all of their tables begin at about the
@@ -23,12 +23,12 @@ type answers struct {
 type answered struct {
 	question string
 	at       time.Time // before they were read
-	sums     watchdog.Checksums
+	sums     model.Checksums
 }
 
 // find is the answer to the same question, or the rest of one to a question about more, where
 // that was no older than it may be when it was asked.
-func (a *answers) find(order watchdog.ChecksumOrder, asked time.Time) (sums watchdog.Checksums, there bool) {
+func (a *answers) find(order model.ChecksumOrder, asked time.Time) (sums model.Checksums, there bool) {
 	if order.Age <= 0 || len(order.Walks) == 0 {
 		return sums, false
 	}
@@ -37,7 +37,7 @@ func (a *answers) find(order watchdog.ChecksumOrder, asked time.Time) (sums watc
 	defer a.mu.Unlock()
 	for i := len(a.kept) - 1; i >= 0 && asked.Sub(a.kept[i].at).Seconds() < order.Age; i-- {
 		sums = a.kept[i].sums
-		at := slices.IndexFunc(sums.Chunks, func(c watchdog.Chunk) bool {
+		at := slices.IndexFunc(sums.Chunks, func(c model.Chunk) bool {
 			return c.TableName == first.TableName && slices.Equal(c.After, first.After)
 		})
 		if a.kept[i].question == question && at >= 0 {
@@ -46,10 +46,10 @@ func (a *answers) find(order watchdog.ChecksumOrder, asked time.Time) (sums watc
 			return sums, true
 		}
 	}
-	return watchdog.Checksums{}, false
+	return model.Checksums{}, false
 }
 
-func (a *answers) keep(order watchdog.ChecksumOrder, at time.Time, sums watchdog.Checksums) {
+func (a *answers) keep(order model.ChecksumOrder, at time.Time, sums model.Checksums) {
 	if order.Age <= 0 || len(order.Walks) == 0 {
 		return
 	}
@@ -62,7 +62,7 @@ func (a *answers) keep(order watchdog.ChecksumOrder, at time.Time, sums watchdog
 }
 
 // questionOf is a question, wherever in its first table it begins: the ranges there are the same.
-func questionOf(order watchdog.ChecksumOrder) string {
+func questionOf(order model.ChecksumOrder) string {
 	order.Token, order.ClusterID, order.Age, order.Span = 0, "", 0, 0
 	order.Walks = slices.Clone(order.Walks)
 	order.Walks[0].After = nil

@@ -5,27 +5,27 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestAnswersForOthers: what was read for one replica does for another that asks for the same
 // ranges, or for the later ones of them, and never where it was read before that began.
 func TestAnswersForOthers(t *testing.T) {
-	name := watchdog.TableName{Schema: "s", Table: "t"}
-	order := func(after watchdog.Key, age float64) watchdog.ChecksumOrder {
-		return watchdog.ChecksumOrder{Walks: []watchdog.Walk{{TableName: name, After: after}, {TableName: watchdog.TableName{Schema: "s", Table: "u"}}}, Age: age}
+	name := model.TableName{Schema: "s", Table: "t"}
+	order := func(after model.Key, age float64) model.ChecksumOrder {
+		return model.ChecksumOrder{Walks: []model.Walk{{TableName: name, After: after}, {TableName: model.TableName{Schema: "s", Table: "u"}}}, Age: age}
 	}
-	key := func(n int) watchdog.Key { return watchdog.Key{strconv.Itoa(n)} }
-	read := watchdog.Checksums{Position: "p", Seconds: 1, Bytes: 100}
+	key := func(n int) model.Key { return model.Key{strconv.Itoa(n)} }
+	read := model.Checksums{Position: "p", Seconds: 1, Bytes: 100}
 	for n := range 4 {
-		read.Chunks = append(read.Chunks, watchdog.Chunk{TableName: name, After: key(n), Upto: key(n + 1)})
+		read.Chunks = append(read.Chunks, model.Chunk{TableName: name, After: key(n), Upto: key(n + 1)})
 	}
 	var a answers
 	at := time.Now()
 	a.keep(order(key(0), 1), at, read)
 	asked := at.Add(10 * time.Second) // by a replica whose comparison had begun so many seconds before
 	for what, c := range map[string]struct {
-		order watchdog.ChecksumOrder
+		order model.ChecksumOrder
 		want  int // chunks
 	}{
 		"the same":          {order(key(0), 11), 4},

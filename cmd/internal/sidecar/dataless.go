@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"resilver/healing/rows/dataless"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // buildDataless builds the tracker of errant GTIDs without data. Its functions use parts that are built later.
@@ -31,4 +31,4 @@ func (s *Sidecar) buildDataless() error {
 }
 
 // dataless returns this server's errant GTIDs without data. It does not query the server.
-func (s *Sidecar) dataless() watchdog.Dataless { return s.errant.Current() }
+func (s *Sidecar) dataless() model.Dataless { return s.errant.Current() }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -66,7 +66,7 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 
 // uncountedFailover is the last failover from a node, if an observation of that node at the given
 // time still shows what it had when it failed.
-func uncountedFailover(group watchdog.LeaseState, node string, observed time.Time) (state.Switch, bool) {
+func uncountedFailover(group model.LeaseState, node string, observed time.Time) (state.Switch, bool) {
 	i := slices.IndexFunc(group.Failovers, func(s state.Switch) bool { return s.From == node })
 	if i < 0 || group.Primary == nil || group.Failovers[i].Failover.Missing.Compared {
 		return state.Switch{}, false
@@ -76,7 +76,7 @@ func uncountedFailover(group watchdog.LeaseState, node string, observed time.Tim
 
 	latest := group.Primary.Switch
 	demotedAgain := latest != nil && latest.From == node && latest.Begun != failover.Begun
-	rebuilt := slices.ContainsFunc(group.History, func(r watchdog.Record) bool {
+	rebuilt := slices.ContainsFunc(group.History, func(r model.Record) bool {
 		return r.Node == node && r.Rebuilds() && !r.Untouched && r.Started.After(failed) && r.Started.Before(observed)
 	})
 	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
@@ -93,7 +93,7 @@ func (d *daemon) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossA
 			return answer, err
 		}
 
-		record := watchdog.FailoverRecord(s)
+		record := model.FailoverRecord(s)
 		record.Failover.AckedBy = by
 		answer.Failovers = append(answer.Failovers, record)
 	}

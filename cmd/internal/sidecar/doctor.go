@@ -11,9 +11,9 @@ import (
 	"resilver/config"
 	"resilver/gossip/consensus"
 	"resilver/healing/node/service"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
@@ -43,7 +43,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 		// As an operator's rebuild: a drill leaves out the guards that stand for
 		// those who lose this node meanwhile.
 		all.Go(func() {
-			decision, _ := s.loop.Weigh(ctx, watchdog.Wish{Manual: true, Provision: facts.Server.Reachable && len(facts.Server.Sources) == 0})
+			decision, _ := s.loop.Weigh(ctx, policy.Wish{Manual: true, Provision: facts.Server.Reachable && len(facts.Server.Sources) == 0})
 			facts.Guards, facts.Bytes = decision.Guards, decision.Bytes
 		})
 	}

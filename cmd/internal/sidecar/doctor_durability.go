@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
 )
 
 // checkupSettings reads the server settings that doctor checks.
@@ -30,7 +30,7 @@ const liveStateLimit = 5 * time.Second
 func (s *Sidecar) askLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.Live {
 	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
 	defer cancel()
-	parties := map[string]watchdog.Party{s.cfg.Node.Name: s.role}
+	parties := map[string]model.Party{s.cfg.Node.Name: s.role}
 	for _, p := range peers {
 		if p.Said != nil && p.Said.Err == "" {
 			parties[p.Node] = s.port.Client().Party(p.Node)

@@ -7,15 +7,15 @@ import (
 	"time"
 
 	"resilver/gossip"
-	"resilver/watchdog"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // peerCheckup tells another node how this one sees the way back to it, and what
 // its server is set to.
-func (s *Sidecar) peerCheckup(ctx context.Context, caller string) (watchdog.Checkup, error) {
-	out := watchdog.Checkup{Asked: state.StampOf(time.Now()), Release: s.o.Version, Ways: []watchdog.Way{}}
+func (s *Sidecar) peerCheckup(ctx context.Context, caller string) (model.Checkup, error) {
+	out := model.Checkup{Asked: state.StampOf(time.Now()), Release: s.o.Version, Ways: []model.Way{}}
 	for _, m := range s.gossip.Members() {
 		if m.Name == caller { // nothing is dialled but what gossip knows
 			out.Ways = s.ways(ctx, m)
@@ -30,11 +30,11 @@ func (s *Sidecar) peerCheckup(ctx context.Context, caller string) (watchdog.Chec
 }
 
 // ways tries every port of another sidecar.
-func (s *Sidecar) ways(ctx context.Context, m gossip.Member) []watchdog.Way {
-	var byGossip []watchdog.Way
+func (s *Sidecar) ways(ctx context.Context, m gossip.Member) []model.Way {
+	var byGossip []model.Way
 	var beside sync.WaitGroup
 	beside.Go(func() { byGossip = s.gossip.Reach(ctx, m.Name, m.GossipAddress) })
-	out := []watchdog.Way{s.port.Client().Reach(ctx, m.Name, m.PeerAddress)}
+	out := []model.Way{s.port.Client().Reach(ctx, m.Name, m.PeerAddress)}
 	beside.Wait()
 	return append(out, byGossip...)
 }
@@ -74,7 +74,7 @@ func (s *Sidecar) askPeer(ctx context.Context, m gossip.Member) doctor.Peer {
 	said, err := s.port.Client().Checkup(ctx, m.Name)
 	p.Answered = time.Now()
 	switch {
-	case errors.Is(err, watchdog.ErrOlder):
+	case errors.Is(err, model.ErrOlder):
 		p.Older = true
 	case err != nil:
 		p.Err = err.Error()

@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -23,8 +23,8 @@ func (s *Sidecar) report(facts doctor.Facts) *admin.Report {
 	r := &admin.Report{Resilver: s.o.Version, System: system(), Manager: s.cfg.MySQL.Service.Kind,
 		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: doctor.Reported(facts.Settings)}
 	history := s.leases.State().History
-	i := slices.IndexFunc(history, func(r watchdog.Record) bool {
-		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.Drill() || slices.ContainsFunc(r.Steps, func(s watchdog.StepTime) bool { return s.Name == state.StepStage }))
+	i := slices.IndexFunc(history, func(r model.Record) bool {
+		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.Drill() || slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepStage }))
 	})
 	if i >= 0 {
 		c := history[i]

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"resilver/config"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -47,13 +47,13 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 // TestCopyIsEstimatedByADrill: the newest rate counts, and a drill has one; one
 // that failed, or was of nothing, has not.
 func TestCopyIsEstimatedByADrill(t *testing.T) {
-	staged := func(seconds float64) []watchdog.StepTime {
-		return []watchdog.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: seconds}}
+	staged := func(seconds float64) []model.StepTime {
+		return []model.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: seconds}}
 	}
-	if s := copySeconds(watchdog.Record{Bytes: 100, Steps: staged(10)}, 50); s == nil || *s != 5 {
+	if s := copySeconds(model.Record{Bytes: 100, Steps: staged(10)}, 50); s == nil || *s != 5 {
 		t.Errorf("50 bytes at 10 a second: %v", s)
 	}
-	for _, r := range []watchdog.Record{{Bytes: 100}, {Steps: staged(10)}, {Bytes: 100, Steps: staged(0)}} {
+	for _, r := range []model.Record{{Bytes: 100}, {Steps: staged(10)}, {Bytes: 100, Steps: staged(0)}} {
 		if s := copySeconds(r, 50); s != nil {
 			t.Errorf("%+v tells %v", r, *s)
 		}
@@ -92,13 +92,13 @@ func TestDrillMetrics(t *testing.T) {
 	if v := value("resilver_drill_failing", ""); v != -1 {
 		t.Errorf("failing is %v before there was a drill", v)
 	}
-	r := watchdog.Record{Trigger: state.TriggerDrill, Outcome: watchdog.Failed}
+	r := model.Record{Trigger: state.TriggerDrill, Outcome: model.Failed}
 	m.ended(r)
 	m.drilled(&r)
 	if value("resilver_drill_failing", "") != 1 || value("resilver_drills_total", "failed") != 1 || value("resilver_rebuilds_total", "failed") != -1 {
 		t.Error("a failed drill is not shown, or as a rebuild")
 	}
-	r.Outcome = watchdog.Passed
+	r.Outcome = model.Passed
 	m.drilled(&r)
 	if value("resilver_drill_failing", "") != 0 {
 		t.Error("failing after one has passed")

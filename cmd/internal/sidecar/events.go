@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/events"
+	"resilver/watchdog/model"
 )
 
 // buildEvents builds what notes the changes of the whole cluster. It looks twice as
@@ -22,7 +22,7 @@ func (s *Sidecar) buildEvents() (err error) {
 
 // Events are what was noted here, and the rebuilds of the history, which this sidecar
 // need not have seen.
-func (d *daemon) Events(ctx context.Context, since time.Time) ([]watchdog.Event, error) {
+func (d *daemon) Events(ctx context.Context, since time.Time) ([]model.Event, error) {
 	history, err := d.History(ctx)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -59,7 +59,7 @@ func (s *Sidecar) buildFence() error {
 	return nil
 }
 
-func (s *Sidecar) renew(caller string, r watchdog.Renewal) (string, error) {
+func (s *Sidecar) renew(caller string, r model.Renewal) (string, error) {
 	return s.cfg.Node.Name, s.promises.Renew(caller, r)
 }
 

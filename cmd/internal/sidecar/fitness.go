@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -77,7 +77,7 @@ func (f *fitness) examine(ctx context.Context, asked state.Stamp) bool {
 		why = "the checks did not finish: " + err.Error()
 	}
 	for _, one := range found.Findings {
-		if one.Verdict == watchdog.Fail && why == "" {
+		if one.Verdict == model.Fail && why == "" {
 			why = one.Text
 		}
 	}

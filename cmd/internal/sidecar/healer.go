@@ -18,7 +18,7 @@ import (
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
 	"resilver/healing/topology/replication"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -48,7 +48,7 @@ func (s *Sidecar) buildHealer() error {
 	s.follower = facts.Follower
 	s.completed, s.forgetOwn = facts.WithPassword, facts.ForgetOwn
 	s.curer = &replication.Curer{Server: mysqld.Live{Server: s.server}, Peers: facts.Peers, Complete: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
-		Source: func(ctx context.Context, primary *watchdog.PeerState) (mysql.SourceConfig, error) {
+		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
 		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
@@ -67,10 +67,10 @@ func (s *Sidecar) buildHealer() error {
 		},
 		Tunnel: s.port.Client().Tunnel, Backup: s.port.Client().Backup,
 		Checksums: s.port.Client().Checksums, Refresh: s.refresh,
-		CompareCopy: func(ctx context.Context, of scan.Copy) (watchdog.Compared, error) {
+		CompareCopy: func(ctx context.Context, of scan.Copy) (model.Compared, error) {
 			return s.scanner.CompareCopy(ctx, of)
 		},
-		KeepRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*watchdog.OnlyHere, error) {
+		KeepRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.OnlyHere, error) {
 			return s.scanner.Keep(ctx, scan.Keeping{Rebuild: rebuild, Primary: primary, Answers: answers, Room: room}) // built later
 		},
 		Shutdown: cfg.Rebuild.OldServer == config.OldServerShutdown, NewUUID: cfg.Rebuild.ServerUUID == config.ServerUUIDNew, Deadlines: deadlines(cfg.Rebuild.Deadlines),
@@ -81,7 +81,7 @@ func (s *Sidecar) buildHealer() error {
 }
 
 // rebuilt follows each rebuild: what the old server held says nothing of the new one.
-func (s *Sidecar) rebuilt(rec watchdog.Record) {
+func (s *Sidecar) rebuilt(rec model.Record) {
 	s.contents.forget()
 	s.strays.Forget()
 	s.metrics.ended(rec)

@@ -5,17 +5,17 @@ import (
 	"slices"
 	"sync"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // History is what raft keeps, and the cures that needed no copy, newest first. Of a
 // rebuild under way raft knows only the grant: how far it is says its own node, here
 // or by gossip.
-func (d *daemon) History(ctx context.Context) ([]watchdog.Record, error) {
+func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
 	group := d.leases.State()
 	history := slices.Clone(group.History)
 	for _, s := range group.Failovers {
-		history = append(history, watchdog.FailoverRecord(s))
+		history = append(history, model.FailoverRecord(s))
 	}
 	own, view := d.healer.Running(), d.gossip.View()
 	for i, r := range history {
@@ -32,11 +32,11 @@ func (d *daemon) History(ctx context.Context) ([]watchdog.Record, error) {
 }
 
 // cures are those of all nodes that answer.
-func (d *daemon) cures(ctx context.Context) []watchdog.Record {
+func (d *daemon) cures(ctx context.Context) []model.Record {
 	return slices.Concat(d.loop.Cures(), d.others.answer(ctx, d.askOthers))
 }
 
-func (d *daemon) askOthers(ctx context.Context) (all []watchdog.Record) {
+func (d *daemon) askOthers(ctx context.Context) (all []model.Record) {
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for name, n := range d.gossip.View().Nodes {
@@ -56,7 +56,7 @@ func (d *daemon) askOthers(ctx context.Context) (all []watchdog.Record) {
 }
 
 // newestFirst orders a history of several sources.
-func newestFirst(history []watchdog.Record) []watchdog.Record {
-	slices.SortStableFunc(history, func(a, b watchdog.Record) int { return b.Started.Compare(a.Started.Time) })
+func newestFirst(history []model.Record) []model.Record {
+	slices.SortStableFunc(history, func(a, b model.Record) int { return b.Started.Compare(a.Started.Time) })
 	return history
 }

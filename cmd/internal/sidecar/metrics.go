@@ -7,7 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -88,15 +89,15 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(0)
 	}
-	for _, o := range []watchdog.Result{watchdog.Healed, watchdog.Failed, watchdog.Cancelled, watchdog.RolledBack} {
+	for _, o := range []model.Result{model.Healed, model.Failed, model.Cancelled, model.RolledBack} {
 		m.rebuilds.WithLabelValues(string(o))
 	}
 	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
-		for _, o := range []watchdog.Result{watchdog.Passed, watchdog.Failed, watchdog.Cancelled} {
+		for _, o := range []model.Result{model.Passed, model.Failed, model.Cancelled} {
 			m.drills.WithLabelValues(trigger, string(o))
 		}
 	}
-	for _, id := range watchdog.GuardIDs() {
+	for _, id := range policy.GuardIDs() {
 		m.guards.WithLabelValues(id).Set(0)
 	}
 	for _, s := range state.Steps() {
@@ -126,7 +127,7 @@ func (m *metrics) showRole(role state.Role) {
 func (m *metrics) serves(writes bool) { m.writes.WithLabelValues().Set(truth(writes)) }
 
 // observed is told of every pass of the loop.
-func (m *metrics) observed(s state.State, d watchdog.Decision) {
+func (m *metrics) observed(s state.State, d model.Decision) {
 	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(truth(c == s.Cause().Class))
 	}
@@ -146,19 +147,19 @@ func (m *metrics) observed(s state.State, d watchdog.Decision) {
 	}
 	failing := map[string]bool{}
 	if d.Rung == state.RungRebuild {
-		for _, g := range watchdog.Failing(d.Guards) {
+		for _, g := range model.Failing(d.Guards) {
 			failing[g.ID] = true
 		}
 	}
 	// Of all guards: one that this look left out must not stay at what an
 	// earlier one found.
-	for _, id := range watchdog.GuardIDs() {
+	for _, id := range policy.GuardIDs() {
 		m.guards.WithLabelValues(id).Set(truth(failing[id]))
 	}
 }
 
 // inTouch shows since when this node is cut off; nil is not at all.
-func (m *metrics) inTouch(c *watchdog.CutOff) {
+func (m *metrics) inTouch(c *model.CutOff) {
 	if c == nil {
 		m.cutOff.DeleteLabelValues()
 		return
@@ -181,15 +182,15 @@ func (m *metrics) stepped(step state.Step, took time.Duration) {
 }
 
 // drilled shows how the last drill ended; nil is none.
-func (m *metrics) drilled(last *watchdog.Record) {
+func (m *metrics) drilled(last *model.Record) {
 	if last == nil {
 		return
 	}
-	m.failing.WithLabelValues().Set(truth(last.Outcome == watchdog.Failed))
+	m.failing.WithLabelValues().Set(truth(last.Outcome == model.Failed))
 	m.drillEnd.WithLabelValues().Set(float64(last.Ended.UnixMilli()) / 1000)
 }
 
-func (m *metrics) ended(r watchdog.Record) {
+func (m *metrics) ended(r model.Record) {
 	if r.Drill() {
 		m.drills.WithLabelValues(r.Trigger, string(r.Outcome)).Inc()
 		return

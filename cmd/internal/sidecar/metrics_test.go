@@ -7,7 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -22,8 +23,8 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 			failing[id] = true
 		}
 		seen := failingGuards(t, m.registry)
-		if len(seen) != len(watchdog.GuardIDs()) {
-			t.Errorf("%d guards are shown, there are %d", len(seen), len(watchdog.GuardIDs()))
+		if len(seen) != len(policy.GuardIDs()) {
+			t.Errorf("%d guards are shown, there are %d", len(seen), len(policy.GuardIDs()))
 		}
 		for id, value := range seen {
 			if value != truth(failing[id]) {
@@ -31,11 +32,11 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 			}
 		}
 	}
-	decided := func(rung state.Rung, guards ...watchdog.Guard) {
-		m.observed(state.State{}, watchdog.Decision{Rung: rung, Guards: guards})
+	decided := func(rung state.Rung, guards ...model.Guard) {
+		m.observed(state.State{}, model.Decision{Rung: rung, Guards: guards})
 	}
-	errant := watchdog.Guard{ID: "errant", Verdict: watchdog.Fail}
-	lease := watchdog.Guard{ID: "lease", Verdict: watchdog.Unknown}
+	errant := model.Guard{ID: "errant", Verdict: model.Fail}
+	lease := model.Guard{ID: "lease", Verdict: model.Unknown}
 	shown()
 	decided(state.RungRebuild, lease, errant)
 	shown("errant", "lease")
@@ -83,7 +84,7 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 		}
 		return false
 	}
-	m.inTouch(&watchdog.CutOff{Since: state.StampOf(time.Unix(1e9, 0))})
+	m.inTouch(&model.CutOff{Since: state.StampOf(time.Unix(1e9, 0))})
 	if !shown() {
 		t.Error("it is not shown")
 	}
@@ -97,9 +98,9 @@ func TestMetricsQuoteNobody(t *testing.T) {
 	const said = "Duplicate entry 'bob' for key"
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	m.observed(state.State{}.With(state.Condition{ID: state.RowMissing, Quoted: said}),
-		watchdog.Decision{Rung: state.RungRebuild, Guards: []watchdog.Guard{{ID: "errant", Verdict: watchdog.Fail, Value: said, Reason: said}}})
+		model.Decision{Rung: state.RungRebuild, Guards: []model.Guard{{ID: "errant", Verdict: model.Fail, Value: said, Reason: said}}})
 	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
-		failed := watchdog.Record{Trigger: trigger, Outcome: watchdog.Failed, Error: said, DonorFault: said}
+		failed := model.Record{Trigger: trigger, Outcome: model.Failed, Error: said, DonorFault: said}
 		m.ended(failed)
 		m.drilled(&failed)
 	}
@@ -118,7 +119,7 @@ func TestMetricsQuoteNobody(t *testing.T) {
 func TestConditionsAreShownWhileTheyLast(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	for _, is := range [][]state.Condition{{{ID: state.RowMissing}, {ID: state.RowsDiffer}}, {{ID: state.RowsDiffer}}, nil} {
-		m.observed(state.State{}.With(is...), watchdog.Decision{})
+		m.observed(state.State{}.With(is...), model.Decision{})
 		shown := make(chan prometheus.Metric, 3)
 		if m.is.Collect(shown); len(shown) != len(is) {
 			t.Errorf("%d are shown of %+v", len(shown), is)

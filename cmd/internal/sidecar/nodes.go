@@ -14,8 +14,8 @@ import (
 	"resilver/config/quote"
 	"resilver/gossip"
 	"resilver/gossip/peer"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
@@ -38,7 +38,7 @@ func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
 func (s *Sidecar) nodes() (out []admin.Member) {
 	group, gone := s.leases.State(), s.leases.Gone()
 	for _, m := range s.gossip.Members() {
-		if !slices.ContainsFunc(gone, func(r watchdog.Removal) bool { return r.Node == m.Name }) {
+		if !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name }) {
 			out = append(out, admin.Member{Name: m.Name, Address: m.PeerAddress, Alive: m.Alive,
 				Since: state.StampOf(m.Since), Release: m.Version})
 		}
@@ -105,12 +105,12 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 	case !d.leases.State().Quorum && len(lacking(all, "")) > 0:
 		return &admin.Error{Code: admin.CodeRefused, Message: withoutMajority(lacking(all, ""))}
 	}
-	removal := watchdog.Removal{Node: r.Node, By: by}
+	removal := model.Removal{Node: r.Node, By: by}
 	if i >= 0 {
 		removal.Address = d.gossipAddress(all[i])
 	}
 	err := d.changeKey(ctx, removal)
-	if busy, is := errors.AsType[*watchdog.Refusal](err); is {
+	if busy, is := errors.AsType[*model.Refusal](err); is {
 		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node being rebuilt; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
 	}
 	return err
@@ -124,14 +124,14 @@ func withoutMajority(away []string) string {
 
 // formAnew has this node form a new group, which the other survivors join.
 func (d *daemon) formAnew(ctx context.Context, lost []string, by string) error {
-	var removals []watchdog.Removal
+	var removals []model.Removal
 	all := d.nodes()
 	for _, name := range lost {
 		i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == name })
 		if i < 0 || name == d.cfg.Node.Name {
 			return admin.Usage("%q is not one of the other nodes; see `resilver node list`", name)
 		}
-		removals = append(removals, watchdog.Removal{Node: name, By: by, Address: d.gossipAddress(all[i])})
+		removals = append(removals, model.Removal{Node: name, By: by, Address: d.gossipAddress(all[i])})
 	}
 	if err := d.leases.Found(ctx, removals, d.newGossipKey()); err != nil && ctx.Err() == nil {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
@@ -176,7 +176,7 @@ func (s *Sidecar) gossipAddress(n admin.Member) string {
 
 // changeKey commits a removal with a new gossip key; one of no node changes the key
 // alone.
-func (s *Sidecar) changeKey(ctx context.Context, r watchdog.Removal) error {
+func (s *Sidecar) changeKey(ctx context.Context, r model.Removal) error {
 	return s.leases.Remove(ctx, r, s.newGossipKey())
 }
 
@@ -218,7 +218,7 @@ const keyPatience = 12 * time.Second
 
 func (d *daemon) newKey(ctx context.Context, by string) error {
 	before := d.lastKey()
-	if err := d.changeKey(ctx, watchdog.Removal{By: by}); err != nil {
+	if err := d.changeKey(ctx, model.Removal{By: by}); err != nil {
 		return err
 	}
 	return retry.Until(ctx, keyPatience, keyPatience/60, func() (bool, error) {

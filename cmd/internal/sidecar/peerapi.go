@@ -10,7 +10,7 @@ import (
 	"resilver/healing/clone/donor"
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
@@ -35,7 +35,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 
 // peerState probes this node's server now, for a caller that is about to act
 // on the answer. One that is no member yet is told only whether it is the primary.
-func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerState, error) {
+func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
 	if !s.leases.Member(caller) {
 		return forGuests(obs), nil
@@ -53,15 +53,15 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (watchdog.PeerSt
 			contents.Lacks = append(contents.Lacks, s.lacksData(ctx)...)
 		}
 	}
-	state := watchdog.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Cures: s.loop.Cures(), Dataless: s.dataless()}
+	state := model.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Cures: s.loop.Cures(), Dataless: s.dataless()}
 	return state, nil
 }
 
 // peerAccount is by which account this node's server replicates, or would.
-func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
+func (s *Sidecar) peerAccount(ctx context.Context) (model.Account, error) {
 	c, err := s.instance.Server.SourceConfig(ctx)
 	if err != nil && !errors.Is(err, mysql.ErrNotReplica) && !errors.Is(err, mysql.ErrSourceInFile) && !errors.Is(err, mysql.ErrManySources) {
-		return watchdog.Account{}, err
+		return model.Account{}, err
 	}
 	tls := &c.SourceTLS
 	if err != nil {
@@ -75,26 +75,26 @@ func (s *Sidecar) peerAccount(ctx context.Context) (watchdog.Account, error) {
 		}
 		c.User, c.Password = saved.User, saved.Password
 	}
-	return watchdog.Account{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
+	return model.Account{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
 }
 
 // peerOrigin finds a transaction in the binary logs of this node's server.
-func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (watchdog.Origin, error) {
+func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (model.Origin, error) {
 	last, err := s.known.Last()
 	if err != nil {
-		return watchdog.Origin{}, err
+		return model.Origin{}, err
 	}
 	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 	found, err := logs.Origin(ctx, gtid)
-	out := watchdog.Origin{GTID: found.GTID, At: found.At}
+	out := model.Origin{GTID: found.GTID, At: found.At}
 	if err == nil && logs.BeganAt(found.At) {
 		out.Digest, err = logs.Digest(ctx, found.GTID)
 	}
 	return out, err
 }
 
-func forGuests(obs state.Observation) watchdog.PeerState {
-	return watchdog.PeerState{Observation: state.Observation{Reachable: obs.Reachable, ReadOnly: obs.ReadOnly, SuperReadOnly: obs.SuperReadOnly,
+func forGuests(obs state.Observation) model.PeerState {
+	return model.PeerState{Observation: state.Observation{Reachable: obs.Reachable, ReadOnly: obs.ReadOnly, SuperReadOnly: obs.SuperReadOnly,
 		Sources: make([]state.SourceStatus, len(obs.Sources))}}
 }
 
@@ -124,16 +124,16 @@ type contents struct {
 	renew chan struct{}
 
 	mu   sync.Mutex
-	last watchdog.Contents
+	last model.Contents
 	at   time.Time
 	took time.Duration
 }
 
 func newContents() *contents {
-	return &contents{renew: make(chan struct{}, 1), last: watchdog.Contents{Err: "not queried yet"}}
+	return &contents{renew: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
 }
 
-func (c *contents) latest() watchdog.Contents {
+func (c *contents) latest() model.Contents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	rest := contentsShare * c.took
@@ -151,7 +151,7 @@ func (c *contents) latest() watchdog.Contents {
 
 // known is latest, waited for where there is none: the server may have come up just
 // now, and be the donor that is looked for.
-func (c *contents) known(ctx context.Context) (last watchdog.Contents) {
+func (c *contents) known(ctx context.Context) (last model.Contents) {
 	_ = retry.Until(ctx, contentsPatience, contentsPatience/20, func() (bool, error) {
 		last = c.latest()
 		return last.Err == "", nil
@@ -163,7 +163,7 @@ func (c *contents) known(ctx context.Context) (last watchdog.Contents) {
 func (c *contents) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last, c.at = watchdog.Contents{Err: "not queried yet"}, time.Time{}
+	c.last, c.at = model.Contents{Err: "not queried yet"}, time.Time{}
 }
 
 // run asks again and again until ctx ends.
@@ -191,17 +191,17 @@ func (c *contents) run(ctx context.Context, server *mysql.Server) error {
 	}
 }
 
-func askContents(ctx context.Context, server *mysql.Server) watchdog.Contents {
+func askContents(ctx context.Context, server *mysql.Server) model.Contents {
 	held, err := server.Contents(ctx)
 	var bytes int64
 	if err == nil {
 		bytes, err = server.DataBytes(ctx)
 	}
-	memory := []watchdog.TableName{}
+	memory := []model.TableName{}
 	if err == nil && len(held.Engines) > 0 { // where these would be among them
 		memory, err = server.InMemory(ctx)
 	}
-	c := watchdog.Contents{Bytes: bytes, Encrypted: held.Encrypted, Scattered: held.Scattered, Engines: held.Engines, Memory: memory}
+	c := model.Contents{Bytes: bytes, Encrypted: held.Encrypted, Scattered: held.Scattered, Engines: held.Engines, Memory: memory}
 	if err != nil {
 		c.Err = err.Error()
 	}

@@ -3,7 +3,7 @@ package sidecar
 import (
 	"fmt"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Busy says for what this sidecar should not be restarted now; empty: nothing.
@@ -20,9 +20,9 @@ func (s *Sidecar) Busy() string {
 // underWay is the rebuild, drill or backup that has the lease, whoever copies from
 // whom: a copy asks more nodes than its donor. A lease that is critical for too
 // long has opened the breaker, and may stay for ever.
-func underWay(s watchdog.LeaseState) string {
+func underWay(s model.LeaseState) string {
 	l := s.InForce()
-	if l == nil || l.Phase == watchdog.PhaseCritical && s.Breaker.Open {
+	if l == nil || l.Phase == model.PhaseCritical && s.Breaker.Open {
 		return ""
 	}
 	return fmt.Sprintf("rebuild %s of %s from %s is in progress", l.ID, l.Holder, l.Donor)

@@ -3,22 +3,22 @@ package sidecar
 import (
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestUnderWay: whoever copies from whom keeps every sidecar, but a lease that
 // nobody ends does not.
 func TestUnderWay(t *testing.T) {
-	copying, critical := &watchdog.Holding{Phase: watchdog.PhaseCopying}, &watchdog.Holding{Phase: watchdog.PhaseCritical}
+	copying, critical := &model.Holding{Phase: model.PhaseCopying}, &model.Holding{Phase: model.PhaseCritical}
 	for name, c := range map[string]struct {
-		state watchdog.LeaseState
+		state model.LeaseState
 		busy  bool
 	}{
-		"none":                {watchdog.LeaseState{}, false},
-		"a copy":              {watchdog.LeaseState{Lease: copying}, true},
-		"a copy, breaker":     {watchdog.LeaseState{Lease: copying, Breaker: watchdog.Breaker{Open: true}}, true},
-		"critical":            {watchdog.LeaseState{Lease: critical}, true},
-		"critical, and stuck": {watchdog.LeaseState{Lease: critical, Breaker: watchdog.Breaker{Open: true}}, false},
+		"none":                {model.LeaseState{}, false},
+		"a copy":              {model.LeaseState{Lease: copying}, true},
+		"a copy, breaker":     {model.LeaseState{Lease: copying, Breaker: model.Breaker{Open: true}}, true},
+		"critical":            {model.LeaseState{Lease: critical}, true},
+		"critical, and stuck": {model.LeaseState{Lease: critical, Breaker: model.Breaker{Open: true}}, false},
 	} {
 		if got := underWay(c.state); (got != "") != c.busy {
 			t.Errorf("%s: %q", name, got)

@@ -14,8 +14,8 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/role"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -32,8 +32,8 @@ func (s *Sidecar) buildRole() error {
 	look := func() { s.loop.Look() } // built later
 	s.role = role.New(role.Options{
 		Node: s.cfg.Node.Name, Priority: s.cfg.Node.Priority, Server: s.server, Manager: &s.instance, Follower: s.curer, Group: s.leases, Peers: s.port.Client(), View: s.gossip.View,
-		Self: func(ctx context.Context) watchdog.PeerState {
-			self := watchdog.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx), Dataless: s.dataless()}
+		Self: func(ctx context.Context) model.PeerState {
+			self := model.PeerState{Report: s.loop.Report(), Diagnosis: s.loop.Diagnosis(), Observation: s.server.Observe(ctx), Dataless: s.dataless()}
 			// The report may be from before a restart that this observation shows.
 			if c, _ := s.unverified(ctx, self.Observation); c.ID != "" && !self.Report.Told().Has(c.ID) {
 				self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(c).Conditions
@@ -85,7 +85,7 @@ func (s *Sidecar) seenInRole(obs state.Observation, serving *state.Serving) {
 }
 
 // Switch has the primary's sidecar make another node that.
-func (d *daemon) Switch(ctx context.Context, o watchdog.SwitchOrder, by string) (out watchdog.Switched, err error) {
+func (d *daemon) Switch(ctx context.Context, o model.SwitchOrder, by string) (out model.Switched, err error) {
 	if err := d.isNode(o.To); err != nil {
 		return out, err
 	}
@@ -99,14 +99,14 @@ func (d *daemon) Switch(ctx context.Context, o watchdog.SwitchOrder, by string) 
 	err = retry.Until(ctx, 3*d.cfg.Probe.Interval, d.cfg.Probe.Interval/2, func() (bool, error) {
 		out, err = d.askToSwitch(ctx, o)
 		r := d.leases.Primary()
-		if errors.Is(err, watchdog.ErrChanged) { // as by the end of the switch before
+		if errors.Is(err, model.ErrChanged) { // as by the end of the switch before
 			return r == nil || r.Node != out.From, err
 		}
 		unsettled := r != nil && (r.Switching() || time.Since(r.Since.Time).Abs() < d.fresh())
-		return !unsettled || err != nil || len(watchdog.Failing(out.Guards)) == 0, err
+		return !unsettled || err != nil || len(model.Failing(out.Guards)) == 0, err
 	})
 	switch {
-	case err == nil && !o.Plan && len(watchdog.Failing(out.Guards)) > 0:
+	case err == nil && !o.Plan && len(model.Failing(out.Guards)) > 0:
 		no := admin.Refuse(out.Guards)
 		for _, c := range out.PassedOver {
 			no.Message += "; " + c.Name + " is not eligible either: " + strings.Join(c.Reasons, "; ")
@@ -118,14 +118,14 @@ func (d *daemon) Switch(ctx context.Context, o watchdog.SwitchOrder, by string) 
 	return out, err
 }
 
-func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watchdog.Switched, error) {
+func (d *daemon) askToSwitch(ctx context.Context, o model.SwitchOrder) (model.Switched, error) {
 	within, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if err := d.leases.Confirm(within); err != nil {
-		return watchdog.Switched{}, err
+		return model.Switched{}, err
 	}
-	refuse := func(id, why, cure string) (watchdog.Switched, error) {
-		return watchdog.Switched{To: o.To, Guards: []watchdog.Guard{{ID: id, Verdict: watchdog.Fail, Reason: why, Cure: cure}}}, nil
+	refuse := func(id, why, cure string) (model.Switched, error) {
+		return model.Switched{To: o.To, Guards: []model.Guard{{ID: id, Verdict: model.Fail, Reason: why, Cure: cure}}}, nil
 	}
 	group := d.leases.State()
 	r := group.Primary
@@ -137,7 +137,7 @@ func (d *daemon) askToSwitch(ctx context.Context, o watchdog.SwitchOrder) (watch
 	case r.Lease != nil && d.dead(within, r) && r.Node != o.To:
 		return d.failOver(ctx, r, o)
 	case r.Node == o.To && !r.Switching():
-		return watchdog.Switched{From: r.Node, To: r.Node}, nil
+		return model.Switched{From: r.Node, To: r.Node}, nil
 	}
 	primary := d.port.Client().Party(r.Node)
 	if o.Epoch = r.Epoch; r.Node == d.cfg.Node.Name {
@@ -173,16 +173,16 @@ func (d *daemon) isUp(ctx context.Context, node string) bool {
 }
 
 // failOver is an operator's. It takes a server that answers, to count GTIDs.
-func (d *daemon) failOver(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder) (watchdog.Switched, error) {
+func (d *daemon) failOver(ctx context.Context, r *state.PrimaryRecord, o model.SwitchOrder) (model.Switched, error) {
 	if r.Node == d.cfg.Node.Name || !d.seen().Reachable {
-		return watchdog.Switched{From: r.Node, To: o.To, Guards: []watchdog.Guard{{ID: "primary", Verdict: watchdog.Fail,
+		return model.Switched{From: r.Node, To: o.To, Guards: []model.Guard{{ID: "primary", Verdict: model.Fail,
 			Reason: "the primary has failed, and mysqld on " + d.cfg.Node.Name + " is not responding", Cure: "run this command on a working replica"}}}, nil
 	}
 	return d.role.FailOver(ctx, o)
 }
 
 // awaitReports waits a little until this node's next answers show what a switch has done.
-func (d *daemon) awaitReports(ctx context.Context, s watchdog.Switched) {
+func (d *daemon) awaitReports(ctx context.Context, s model.Switched) {
 	_ = retry.Until(ctx, 2*d.cfg.Probe.Interval, 20*time.Millisecond, func() (bool, error) {
 		v := d.gossip.View()
 		behind := v.Which(func(name string, n state.NodeView) bool {
@@ -195,7 +195,7 @@ func (d *daemon) awaitReports(ctx context.Context, s watchdog.Switched) {
 // Open opens this node's server as the primary.
 func (d *daemon) Open(ctx context.Context, r admin.OpenRequest, _ string) error {
 	err := d.role.Open(ctx, r.NoMajority)
-	if no, is := errors.AsType[*watchdog.Refusal](err); is {
+	if no, is := errors.AsType[*model.Refusal](err); is {
 		return &admin.Error{Code: admin.CodeRefused, Message: no.Reason}
 	}
 	return err

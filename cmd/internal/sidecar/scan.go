@@ -6,8 +6,8 @@ import (
 
 	"resilver/config"
 	"resilver/healing/rows/scan"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // buildScan builds what compares this node's rows with the primary's.
@@ -27,20 +27,20 @@ func (s *Sidecar) scanning() scan.Settings {
 }
 
 // Scan is how far this node's rows were compared with the primary's.
-func (d *daemon) Scan(context.Context) (watchdog.Scan, error) { return d.scanner.Status(), nil }
+func (d *daemon) Scan(context.Context) (model.Scan, error) { return d.scanner.Status(), nil }
 
 // BeginScan has tables compared now.
-func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) (watchdog.Scan, error) {
+func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) (model.Scan, error) {
 	if r.Stop {
 		d.scanner.Stop()
 		return d.scanner.Status(), nil
 	}
 	err := d.scanner.Begin(ctx, r.Tables, r.RemoveSurplus, by)
 	if no, refused := errors.AsType[*scan.Refusal](err); refused {
-		return watchdog.Scan{}, admin.Refuse([]watchdog.Guard{{ID: "scan", Verdict: watchdog.Fail, Reason: no.Why, Cure: no.Cure}})
+		return model.Scan{}, admin.Refuse([]model.Guard{{ID: "scan", Verdict: model.Fail, Reason: no.Why, Cure: no.Cure}})
 	}
 	if err != nil {
-		return watchdog.Scan{}, err
+		return model.Scan{}, err
 	}
 	d.o.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveSurplus)
 	return d.scanner.Status(), nil

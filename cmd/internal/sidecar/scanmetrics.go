@@ -3,7 +3,7 @@ package sidecar
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // scanMetrics are of the comparison of this node's rows with the primary's. All are absent
@@ -27,7 +27,7 @@ func newScanMetrics(gauge func(name, help string, names ...string) *prometheus.G
 }
 
 // show is told of each look.
-func (m *scanMetrics) show(is watchdog.Scan) {
+func (m *scanMetrics) show(is model.Scan) {
 	if is.Off != "" {
 		for _, v := range []*prometheus.GaugeVec{m.proven, m.overdue, m.rows, m.unrepaired, m.leftOut} {
 			v.Reset()
@@ -39,7 +39,7 @@ func (m *scanMetrics) show(is watchdog.Scan) {
 	} else {
 		m.proven.WithLabelValues().Set(float64(is.Proven.UnixMilli()) / 1000)
 	}
-	var all watchdog.RowsDiffer
+	var all model.RowsDiffer
 	unrepaired := 0
 	for _, t := range is.Differ {
 		all.Missing, all.Other, all.Surplus = all.Missing+t.Missing, all.Other+t.Other, all.Surplus+t.Surplus

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -17,18 +17,18 @@ import (
 func TestScanMetrics(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	proven := state.StampOf(time.Unix(1e9, 0))
-	waits := watchdog.TableDiffer{RowsDiffer: watchdog.RowsDiffer{Missing: 2, Surplus: 1}, Why: "this replica alone has them"}
-	repaired := watchdog.TableDiffer{RowsDiffer: watchdog.RowsDiffer{Missing: 1, Other: 5}}
+	waits := model.TableDiffer{RowsDiffer: model.RowsDiffer{Missing: 2, Surplus: 1}, Why: "this replica alone has them"}
+	repaired := model.TableDiffer{RowsDiffer: model.RowsDiffer{Missing: 1, Other: 5}}
 	for _, c := range []struct {
 		name string
-		is   watchdog.Scan
+		is   model.Scan
 		want map[string]float64
 	}{
-		{"equal", watchdog.Scan{Proven: proven, LeftOut: make([]watchdog.LeftOut, 3)},
+		{"equal", model.Scan{Proven: proven, LeftOut: make([]model.LeftOut, 3)},
 			map[string]float64{"proven_timestamp_seconds": 1e9, "overdue": 0, "rows_differ missing": 0, "rows_differ other": 0, "rows_differ surplus": 0, "tables_unrepaired": 0, "tables_left_out": 3}},
-		{"rows differ", watchdog.Scan{Proven: proven, Overdue: true, Differ: []watchdog.TableDiffer{waits, repaired}},
+		{"rows differ", model.Scan{Proven: proven, Overdue: true, Differ: []model.TableDiffer{waits, repaired}},
 			map[string]float64{"overdue": 1, "rows_differ missing": 3, "rows_differ other": 5, "rows_differ surplus": 1, "tables_unrepaired": 1, "tables_left_out": 0}},
-		{"became the primary", watchdog.Scan{Off: "this node is the primary", Proven: proven}, map[string]float64{}},
+		{"became the primary", model.Scan{Off: "this node is the primary", Proven: proven}, map[string]float64{}},
 	} {
 		m.scan.show(c.is)
 		if got := scanned(t, m.registry); !maps.Equal(got, c.want) {

@@ -21,8 +21,9 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing/accounts"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -210,9 +211,9 @@ func (k *sharedSecret) peerOf(shown peer.Shown, votes bool) clustersecret.Peer {
 }
 
 // said is what this node has now; nothing outside containers.
-func (k *sharedSecret) said() watchdog.Secrets {
+func (k *sharedSecret) said() model.Secrets {
 	if k == nil {
-		return watchdog.Secrets{}
+		return model.Secrets{}
 	}
 	own, kept := k.ring.Reread(), k.accounts.State()
 	if own.AccountDiffers = kept.Differs; kept.Pending != "" {
@@ -254,14 +255,14 @@ func (k *sharedSecret) renewKey(ctx context.Context, others clustersecret.Others
 		return
 	}
 	k.keyTried = time.Now()
-	if err := k.s.changeKey(ctx, watchdog.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
+	if err := k.s.changeKey(ctx, model.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
 		k.s.o.Logger.Warn("cannot rotate the gossip key yet", "error", err)
 	}
 }
 
 // holdsFirstStart keeps a cluster from being begun with a secret that can be guessed. One that has
 // a primary, or had, is older than this rule.
-func (k *sharedSecret) holdsFirstStart(first watchdog.FirstStart, view state.View) watchdog.FirstStart {
+func (k *sharedSecret) holdsFirstStart(first policy.FirstStart, view state.View) policy.FirstStart {
 	if k == nil || first.As == state.RoleReplica || view.Primary != nil || k.ring.Simple() == "" {
 		return first
 	}
@@ -270,7 +271,7 @@ func (k *sharedSecret) holdsFirstStart(first watchdog.FirstStart, view state.Vie
 	if first.As == state.RoleUnknown {
 		why += "; if the secret belongs to an existing cluster: " + first.Why
 	}
-	return watchdog.FirstStart{As: state.RoleUnknown, Why: why}
+	return policy.FirstStart{As: state.RoleUnknown, Why: why}
 }
 
 var errNoSecret = admin.Usage("only nodes in containers derive their keys from a secret; see docs/install.md for how to rotate this cluster's keys")

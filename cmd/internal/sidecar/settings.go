@@ -12,7 +12,7 @@ import (
 	"resilver/config"
 	"resilver/gossip/consensus"
 	"resilver/healing/rebuild"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -102,9 +102,9 @@ func (s *Sidecar) now() *config.Config {
 	return c
 }
 
-func (s *Sidecar) policy() watchdog.Policy {
+func (s *Sidecar) policy() policy.Policy {
 	now := s.now()
-	out := watchdog.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, Repairs: now.Repairs(), Fresh: s.fresh()}
+	out := policy.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, Repairs: now.Repairs(), Fresh: s.fresh()}
 	if !out.Observes() {
 		out.Waits, _ = s.fitness.waits()
 	}

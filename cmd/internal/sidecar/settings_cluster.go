@@ -12,17 +12,17 @@ import (
 
 	"resilver/config"
 	"resilver/gossip/consensus"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
 // peerConfig tells another node what holds here.
-func (s *Sidecar) peerConfig(context.Context) (watchdog.Settings, error) {
+func (s *Sidecar) peerConfig(context.Context) (model.Settings, error) {
 	now, refused := s.settings.current()
 	group, version := s.leases.Settings()
-	out := watchdog.Settings{File: now.File(), Version: version}
+	out := model.Settings{File: now.File(), Version: version}
 	for _, k := range now.LiveKeys() {
 		one := settingOf(k, group)
 		if i := slices.IndexFunc(refused, func(p config.Problem) bool { return p.Path == k.Path }); i >= 0 {
@@ -36,16 +36,16 @@ func (s *Sidecar) peerConfig(context.Context) (watchdog.Settings, error) {
 	return out, nil
 }
 
-func settingOf(k config.Key, group map[string]consensus.Setting) watchdog.Setting {
-	out := watchdog.Setting{Path: k.Path, Value: k.Value, From: watchdog.FromDefault, Line: k.Line}
+func settingOf(k config.Key, group map[string]consensus.Setting) model.Setting {
+	out := model.Setting{Path: k.Path, Value: k.Value, From: model.FromDefault, Line: k.Line}
 	set, shared := group[k.Path]
 	switch {
 	case k.BySetup:
-		out.From = watchdog.FromSetup
+		out.From = model.FromSetup
 	case k.Line > 0:
-		out.From = watchdog.FromFile
+		out.From = model.FromFile
 	case shared && config.Shared(k.Path):
-		out.From, out.By, out.At = watchdog.FromCluster, set.By, set.At
+		out.From, out.By, out.At = model.FromCluster, set.By, set.At
 	}
 	return out
 }
@@ -94,14 +94,14 @@ func (d *daemon) Config(ctx context.Context) (admin.Config, error) {
 	return out, nil
 }
 
-func (s *Sidecar) configOf(ctx context.Context, node string) (is watchdog.Settings, unknown string) {
+func (s *Sidecar) configOf(ctx context.Context, node string) (is model.Settings, unknown string) {
 	if node == s.cfg.Node.Name {
 		is, _ = s.peerConfig(ctx)
 		return is, ""
 	}
 	is, err := s.port.Client().Config(ctx, node)
 	switch {
-	case errors.Is(err, watchdog.ErrOlder):
+	case errors.Is(err, model.ErrOlder):
 		return is, "its sidecar runs an older release that does not support cluster-wide settings"
 	case err != nil:
 		return is, err.Error()
@@ -124,7 +124,7 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 	if err := d.leases.Configure(ctx, set, by); err != nil {
 		if len(d.leases.State().Awaited) > 0 {
 			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
-		} else if mode := r.Set["policy.mode"]; errors.Is(err, watchdog.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
+		} else if mode := r.Set["policy.mode"]; errors.Is(err, model.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
 			err = fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
 		}
 		return admin.Config{}, err

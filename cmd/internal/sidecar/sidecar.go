@@ -48,6 +48,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/events"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/web"
@@ -108,7 +109,7 @@ type Sidecar struct {
 	donor       *donor.Donor
 	instance    mysqld.Instance
 	mysqld      *donor.Mysqld                   // what a donor knows of the server
-	others      lasting[[]watchdog.Record]      // cures of the other nodes
+	others      lasting[[]model.Record]         // cures of the other nodes
 	readiness   atomic.Pointer[state.Readiness] // nil unless this node is the primary
 	demoted     atomic.Pointer[demotedServer]
 	candidate   lasting[role.Advice] // why this node is none
@@ -122,7 +123,7 @@ type Sidecar struct {
 	began       time.Time   // when it began to serve
 	resumed     atomic.Bool // what an earlier process left is taken up
 
-	follower func(context.Context, state.Observation, state.View) func(*watchdog.PeerState) watchdog.Login
+	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.Login
 
 	primaryCrash primaryCrash
 

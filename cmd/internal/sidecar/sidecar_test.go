@@ -19,8 +19,9 @@ import (
 	"resilver/config"
 	"resilver/gossip/peer"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -109,7 +110,7 @@ func TestWithoutMysqld(t *testing.T) {
 	if err := boot.NoteFirstStart(cfg.StateDir, boot.PhaseArrived); err != nil {
 		t.Fatal(err)
 	}
-	if status, err := client.Status(t.Context()); err != nil || !strings.HasSuffix(status.Nodes[0].Detail, watchdog.DataArrived) || status.Nodes[0].Cure != "" {
+	if status, err := client.Status(t.Context()); err != nil || !strings.HasSuffix(status.Nodes[0].Detail, policy.DataArrived) || status.Nodes[0].Cure != "" {
 		t.Errorf("a server that waits for its first start: %+v, %v", status.Nodes, err)
 	}
 	if err := boot.NoteFirstStart(cfg.StateDir, boot.PhaseNone); err != nil {
@@ -138,7 +139,7 @@ func TestWithoutMysqld(t *testing.T) {
 		!strings.Contains(found.Findings[i].Text, "mysqld is not responding at "+cfg.MySQL.Socket) {
 		t.Errorf("the doctor finds %+v, %v", found, err)
 	}
-	if !slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "state-dir" && f.Verdict == watchdog.Pass }) {
+	if !slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "state-dir" && f.Verdict == model.Pass }) {
 		t.Errorf("the doctor has not tried state_dir: %+v", found)
 	}
 	metrics := get(t, "http://"+cfg.HTTP.Listen+"/metrics")
@@ -157,22 +158,22 @@ func TestWithoutMysqld(t *testing.T) {
 // TestRefusedAtTheGrant: a refusal by raft says as much as the guard of that
 // name: what was seen and wanted, and whether a person may override it.
 func TestRefusedAtTheGrant(t *testing.T) {
-	d := watchdog.Decision{Guards: []watchdog.Guard{
-		{ID: "cooldown", Verdict: watchdog.Pass, Value: "none", Want: "over", Overridable: true},
-		{ID: "paused", Verdict: watchdog.Pass, Value: "no", Want: "no"},
+	d := model.Decision{Guards: []model.Guard{
+		{ID: "cooldown", Verdict: model.Pass, Value: "none", Want: "over", Overridable: true},
+		{ID: "paused", Verdict: model.Pass, Value: "no", Want: "no"},
 	}}
-	for _, want := range []watchdog.Guard{
-		{ID: "cooldown", Verdict: watchdog.Fail, Value: "none", Want: "over", Reason: "why", Overridable: true},
-		{ID: "paused", Verdict: watchdog.Fail, Value: "no", Want: "no", Reason: "why"},
+	for _, want := range []model.Guard{
+		{ID: "cooldown", Verdict: model.Fail, Value: "none", Want: "over", Reason: "why", Overridable: true},
+		{ID: "paused", Verdict: model.Fail, Value: "no", Want: "no", Reason: "why"},
 	} {
-		err := atTheGrant(d, &watchdog.Refusal{Guard: want.ID, Reason: "why"})
+		err := atTheGrant(d, &model.Refusal{Guard: want.ID, Reason: "why"})
 		var no *admin.Error
 		if !errors.As(err, &no) || no.Code != admin.CodeRefused || len(no.Guards) != 1 || no.Guards[0] != want {
 			t.Errorf("%s: %#v", want.ID, err)
 		}
 	}
-	var other *watchdog.Refusal
-	if err := atTheGrant(d, &watchdog.Refusal{Guard: "step"}); !errors.As(err, &other) {
+	var other *model.Refusal
+	if err := atTheGrant(d, &model.Refusal{Guard: "step"}); !errors.As(err, &other) {
 		t.Errorf("a guard that no decision has: %v", err)
 	}
 }

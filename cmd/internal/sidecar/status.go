@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -18,7 +19,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	view, group := d.gossip.View(), d.leases.State()
 	now := time.Now()
 	out := admin.StatusOf(d.cfg.Cluster.Name, d.cfg.Node.Name, state.StampOf(now), group)
-	if c := watchdog.CutOffOf(view, group, now); c != nil {
+	if c := model.CutOffOf(view, group, now); c != nil {
 		out.CutOffSince, out.Reached, out.Unreached, out.Refused = c.Since, c.Reached, c.Unreached, c.Refused
 	}
 	if first := d.firstStart(view, group); first.Why != "" {
@@ -57,16 +58,16 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 }
 
 // firstStart is what becomes of a server that waits for its first start; nothing of any other.
-func (d *daemon) firstStart(view state.View, group watchdog.LeaseState) watchdog.FirstStart {
+func (d *daemon) firstStart(view state.View, group model.LeaseState) policy.FirstStart {
 	switch phase, _ := boot.FirstStart(d.cfg.StateDir); phase {
 	case boot.PhaseWaits:
-		return d.secret.holdsFirstStart(watchdog.FirstStartOf(view, group, d.gossip.Unheard(), d.fresh()), view)
+		return d.secret.holdsFirstStart(policy.FirstStartOf(view, group, d.gossip.Unheard(), d.fresh()), view)
 	case boot.PhaseOffers:
-		return d.secret.holdsFirstStart(watchdog.AdoptionOf(view, group, d.gossip.Unheard(), d.fresh()), view)
+		return d.secret.holdsFirstStart(policy.AdoptionOf(view, group, d.gossip.Unheard(), d.fresh()), view)
 	case boot.PhaseArrived:
-		return watchdog.FirstStart{As: state.RoleUnknown, Why: watchdog.DataArrived}
+		return policy.FirstStart{As: state.RoleUnknown, Why: policy.DataArrived}
 	}
-	return watchdog.FirstStart{}
+	return policy.FirstStart{}
 }
 
 // starting is what a first start does once it is known whose data the node gets.
@@ -85,7 +86,7 @@ func (s *Sidecar) starting() state.Condition {
 // asker is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
 func (d *daemon) asker(r admin.RebuildRequest) string {
 	if phase, _ := boot.FirstStart(d.cfg.StateDir); phase == boot.PhaseJoins && r.Provision && r.From+r.Method == "" && len(r.Override) == 0 {
-		return watchdog.ByFirstStart
+		return policy.ByFirstStart
 	}
 	return r.By
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -40,7 +40,7 @@ func (s *site) commitsAlone() measure {
 // commitsDuring times them while the primary itself gives the copy.
 func (s *site) commitsDuring() measure {
 	return measure{s, "commits on the primary while it is the donor", func(ctx context.Context) error {
-		var r *watchdog.Record
+		var r *model.Record
 		commits, err := s.timeCommits(ctx, addRow, func(ctx context.Context) (err error) {
 			r, err = s.rebuildFrom(ctx, s.primary)
 			return err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -109,7 +109,7 @@ func (s *site) rebuilds(outage, client Figure) measure {
 
 // rebuildFrom asks until a rebuild begins: the last one's cooldown may not be
 // over.
-func (s *site) rebuildFrom(ctx context.Context, donor *lab.Node) (*watchdog.Record, error) {
+func (s *site) rebuildFrom(ctx context.Context, donor *lab.Node) (*model.Record, error) {
 	began := time.Now()
 	err := lab.Poll(ctx, bootDeadline, slowPace, "the rebuild request to be accepted", func(ctx context.Context) (bool, string) {
 		var answer any
@@ -123,7 +123,7 @@ func (s *site) rebuildFrom(ctx context.Context, donor *lab.Node) (*watchdog.Reco
 }
 
 // copied waits until the replica has healed by a copy.
-func (s *site) copied(ctx context.Context, since time.Time, at ...func(state.Step)) (*watchdog.Record, error) {
+func (s *site) copied(ctx context.Context, since time.Time, at ...func(state.Step)) (*model.Record, error) {
 	r, err := s.healed(ctx, since, at...)
 	if err == nil && (r.OutageSeconds == nil || r.Bytes == 0) {
 		err = fmt.Errorf("the rebuild cloned no data (method %s)", r.Method)
@@ -133,8 +133,8 @@ func (s *site) copied(ctx context.Context, since time.Time, at ...func(state.Ste
 
 // healed waits until the replica has healed by something that began after a moment,
 // and tells at of the steps on the way.
-func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Step)) (*watchdog.Record, error) {
-	var found *watchdog.Record
+func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Step)) (*model.Record, error) {
+	var found *model.Record
 	err := lab.Poll(ctx, healDeadline, slowPace, "the rebuild to finish", func(ctx context.Context) (bool, string) {
 		self, err := s.replica.Self(ctx)
 		if err != nil {
@@ -154,13 +154,13 @@ func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Ste
 		}
 		return found != nil, fmt.Sprint(self.Health, " ", self.Reason, " ", err)
 	})
-	if err == nil && found.Outcome != watchdog.Healed {
+	if err == nil && found.Outcome != model.Healed {
 		err = fmt.Errorf("the rebuild finished with outcome %s: %s", found.Outcome, found.Error)
 	}
 	return found, err
 }
 
-func (s *site) saySteps(r *watchdog.Record) {
+func (s *site) saySteps(r *model.Record) {
 	for _, took := range r.Steps {
 		s.say("      %-56s %s", took.Name, quantity(took.Seconds, seconds))
 	}

@@ -12,7 +12,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/datadir"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // manyRows are lost at once in the smallest table.
@@ -102,7 +102,7 @@ func (s *site) repairOf(rows int, f Figure) measure {
 		if err != nil {
 			return err
 		}
-		if r.Method != watchdog.MethodRepair || r.Repaired.Added != rows {
+		if r.Method != model.MethodRepair || r.Repaired.Added != rows {
 			return fmt.Errorf("expected a repair of %d rows, got method %s: %v", rows, r.Method, r.Repaired)
 		}
 		s.noteHeal(f.of(s.mb), r)
@@ -126,7 +126,7 @@ func (s *site) copiesAll(ctx context.Context) error {
 	return err
 }
 
-func (s *site) noteHeal(f Figure, r *watchdog.Record) {
+func (s *site) noteHeal(f Figure, r *model.Record) {
 	s.noteTime(f, r.Ended.Sub(r.Started.Time))
 	s.saySteps(r)
 }

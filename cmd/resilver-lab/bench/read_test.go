@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -42,7 +42,7 @@ func TestWithin(t *testing.T) {
 }
 
 func TestSteps(t *testing.T) {
-	r := &watchdog.Record{Steps: []watchdog.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: 4}, {Name: state.StepStop, Seconds: 0.5}}}
+	r := &model.Record{Steps: []model.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: 4}, {Name: state.StepStop, Seconds: 0.5}}}
 	if got := lab.StepSeconds(r, state.StepStage); got != 4 {
 		t.Errorf("stage took %v, want 4", got)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/cmd/resilver-lab/table"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -57,7 +57,7 @@ type act struct {
 	node, fault  string
 	noticedAfter time.Duration // since the fault
 	healedAfter  time.Duration
-	record       watchdog.Record
+	record       model.Record
 }
 
 // Run shows a cluster that heals itself: three nodes under steady writes,
@@ -147,7 +147,7 @@ func (d *demo) act(ctx context.Context, n *lab.Node, fault string) error {
 	if err != nil {
 		return err
 	}
-	if last.record.Outcome != watchdog.Healed {
+	if last.record.Outcome != model.Healed {
 		return fmt.Errorf("the rebuild of %s finished with outcome %s: %s", n.Name, last.record.Outcome, last.record.Error)
 	}
 	d.acts = append(d.acts, act{node: n.Name, fault: fault, record: *last.record,
@@ -162,7 +162,7 @@ func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) erro
 	}
 	begin, before := time.Now(), client.Progress()
 	d.tell(begin, "command", "resilver switch "+n.Name)
-	var s watchdog.Switched
+	var s model.Switched
 	if err := n.Ask(ctx, &s, "switch", n.Name); err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func look(ctx context.Context, n *lab.Node, since time.Time, told milestone) sna
 		}
 	}
 	if history, err := n.History(ctx); err == nil {
-		i := slices.IndexFunc(history, func(r watchdog.Record) bool { return r.Node == n.Name && r.Started.After(since) })
+		i := slices.IndexFunc(history, func(r model.Record) bool { return r.Node == n.Name && r.Started.After(since) })
 		if i >= 0 {
 			snap.record = &history[i]
 		}
@@ -227,7 +227,7 @@ func (d *demo) table() string {
 		}
 		what, step, from := fmt.Sprintf("clone of %.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
 		if isRepair(&a.record) {
-			what, step, from = "repair of "+watchdog.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
+			what, step, from = "repair of "+model.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
 		}
 		heals.Add(a.node, a.fault, fmt.Sprintf("after %.1f s", a.noticedAfter.Seconds()), fmt.Sprintf("%s in %.1f s", what, lab.StepSeconds(&a.record, step)),
 			from, outage, fmt.Sprintf("%.1f s", a.healedAfter.Seconds()))

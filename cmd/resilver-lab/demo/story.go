@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -35,9 +35,9 @@ func (m milestone) String() string {
 // be had is nil.
 type snapshot struct {
 	self   *admin.NodeStatus
-	lease  *watchdog.Holding
+	lease  *model.Holding
 	plan   *admin.Plan
-	record *watchdog.Record // of the rebuild that the story is about
+	record *model.Record // of the rebuild that the story is about
 }
 
 // story tells the rebuild of one node, each milestone once and in order, also
@@ -71,11 +71,11 @@ func (s *story) tell(now time.Time, snap snapshot) []line {
 	return lines
 }
 
-func isRepair(r *watchdog.Record) bool { return r != nil && r.Method == watchdog.MethodRepair }
+func isRepair(r *model.Record) bool { return r != nil && r.Method == model.MethodRepair }
 
 // reached is the last milestone that a snapshot proves.
 func (s *story) reached(snap snapshot) milestone {
-	if snap.record != nil && snap.record.Outcome == watchdog.Healed {
+	if snap.record != nil && snap.record.Outcome == model.Healed {
 		return replicating
 	}
 	if snap.self != nil && snap.self.Rebuild != nil {

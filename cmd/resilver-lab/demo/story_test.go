@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -15,7 +15,7 @@ func broken(acts bool) *admin.Plan {
 		WouldAct: acts,
 		Diagnosis: state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing",
 			Detail: "applier error 1032: Worker 1 failed executing transaction 'u:5' at source log binlog.000001, end_log_pos 8664; Can't find record in 'faults'"},
-		Guards: []watchdog.Guard{{ID: "broken-long-enough", Verdict: watchdog.Pass}},
+		Guards: []model.Guard{{ID: "broken-long-enough", Verdict: model.Pass}},
 	}
 }
 
@@ -24,7 +24,7 @@ func inStep(step state.Step) *admin.NodeStatus {
 }
 
 func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
-	mine, other := &watchdog.Holding{Holder: "db2", Donor: "db3", Token: 7}, &watchdog.Holding{Holder: "db3"}
+	mine, other := &model.Holding{Holder: "db2", Donor: "db3", Token: 7}, &model.Holding{Holder: "db3"}
 	tests := []struct {
 		name  string
 		snaps []snapshot
@@ -38,14 +38,14 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 		{"step by step", []snapshot{
 			{plan: broken(false)}, {plan: broken(true)}, {lease: mine}, {self: inStep(state.StepPreflight), lease: mine},
 			{self: inStep(state.StepStage)}, {self: inStep(state.StepRehearse)}, {self: inStep(state.StepStop)},
-			{self: inStep(state.StepStart)}, {record: &watchdog.Record{}},
-			{record: &watchdog.Record{Outcome: watchdog.Healed}},
+			{self: inStep(state.StepStart)}, {record: &model.Record{}},
+			{record: &model.Record{Outcome: model.Healed}},
 		}, "detected confirmed lease cloning tested swapped replicating"},
 		{"repaired, and not copied", []snapshot{{plan: broken(true)}, {self: inStep(state.StepRepair)},
-			{record: &watchdog.Record{Outcome: watchdog.Healed, Method: "repair", Repaired: &watchdog.Repaired{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
+			{record: &model.Record{Outcome: model.Healed, Method: "repair", Repaired: &model.Repaired{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
 		{"what went by between two looks is told too", []snapshot{{plan: broken(false)}, {self: inStep(state.StepVerify)}},
 			"detected confirmed lease cloning tested swapped"},
-		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(state.StepStage)}, {record: &watchdog.Record{Outcome: watchdog.Failed}}},
+		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(state.StepStage)}, {record: &model.Record{Outcome: model.Failed}}},
 			"detected confirmed lease cloning"},
 	}
 	for _, tt := range tests {
@@ -96,7 +96,7 @@ func TestBarDrawsOnlyARealCopy(t *testing.T) {
 // TestNoCureIsNamedBeforeItIsKnown: whatever was seen or missed on the way, the story of a repair
 // names no copy and no donor, nor a diagnosis from after it.
 func TestNoCureIsNamedBeforeItIsKnown(t *testing.T) {
-	lease := &watchdog.Holding{Holder: "db2", Donor: "db3"}
+	lease := &model.Holding{Holder: "db2", Donor: "db3"}
 	for _, plan := range []*admin.Plan{nil, broken(false), broken(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
 		for _, l := range newStory("db2").tell(time.Unix(0, 0), snapshot{plan: plan, lease: lease}) {
 			if strings.Contains(l.text, "clone") || strings.Contains(l.text, "db3") || strings.Contains(l.text, "healthy") {

@@ -20,7 +20,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/datadir"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
@@ -117,7 +117,7 @@ func (e *errantCase) trail(self state.Observation, sets gtids.Sets) (*archive.Tr
 	memory, err := e.other.InMemory(e.Context())
 	must(e.T, err)
 	return &archive.Trail{Datadir: e.db2.Datadir, Paths: e.paths, Self: self, Primary: primary, Then: primary, Sets: sets,
-		Objects: e.own.Objects, AtPrimary: watchdog.Contents{Memory: memory}, ObjectsThere: func(ctx context.Context) (keys []string, err error) {
+		Objects: e.own.Objects, AtPrimary: model.Contents{Memory: memory}, ObjectsThere: func(ctx context.Context) (keys []string, err error) {
 			there, err := e.other.Objects(ctx)
 			for _, o := range there {
 				keys = append(keys, o.Key())

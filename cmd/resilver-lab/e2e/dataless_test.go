@@ -12,7 +12,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/dataless"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
 )
@@ -26,8 +26,8 @@ type datalessCase struct {
 
 type deadPeers struct{}
 
-func (deadPeers) State(context.Context, string) (watchdog.PeerState, error) {
-	return watchdog.PeerState{}, errors.New("dead")
+func (deadPeers) State(context.Context, string) (model.PeerState, error) {
+	return model.PeerState{}, errors.New("dead")
 }
 func (deadPeers) Objects(context.Context, string) ([]string, error) { return nil, errors.New("dead") }
 
@@ -50,7 +50,7 @@ func (d *datalessCase) tracker() *dataless.Tracker {
 }
 
 // classified lets a new tracker work on db2's present state, and returns its verdict.
-func (d *datalessCase) classified() watchdog.Dataless {
+func (d *datalessCase) classified() model.Dataless {
 	tracker := d.tracker()
 	must(d.T, tracker.Step(d.Context(), d.own.Observe(d.Context())))
 	return tracker.Current()
@@ -158,7 +158,7 @@ func TestDatalessNeverNamesData(t *testing.T) {
 			t.Errorf("a FLUSH hides an errant row: %+v", got)
 		}
 		d.primary.Executed += "," + shared
-		want := watchdog.Dataless{GTIDs: d.lastOwnGTID()}
+		want := model.Dataless{GTIDs: d.lastOwnGTID()}
 		if engine == lab.MariaDB {
 			want.Shared = shared
 		}

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -119,10 +119,10 @@ func (w *writer) touch(ctx context.Context, t *randomTable, write uint64) error 
 var rowWritten = regexp.MustCompile("(?m)^-- now: REPLACE INTO (`.*?`\\.`.*?`) \\((?:`w`, .*?\\) VALUES \\(|`my_row_id`, .*?\\) VALUES \\([0-9]+, )([0-9]+),")
 
 // judge says how rebuilds ended: all of them healed, and wrote rows of the primary's alone.
-func (w *writer) judge(t *testing.T, all []watchdog.Record) (how []string) {
+func (w *writer) judge(t *testing.T, all []model.Record) (how []string) {
 	t.Helper()
 	for _, r := range all {
-		if r.Outcome != watchdog.Healed && r.Trigger != state.TriggerScan { // in whose way a row may be
+		if r.Outcome != model.Healed && r.Trigger != state.TriggerScan { // in whose way a row may be
 			t.Errorf("%s %s by %s: %s", r.Node, r.Outcome, r.Method, r.Error)
 		}
 		p := r.Repaired

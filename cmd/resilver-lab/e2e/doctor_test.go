@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // examined: `doctor` finds nothing to mend in a healthy cluster. A right that the
@@ -104,5 +104,5 @@ func doctor(t *testing.T, n *lab.Node, code int) []admin.Finding {
 	if got != code || said.OK != (code == 0) || said.Node != n.Name || len(said.Findings) < 10 {
 		t.Errorf("%s: exit code %d, want %d: %s%s", n.Name, got, code, stdout, stderr)
 	}
-	return slices.DeleteFunc(said.Findings, func(f admin.Finding) bool { return f.Verdict != watchdog.Fail })
+	return slices.DeleteFunc(said.Findings, func(f admin.Finding) bool { return f.Verdict != model.Fail })
 }

@@ -22,8 +22,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -39,7 +39,7 @@ type failing struct {
 	mu       sync.Mutex
 	asleep   map[*lab.Node]time.Time // until when it may be open beside another
 	archives map[string]bool
-	told     map[string]watchdog.Record // failovers
+	told     map[string]model.Record // failovers
 }
 
 // failingOver is a kind of cluster.
@@ -55,7 +55,7 @@ func (k failingOver) String() string {
 
 // newFailing returns one without a cluster yet.
 func newFailing(t *testing.T, semiSync bool) *failing {
-	return &failing{t: t, semiSync: semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]watchdog.Record{}}
+	return &failing{t: t, semiSync: semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]model.Record{}}
 }
 
 // unattendedPolicy lets a cluster recover without an operator, however often it fails.
@@ -143,7 +143,7 @@ func (f *failing) wholeWithin(limit time.Duration) (primary *lab.Node) {
 		amiss := slices.ContainsFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Health != state.HealthHealthy || n.Rebuild != nil })
 		return err == nil && status.Writes.Node == primary.Name && status.Writes.Reason == "" && !amiss, fmt.Sprintf("%+v, %v", status, err)
 	}))
-	var history []watchdog.Record
+	var history []model.Record
 	must(f.t, primary.Ask(f.t.Context(), &history, "history"))
 	for _, r := range history {
 		if r.Archive != nil {

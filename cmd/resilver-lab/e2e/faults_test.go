@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -93,11 +93,11 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 			if err != nil {
 				return false, err.Error()
 			}
-			refused := want.Refused == "" || slices.ContainsFunc(watchdog.Failing(plan.Guards), func(g watchdog.Guard) bool { return g.ID == want.Refused })
+			refused := want.Refused == "" || slices.ContainsFunc(model.Failing(plan.Guards), func(g model.Guard) bool { return g.ID == want.Refused })
 			// Replication runs on with an errant transaction. The background check may or may not have found it yet.
 			foundErrant := name == "errant-transaction" && plan.Diagnosis.Reason == state.Errant
 			return (string(plan.Diagnosis.Reason) == want.Reason || foundErrant) && plan.Rung == cmp.Or(want.Planned, want.Cure) && refused,
-				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, watchdog.Failing(plan.Guards))
+				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, model.Failing(plan.Guards))
 		}))
 		must(t, c.Resume(t.Context(), n)) // the next fault is another one at once
 		t.Logf("%s in %.1f s", want.Reason, time.Since(began).Seconds())
@@ -113,7 +113,7 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 			return false, fmt.Sprint("nothing was tried, ", err)
 		}
 		c := cures[0]
-		return string(c.Cause.Reason) == want.Heals && c.Outcome == watchdog.Healed, fmt.Sprintf("%s of %s: %s %s", c.Method, c.Cause.Reason, c.Outcome, c.Error)
+		return string(c.Cause.Reason) == want.Heals && c.Outcome == model.Healed, fmt.Sprintf("%s of %s: %s %s", c.Method, c.Cause.Reason, c.Outcome, c.Error)
 	}))
 	t.Logf("%s healed by itself in %.1f s", want.Heals, time.Since(began).Seconds())
 }

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -212,12 +212,12 @@ func breakIt(t *testing.T, c *lab.Cluster, n *lab.Node, fault string) {
 }
 
 // records are the rebuilds of a node that have ended, newest first.
-func records(ctx context.Context, via *lab.Node, node string) ([]watchdog.Record, error) {
+func records(ctx context.Context, via *lab.Node, node string) ([]model.Record, error) {
 	all, err := via.History(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var out []watchdog.Record
+	var out []model.Record
 	for _, r := range all {
 		if r.Node == node && !r.Ended.IsZero() && !r.CopyWaits {
 			out = append(out, r)
@@ -227,9 +227,9 @@ func records(ctx context.Context, via *lab.Node, node string) ([]watchdog.Record
 }
 
 // ended waits for the n-th ended rebuild of a node and returns the newest.
-func ended(t *testing.T, node *lab.Node, n int, within time.Duration) watchdog.Record {
+func ended(t *testing.T, node *lab.Node, n int, within time.Duration) model.Record {
 	t.Helper()
-	var last watchdog.Record
+	var last model.Record
 	must(t, lab.WaitFor(t.Context(), within, fmt.Sprintf("rebuild %d of %s to end", n, node.Name), func(ctx context.Context) (bool, string) {
 		rs, err := records(ctx, node, node.Name)
 		if err != nil {
@@ -258,10 +258,10 @@ func present(ctx context.Context, node *lab.Node) string {
 }
 
 // healed waits for the n-th rebuild of a node to have healed it.
-func healed(t *testing.T, node *lab.Node, n int) watchdog.Record {
+func healed(t *testing.T, node *lab.Node, n int) model.Record {
 	t.Helper()
 	r := ended(t, node, n, 3*time.Minute)
-	if r.Outcome != watchdog.Healed {
+	if r.Outcome != model.Healed {
 		t.Fatalf("%s: outcome %s: %s", node.Name, r.Outcome, r.Error)
 	}
 	t.Logf("%s healed from %s in %.1f s, away %.2f s", node.Name, r.Donor, r.Ended.Sub(r.Started.Time).Seconds(), outage(r))
@@ -292,7 +292,7 @@ func foundHealthy(n *lab.Node, s *admin.Status) (bool, string) {
 	return true, ""
 }
 
-func outage(r watchdog.Record) float64 {
+func outage(r model.Record) float64 {
 	if r.OutageSeconds == nil {
 		return -1
 	}

@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"github.com/prometheus/common/expfmt"
-	"github.com/prometheus/common/model"
+	prommodel "github.com/prometheus/common/model"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -43,7 +44,7 @@ func scrape(ctx context.Context, n *lab.Node) (samples, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	parser := expfmt.NewTextParser(model.LegacyValidation)
+	parser := expfmt.NewTextParser(prommodel.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(resp.Body)
 	if err != nil {
 		return nil, fmt.Errorf("parse the metrics of %s: %w", n.Name, err)
@@ -90,7 +91,7 @@ func shows(t *testing.T, n *lab.Node, metric string, want float64) samples {
 // as history has it.
 func measured(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
-	var history []watchdog.Record
+	var history []model.Record
 	must(t, n.Ask(t.Context(), &history, "history"))
 	if len(history) != 1 || history[0].OutageSeconds == nil {
 		t.Fatalf("history: %+v", history)
@@ -104,16 +105,16 @@ func measured(t *testing.T, c *lab.Cluster, n *lab.Node) {
 			t.Errorf("%s: %v, %t; want %v", metric, v, ok, want)
 		}
 	}
-	for _, outcome := range watchdog.Results() {
-		if outcome == watchdog.Passed { // a drill's
+	for _, outcome := range model.Results() {
+		if outcome == model.Passed { // a drill's
 			continue
 		}
-		is(fmt.Sprintf("resilver_rebuilds_total{outcome=%q}", outcome), map[bool]float64{true: 1}[outcome == watchdog.Healed])
+		is(fmt.Sprintf("resilver_rebuilds_total{outcome=%q}", outcome), map[bool]float64{true: 1}[outcome == model.Healed])
 	}
 	for _, class := range state.Classes() {
 		is(fmt.Sprintf("resilver_diagnosis{class=%q}", class), map[bool]float64{true: 1}[class == state.ClassHealthy])
 	}
-	for _, guard := range watchdog.GuardIDs() {
+	for _, guard := range policy.GuardIDs() {
 		is(fmt.Sprintf("resilver_guard_failing{guard=%q}", guard), 0)
 	}
 	for _, step := range state.Steps() {

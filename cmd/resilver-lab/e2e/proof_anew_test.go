@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestConfiguredAnewInStage: while its copy waits, a person gives the replica
@@ -68,10 +68,10 @@ func toBeLeft(t *testing.T, n *lab.Node) left {
 
 // asItWas: the rebuild ended for that reason, and has not touched the
 // server: the same process, on the same data, and never marked.
-func (l left) asItWas(t *testing.T, r watchdog.Record, why string) {
+func (l left) asItWas(t *testing.T, r model.Record, why string) {
 	t.Helper()
 	t.Logf("%s: %s: %s", l.node.Name, r.Outcome, r.Error)
-	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, why) || strings.Contains(r.Error, "in-no-error") {
+	if r.Outcome != model.Cancelled || !strings.Contains(r.Error, why) || strings.Contains(r.Error, "in-no-error") {
 		t.Errorf("outcome %s, want cancelled for %q: %s", r.Outcome, why, r.Error)
 	}
 	if r.OutageSeconds != nil {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestInvariant9ErrantIsArchived: by policy a broken replica with transactions
@@ -59,10 +59,10 @@ func errantIsArchived(t *testing.T, engine string) {
 		t.Fatalf("the history does not name the archive: %+v", r.Archive)
 	}
 	for _, g := range r.Guards {
-		if g.ID == "local-objects" && (g.Verdict != watchdog.Pass || g.Value != "account walter@10.%, table lab.made_here (InnoDB), table lab.only_here (InnoDB)") {
+		if g.ID == "local-objects" && (g.Verdict != model.Pass || g.Value != "account walter@10.%, table lab.made_here (InnoDB), table lab.only_here (InnoDB)") {
 			t.Errorf("the guard does not name what was made here: %+v", g)
 		}
-		if g.ID == "errant" && (g.Verdict != watchdog.Pass || !strings.Contains(g.Value, strings.TrimSuffix(ownGTID(before), "1"))) {
+		if g.ID == "errant" && (g.Verdict != model.Pass || !strings.Contains(g.Value, strings.TrimSuffix(ownGTID(before), "1"))) {
 			t.Errorf("the guard does not name the transactions: %+v", g)
 		}
 	}
@@ -117,7 +117,7 @@ func (id identity) renewed(t *testing.T, n *lab.Node) {
 
 // madeHere: what was made without a trace in the binary log is listed, and how
 // it was made is kept, the account's password in no log.
-func madeHere(t *testing.T, n *lab.Node, r watchdog.Record) {
+func madeHere(t *testing.T, n *lab.Node, r model.Record) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(r.Archive.Path, "objects.sql"))
 	must(t, err)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -36,7 +36,7 @@ func rolledBack(t *testing.T, engine string) {
 	must(t, os.WriteFile(gate, nil, 0o644))
 
 	r := ended(t, n, 1, 4*time.Minute)
-	if r.Outcome != watchdog.RolledBack {
+	if r.Outcome != model.RolledBack {
 		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)
@@ -80,7 +80,7 @@ func stoppedInStop(t *testing.T, engine string) {
 	must(t, n.StartSidecar())
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "db3 to be healed", func(ctx context.Context) (bool, string) {
 		rs, err := records(ctx, n, n.Name)
-		return err == nil && len(rs) > 0 && rs[0].Outcome == watchdog.Healed, present(ctx, n)
+		return err == nil && len(rs) > 0 && rs[0].Outcome == model.Healed, present(ctx, n)
 	}))
 	must(t, n.WaitReplicating(t.Context(), time.Minute))
 	stopLoad()
@@ -125,7 +125,7 @@ func donorVanishes(t *testing.T, engine string) {
 	moving(t, db2)
 	must(t, db3.Kill(t.Context(), lab.Sidecar))
 	r := ended(t, db2, 1, 3*time.Minute)
-	if r.Outcome != watchdog.Cancelled && r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "stall") && !strings.Contains(r.Error, "donor") {
+	if r.Outcome != model.Cancelled && r.Outcome != model.Failed || !strings.Contains(r.Error, "stall") && !strings.Contains(r.Error, "donor") {
 		t.Errorf("outcome %s: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

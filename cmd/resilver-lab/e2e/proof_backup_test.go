@@ -18,7 +18,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // backsUp: only where it may, and whole; what is restored from it is what the
@@ -40,7 +40,7 @@ func backsUp(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	died(t, n)
 	n.Env()
 	must(t, n.StartSidecar())
-	if r := ended(t, n, 5, time.Minute); r.Outcome != watchdog.Cancelled {
+	if r := ended(t, n, 5, time.Minute); r.Outcome != model.Cancelled {
 		t.Errorf("killed before the backup had its name: %s: %s", r.Outcome, r.Error)
 	}
 	nothingLeft(t, n)
@@ -56,7 +56,7 @@ func whole(t *testing.T, c *lab.Cluster, n *lab.Node, dir string) {
 	t.Helper()
 	code, said := resilver(t, n, "backup", "--to", dir, "--follow")
 	r := ended(t, n, 6, time.Second)
-	if code != 0 || r.Outcome != watchdog.Passed || r.Backup != filepath.Join(dir, r.ID) {
+	if code != 0 || r.Outcome != model.Passed || r.Backup != filepath.Join(dir, r.ID) {
 		t.Fatalf("backup: exit code %d, %+v: %s", code, r, said)
 	}
 	var m rebuild.Manifest

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestChecksum: a rebuild under steady writes compares all tables with the
@@ -51,7 +51,7 @@ func checksum(t *testing.T, engine string) {
 		t.Errorf("rebuild: exit code %d: %s", code, said)
 	}
 	r = ended(t, n, 3, time.Minute)
-	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.DonorFault, where) || r.OutageSeconds != nil {
+	if r.Outcome != model.Cancelled || !strings.Contains(r.DonorFault, where) || r.OutageSeconds != nil {
 		t.Errorf("%s: %s", r.Outcome, r.Error)
 	}
 	live.untouched(t, n)
@@ -80,7 +80,7 @@ func drillFails(t *testing.T, n, donor *lab.Node, why string) {
 		t.Errorf("drill: exit code %d: %s", code, said)
 	}
 	r := ended(t, n, 2, time.Minute)
-	if r.Outcome != watchdog.Failed || !strings.Contains(r.Error, why) || !strings.Contains(r.Error, "keys after (") && !strings.Contains(r.Error, "all rows") {
+	if r.Outcome != model.Failed || !strings.Contains(r.Error, why) || !strings.Contains(r.Error, "keys after (") && !strings.Contains(r.Error, "all rows") {
 		t.Errorf("%s: %s", r.Outcome, r.Error)
 	}
 	t.Logf("drill: %s", r.Error)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -24,7 +24,7 @@ type cutCase struct {
 	point string // where the sidecar waits until the cut was made; empty: its copy is under way
 	lasts time.Duration
 	cut   func(ctx context.Context, c *lab.Cluster) error
-	ends  func(t *testing.T, c *lab.Cluster, all []watchdog.Record) // what must be true of its rebuilds, newest first
+	ends  func(t *testing.T, c *lab.Cluster, all []model.Record) // what must be true of its rebuilds, newest first
 }
 
 func recipient(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(2)) }
@@ -33,8 +33,8 @@ func recipient(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx,
 var cutCases = map[string][]cutCase{
 	lab.MySQL: {
 		{"RecipientInVerify", "verify.begin", 30 * time.Second, recipient, atOnce},
-		{"RecipientInStage", "", 20 * time.Second, recipient, func(t *testing.T, _ *lab.Cluster, all []watchdog.Record) {
-			if r := all[len(all)-1]; r.Outcome != watchdog.Healed && (r.Outcome != watchdog.Cancelled || !r.Untouched || r.DonorFault != "") {
+		{"RecipientInStage", "", 20 * time.Second, recipient, func(t *testing.T, _ *lab.Cluster, all []model.Record) {
+			if r := all[len(all)-1]; r.Outcome != model.Healed && (r.Outcome != model.Cancelled || !r.Untouched || r.DonorFault != "") {
 				t.Errorf("the copy that was cut off ended as %s, charged %t, by the donor's fault %q: %s", r.Outcome, !r.Untouched, r.DonorFault, r.Error)
 			}
 		}},
@@ -54,7 +54,7 @@ var cutCases = map[string][]cutCase{
 		// The finished copy outlasts the lease and the wait for the primary.
 		{"RecipientAtStop", "stop.begin", 40 * time.Second, recipient, atOnce},
 		{"OneWay", "", 20 * time.Second, func(ctx context.Context, c *lab.Cluster) error { return c.CutOneWay(ctx, c.Node(3), c.Node(2)) }, nil},
-		{"DonorForGood", "", 0, func(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(3)) }, func(t *testing.T, c *lab.Cluster, all []watchdog.Record) {
+		{"DonorForGood", "", 0, func(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(3)) }, func(t *testing.T, c *lab.Cluster, all []model.Record) {
 			first, last := all[len(all)-1], all[0]
 			if len(all) != 2 || first.DonorFault == "" || last.Donor != "db1" || last.Started.Sub(first.Started.Time) > 30*time.Second {
 				t.Errorf("the dead donor was given up after %s, for %q; then the copy came from %s", last.Started.Sub(first.Started.Time), first.DonorFault, last.Donor)
@@ -65,7 +65,7 @@ var cutCases = map[string][]cutCase{
 }
 
 // atOnce: the first rebuild healed the replica, with the one copy.
-func atOnce(t *testing.T, _ *lab.Cluster, all []watchdog.Record) {
+func atOnce(t *testing.T, _ *lab.Cluster, all []model.Record) {
 	if len(all) != 1 {
 		t.Errorf("there were %d rebuilds, want one: %+v", len(all), all)
 	}
@@ -134,20 +134,20 @@ func copying(t *testing.T, n *lab.Node) {
 
 // healedAlone waits until a node is healed, and returns its rebuilds since, newest
 // first. None of them may have failed.
-func healedAlone(t *testing.T, n *lab.Node, before int) []watchdog.Record {
+func healedAlone(t *testing.T, n *lab.Node, before int) []model.Record {
 	t.Helper()
-	var all []watchdog.Record
+	var all []model.Record
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be healed", func(ctx context.Context) (bool, string) {
 		rs, err := records(ctx, n, n.Name)
 		if err != nil || len(rs) <= before {
 			return false, fmt.Sprintf("%d ended, %v; %s", len(rs), err, present(ctx, n))
 		}
 		all = rs[:len(rs)-before]
-		return all[0].Outcome == watchdog.Healed, fmt.Sprintf("%s: %s; %s", all[0].Outcome, all[0].Error, present(ctx, n))
+		return all[0].Outcome == model.Healed, fmt.Sprintf("%s: %s; %s", all[0].Outcome, all[0].Error, present(ctx, n))
 	}))
 	for _, r := range all {
 		t.Logf("%s from %s, %.1f s: %s", r.Outcome, r.Donor, r.Ended.Sub(r.Started.Time).Seconds(), r.Error)
-		if r.Outcome != watchdog.Healed && r.Outcome != watchdog.Cancelled {
+		if r.Outcome != model.Healed && r.Outcome != model.Cancelled {
 			t.Errorf("a rebuild ended as %s", r.Outcome)
 		}
 	}
@@ -161,7 +161,7 @@ func oneAtATime(t *testing.T, via *lab.Node) {
 	t.Helper()
 	all, err := via.History(t.Context())
 	must(t, err)
-	slices.SortFunc(all, func(a, b watchdog.Record) int { return a.Started.Compare(b.Started.Time) })
+	slices.SortFunc(all, func(a, b model.Record) int { return a.Started.Compare(b.Started.Time) })
 	for i := range all[1:] {
 		if a, b := all[i], all[i+1]; b.Started.Before(a.Ended.Time) || b.Token <= a.Token {
 			t.Errorf("%s (%s, token %d) was under way when %s (%s, token %d) began", a.ID, a.Node, a.Token, b.ID, b.Node, b.Token)

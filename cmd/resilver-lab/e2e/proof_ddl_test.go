@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -33,10 +33,10 @@ func schemaChanges(t *testing.T, engine string) {
 		// MariaDB's tool itself cannot stand all of it; what is held against the
 		// primary must.
 		torn := strings.Contains(r.Error, "method mariabackup")
-		if r.DonorFault != "" || code != 0 && r.Outcome != watchdog.Cancelled && !torn {
+		if r.DonorFault != "" || code != 0 && r.Outcome != model.Cancelled && !torn {
 			t.Errorf("drill %d: %s: %s; donor fault %q: %s", drills, r.Outcome, r.Error, r.DonorFault, said)
 		}
-		if r.Outcome == watchdog.Cancelled {
+		if r.Outcome == model.Cancelled {
 			t.Logf("drill %d: %s", drills, r.Error)
 		}
 		for _, node := range c.Nodes[1:] {

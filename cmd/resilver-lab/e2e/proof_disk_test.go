@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -68,7 +68,7 @@ func fullDisk(t *testing.T, engine string) {
 			t.Errorf("%s: the copy was left behind", full.name)
 		}
 		free()
-		if rs, err := records(t.Context(), n, n.Name); err != nil || rs[0].Outcome != watchdog.Failed || !strings.Contains(rs[0].Error, full.says) {
+		if rs, err := records(t.Context(), n, n.Name); err != nil || rs[0].Outcome != model.Failed || !strings.Contains(rs[0].Error, full.says) {
 			t.Errorf("%s: history: %+v, %v", full.name, rs, err)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -73,7 +74,7 @@ func downHeal(t *testing.T, o lab.Options) (*lab.Cluster, *lab.Node) {
 		if err != nil {
 			return false, err.Error()
 		}
-		failing := watchdog.Failing(plan.Guards)
+		failing := model.Failing(plan.Guards)
 		return len(failing) == 1 && failing[0].ID == "fixable-by-rebuild", fmt.Sprintf("%+v", failing)
 	}))
 	// Judged from here, because it was seen in this network; and a person is not
@@ -251,7 +252,7 @@ func TestDeadServerComesBack(t *testing.T) {
 	must(t, n.WaitReplicating(t.Context(), 2*time.Minute))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 2, 3*time.Minute) // after a minute of it
-	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, watchdog.RunsAgain) {
+	if r.Outcome != model.Cancelled || !strings.Contains(r.Error, policy.RunsAgain) {
 		t.Errorf("outcome %s, want cancelled: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)
@@ -319,10 +320,10 @@ func failsBy(t *testing.T, n *lab.Node, guard string) {
 		}
 		for _, g := range plan.Guards {
 			if g.ID == guard {
-				return g.Verdict == watchdog.Fail, fmt.Sprint(g.Verdict, " ", g.Reason)
+				return g.Verdict == model.Fail, fmt.Sprint(g.Verdict, " ", g.Reason)
 			}
 		}
-		return false, fmt.Sprint(watchdog.Failing(plan.Guards))
+		return false, fmt.Sprint(model.Failing(plan.Guards))
 	}))
 }
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -38,7 +38,7 @@ func drill(t *testing.T, engine string) {
 		cli(t, n, 0, "drill")
 	}
 	r := ended(t, n, 1, 3*time.Minute)
-	if r.Outcome != watchdog.Passed || r.Trigger != state.TriggerDrill || (r.By == "policy.drill") != scheduled || r.OutageSeconds != nil || len(r.Steps) != 6 || r.Bytes == 0 {
+	if r.Outcome != model.Passed || r.Trigger != state.TriggerDrill || (r.By == "policy.drill") != scheduled || r.OutageSeconds != nil || len(r.Steps) != 6 || r.Bytes == 0 {
 		t.Fatalf("drill: %+v", r)
 	}
 	nothingLeft(t, n)
@@ -60,7 +60,7 @@ func drill(t *testing.T, engine string) {
 	n.Env("RESILVER_FAILPOINT=stage.begin=wait:" + gate)
 	must(t, n.Set(map[string]string{"rebuild.deadlines": "{rehearse: 1ms}"}))
 	must(t, n.StartSidecar())
-	if r = ended(t, n, 2, time.Minute); r.Outcome != watchdog.Cancelled {
+	if r = ended(t, n, 2, time.Minute); r.Outcome != model.Cancelled {
 		t.Errorf("killed in the middle: %s: %s", r.Outcome, r.Error)
 	}
 	nothingLeft(t, n)
@@ -127,7 +127,7 @@ func givesWay(t *testing.T, c *lab.Cluster, n, broken *lab.Node, gate string) {
 		return err == nil && strings.Contains(string(b), "cancelling the drill for higher-priority work"), fmt.Sprint(err)
 	}))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	if r := ended(t, n, 3, time.Minute); r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, broken.Name+" is divergent") {
+	if r := ended(t, n, 3, time.Minute); r.Outcome != model.Cancelled || !strings.Contains(r.Error, broken.Name+" is divergent") {
 		t.Errorf("the drill: %s: %s", r.Outcome, r.Error)
 	}
 	healed(t, broken, 1)
@@ -138,13 +138,13 @@ func fails(t *testing.T, n *lab.Node) {
 	t.Helper()
 	code, said := resilver(t, n, "drill", "--follow")
 	r := ended(t, n, 4, time.Minute)
-	if code != 1 || r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "timed out after 1ms") {
+	if code != 1 || r.Outcome != model.Failed || !strings.Contains(r.Error, "timed out after 1ms") {
 		t.Errorf("exit code %d, %s: %s: %s", code, r.Outcome, r.Error, said)
 	}
 	s, err := n.Status(t.Context())
 	must(t, err)
 	for _, node := range s.Nodes {
-		if node.Name == n.Name && (node.Drill == nil || node.Drill.Outcome != watchdog.Failed || node.Health != state.HealthHealthy) {
+		if node.Name == n.Name && (node.Drill == nil || node.Drill.Outcome != model.Failed || node.Health != state.HealthHealthy) {
 			t.Errorf("status shows %s, drill %+v", node.Health, node.Drill)
 		}
 	}

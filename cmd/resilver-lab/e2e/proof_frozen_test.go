@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -104,7 +104,7 @@ func frozenInWipe(t *testing.T, engine string) {
 	breaker(t, c.Node(1), true, 2*time.Minute)
 	cli(t, c.Node(1), 0, "ack")
 	breaker(t, c.Node(1), false, 10*time.Second)
-	if r := ended(t, n, 1, time.Minute); r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "ack") {
+	if r := ended(t, n, 1, time.Minute); r.Outcome != model.Failed || !strings.Contains(r.Error, "ack") {
 		t.Errorf("outcome %s: %s", r.Outcome, r.Error)
 	}
 	must(t, n.Signal(lab.Mysqld, syscall.SIGCONT)) // and the rebuild completes its record

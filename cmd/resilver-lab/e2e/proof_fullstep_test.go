@@ -19,7 +19,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -121,7 +121,7 @@ func fullFrom(t *testing.T, n *lab.Node, gate string, step state.Step, before bo
 	must(t, err)
 	last := rs[0]
 	switch {
-	case last.Outcome == watchdog.Healed && code == 0:
+	case last.Outcome == model.Healed && code == 0:
 		must(t, n.WaitReplicating(t.Context(), time.Minute))
 		id.unchanged(t, n)
 		doors(t, n, replicaDoors)
@@ -152,7 +152,7 @@ func journalOf(t *testing.T, n *lab.Node) (j journal.Journal) {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(n.StateDir(), "journal.json"))
 	if errors.Is(err, os.ErrNotExist) {
-		j.Record.Outcome = watchdog.Healed
+		j.Record.Outcome = model.Healed
 		return j
 	}
 	must(t, err)

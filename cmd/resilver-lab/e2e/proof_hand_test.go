@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestLabByHand: an ordinary user goes through the commands of resilver-lab,
@@ -79,7 +79,7 @@ func TestLabByHand(t *testing.T) {
 	c, err := lab.Open(dir, logWriter{t})
 	must(t, err)
 	defer c.Close()
-	if r := ended(t, c.Node(2), 1, 3*time.Minute); r.Outcome != watchdog.Healed {
+	if r := ended(t, c.Node(2), 1, 3*time.Minute); r.Outcome != model.Healed {
 		t.Fatalf("outcome %s: %s", r.Outcome, r.Error)
 	}
 	hand(0, "have identical data", "check")

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -100,7 +100,7 @@ func killedWhileCopying(t *testing.T, engine string) {
 
 	rs, err := records(t.Context(), n, n.Name)
 	must(t, err)
-	if first := rs[len(rs)-1]; first.Outcome != watchdog.Cancelled && first.Outcome != watchdog.Failed {
+	if first := rs[len(rs)-1]; first.Outcome != model.Cancelled && first.Outcome != model.Failed {
 		t.Errorf("the killed rebuild is recorded as %s", first.Outcome)
 	}
 	before.unchanged(t, n)

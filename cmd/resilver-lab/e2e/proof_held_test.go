@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // TestInvariant2OneAtATime: while one replica copies, another one's rebuild is
@@ -38,7 +38,7 @@ func TestInvariant2OneAtATime(t *testing.T) {
 		s, err = db3.Status(ctx)
 		return err == nil && s.Lease != nil, fmt.Sprint(err)
 	}))
-	if s.Lease.Holder != "db2" || s.Lease.Donor != "db3" || s.Lease.Phase != watchdog.PhaseCopying {
+	if s.Lease.Holder != "db2" || s.Lease.Donor != "db3" || s.Lease.Phase != model.PhaseCopying {
 		t.Errorf("the lease is %+v", s.Lease)
 	}
 	for _, n := range s.Nodes {
@@ -71,7 +71,7 @@ func TestInvariant2OneAtATime(t *testing.T) {
 	cli(t, db2, 0, "cancel")
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, db2, 1, time.Minute)
-	if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, "cancelled by") {
+	if r.Outcome != model.Cancelled || !strings.Contains(r.Error, "cancelled by") {
 		t.Errorf("outcome %s: %s", r.Outcome, r.Error)
 	}
 	before.untouched(t, db2)
@@ -125,7 +125,7 @@ func errantIsRefused(t *testing.T, engine string) {
 		}
 		r := ended(t, n, i+1, 3*time.Minute)
 		t.Logf("made on %s, copied from %s: %s at %s: %s", made.on.Name, r.Donor, r.Outcome, r.Steps[len(r.Steps)-1].Name, r.Error)
-		if r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, made.why) {
+		if r.Outcome != model.Cancelled || !strings.Contains(r.Error, made.why) {
 			t.Errorf("outcome %s, want cancelled and %q: %s", r.Outcome, made.why, r.Error)
 		}
 		before.untouched(t, n)
@@ -141,10 +141,10 @@ func errantIsRefused(t *testing.T, engine string) {
 	must(t, err)
 	own := []string{"staging-place", "starts-read-only", "service", "source-account", "disk-space", "versions"}
 	for _, g := range plan.Guards {
-		if g.ID == "errant" && (g.Verdict != watchdog.Fail || !strings.Contains(g.Reason, ownGTID(before))) {
+		if g.ID == "errant" && (g.Verdict != model.Fail || !strings.Contains(g.Reason, ownGTID(before))) {
 			t.Errorf("the guard does not name the transaction: %+v", g)
 		}
-		if slices.Contains(own, g.ID) && g.Verdict != watchdog.Pass {
+		if slices.Contains(own, g.ID) && g.Verdict != model.Pass {
 			t.Errorf("guard %s of a node that only has a transaction of its own: %s: %s", g.ID, g.Verdict, g.Reason)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -76,10 +76,10 @@ func comesBack(t *testing.T, n *lab.Node) {
 }
 
 // by: the k-th cure of a node was this one, and helped.
-func by(t *testing.T, n *lab.Node, k int, method string) watchdog.Record {
+func by(t *testing.T, n *lab.Node, k int, method string) model.Record {
 	t.Helper()
 	r := ended(t, n, k, time.Minute)
-	if r.Method != method || r.Outcome != watchdog.Healed {
+	if r.Method != method || r.Outcome != model.Healed {
 		t.Fatalf("%s: %s by %s for %s, want %s: %s", n.Name, r.Outcome, r.Method, r.Cause.Reason, method, r.Error)
 	}
 	t.Logf("%s: %s for %s, %.1f s", n.Name, r.Method, r.Cause.Reason, r.Ended.Sub(r.Cause.Since.Time).Seconds())

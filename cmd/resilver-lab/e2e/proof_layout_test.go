@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // The servers of these proofs have binary and relay logs, the system
@@ -130,7 +130,7 @@ func refusesFor(t *testing.T, n *lab.Node, guard, text string) {
 			return false, err.Error()
 		}
 		for _, g := range plan.Guards {
-			if g.ID == guard && g.Verdict == watchdog.Fail && strings.Contains(g.Reason+g.Value, text) {
+			if g.ID == guard && g.Verdict == model.Fail && strings.Contains(g.Reason+g.Value, text) {
 				t.Logf("%s refuses: %s: %s %s", n.Name, g.ID, g.Value, g.Reason)
 				return !plan.WouldAct, "it would act"
 			}
@@ -153,7 +153,7 @@ func rolledBackWhole(t *testing.T, c *lab.Cluster, n *lab.Node, foreign contents
 	must(t, os.Truncate(filepath.Join(n.InnoDBDir(), "ibdata1"), 0))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 4, 4*time.Minute)
-	if r.Outcome != watchdog.RolledBack {
+	if r.Outcome != model.RolledBack {
 		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

@@ -14,8 +14,8 @@ import (
 
 	"resilver/cmd/resilver-lab/chaos"
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // matrix is a cluster whose db2 is rebuilt again and again.
@@ -174,7 +174,7 @@ func await(t *testing.T, d time.Duration) {
 
 // healed waits until a rebuild that is not known yet has healed the node and
 // left nothing to do, and returns those, newest first.
-func (m *matrix) healed(ctx context.Context, known []watchdog.Record, since time.Time) (mine []watchdog.Record, err error) {
+func (m *matrix) healed(ctx context.Context, known []model.Record, since time.Time) (mine []model.Record, err error) {
 	old := map[string]bool{}
 	for _, r := range known {
 		old[r.ID] = true
@@ -199,7 +199,7 @@ func (m *matrix) healed(ctx context.Context, known []watchdog.Record, since time
 				mine = append(mine, r)
 			}
 		}
-		if len(mine) == 0 || mine[0].Outcome != watchdog.Healed || s.Lease != nil || exists(filepath.Join(m.n.StateDir(), "journal.json")) {
+		if len(mine) == 0 || mine[0].Outcome != model.Healed || s.Lease != nil || exists(filepath.Join(m.n.StateDir(), "journal.json")) {
 			return false, fmt.Sprintf("%s; %s", present(ctx, m.n), told(mine))
 		}
 		return m.replicates(ctx, &s)
@@ -223,7 +223,7 @@ func (m *matrix) replicates(ctx context.Context, s *admin.Status) (bool, string)
 }
 
 // told are rebuilds in a few words, newest first.
-func told(rs []watchdog.Record) string {
+func told(rs []model.Record) string {
 	out := []string{}
 	for _, r := range rs {
 		out = append(out, fmt.Sprintf("%s (%s)", r.Outcome, r.Error))

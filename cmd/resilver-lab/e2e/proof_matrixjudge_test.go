@@ -18,7 +18,7 @@ import (
 
 	"resilver/cmd/resilver-lab/chaos"
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // look is what a client sees of the node at a moment.
@@ -73,10 +73,10 @@ func servedAfter(looks []look, kill time.Time) float64 {
 // judge tells what became of the rebuild: mine are those since the break,
 // newest first. One that did not heal must say why, and the old data must have
 // been in service after it.
-func (m *matrix) judge(r *chaos.Result, mine []watchdog.Record, looks []look, old uint64) error {
+func (m *matrix) judge(r *chaos.Result, mine []model.Record, looks []look, old uint64) error {
 	first := mine[len(mine)-1]
 	r.Outcome, r.Error = chaos.Healed, first.Error
-	if first.Outcome != watchdog.Healed {
+	if first.Outcome != model.Healed {
 		r.Outcome = chaos.OldData
 	}
 	if (r.Victim == chaos.Sidecar || r.Victim == chaos.Power) && (r.Outcome == chaos.Healed) != chaos.Survives(r.Point) {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestMethodsInOrder: the first method of rebuild.methods heals, and where its
@@ -52,7 +52,7 @@ func TestMethodsInOrder(t *testing.T) {
 		code, said := rebuildNow(t, db2)
 		rs, err := records(t.Context(), db2, db2.Name)
 		must(t, err)
-		if r := rs[0]; code != 0 || r.Outcome != watchdog.Healed || r.Method != way.method {
+		if r := rs[0]; code != 0 || r.Outcome != model.Healed || r.Method != way.method {
 			t.Fatalf("%s: exit code %d, %s by %s, want it healed by %s: %s", way.name, code, r.Outcome, r.Method, way.method, said)
 		}
 		must(t, db2.WaitReplicating(t.Context(), time.Minute))

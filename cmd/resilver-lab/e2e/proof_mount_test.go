@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // The datadirs of these proofs are mount points (P32).
@@ -65,7 +65,7 @@ func mounted(t *testing.T, engine string) {
 
 // healedInPlace checks that new entries have taken the place of the old ones,
 // which are kept, and that what is nobody's data is where it was.
-func healedInPlace(t *testing.T, n *lab.Node, before identity, r watchdog.Record) {
+func healedInPlace(t *testing.T, n *lab.Node, before identity, r model.Record) {
 	t.Helper()
 	settled(t, n)
 	before.unchanged(t, n)
@@ -129,7 +129,7 @@ func startedByHand(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Logf("%s: a server started by hand has left %v", n.Name, left)
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 5, 4*time.Minute)
-	if r.Outcome != watchdog.RolledBack {
+	if r.Outcome != model.RolledBack {
 		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

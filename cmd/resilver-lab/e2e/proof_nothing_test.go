@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestNoCopyForNothing: what would make a copy come to nothing is seen before it is
@@ -77,11 +77,11 @@ func inTheWay(t *testing.T, n *lab.Node) <-chan error {
 }
 
 // guardOf is a guard as the node's plan shows it now.
-func guardOf(t *testing.T, n *lab.Node, id string) watchdog.Guard {
+func guardOf(t *testing.T, n *lab.Node, id string) model.Guard {
 	t.Helper()
 	plan, err := n.Plan(t.Context())
 	must(t, err)
-	i := slices.IndexFunc(plan.Guards, func(g watchdog.Guard) bool { return g.ID == id })
+	i := slices.IndexFunc(plan.Guards, func(g model.Guard) bool { return g.ID == id })
 	if i < 0 {
 		t.Fatalf("the plan has no guard %s: %+v", id, plan.Guards)
 	}

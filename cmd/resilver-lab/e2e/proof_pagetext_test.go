@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/crypto/bcrypt"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/web"
 )
@@ -33,21 +33,21 @@ const hostileText = "Duplicate entry 'x -> `rm -rf /`<img src=x onerror=\"docume
 type hostile struct{}
 
 func (hostile) Status(context.Context) (admin.Status, error) {
-	s := admin.StatusOf("orders", "db1", state.Stamp{}, watchdog.LeaseState{
-		Pauses: []watchdog.Pause{{By: hostileText, Reason: hostileText}}, Breaker: watchdog.Breaker{Open: true, Reason: hostileText}})
+	s := admin.StatusOf("orders", "db1", state.Stamp{}, model.LeaseState{
+		Pauses: []model.Pause{{By: hostileText, Reason: hostileText}}, Breaker: model.Breaker{Open: true, Reason: hostileText}})
 	progress := &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepVerify, Donor: "db3", Method: "clone", Waits: hostileText}
 	s.Nodes = append(s.Nodes,
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: state.HealthBroken, Reason: "duplicate-key",
 			Sentences: state.Sentences{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, state.RoleReplica, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
-	s.Nodes[2].Drill = admin.DrillOf([]watchdog.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: watchdog.Failed, Error: hostileText}}, "db3")
+	s.Nodes[2].Drill = admin.DrillOf([]model.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: model.Failed, Error: hostileText}}, "db3")
 	s.Verdict = admin.VerdictOf(s)
 	return s, nil
 }
 
-func (hostile) History(context.Context) ([]watchdog.Record, error) {
-	return []watchdog.Record{{ID: "r0", Node: "db2", Trigger: "auto", Outcome: watchdog.Failed, Error: hostileText}}, nil
+func (hostile) History(context.Context) ([]model.Record, error) {
+	return []model.Record{{ID: "r0", Node: "db2", Trigger: "auto", Outcome: model.Failed, Error: hostileText}}, nil
 }
 
 func (hostile) Serving() state.Serving                             { return state.Serving{} }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -114,7 +114,7 @@ func (p promoted) leftAlone(t *testing.T, rebuilds int) {
 	r := ended(t, n, rebuilds, 3*time.Minute)
 	// By what the other nodes say, or by a look at the server itself.
 	why := regexp.MustCompile(`is writable and (has no source|not replicating), but the primary is db1|may have been promoted`)
-	if r.Outcome != watchdog.Cancelled || !why.MatchString(r.Error) {
+	if r.Outcome != model.Cancelled || !why.MatchString(r.Error) {
 		t.Errorf("outcome %s, want cancelled and why: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s: %s", n.Name, r.Outcome, r.Error)
@@ -147,7 +147,7 @@ func primaryChanges(t *testing.T, engine string) {
 	must(t, c.Promote(t.Context(), db3))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	first := ended(t, db2, 1, 3*time.Minute)
-	if first.Outcome != watchdog.Cancelled {
+	if first.Outcome != model.Cancelled {
 		t.Errorf("outcome %s, want cancelled: %s", first.Outcome, first.Error)
 	}
 	t.Logf("%s: %s", first.Outcome, first.Error)

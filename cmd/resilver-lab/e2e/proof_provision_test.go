@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -109,7 +109,7 @@ func provisionable(t *testing.T, n *lab.Node) {
 		if err := n.Ask(ctx, &plan, "plan", "--provision"); err != nil {
 			return false, err.Error()
 		}
-		return plan.WouldAct, fmt.Sprint(watchdog.Failing(plan.Guards))
+		return plan.WouldAct, fmt.Sprint(model.Failing(plan.Guards))
 	}))
 }
 
@@ -231,7 +231,7 @@ func provisionSpoilt(t *testing.T, n *lab.Node, rebuilds int, open map[string]st
 	must(t, os.Truncate(filepath.Join(n.Datadir, vital[n.Engine()]), 0))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, rebuilds, 3*time.Minute)
-	if r.Outcome != watchdog.RolledBack {
+	if r.Outcome != model.RolledBack {
 		t.Fatalf("spoilt copy: outcome %s: %s", r.Outcome, r.Error)
 	}
 	asItWas(t, n, before, n.PID(lab.Mysqld), open)

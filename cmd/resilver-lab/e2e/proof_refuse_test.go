@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -236,10 +236,10 @@ func refusesSaying(t *testing.T, n *lab.Node, guard, words string, within time.D
 		}
 		seen := []string{string(plan.Diagnosis.Class)}
 		for _, g := range plan.Guards {
-			if g.Verdict != watchdog.Pass {
+			if g.Verdict != model.Pass {
 				seen = append(seen, g.ID)
 			}
-			if g.ID == guard && g.Verdict != watchdog.Pass && strings.Contains(g.Reason, words) {
+			if g.ID == guard && g.Verdict != model.Pass && strings.Contains(g.Reason, words) {
 				if plan.WouldAct {
 					t.Errorf("%s would act against its guard %s", n.Name, guard)
 				}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -99,7 +99,7 @@ func silentDifference(t *testing.T, n *lab.Node) {
 	t.Helper()
 	all, err := records(t.Context(), n, n.Name)
 	must(t, err)
-	at := slices.IndexFunc(all, func(r watchdog.Record) bool { return r.Cause.Reason == state.RowsDiffer })
+	at := slices.IndexFunc(all, func(r model.Record) bool { return r.Cause.Reason == state.RowsDiffer })
 	if at < 0 {
 		t.Fatalf("no rows were repaired for %s", state.RowsDiffer)
 	}
@@ -196,23 +196,23 @@ func rebuilds(t *testing.T, n *lab.Node) int {
 }
 
 // repaired waits for the k-th rebuild of a node, which copied nothing.
-func repaired(t *testing.T, n *lab.Node, k int) watchdog.Record {
+func repaired(t *testing.T, n *lab.Node, k int) model.Record {
 	t.Helper()
 	r := healed(t, n, k)
 	byRepair(t, &r)
 	return r
 }
 
-func byRepair(t *testing.T, r *watchdog.Record) {
+func byRepair(t *testing.T, r *model.Record) {
 	t.Helper()
-	if r.Method != watchdog.MethodRepair || r.Repaired == nil || r.Repaired.GaveUp != "" || r.OutageSeconds != nil && *r.OutageSeconds > 0 {
+	if r.Method != model.MethodRepair || r.Repaired == nil || r.Repaired.GaveUp != "" || r.OutageSeconds != nil && *r.OutageSeconds > 0 {
 		t.Fatalf("%s by %s, away %.2f s, for %s: %s %s", r.Outcome, r.Method, outage(*r), r.Cause.Reason, r.Repaired, r.Error)
 	}
 	t.Logf("%s: repaired for %s in %.1f s: %s", r.Node, r.Cause.Reason, r.Ended.Sub(r.Started.Time).Seconds(), r.Repaired)
 }
 
 // keeps: the file that the history names has what was replaced.
-func keeps(t *testing.T, r *watchdog.Record, values ...string) {
+func keeps(t *testing.T, r *model.Record, values ...string) {
 	t.Helper()
 	kept, err := os.ReadFile(r.Repaired.File)
 	must(t, err)
@@ -259,9 +259,9 @@ func inDoubt(n *lab.Node) bool {
 	return !os.IsNotExist(err)
 }
 
-func copiedFor(t *testing.T, r *watchdog.Record, why string) {
+func copiedFor(t *testing.T, r *model.Record, why string) {
 	t.Helper()
-	if r.Method == watchdog.MethodRepair || r.Repaired == nil || !strings.Contains(r.Repaired.GaveUp, why) {
+	if r.Method == model.MethodRepair || r.Repaired == nil || !strings.Contains(r.Repaired.GaveUp, why) {
 		t.Errorf("by %s: %s, want a copy, for %q", r.Method, r.Repaired, why)
 		return
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -150,7 +150,7 @@ func (p *promotion) isWhole(t *testing.T) {
 	must(t, err)
 	r := all[0]
 	t.Logf("%s: %s for %s: %s; %s", p.n.Name, r.Outcome, r.Cause.Reason, r.Repaired, r.Error)
-	if want := map[bool]watchdog.Result{true: watchdog.Healed, false: watchdog.Cancelled}[p.point == comparing]; r.Outcome != want || r.Repaired == nil || r.Repaired.GaveUp != "" {
+	if want := map[bool]model.Result{true: model.Healed, false: model.Cancelled}[p.point == comparing]; r.Outcome != want || r.Repaired == nil || r.Repaired.GaveUp != "" {
 		t.Errorf("outcome %s, want %s, and nothing copied", r.Outcome, want)
 	}
 	doors(t, p.n, primaryDoors)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -21,7 +21,7 @@ import (
 // the middle of the exchange; the old server does not boot, and the other one
 // is back. What would lose something is refused with nothing touched. The node
 // is never seen writable, and no rebuild begins by itself.
-func personRollsBack(t *testing.T, c *lab.Cluster, n *lab.Node, old identity, first watchdog.Record) {
+func personRollsBack(t *testing.T, c *lab.Cluster, n *lab.Node, old identity, first model.Record) {
 	t.Helper()
 	settled(t, n)
 	fresh := identityOf(t, n)
@@ -31,7 +31,7 @@ func personRollsBack(t *testing.T, c *lab.Cluster, n *lab.Node, old identity, fi
 	closed := neverWritable(t, n)
 
 	killedRollback(t, c, n, "stop.closed", false)
-	if r := ended(t, n, 3, 2*time.Minute); r.Outcome != watchdog.Cancelled {
+	if r := ended(t, n, 3, 2*time.Minute); r.Outcome != model.Cancelled {
 		t.Fatalf("killed in stop: outcome %s: %s", r.Outcome, r.Error)
 	}
 	settled(t, n)
@@ -120,10 +120,10 @@ func killedRollback(t *testing.T, c *lab.Cluster, n *lab.Node, point string, awa
 
 // wentBack waits for the nth ended record of the node, a rollback that was
 // done.
-func wentBack(t *testing.T, n *lab.Node, nth int) watchdog.Record {
+func wentBack(t *testing.T, n *lab.Node, nth int) model.Record {
 	t.Helper()
 	r := ended(t, n, nth, 2*time.Minute)
-	if r.Outcome != watchdog.RolledBack || !r.Rollback() {
+	if r.Outcome != model.RolledBack || !r.Rollback() {
 		t.Fatalf("%s: outcome %s of a %s: %s", n.Name, r.Outcome, r.Trigger, r.Error)
 	}
 	t.Logf("%s: %s, away %.2f s", n.Name, r.Error, outage(r))
@@ -154,7 +154,7 @@ func doesNotBoot(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, os.Truncate(filepath.Join(n.Datadir, vital[n.Engine()]), 0))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 6, 3*time.Minute)
-	if r.Outcome != watchdog.Failed {
+	if r.Outcome != model.Failed {
 		t.Fatalf("outcome %s, want failed: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestRowsByOneRule: random rows are missing, others or too many on a replica, on both and at
@@ -66,7 +66,7 @@ func (r *ruled) givenBack(t *testing.T) {
 	}
 	is, err := replicas[0].Scan(t.Context())
 	must(t, err)
-	at := slices.IndexFunc(is.Differ, func(d watchdog.TableDiffer) bool { return d.Table == "lost" && d.Surplus == 2 })
+	at := slices.IndexFunc(is.Differ, func(d model.TableDiffer) bool { return d.Table == "lost" && d.Surplus == 2 })
 	if at < 0 {
 		t.Fatalf("%+v", is.Differ)
 	}
@@ -82,7 +82,7 @@ func (r *ruled) givenBack(t *testing.T) {
 		must(t, err)
 		now, err := n.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
 		must(t, err)
-		if slices.ContainsFunc(is.Differ, func(d watchdog.TableDiffer) bool { return d.Table == "lost" }) || !reflect.DeepEqual(now, want) {
+		if slices.ContainsFunc(is.Differ, func(d model.TableDiffer) bool { return d.Table == "lost" }) || !reflect.DeepEqual(now, want) {
 			t.Errorf("%s: %v, want %v; %+v", n.Name, now, want, is.Differ)
 		}
 		noOldData(t, n)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -253,7 +253,7 @@ func (s *scanned) watch(t *testing.T) (stop func()) {
 			all, err := records(t.Context(), n, n.Name)
 			must(t, err)
 			for _, r := range all {
-				if r.Trigger != state.TriggerScan || r.Outcome == watchdog.Failed {
+				if r.Trigger != state.TriggerScan || r.Outcome == model.Failed {
 					t.Errorf("%s: %s of %s for %s: %s", n.Name, r.Outcome, r.Trigger, r.Cause.Reason, r.Error)
 				}
 			}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // semiSync is how an engine calls semi-synchronous replication; MySQL has it
@@ -65,7 +65,7 @@ func lastAcknowledging(t *testing.T, engine string) {
 	}))
 	must(t, lab.WaitFor(ctx, time.Minute, "the commit to be named as what a copy would wait for", func(ctx context.Context) (bool, string) {
 		plan, err := db3.Plan(ctx)
-		i := slices.IndexFunc(plan.Donors, func(c watchdog.Candidate) bool { return c.Name == "db1" })
+		i := slices.IndexFunc(plan.Donors, func(c model.Candidate) bool { return c.Name == "db1" })
 		return err == nil && i >= 0 && strings.Contains(strings.Join(plan.Donors[i].Reasons, " "), "for a semi-sync acknowledgement"), fmt.Sprint(plan.Donors, err)
 	}))
 	must(t, db2.SQL(ctx, "START REPLICA IO_THREAD"))

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -54,7 +54,7 @@ func TestMySQL80(t *testing.T) {
 	healed(t, db2, 1)
 
 	cli(t, db3, 0, "drill")
-	if r := ended(t, db3, 1, 3*time.Minute); r.Outcome != watchdog.Passed {
+	if r := ended(t, db3, 1, 3*time.Minute); r.Outcome != model.Passed {
 		t.Fatalf("drill: %s: %s", r.Outcome, r.Error)
 	}
 	for _, n := range []*lab.Node{db2, db3} {

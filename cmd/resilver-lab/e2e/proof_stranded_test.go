@@ -19,7 +19,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestManagerGone: the manager of mysqld cannot be reached any more when the
@@ -91,7 +91,7 @@ func closedAtRunTimeOnly(t *testing.T, engine string) {
 	reached(t, gate)
 	must(t, os.Truncate(filepath.Join(n.Datadir, vital[engine]), 0))
 	must(t, os.WriteFile(gate, nil, 0o644))
-	if r := ended(t, n, 1, 4*time.Minute); r.Outcome != watchdog.RolledBack {
+	if r := ended(t, n, 1, 4*time.Minute); r.Outcome != model.RolledBack {
 		t.Fatalf("outcome %s, want rolled-back: %s", r.Outcome, r.Error)
 	}
 	doors(t, n, replicaDoors)

@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 )
 
 // stranger is one who has no key, and comes again as soon as it is sent away.
@@ -157,7 +157,7 @@ func getsThrough(t *testing.T, name, scheme string, member, n *lab.Node) {
 	var said admin.Doctor
 	must(t, member.Ask(t.Context(), &said, "doctor"))
 	if !slices.ContainsFunc(said.Findings, func(f admin.Finding) bool {
-		return f.ID == "ports" && f.Node == n.Name && f.Verdict == watchdog.Pass
+		return f.ID == "ports" && f.Node == n.Name && f.Verdict == model.Pass
 	}) {
 		t.Errorf("%s: %s finds %+v", name, member.Name, said.Findings)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -43,8 +43,8 @@ func withoutDataIsSpared(t *testing.T, engine string) {
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := healed(t, n, 1)
 	stopLoad()
-	i := slices.IndexFunc(r.Guards, func(g watchdog.Guard) bool { return g.ID == "errant" })
-	if g := r.Guards[i]; g.Verdict != watchdog.Pass || !strings.Contains(g.Value, "no data changes (ANALYZE TABLE lab.faults, FLUSH") {
+	i := slices.IndexFunc(r.Guards, func(g model.Guard) bool { return g.ID == "errant" })
+	if g := r.Guards[i]; g.Verdict != model.Pass || !strings.Contains(g.Value, "no data changes (ANALYZE TABLE lab.faults, FLUSH") {
 		t.Errorf("the guard does not say what was left behind: %+v", g)
 	}
 	if r.Archive != nil {

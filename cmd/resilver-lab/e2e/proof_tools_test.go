@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestBadToolsAreRefused: the donor's tool is of another version, fails in
@@ -69,7 +69,7 @@ func TestBadToolsAreRefused(t *testing.T) {
 	before.unchanged(t, db2)
 	rs, err := records(t.Context(), db2, db2.Name)
 	must(t, err)
-	if rs[0].Outcome != watchdog.Healed {
+	if rs[0].Outcome != model.Healed {
 		t.Errorf("outcome %s: %s", rs[0].Outcome, rs[0].Error)
 	}
 	equal(t, c)

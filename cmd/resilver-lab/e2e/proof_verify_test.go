@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -34,7 +34,7 @@ func TestInvariant12VerifyFails(t *testing.T) {
 	must(t, os.WriteFile(gate, nil, 0o644))
 
 	r := ended(t, n, 1, 2*time.Minute)
-	if r.Outcome != watchdog.Failed {
+	if r.Outcome != model.Failed {
 		t.Fatalf("outcome %s, want failed: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

@@ -13,7 +13,7 @@ import (
 
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestFinishedCopyGoesOn: the sidecar is killed, and then the power is cut while the copy waits. That
@@ -87,7 +87,7 @@ func TestOperatorPlacesAWaitingCopy(t *testing.T) {
 }
 
 // waits returns the rebuild of a node once its copy does, for that reason.
-func waits(t *testing.T, n *lab.Node, why string) (r watchdog.Record) {
+func waits(t *testing.T, n *lab.Node, why string) (r model.Record) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 90*time.Second, "the copy of "+n.Name+" to wait", func(ctx context.Context) (bool, string) {
 		all, err := n.History(ctx)
@@ -107,14 +107,14 @@ func waits(t *testing.T, n *lab.Node, why string) (r watchdog.Record) {
 
 // waitsInVain has an operator give up the copy that waits for that reason: the nth rebuild has ended
 // then, and left nothing. It returns the rebuild as it waited.
-func waitsInVain(t *testing.T, n *lab.Node, nth int, why string) watchdog.Record {
+func waitsInVain(t *testing.T, n *lab.Node, nth int, why string) model.Record {
 	t.Helper()
 	waited := waits(t, n, why)
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the copy to be given up", func(context.Context) (bool, string) {
 		code, said := resilver(t, n, "cancel")
 		return code == 0, said
 	}))
-	if r := ended(t, n, nth, time.Minute); r.ID != waited.ID || r.Outcome != watchdog.Cancelled || !strings.Contains(r.Error, "cancelled by") {
+	if r := ended(t, n, nth, time.Minute); r.ID != waited.ID || r.Outcome != model.Cancelled || !strings.Contains(r.Error, "cancelled by") {
 		t.Errorf("%s waited, and %s ended as %s: %s", waited.ID, r.ID, r.Outcome, r.Error)
 	}
 	settled(t, n)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestFilteredDonorIsRefused: a replica that keeps something out counts the
@@ -48,7 +48,7 @@ func TestTrapP27OtherEnginesArriveEmpty(t *testing.T) {
 	must(t, c.Node(3).WaitReplicating(t.Context(), time.Minute))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 1, 2*time.Minute)
-	if r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "lab.old (MyISAM)") {
+	if r.Outcome != model.Failed || !strings.Contains(r.Error, "lab.old (MyISAM)") {
 		t.Errorf("outcome %s: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

@@ -20,7 +20,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -48,7 +48,7 @@ func wipeFirst(t *testing.T, engine string) {
 	// Killed where everything leads back: the old data are in service again.
 	for i, point := range []string{"wipe.begin", "wipe.closed", "wipe.ending"} {
 		killedWipe(t, c, n, point)
-		if r := ended(t, n, i+1, 2*time.Minute); r.Outcome != watchdog.Cancelled {
+		if r := ended(t, n, i+1, 2*time.Minute); r.Outcome != model.Cancelled {
 			t.Fatalf("killed at %s: outcome %s: %s", point, r.Outcome, r.Error)
 		}
 		settled(t, n)
@@ -61,7 +61,7 @@ func wipeFirst(t *testing.T, engine string) {
 	// From the exchange on it leads forward; nobody starts a server on nothing.
 	killedWipe(t, c, n, "wipe.exchanged")
 	r := ended(t, n, 4, 2*time.Minute)
-	if r.Outcome != watchdog.Cancelled {
+	if r.Outcome != model.Cancelled {
 		t.Fatalf("killed at wipe.exchanged: outcome %s: %s", r.Outcome, r.Error)
 	}
 	settled(t, n)
@@ -80,7 +80,7 @@ func wipeFirst(t *testing.T, engine string) {
 	isWiped(t, n)
 	n.Env()
 	must(t, n.StartSidecar())
-	if r := ended(t, n, 5, 2*time.Minute); r.Outcome != watchdog.Cancelled || r.Trigger != "auto" {
+	if r := ended(t, n, 5, 2*time.Minute); r.Outcome != model.Cancelled || r.Trigger != "auto" {
 		t.Fatalf("killed in the copy: %s, outcome %s: %s", r.Trigger, r.Outcome, r.Error)
 	}
 	healed(t, n, 6)
@@ -142,7 +142,7 @@ func wipedWhole(t *testing.T, c *lab.Cluster, n *lab.Node, nth int) {
 	t.Helper()
 	before := identityOf(t, n)
 	killedWipe(t, c, n, "wipe.moving")
-	if r := ended(t, n, nth, 2*time.Minute); r.Outcome != watchdog.Cancelled {
+	if r := ended(t, n, nth, 2*time.Minute); r.Outcome != model.Cancelled {
 		t.Fatalf("killed between two renames: outcome %s: %s", r.Outcome, r.Error)
 	}
 	settled(t, n)
@@ -201,7 +201,7 @@ func copySpoilt(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, os.Truncate(filepath.Join(n.Datadir, vital[n.Engine()]), 0))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 9, 3*time.Minute)
-	if r.Outcome != watchdog.Failed || !strings.Contains(r.Error, "has no data since") {
+	if r.Outcome != model.Failed || !strings.Contains(r.Error, "has no data since") {
 		t.Fatalf("spoilt copy: outcome %s: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -85,12 +85,12 @@ func leaveSource(t *testing.T, c *lab.Cluster) {
 
 // setAtRunTime sets a variable of replication, and returns a look at what the
 // rebuilt server has of it: the variable itself, and the names of the others.
-func setAtRunTime(t *testing.T, n *lab.Node) func(watchdog.Record) {
+func setAtRunTime(t *testing.T, n *lab.Node) func(model.Record) {
 	t.Helper()
 	name := map[string]string{lab.MySQL: "replica_max_allowed_packet", lab.MariaDB: "slave_max_allowed_packet"}[n.Engine()]
 	const value = "33554432"
 	must(t, n.SQL(t.Context(), "SET GLOBAL "+name+"="+value))
-	return func(r watchdog.Record) {
+	return func(r model.Record) {
 		if now, err := n.Value(t.Context(), "SELECT @@global."+name); err != nil || now != value {
 			t.Errorf("%s: %s is %s, it was set to %s: %v", n.Name, name, now, value, err)
 		}

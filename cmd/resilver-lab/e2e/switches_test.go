@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -164,7 +164,7 @@ func (s *switching) hundred() {
 		if i%3 == 0 {
 			next = s.after(next)
 		}
-		var out watchdog.Switched
+		var out model.Switched
 		must(s.t, s.Nodes[i%len(s.Nodes)].Ask(s.t.Context(), &out, "switch", next.Name))
 		if out.RestedSeconds == nil || len(out.Left) > 0 || !isOpen(s.t.Context(), next) {
 			s.t.Fatalf("switch %d: %+v", i, out)

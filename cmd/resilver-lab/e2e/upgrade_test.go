@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // released builds resilver as it was at a commit.
@@ -87,8 +87,8 @@ type agreed struct {
 	History []string
 	Lease   struct {
 		ClusterID string `json:"cluster_id"`
-		Pauses    []watchdog.Pause
-		Breaker   watchdog.Breaker
+		Pauses    []model.Pause
+		Breaker   model.Breaker
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -75,26 +75,26 @@ func (n *Node) Plan(ctx context.Context) (admin.Plan, error) {
 }
 
 // History is what the node's sidecar knows of past rebuilds, newest first.
-func (n *Node) History(ctx context.Context) ([]watchdog.Record, error) {
+func (n *Node) History(ctx context.Context) ([]model.Record, error) {
 	all, err := askAdmin(ctx, n, (*admin.Client).History)
 	return slices.DeleteFunc(all, isCure), err
 }
 
 // Cures are the cures without a copy that it knows of.
-func (n *Node) Cures(ctx context.Context) ([]watchdog.Record, error) {
+func (n *Node) Cures(ctx context.Context) ([]model.Record, error) {
 	all, err := askAdmin(ctx, n, (*admin.Client).History)
-	return slices.DeleteFunc(all, func(r watchdog.Record) bool { return !isCure(r) }), err
+	return slices.DeleteFunc(all, func(r model.Record) bool { return !isCure(r) }), err
 }
 
 // Scan is how far its rows were compared with the primary's.
-func (n *Node) Scan(ctx context.Context) (watchdog.Scan, error) {
+func (n *Node) Scan(ctx context.Context) (model.Scan, error) {
 	return askAdmin(ctx, n, (*admin.Client).Scan)
 }
 
-func isCure(r watchdog.Record) bool { return state.Rung(r.Method).Mild() }
+func isCure(r model.Record) bool { return state.Rung(r.Method).Mild() }
 
 // StepSeconds is how long these steps of a rebuild took.
-func StepSeconds(r *watchdog.Record, steps ...state.Step) float64 {
+func StepSeconds(r *model.Record, steps ...state.Step) float64 {
 	sum := 0.0
 	for _, took := range r.Steps {
 		if slices.Contains(steps, took.Name) {

@@ -12,7 +12,7 @@ import (
 
 	"resilver/healing/clone/tool"
 	"resilver/healing/clone/transfer"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 const (
@@ -47,7 +47,7 @@ type backup struct {
 func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int) (func(context.Context, net.Conn) error, error) {
 	settings, may := d.o.Backups[name]
 	if !may {
-		return nil, fmt.Errorf("%w: backup tool %q is not enabled on the donor", watchdog.ErrNoDonor, name)
+		return nil, fmt.Errorf("%w: backup tool %q is not enabled on the donor", model.ErrNoDonor, name)
 	}
 	fence, err := d.admit(ctx, l)
 	if err != nil {
@@ -63,7 +63,7 @@ func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int
 		told, err = fileArgs(ctx, d.o.Tools, live)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", watchdog.ErrNoDonor, err)
+		return nil, fmt.Errorf("%w: %w", model.ErrNoDonor, err)
 	}
 	select {
 	case d.slot <- struct{}{}:
@@ -179,7 +179,7 @@ func (b *backup) start() (*os.File, *tool.Process, error) {
 }
 
 // ofTheLease are the ends of a stream that say nothing against this node as a donor.
-var ofTheLease = []error{watchdog.ErrTokenAhead, watchdog.ErrTokenStale, watchdog.ErrNoQuorum}
+var ofTheLease = []error{model.ErrTokenAhead, model.ErrTokenStale, model.ErrNoQuorum}
 
 func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool.Process) error {
 	return transfer.Send(ctx, conn, transfer.SendOptions{

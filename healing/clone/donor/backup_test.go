@@ -23,7 +23,7 @@ import (
 
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/sandbox"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // scripted is a donor whose tool is a script.
@@ -124,7 +124,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 		end  func(conn net.Conn, cancel func())
 		says string
 	}{
-		"stale token":         {func(net.Conn, func()) { stale.Store(true) }, watchdog.ErrTokenStale.Error()},
+		"stale token":         {func(net.Conn, func()) { stale.Store(true) }, model.ErrTokenStale.Error()},
 		"recipient gone":      {func(conn net.Conn, _ func()) { _ = conn.Close() }, "the recipient closed the stream"},
 		"sidecar stops":       {func(_ net.Conn, cancel func()) { cancel() }, "canceled"},
 		"recipient is frozen": {func(net.Conn, func()) {}, "timeout"},
@@ -138,7 +138,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 				}
 				o.Check = func(string, uint64, string) error {
 					if stale.Load() {
-						return watchdog.ErrTokenStale
+						return model.ErrTokenStale
 					}
 					return nil
 				}
@@ -198,8 +198,8 @@ func TestBackupAdmits(t *testing.T) {
 		"is version 10.11, but the server is version 11.4":      func(_ *Options, s *server) { s.live.VersionNumber = 110402 },
 		"mariadb-backup not found in":                           func(o *Options, _ *server) { o.Tools.Dirs = []string{t.TempDir()} },
 		"no grants":                                             func(_ *Options, s *server) { s.err = errors.New("no grants") },
-		watchdog.ErrTokenStale.Error(): func(o *Options, _ *server) {
-			o.Check = func(string, uint64, string) error { return watchdog.ErrTokenStale }
+		model.ErrTokenStale.Error(): func(o *Options, _ *server) {
+			o.Check = func(string, uint64, string) error { return model.ErrTokenStale }
 		},
 	} {
 		d := scriptedDonor(t, endless, nil)

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/tool"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Options are what this node gives copies by.
@@ -97,7 +97,7 @@ func New(o Options) (*Donor, error) {
 // admit checks the token of a request.
 func (d *Donor) admit(ctx context.Context, l Lease) (*fence, error) {
 	if d.o.Off {
-		return nil, fmt.Errorf("%w: node.donor is false", watchdog.ErrNoDonor)
+		return nil, fmt.Errorf("%w: node.donor is false", model.ErrNoDonor)
 	}
 	check := func() error { return d.o.Check(l.ClusterID, l.Token, l.Caller) }
 	return &fence{check: check, limit: d.o.Limit, every: d.every}, AwaitToken(ctx, check)

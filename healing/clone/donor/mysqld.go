@@ -13,7 +13,7 @@ import (
 
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/service"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -65,7 +65,7 @@ func (m *Mysqld) Live(ctx context.Context) (Live, error) {
 			return Live{}, err
 		}
 		if len(lacks) > 0 {
-			return Live{}, fmt.Errorf("%w: %s", watchdog.ErrNoDonor, strings.Join(lacks, "; "))
+			return Live{}, fmt.Errorf("%w: %s", model.ErrNoDonor, strings.Join(lacks, "; "))
 		}
 		// The tool would wait for its end in the middle of the copy.
 		held, err := m.SQL.Blockers(ctx)

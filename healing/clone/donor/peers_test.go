@@ -18,7 +18,7 @@ import (
 	"resilver/gossip/peer"
 	"resilver/gossip/peer/peertest"
 	"resilver/healing/clone/transfer"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // donorNode is one donor's port, its mysqld played by a unix socket that sends
@@ -119,7 +119,7 @@ func TestTunnelEndToEnd(t *testing.T) {
 	client, donor := sidecars(t, sendOnConnect(t, data))
 	donor.check = func(req peer.TunnelRequest) error {
 		if req != (peer.TunnelRequest{Caller: "db1", ClusterID: "c1", Token: 7}) {
-			return watchdog.ErrTokenStale
+			return model.ErrTokenStale
 		}
 		return nil
 	}
@@ -155,7 +155,7 @@ func TestTrapR19StaleTokenIsRefusedForGood(t *testing.T) {
 	var stale atomic.Bool
 	donor.check = func(peer.TunnelRequest) error {
 		if stale.Load() {
-			return watchdog.ErrTokenStale
+			return model.ErrTokenStale
 		}
 		return nil
 	}
@@ -173,7 +173,7 @@ func TestTrapR19StaleTokenIsRefusedForGood(t *testing.T) {
 		if _, err := again.Read(make([]byte, 1)); err == nil {
 			t.Error("a stale holder reads")
 		}
-		if !errors.Is(r.Err(), watchdog.ErrTokenStale) {
+		if !errors.Is(r.Err(), model.ErrTokenStale) {
 			t.Errorf("relay: %v", r.Err())
 		}
 	}

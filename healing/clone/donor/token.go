@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -27,7 +27,7 @@ func AwaitToken(ctx context.Context, check func() error) error {
 	deadline := time.Now().Add(aheadWait)
 	for {
 		err := check()
-		if err == nil || !errors.Is(err, watchdog.ErrTokenAhead) || time.Now().After(deadline) {
+		if err == nil || !errors.Is(err, model.ErrTokenAhead) || time.Now().After(deadline) {
 			return err
 		}
 		if retry.Wait(ctx, aheadEvery) != nil {

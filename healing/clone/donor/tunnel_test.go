@@ -19,7 +19,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/transfer"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // serveTunnel serves one: mysqld is its server's end, tunnel the recipient's end.
@@ -78,7 +78,7 @@ func TestInvariant3StaleTokenCutsStream(t *testing.T) {
 			mysqld, tunnel, result := serveTunnel(t, func(o *Options) {
 				o.Check = func(string, uint64, string) error {
 					if stale.Load() {
-						return watchdog.ErrTokenStale
+						return model.ErrTokenStale
 					}
 					return nil
 				}
@@ -99,7 +99,7 @@ func TestInvariant3StaleTokenCutsStream(t *testing.T) {
 			if _, err := io.Copy(io.Discard, tunnel); err != nil && !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the recipient's end: %v", err)
 			}
-			if err := wait(t, result); !errors.Is(err, watchdog.ErrTokenStale) {
+			if err := wait(t, result); !errors.Is(err, model.ErrTokenStale) {
 				t.Errorf("ended with %v", err)
 			}
 		})
@@ -127,10 +127,10 @@ func TestDonorChecksBeforeWriteWhenOverdue(t *testing.T) {
 // A donor waits for its raft to apply the token, but not for ever.
 func TestDonorWaitsForToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began, after := time.Now(), watchdog.ErrTokenAhead
+		began, after := time.Now(), model.ErrTokenAhead
 		check := func() error {
 			if time.Since(began) < 3*time.Second {
-				return watchdog.ErrTokenAhead
+				return model.ErrTokenAhead
 			}
 			return after
 		}
@@ -138,15 +138,15 @@ func TestDonorWaitsForToken(t *testing.T) {
 		if err := AwaitToken(t.Context(), check); err != nil {
 			t.Errorf("after 3 s: %v", err)
 		}
-		began, after = time.Now(), watchdog.ErrTokenAhead
-		if err := AwaitToken(t.Context(), check); !errors.Is(err, watchdog.ErrTokenAhead) {
+		began, after = time.Now(), model.ErrTokenAhead
+		if err := AwaitToken(t.Context(), check); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("never applied: %v", err)
 		}
 		if d := time.Since(began); d < aheadWait || d > aheadWait+time.Second {
 			t.Errorf("waited %s", d)
 		}
 		began = time.Now()
-		if err := AwaitToken(t.Context(), func() error { return watchdog.ErrTokenStale }); !errors.Is(err, watchdog.ErrTokenStale) || time.Since(began) > 0 {
+		if err := AwaitToken(t.Context(), func() error { return model.ErrTokenStale }); !errors.Is(err, model.ErrTokenStale) || time.Since(began) > 0 {
 			t.Errorf("stale: %v after %s", err, time.Since(began))
 		}
 	})
@@ -155,8 +155,8 @@ func TestDonorWaitsForToken(t *testing.T) {
 // Without a good token nothing is dialled, nor by a node that gives no copies.
 func TestTunnelIsRefused(t *testing.T) {
 	dialled := &server{dial: func(context.Context) (net.Conn, error) { t.Error("dialled"); return nil, errors.New("no") }}
-	stale := gives(t, dialled, func(o *Options) { o.Check = func(string, uint64, string) error { return watchdog.ErrTokenStale } })
-	if _, err := stale.Tunnel(t.Context(), Lease{}); !errors.Is(err, watchdog.ErrTokenStale) {
+	stale := gives(t, dialled, func(o *Options) { o.Check = func(string, uint64, string) error { return model.ErrTokenStale } })
+	if _, err := stale.Tunnel(t.Context(), Lease{}); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("stale: %v", err)
 	}
 	off := gives(t, dialled, func(o *Options) { o.Off = true })
@@ -197,7 +197,7 @@ func TestInvariant3FenceEndsAStream(t *testing.T) {
 	var stale atomic.Bool
 	fence := &fence{every: time.Nanosecond, check: func() error {
 		if stale.Load() {
-			return watchdog.ErrTokenStale
+			return model.ErrTokenStale
 		}
 		return nil
 	}}
@@ -213,7 +213,7 @@ func TestInvariant3FenceEndsAStream(t *testing.T) {
 			stale.Store(true)
 		}
 	}})
-	if !errors.Is(err, watchdog.ErrTokenStale) {
+	if !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("send: %v", err)
 	}
 	var donor *transfer.DonorError

@@ -10,7 +10,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/service"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
@@ -85,7 +85,7 @@ type Last struct {
 	Source  *mysql.SourceConfig `json:"source"`  // of its one channel, without the password
 	// TLS is that of Source, and stays when the server has none any more: a promotion
 	// takes it away, and the server wants it again as a former primary.
-	TLS *watchdog.SourceTLS `json:"tls,omitempty"`
+	TLS *model.SourceTLS `json:"tls,omitempty"`
 	// OurNetwork says that the server ran in this sidecar's network namespace;
 	// false where it did not, or where that is not known, as in files of older
 	// versions.

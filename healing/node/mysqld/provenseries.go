@@ -3,7 +3,7 @@ package mysqld
 import (
 	"path/filepath"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/sys/statedir"
 )
@@ -11,8 +11,8 @@ import (
 func provenPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
 
 // Proven are the series of servers on which a copy was rehearsed on this node.
-func (m *Instance) Proven() watchdog.Proven {
-	var p watchdog.Proven
+func (m *Instance) Proven() model.Proven {
+	var p model.Proven
 	if _, err := statedir.Load(provenPath(m.StateDir), &p); err != nil {
 		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
 	}
@@ -33,7 +33,7 @@ func (m *Instance) Prove(id string) {
 		return
 	}
 	if p == nil {
-		p = watchdog.Proven{}
+		p = model.Proven{}
 	}
 	p[name] = id
 	if err := statedir.Store(provenPath(m.StateDir), p); err != nil {

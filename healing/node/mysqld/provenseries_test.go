@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -25,7 +25,7 @@ func TestProve(t *testing.T) {
 		m.Known = seen{Flavor: "mysql", VersionNumber: c.number}
 		m.Prove(c.id)
 	}
-	if got := m.Proven(); !maps.Equal(got, watchdog.Proven{"MySQL 8.0": "a", "MySQL 8.4": "c"}) {
+	if got := m.Proven(); !maps.Equal(got, model.Proven{"MySQL 8.0": "a", "MySQL 8.4": "c"}) {
 		t.Errorf("kept %v", got)
 	}
 	if err := os.WriteFile(provenPath(m.StateDir), []byte("{"), 0o600); err != nil {

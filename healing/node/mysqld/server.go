@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/mysql/rowlog"
@@ -69,18 +69,18 @@ type Rewinder interface {
 type Repairer interface {
 	Openness(ctx context.Context) (mysql.Openness, error)
 	RestoreRows(ctx context.Context, ahead int, record func(done mysql.RestoredRows, text string) error) (mysql.RestoredRows, error)
-	Fill(ctx context.Context, want []watchdog.Chunk, record func(rows mysql.Mended, text string) error) (mysql.Mended, error)
+	Fill(ctx context.Context, want []model.Chunk, record func(rows mysql.Mended, text string) error) (mysql.Mended, error)
 	ApplyTo(ctx context.Context, channel, position string, stall time.Duration) error
-	Sums(ctx context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error)
-	Mend(ctx context.Context, position string, want []watchdog.Chunk, surplus mysql.Surplus, record func(rows mysql.Mended, text string) error) (mysql.Mended, error)
+	Sums(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
+	Mend(ctx context.Context, position string, want []model.Chunk, surplus mysql.Surplus, record func(rows mysql.Mended, text string) error) (mysql.Mended, error)
 	CloseForRoot(ctx context.Context) error
 	Tracer
 }
 
 // Tracer finds rows again whose table was renamed, exchanged or rebuilt; see replica.Server.
 type Tracer interface {
-	Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error)
-	Find(ctx context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, err error)
+	Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error)
+	Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error)
 }
 
 // Closed is a server that no client can write to until Release, or its end.

@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -19,7 +19,7 @@ import (
 // server was. It counts only while that very placeholder is in the datadir's place.
 // Where state_dir is lost, too, only the marker is left, and an operator has to make the replica anew.
 type WipedNote struct {
-	watchdog.Wiped
+	model.Wiped
 	Placeholder datadir.Ref `json:"husk"` // at the path of the datadir
 	Last        Last        `json:"last"`
 }
@@ -71,7 +71,7 @@ func ForgetWiped(stateDir string) (kept bool, err error) {
 
 // Wiped is who removed this node's data, nil where there are data, or where
 // that cannot be told.
-func (m *Instance) Wiped() *watchdog.Wiped {
+func (m *Instance) Wiped() *model.Wiped {
 	note, err := ReadWiped(m.StateDir)
 	if err != nil {
 		m.Logger.Warn("cannot determine whether this node was wiped", "error", err)

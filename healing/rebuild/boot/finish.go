@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -135,7 +135,7 @@ func (b *boot) swap() error {
 		return err
 	}
 	if !b.j.Done {
-		took := watchdog.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
+		took := model.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
 		if err := b.note(func(j *journal.Journal) { j.Done, j.Record.Steps = true, append(j.Record.Steps, took) }); err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/journal/journaltest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -29,7 +29,7 @@ func TestFinish(t *testing.T) {
 		done    bool
 		prepare []func(journaltest.Half) error
 		back    bool
-		outcome watchdog.Result
+		outcome model.Result
 
 		live     string
 		wantStep state.Step
@@ -49,7 +49,7 @@ func TestFinish(t *testing.T) {
 		{name: "going back, exchanged back", step: state.StepStart, prepare: []func(journaltest.Half) error{mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
 		{name: "going back, the new server may be in use", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
 		{name: "going back, the new server ended", step: state.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
-		{name: "ended", step: state.StepSwap, outcome: watchdog.RolledBack, live: "old", wantStep: state.StepSwap},
+		{name: "ended", step: state.StepSwap, outcome: model.RolledBack, live: "old", wantStep: state.StepSwap},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -46,7 +46,7 @@ func TestStartGuard(t *testing.T) {
 		{"starting", &journal.Journal{Step: state.StepStart}, false, true},
 		{"starting, still marked", &journal.Journal{Step: state.StepStart}, true, false},
 		{"stop undone", &journal.Journal{Step: state.StepStop, Placing: journal.Placing{Back: true}}, false, true},
-		{"ended", &journal.Journal{Step: state.StepStop, Label: journal.Label{Record: watchdog.Record{Outcome: watchdog.Cancelled}}}, false, true},
+		{"ended", &journal.Journal{Step: state.StepStop, Label: journal.Label{Record: model.Record{Outcome: model.Cancelled}}}, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			state, live := t.TempDir(), t.TempDir()

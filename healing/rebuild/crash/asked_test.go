@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
@@ -28,7 +28,7 @@ type answer struct {
 }
 
 // kinds are errors that a sidecar branches on.
-var kinds = []error{nil, mysql.ErrDown, mysql.ErrHung, mysql.ErrNotReplica, watchdog.ErrLeaseLost, watchdog.ErrNoQuorum, mysql.ErrRuns, mysql.ErrPosition}
+var kinds = []error{nil, mysql.ErrDown, mysql.ErrHung, mysql.ErrNotReplica, model.ErrLeaseLost, model.ErrNoQuorum, mysql.ErrRuns, mysql.ErrPosition}
 
 // patience is what a sidecar may take, by its own clock.
 const patience = time.Hour

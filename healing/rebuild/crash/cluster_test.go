@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
@@ -80,9 +80,9 @@ func (w *world) away(node string) bool {
 	return node == "db1" && !w.moved.IsZero() && w.now.Sub(w.moved) < awayFor
 }
 
-func (w *world) State(name string) (watchdog.PeerState, error) {
+func (w *world) State(name string) (model.PeerState, error) {
 	if w.alone() || w.away(name) {
-		return watchdog.PeerState{}, errors.New("i/o timeout")
+		return model.PeerState{}, errors.New("i/o timeout")
 	}
 	is := modeltest.Server(name, w.source(name), allSet)
 	is.Contents.Scattered = w.tablespaces()
@@ -96,10 +96,10 @@ func (w *world) State(name string) (watchdog.PeerState, error) {
 
 // Raft, as far as a holder sees it.
 
-func (w *world) Leases() watchdog.LeaseState {
-	l := watchdog.LeaseState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
+func (w *world) Leases() model.LeaseState {
+	l := model.LeaseState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
 	if g := w.untold; g.ID != "" {
-		l.History = append([]watchdog.Record{g}, w.history...)
+		l.History = append([]model.Record{g}, w.history...)
 	}
 	if w.former {
 		l.Former = append(l.Former, uuid)
@@ -110,23 +110,23 @@ func (w *world) Leases() watchdog.LeaseState {
 	return l
 }
 
-func (w *world) Acquire(req watchdog.Request) (uint64, error) {
+func (w *world) Acquire(req model.Request) (uint64, error) {
 	if w.alone() {
-		return 0, watchdog.ErrNoQuorum
+		return 0, model.ErrNoQuorum
 	}
 	if w.lease != nil {
-		return 0, &watchdog.Refusal{Guard: "lease", Reason: "held"}
+		return 0, &model.Refusal{Guard: "lease", Reason: "held"}
 	}
-	i := slices.IndexFunc(w.history, func(r watchdog.Record) bool { return r.ID == req.ID })
+	i := slices.IndexFunc(w.history, func(r model.Record) bool { return r.ID == req.ID })
 	if w.untold.ID == req.ID || i >= 0 && !w.history[i].Untouched {
-		return 0, &watchdog.Refusal{Guard: "lease", Reason: "it has already ended"}
+		return 0, &model.Refusal{Guard: "lease", Reason: "it has already ended"}
 	}
 	if i >= 0 {
 		w.history = slices.Delete(w.history, i, i+1)
 	}
 	w.token++
-	w.untold = watchdog.Record{ID: req.ID, Token: w.token}
-	w.lease = &watchdog.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: watchdog.PhaseCopying, Since: state.StampOf(w.now)}
+	w.untold = model.Record{ID: req.ID, Token: w.token}
+	w.lease = &model.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: model.PhaseCopying, Since: state.StampOf(w.now)}
 	return w.token, nil
 }
 
@@ -134,40 +134,40 @@ func (w *world) holds(token uint64) bool { return w.lease != nil && w.lease.Toke
 
 func (w *world) EnterCritical(token uint64) error {
 	if w.alone() {
-		return watchdog.ErrNoQuorum
+		return model.ErrNoQuorum
 	}
 	if !w.holds(token) {
-		return watchdog.ErrLeaseLost
+		return model.ErrLeaseLost
 	}
-	w.lease.Phase = watchdog.PhaseCritical
+	w.lease.Phase = model.PhaseCritical
 	return nil
 }
 
-func (w *world) ReleaseLease(token uint64, rec watchdog.Record) error {
+func (w *world) ReleaseLease(token uint64, rec model.Record) error {
 	if w.alone() {
-		return watchdog.ErrNoQuorum
+		return model.ErrNoQuorum
 	}
 	switch rec.Token = token; {
 	case w.holds(token):
 	case w.untold.Token == token && rec.CopyWaits: // its lease has expired
-		w.untold, w.history = watchdog.Record{}, append([]watchdog.Record{rec}, w.history...)
+		w.untold, w.history = model.Record{}, append([]model.Record{rec}, w.history...)
 		return nil
 	case len(w.history) > 0 && w.history[0].Token == token && w.history[0].CopyWaits:
 		w.history[0] = rec
 		return nil
 	default:
-		return watchdog.ErrLeaseLost
+		return model.ErrLeaseLost
 	}
 	if rec.Outcome == "" {
 		w.wrong("the lease is released without an outcome")
 	}
-	w.lease, w.untold, w.history = nil, watchdog.Record{}, append([]watchdog.Record{rec}, w.history...)
+	w.lease, w.untold, w.history = nil, model.Record{}, append([]model.Record{rec}, w.history...)
 	return nil
 }
 
 func (w *world) Confirm() error {
 	if w.alone() {
-		return watchdog.ErrNoQuorum
+		return model.ErrNoQuorum
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -68,7 +68,7 @@ func TestWhoseEndIsNoAttempt(t *testing.T) {
 	testtier.Integration(t)
 	for by, untouched := range map[blow]bool{told: true, killed: false, rebooted: false} {
 		w := runCell(t, cell{order: "rebuild", layout: flat, strike: strike{by, "stage.begin"}})
-		if len(w.history) != 1 || w.history[0].Outcome != watchdog.Cancelled || w.history[0].Untouched != untouched {
+		if len(w.history) != 1 || w.history[0].Outcome != model.Cancelled || w.history[0].Untouched != untouched {
 			t.Errorf("%s: %+v", by, w.history)
 		}
 	}
@@ -158,7 +158,7 @@ func (w *world) pass(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); w.check(w.Tick()) {
 		w.now = w.now.Add(retryEvery)
 	}
-	if d == fullFor && w.holds(w.orphan) && w.lease.Phase == watchdog.PhaseCopying {
+	if d == fullFor && w.holds(w.orphan) && w.lease.Phase == model.PhaseCopying {
 		w.lease = nil
 	}
 }

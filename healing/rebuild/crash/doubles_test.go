@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -162,12 +162,12 @@ func (cluster) Publish(state.Report) {}
 
 type peers struct{ *pipe }
 
-func (p peers) State(_ context.Context, node string) (watchdog.PeerState, error) {
-	return ask[watchdog.PeerState](p.pipe, "State", node)
+func (p peers) State(_ context.Context, node string) (model.PeerState, error) {
+	return ask[model.PeerState](p.pipe, "State", node)
 }
 func (peers) Objects(context.Context, string) ([]string, error) { return nil, nil }
-func (peers) Structure(context.Context, string) (watchdog.Structure, error) {
-	return watchdog.Structure{}, watchdog.ErrOlder
+func (peers) Structure(context.Context, string) (model.Structure, error) {
+	return model.Structure{}, model.ErrOlder
 }
 func (peers) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
 	return modeltest.Subtract(a, b), nil
@@ -178,21 +178,21 @@ func (peers) GTIDBeyond(_ context.Context, _, set string, _ uint32, primary stat
 
 type leases struct {
 	*pipe
-	watchdog.Leases // nothing else is asked
+	model.Leases // nothing else is asked
 }
 
-func (l leases) State() watchdog.LeaseState {
-	s, _ := ask[watchdog.LeaseState](l.pipe, "Leases")
+func (l leases) State() model.LeaseState {
+	s, _ := ask[model.LeaseState](l.pipe, "Leases")
 	return s
 }
-func (l leases) Acquire(_ context.Context, req watchdog.Request) (watchdog.Lease, error) {
+func (l leases) Acquire(_ context.Context, req model.Request) (model.Lease, error) {
 	token, err := ask[uint64](l.pipe, "Acquire", req)
 	return l.held(token), err
 }
-func (l leases) Conclude(_ context.Context, token uint64, rec watchdog.Record) error {
+func (l leases) Conclude(_ context.Context, token uint64, rec model.Record) error {
 	return does(l.pipe, "ReleaseLease", token, rec)
 }
-func (l leases) held(token uint64) watchdog.Lease {
+func (l leases) held(token uint64) model.Lease {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	l.lease = cancel
 	return lease{l.pipe, ctx, token}
@@ -212,6 +212,6 @@ func (l lease) Context() context.Context { return l.ctx }
 func (l lease) EnterCritical(context.Context) error {
 	return does(l.pipe, "EnterCritical", l.token)
 }
-func (l lease) Release(_ context.Context, rec watchdog.Record) error {
+func (l lease) Release(_ context.Context, rec model.Record) error {
 	return does(l.pipe, "ReleaseLease", l.token, rec)
 }

@@ -17,9 +17,11 @@ import (
 	"resilver/healing/rows/archive"
 	"resilver/healing/topology/replication"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 	"resilver/watchdog/sys/testtier"
@@ -211,7 +213,7 @@ func curerOf(p *pipe, o *preflight.Options) *replication.Curer {
 		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
 			return o.Hidden(ctx, o.Server, own, primary)
 		},
-		Source: func(ctx context.Context, primary *watchdog.PeerState) (mysql.SourceConfig, error) {
+		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return o.NextSource(ctx, server{p}.Observe(ctx), primary, cluster{p}.View())
 		}}
 }
@@ -229,20 +231,20 @@ func (p *pipe) follows() bool {
 func (p *pipe) rejoin() error {
 	ctx := context.Background()
 	view, group := cluster{p}.View(), leases{pipe: p}.State()
-	looks := state.Looks{Own: server{p}.Observe(ctx), View: view, Group: group.Group(view.Self), Limits: state.Limits{Fresh: policy.Fresh, Follows: true}}
+	looks := state.Looks{Own: server{p}.Observe(ctx), View: view, Group: group.Group(view.Self), Limits: state.Limits{Fresh: testPolicy.Fresh, Follows: true}}
 	is, _ := state.Assess(state.Memory{}, looks, time.Now())
 	primary := is.Turn.Follows
 	if primary == "" {
 		return nil
 	}
-	wish := watchdog.Wish{Rejoin: true}
+	wish := policy.Wish{Rejoin: true}
 	facts := p.healer.Gather(ctx, view, wish)
-	in := watchdog.Input{View: cluster{p}.View(), Lease: leases{pipe: p}.State(), Policy: policy, Facts: &facts, Wish: wish, State: is}
-	d := watchdog.Decide(in, time.Now())
+	in := policy.Input{View: cluster{p}.View(), Lease: leases{pipe: p}.State(), Policy: testPolicy, Facts: &facts, Wish: wish, State: is}
+	d := policy.Decide(in, time.Now())
 	var err error
 	switch {
 	case !d.WouldAct:
-		fmt.Fprintf(os.Stderr, "refused: %+v\n", watchdog.Failing(d.Guards))
+		fmt.Fprintf(os.Stderr, "refused: %+v\n", model.Failing(d.Guards))
 		return nil
 	case d.Rung == state.RungFollow:
 		err = p.curer.Follow(ctx, primary)

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -60,16 +60,16 @@ func (w *world) judge(c cell) {
 		return
 	}
 	if len(w.history) > 0 { // without one its lease has expired
-		if r := w.history[0]; r.Method != "repair" && r.Method != watchdog.MethodRewind && (r.Outcome == success[r.Trigger]) != (data != w.began) && !r.Drill() {
+		if r := w.history[0]; r.Method != "repair" && r.Method != model.MethodRewind && (r.Outcome == success[r.Trigger]) != (data != w.began) && !r.Drill() {
 			w.wrong("the outcome is %s, and the %s data are live: %s", r.Outcome, data, r.Error)
 		}
 	}
 	for _, r := range w.history {
-		if r.ID == w.givenUp && r.Outcome == watchdog.Healed {
+		if r.ID == w.givenUp && r.Outcome == model.Healed {
 			w.wrong("a rebuild goes on that an operator was told is given up")
 		}
 	}
-	if r := w.history; len(r) > 0 && r[0].Outcome == watchdog.Healed && r[0].Method != "repair" && r[0].Method != watchdog.MethodRewind && (r[0].Held == nil || r[0].Held.Skipped == "") {
+	if r := w.history; len(r) > 0 && r[0].Outcome == model.Healed && r[0].Method != "repair" && r[0].Method != model.MethodRewind && (r[0].Held == nil || r[0].Held.Skipped == "") {
 		w.wrong("history does not say that an older primary could not tell its tables")
 	}
 	if w.former && !w.rejoins() {
@@ -97,9 +97,9 @@ func (w *world) judgeCopy(c cell, data string) {
 }
 
 // success is the outcome of what came to its end, by its trigger.
-var success = map[string]watchdog.Result{
-	state.TriggerAuto: watchdog.Healed, state.TriggerManual: watchdog.Healed,
-	state.TriggerDrill: watchdog.Passed, state.TriggerRollback: watchdog.RolledBack,
+var success = map[string]model.Result{
+	state.TriggerAuto: model.Healed, state.TriggerManual: model.Healed,
+	state.TriggerDrill: model.Passed, state.TriggerRollback: model.RolledBack,
 }
 
 // serving is what one more resume must leave as it is, beside the files.

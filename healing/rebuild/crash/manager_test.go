@@ -10,7 +10,7 @@ import (
 
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // manager is what starts mysqld, and again where it died, unless it is held or
@@ -88,7 +88,7 @@ func (w *world) End(boots uint64) error {
 	if w.server.open.ReadOnly == false {
 		w.wrong("a writable server is ended")
 	}
-	if wiping := strings.HasPrefix(w.at, "wipe."); w.server.data == w.began && (w.lease == nil || w.lease.Phase != watchdog.PhaseCritical && !wiping) {
+	if wiping := strings.HasPrefix(w.at, "wipe."); w.server.data == w.began && (w.lease == nil || w.lease.Phase != model.PhaseCritical && !wiping) {
 		w.wrong("the server in service is ended without a lease for that")
 	}
 	w.die()

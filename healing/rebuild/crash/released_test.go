@@ -30,7 +30,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/testtier"
 )
@@ -66,8 +66,8 @@ type recording struct {
 	Now, Doomed time.Time
 	Began       string
 	Token       uint64
-	Lease       *watchdog.Holding
-	History     []watchdog.Record
+	Lease       *model.Holding
+	History     []model.Record
 	Held        bool
 	Server      *struct { // nil: none ran
 		Since time.Time

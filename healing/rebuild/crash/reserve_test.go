@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -25,7 +25,7 @@ func TestLongListOnAFullDisk(t *testing.T) {
 	w.began, w.strike = old, strike{diskFull, "stop.end"}
 	w.run("rebuild")
 	path := fmt.Sprint(w.path)
-	if len(w.history) != 1 || w.history[0].Outcome != watchdog.RolledBack || !slices.Contains(w.path, "start.begin") || strings.Contains(w.said.String(), "journal.json") {
+	if len(w.history) != 1 || w.history[0].Outcome != model.RolledBack || !slices.Contains(w.path, "start.begin") || strings.Contains(w.said.String(), "journal.json") {
 		t.Errorf("history %+v, after %.300s\n%s", w.history, path, w.said.String())
 	}
 }

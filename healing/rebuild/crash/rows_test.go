@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/rows/compare/comparetest"
 	"resilver/healing/rows/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -29,7 +29,7 @@ const (
 // errWritable is what replica.Server says then.
 var errWritable = errors.New("this server was made writable meanwhile")
 
-var table = watchdog.TableName{Schema: "s", Table: "t"}
+var table = model.TableName{Schema: "s", Table: "t"}
 
 // rows is what the server holds of the row.
 func (m *daemon) rows() string {
@@ -77,7 +77,7 @@ func (m *daemon) RestoreRows() (mysql.RestoredRows, error) {
 	case m.w.full:
 		return mysql.RestoredRows{}, errors.New("the table is full")
 	}
-	done := mysql.RestoredRows{GTID: changes1, Tables: []watchdog.TableName{table}, Doubtful: []watchdog.Walk{{TableName: table, Single: true}}}
+	done := mysql.RestoredRows{GTID: changes1, Tables: []model.TableName{table}, Doubtful: []model.Walk{{TableName: table, Single: true}}}
 	done.Added = 1
 	return done, os.WriteFile(filepath.Join(m.w.live, rowsFile), []byte(equal), 0o640)
 }
@@ -91,7 +91,7 @@ func (m *daemon) ApplyTo(position string) error {
 	return m.applied(position)
 }
 
-func (m *daemon) Sums(chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+func (m *daemon) Sums(chunks []model.Chunk) ([]model.Chunk, error) {
 	if m.data != old {
 		return nil, errors.New("other data are compared than those that are repaired")
 	}
@@ -107,12 +107,12 @@ func tables(row string) comparetest.Tables {
 }
 
 // Checksums are those of the primary.
-func (w *world) Checksums(node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+func (w *world) Checksums(node string, order model.ChecksumOrder) (model.Checksums, error) {
 	if w.alone() || w.away(node) {
-		return watchdog.Checksums{}, errors.New("i/o timeout")
+		return model.Checksums{}, errors.New("i/o timeout")
 	}
 	if !w.holds(order.Token) {
-		return watchdog.Checksums{}, watchdog.ErrTokenStale
+		return model.Checksums{}, model.ErrTokenStale
 	}
 	out := tables(equal).Answer(order, 10, func() bool { return false })
 	out.Position = allSet
@@ -126,33 +126,33 @@ func (s server) AlreadyHasRows(context.Context) (bool, error) { return false, ni
 func (s server) CloseForRoot(context.Context) error           { return nil }
 func (s server) StartApplier(ctx context.Context) error       { return s.StartReplica(ctx) }
 func (s server) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (mysql.RestoredRows, error) {
-	if err := record(mysql.RestoredRows{Tables: []watchdog.TableName{table}, Mended: mysql.Mended{Added: 1}}, "-- the row\n"); err != nil {
+	if err := record(mysql.RestoredRows{Tables: []model.TableName{table}, Mended: mysql.Mended{Added: 1}}, "-- the row\n"); err != nil {
 		return mysql.RestoredRows{}, err
 	}
 	return ask[mysql.RestoredRows](s.pipe, "RestoreRows")
 }
-func (s server) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
+func (s server) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
 	return comparetest.IDs(nil).Trace(ctx, tables)
 }
-func (s server) Find(ctx context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, err error) {
+func (s server) Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error) {
 	return comparetest.IDs(nil).Find(ctx, traced)
 }
-func (s server) Fill(context.Context, []watchdog.Chunk, func(mysql.Mended, string) error) (mysql.Mended, error) {
+func (s server) Fill(context.Context, []model.Chunk, func(mysql.Mended, string) error) (mysql.Mended, error) {
 	return mysql.Mended{}, errors.New("the log has all rows in full")
 }
 func (s server) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
 	return does(s.pipe, "ApplyTo", position)
 }
-func (s server) Sums(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
-	return ask[[]watchdog.Chunk](s.pipe, "Sums", chunks)
+func (s server) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+	return ask[[]model.Chunk](s.pipe, "Sums", chunks)
 }
-func (s server) Mend(context.Context, string, []watchdog.Chunk, mysql.Surplus, func(mysql.Mended, string) error) (mysql.Mended, error) {
+func (s server) Mend(context.Context, string, []model.Chunk, mysql.Surplus, func(mysql.Mended, string) error) (mysql.Mended, error) {
 	return mysql.Mended{}, errors.New("nothing differs")
 }
 
 // judgeRepair says what is wrong with a repair that has ended.
 func (w *world) judgeRepair(data string) {
-	if len(w.history) == 0 || data != old || w.former || w.history[0].Outcome != watchdog.Healed {
+	if len(w.history) == 0 || data != old || w.former || w.history[0].Outcome != model.Healed {
 		return
 	}
 	if d := repair.Doubt(w.live); w.server.rows() != equal || d == nil || d.ID != state.RowsUnproven || !w.server.applies {

@@ -25,7 +25,9 @@ import (
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/topology/replication"
 	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -65,10 +67,10 @@ func sidecar(stateDir, order string) error {
 	none := func(int64) int64 { return 0 }
 	facts := preflight.Options{
 		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
-		Node:     "db2", Policy: func() watchdog.Policy { return policy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
+		Node:     "db2", Policy: func() policy.Policy { return testPolicy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
 		Accounts: func(state.Observation) []string { return nil },
 		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
-		Account: func(context.Context, string) (watchdog.Account, error) { return watchdog.Account{}, nil },
+		Account: func(context.Context, string) (model.Account, error) { return model.Account{}, nil },
 	}
 	h, err := healing.New(rebuild.Options{
 		Options:     facts,
@@ -78,8 +80,8 @@ func sidecar(stateDir, order string) error {
 		Backup: func(context.Context, string, string, uint64, string, int) (net.Conn, error) {
 			return nil, errors.New("not modelled")
 		},
-		Checksums: func(_ context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
-			return ask[watchdog.Checksums](p, "Checksums", node, order)
+		Checksums: func(_ context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
+			return ask[model.Checksums](p, "Checksums", node, order)
 		},
 		MaxRows: 10, MaxLag: time.Minute,
 		KeepFree: none, Keep: time.Hour, StallTimeout: time.Minute, VerifyStall: time.Minute, Failpoint: p.at,
@@ -107,7 +109,7 @@ func sidecar(stateDir, order string) error {
 	return err
 }
 
-var policy = watchdog.Policy{
+var testPolicy = policy.Policy{
 	Policy: config.Policy{KeepServing: 1, ErrantConfirm: time.Second, Errant: config.ErrantArchive, Follow: config.FollowAuto,
 		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}},
 	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: time.Minute,
@@ -118,13 +120,13 @@ var orders = map[string]watchdog.Order{
 	"rebuild":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
 	"wait":     {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
 	"give-up":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
-	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: watchdog.Decision{Donor: "db3", Method: "clone", Repairs: true}},
-	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, Wish: watchdog.Wish{Manual: true, WipeFirst: true}},
-	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, Wish: watchdog.Wish{Drill: true}},
-	"rollback": {Trigger: state.TriggerRollback, By: "ann", Wish: watchdog.Wish{Manual: true, Rollback: true}},
+	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: model.Decision{Donor: "db3", Method: "clone", Repairs: true}},
+	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, Wish: policy.Wish{Manual: true, WipeFirst: true}},
+	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, Wish: policy.Wish{Drill: true}},
+	"rollback": {Trigger: state.TriggerRollback, By: "ann", Wish: policy.Wish{Manual: true, Rollback: true}},
 }
 
-var byClone = watchdog.Decision{Donor: "db3", Method: "clone"}
+var byClone = model.Decision{Donor: "db3", Method: "clone"}
 
 // pipe leads to the world.
 type pipe struct {
@@ -199,10 +201,10 @@ func (p *pipe) comesBack() {
 		var err error
 		if time.Now().After(end) {
 			p.do("cancel")
-		} else if d := p.healer.WeighCopy(ctx, id, watchdog.Wish{}, state.State{Turn: state.Turn{Rung: state.RungRebuild}}); d.WouldAct {
+		} else if d := p.healer.WeighCopy(ctx, id, policy.Wish{}, state.State{Turn: state.Turn{Rung: state.RungRebuild}}); d.WouldAct {
 			_, err = p.healer.Begin(ctx, watchdog.Order{Decision: d})
 		} else {
-			fmt.Fprintln(os.Stderr, "the copy waits:", watchdog.Failing(d.Guards))
+			fmt.Fprintln(os.Stderr, "the copy waits:", model.Failing(d.Guards))
 			err = p.healer.Tend(ctx, d)
 		}
 		if err != nil {
@@ -231,7 +233,7 @@ func (p *pipe) do(what string) {
 	switch what {
 	case "lose":
 		if p.lease != nil {
-			p.lease(watchdog.ErrLeaseLost)
+			p.lease(model.ErrLeaseLost)
 		}
 	case "cancel":
 		if id, err := p.healer.Cancel("ann"); id != "" && err == nil {

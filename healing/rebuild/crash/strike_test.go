@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
@@ -73,8 +73,8 @@ func (w *world) reach(name string) {
 	here := place{
 		name: name, server: w.server != nil, open: w.server != nil && !ending,
 		leased:  w.lease != nil,
-		copying: w.lease != nil && w.lease.Phase == watchdog.PhaseCopying,
-		coming:  w.lease != nil && w.lease.Phase == watchdog.PhaseCritical && (w.server == nil || w.server.data == w.began),
+		copying: w.lease != nil && w.lease.Phase == model.PhaseCopying,
+		coming:  w.lease != nil && w.lease.Phase == model.PhaseCritical && (w.server == nil || w.server.data == w.began),
 	}
 	w.places = append(w.places, here)
 	by := blow("")
@@ -114,7 +114,7 @@ func (w *world) struck(by blow) {
 		w.die()
 	case cutOff:
 		w.cut, w.copied = w.now.Add(cutFor), slices.Contains(w.path, "stage.end")
-		if w.lease != nil && w.lease.Phase == watchdog.PhaseCopying {
+		if w.lease != nil && w.lease.Phase == model.PhaseCopying {
 			w.lease, w.do = nil, "lose"
 		}
 	case leaseLost:

@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -38,7 +38,7 @@ func TestWhatEndsAWait(t *testing.T) {
 		"preserved files changed":            func(w *world) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
 		"was changed or removed after it was archived": func(w *world) {
 			w.relabelled(func(j *journal.Journal) {
-				j.Record.Archive, j.Archived.Files = &watchdog.Archive{Path: w.base}, []archive.File{{Name: "01-binlog.000001"}}
+				j.Record.Archive, j.Archived.Files = &model.Archive{Path: w.base}, []archive.File{{Name: "01-binlog.000001"}}
 			})
 		},
 		"binary logs were reset": func(w *world) {
@@ -55,7 +55,7 @@ func TestWhatEndsAWait(t *testing.T) {
 				w.through("", cell{})
 				w.room(true)
 				w.leftovers("wait", old)
-				if r := w.history[0]; len(w.history) != 1 || r.Outcome != watchdog.Cancelled || r.CopyWaits || !strings.Contains(r.Error, why) || w.passed("stop.closing") > 0 {
+				if r := w.history[0]; len(w.history) != 1 || r.Outcome != model.Cancelled || r.CopyWaits || !strings.Contains(r.Error, why) || w.passed("stop.closing") > 0 {
 					t.Errorf("history has %+v", w.history)
 				}
 				if len(w.faults) > 0 || t.Failed() {

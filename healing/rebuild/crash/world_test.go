@@ -17,7 +17,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/boot"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // world is all that a sidecar has around it. It lives in the test's process,
@@ -52,14 +52,14 @@ type world struct {
 	doomed   time.Time // until then only the data that were in service boot
 	turns    bool      // that begins with the next swap
 
-	lease   *watchdog.Holding
+	lease   *model.Holding
 	token   uint64
 	orphan  uint64 // the last lease of a sidecar that was killed
-	history []watchdog.Record
-	untold  watchdog.Record // the last grant, until its holder has told how it went
-	purged  string          // by the primary
-	waits   bool            // the lease is lost when the copy is finished
-	gives   bool            // an operator gives it up then
+	history []model.Record
+	untold  model.Record // the last grant, until its holder has told how it went
+	purged  string       // by the primary
+	waits   bool         // the lease is lost when the copy is finished
+	gives   bool         // an operator gives it up then
 
 	sidecar  *exec.Cmd
 	strike   strike

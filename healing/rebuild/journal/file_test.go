@@ -11,14 +11,14 @@ import (
 
 	"resilver/config/secret"
 	"resilver/healing/node/datadir"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
 func TestJournalSurvives(t *testing.T) {
 	dir := t.TempDir()
-	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Label: Label{Record: watchdog.Record{ID: "r1"}, Replaced: Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: Placing{Closed: &mysql.Openness{ReadOnly: true}}}
+	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Label: Label{Record: model.Record{ID: "r1"}, Replaced: Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: Placing{Closed: &mysql.Openness{ReadOnly: true}}}
 	if err := j.Save(dir, time.Now()); err != nil {
 		t.Fatal(err)
 	}

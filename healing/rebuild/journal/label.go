@@ -10,7 +10,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
@@ -22,7 +22,7 @@ import (
 type Label struct {
 	// Record is the rebuild as history will keep it: by whom, from whom, how, compared with what.
 	// Its outcome is set once it is known; from then on only the release is left to do.
-	Record watchdog.Record `json:"record"`
+	Record model.Record `json:"record"`
 	Order
 	Replaced
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"resilver/healing/node/swap"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -35,9 +35,9 @@ func TestNext(t *testing.T) {
 		{"verifying", &Journal{Step: state.StepVerify}, GoForward, yes},
 		{"going back from stop", &Journal{Step: state.StepStop, Placing: Placing{Back: true}}, GoBack, yes},
 		{"going back from start", &Journal{Step: state.StepStart, Placing: Placing{Back: true}}, GoBack, yes},
-		{"ended", &Journal{Step: state.StepSettle, Label: Label{Record: watchdog.Record{Outcome: watchdog.Failed}}}, Settle, yes},
-		{"a drill's copy", &Journal{Step: state.StepKeep, Label: Label{Record: watchdog.Record{Trigger: state.TriggerBackup}}}, DropCopy, yes},
-		{"a rollback begins", &Journal{Step: state.StepPreflight, Label: Label{Record: watchdog.Record{Trigger: state.TriggerRollback}}}, DropCopy, yes},
+		{"ended", &Journal{Step: state.StepSettle, Label: Label{Record: model.Record{Outcome: model.Failed}}}, Settle, yes},
+		{"a drill's copy", &Journal{Step: state.StepKeep, Label: Label{Record: model.Record{Trigger: state.TriggerBackup}}}, DropCopy, yes},
+		{"a rollback begins", &Journal{Step: state.StepPreflight, Label: Label{Record: model.Record{Trigger: state.TriggerRollback}}}, DropCopy, yes},
 		{"wiping", &Journal{Step: state.StepWipe, Label: Label{Order: Order{WipeFirst: true}}}, GoBack, no},
 		{"its data are going", &Journal{Step: state.StepWipe, Label: Label{Order: Order{WipeFirst: true}}, Placing: Placing{Renames: swap.List{Placed: true}}}, AwaitCopy, no},
 		{"wiped", &Journal{Step: state.StepWipe, Done: true, Label: Label{Order: Order{WipeFirst: true}, Replaced: Replaced{Bare: true}}}, DropCopy, no},

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -52,5 +52,5 @@ func (g *gathering) closable() {
 			g.f.Closable.Kill = append(g.f.Closable.Kill, h.ID)
 		}
 	}
-	g.f.Closable.Answer = watchdog.AnswerOf(strings.Join(why, "; "), err)
+	g.f.Closable.Answer = policy.AnswerOf(strings.Join(why, "; "), err)
 }

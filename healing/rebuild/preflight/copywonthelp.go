@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -21,14 +21,14 @@ func (g *gathering) milder() {
 	}
 	fault := state.Shown(g.f.Self).Fault()
 	if fault.Is(state.OfFiles) {
-		g.f.Milder = watchdog.AnswerOf(g.unreadable())
+		g.f.Milder = policy.AnswerOf(g.unreadable())
 	}
 	switch {
 	case g.f.Milder.Text != "" || g.f.Primary == nil:
 	case fault.ID == state.TableMissing:
-		g.f.Milder = watchdog.AnswerOf(g.temporary())
+		g.f.Milder = policy.AnswerOf(g.temporary())
 	case fault.ID == state.LostEvents:
-		g.f.Milder = watchdog.AnswerOf(g.toldAgain(), nil)
+		g.f.Milder = policy.AnswerOf(g.toldAgain(), nil)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -46,7 +46,7 @@ func TestForeignFile(t *testing.T) {
 }
 
 type listed struct {
-	watchdog.Peers
+	model.Peers
 	objects []string
 	err     error
 }
@@ -85,7 +85,7 @@ func TestToldAgain(t *testing.T) {
 	}{{"mariadb", "binlog.000003@4d2", true}, {"mariadb", "binlog.000004@4d2", false}, {"mariadb", "", false}, {"mysql", "binlog.000003@4d2", false}} {
 		g := gathering{}
 		g.f.Self = state.Observation{Flavor: c.flavor, Sources: []state.SourceStatus{{Log: "binlog.000003"}}}
-		g.f.Primary = &watchdog.PeerState{Report: state.Report{Log: c.log}}
+		g.f.Primary = &model.PeerState{Report: state.Report{Log: c.log}}
 		if why := g.toldAgain(); (why != "") != c.refuses {
 			t.Errorf("%+v: %q", c, why)
 		}

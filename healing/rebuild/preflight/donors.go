@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"resilver/healing/clone/method"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 )
 
 // askAll asks every other node for its state, and the primary once more after
@@ -21,7 +22,7 @@ func (g *gathering) askAll(from string) {
 	names = slices.DeleteFunc(names, func(n string) bool {
 		return n == g.view.Self || !g.view.Nodes[n].Alive || (from != "" && n != from)
 	})
-	facts := make([]watchdog.DonorFacts, len(names))
+	facts := make([]policy.DonorFacts, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
 		all.Go(func() { facts[i] = g.ask(name) })
@@ -39,14 +40,14 @@ func (g *gathering) askAll(from string) {
 	}
 }
 
-func (g *gathering) ask(node string) watchdog.DonorFacts {
+func (g *gathering) ask(node string) policy.DonorFacts {
 	ctx, cancel := context.WithTimeout(g.ctx, AskDeadline)
 	defer cancel()
 	state, err := g.s.Peers.State(ctx, node)
 	if err != nil {
-		return watchdog.DonorFacts{Node: node, Err: err.Error()}
+		return policy.DonorFacts{Node: node, Err: err.Error()}
 	}
-	return watchdog.DonorFacts{Node: node, State: &state}
+	return policy.DonorFacts{Node: node, State: &state}
 }
 
 // compare compares what each node has executed; it returns what this one has.
@@ -67,8 +68,8 @@ func (g *gathering) compare() (executed string) {
 		return ""
 	}
 	var claims []*gtids.Claim
-	var answers []*watchdog.Answer
-	ask := func(set string, id uint32, answer *watchdog.Answer) {
+	var answers []*policy.Answer
+	ask := func(set string, id uint32, answer *policy.Answer) {
 		claims, answers = append(claims, &gtids.Claim{Set: set, ID: id}), append(answers, answer)
 	}
 	executed, own, err := g.held()
@@ -76,7 +77,7 @@ func (g *gathering) compare() (executed string) {
 	case err != nil:
 		g.f.Errant.Err = err.Error()
 	case g.bare():
-		g.f.Errant = watchdog.AnswerOf("", nil)
+		g.f.Errant = policy.AnswerOf("", nil)
 	default:
 		ask(own, g.f.Self.ServerID, &g.f.Errant)
 	}
@@ -90,7 +91,7 @@ func (g *gathering) compare() (executed string) {
 	// A replica can run ahead of its source's own set for a moment, so a first
 	// difference counts only where it lasts.
 	for _, patience := range []time.Duration{0, g.s.Policy().ErrantConfirm} {
-		gtids.Beyond(g.ctx, g.sets, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (watchdog.PeerState, error) {
+		gtids.Beyond(g.ctx, g.sets, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
 			return AskState(ctx, g.s.Peers, g.role.Primary)
 		})
 		if !slices.ContainsFunc(claims, func(c *gtids.Claim) bool { return c.Diff != "" && !g.confirmed(c) }) {
@@ -98,10 +99,10 @@ func (g *gathering) compare() (executed string) {
 		}
 	}
 	for i, c := range claims {
-		*answers[i] = watchdog.AnswerOf(c.Diff, c.Err)
+		*answers[i] = policy.AnswerOf(c.Diff, c.Err)
 	}
 	if e := &g.f.Errant; e.Open() == "" && !g.bare() {
-		*e = watchdog.AnswerOf(g.s.keepOwn(g.ctx, g.sets, e.Text, g.f.Primary.Observation))
+		*e = policy.AnswerOf(g.s.keepOwn(g.ctx, g.sets, e.Text, g.f.Primary.Observation))
 	}
 	return executed
 }
@@ -127,14 +128,14 @@ func (g *gathering) held() (executed, held string, err error) {
 // donorSets applies the donor rule, executed(recipient) ∩ executed(primary)
 // and the failing transaction ⊆ executed(donor) ⊆ executed(primary), but for
 // its end, which has to be confirmed.
-func (g *gathering) donorSets(d *watchdog.DonorFacts, executed string) {
+func (g *gathering) donorSets(d *policy.DonorFacts, executed string) {
 	donor := d.State.Observation.Executed
-	d.Purged = watchdog.AnswerOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, donor))
+	d.Purged = policy.AnswerOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, donor))
 	if g.bare() { // it needs nothing of what it had
-		d.Missing = watchdog.AnswerOf("", nil)
+		d.Missing = policy.AnswerOf("", nil)
 		return
 	}
-	d.Missing = watchdog.AnswerOf(func() (string, error) {
+	d.Missing = policy.AnswerOf(func() (string, error) {
 		strict := g.f.Primary.Observation
 		strict.ServerID = 0 // what the primary has tidied away is not errant, and nobody needs it
 		errant, err := g.sets.GTIDBeyond(g.ctx, executed, g.f.Self.ServerID, strict)
@@ -186,6 +187,6 @@ func (g *gathering) contents() {
 	if c.Err != "" {
 		err = errors.New(c.Err)
 	}
-	g.f.Encrypted = watchdog.AnswerOf(watchdog.Few(c.Encrypted), err)
-	g.f.Engines = watchdog.AnswerOf(watchdog.Few(c.Engines), err)
+	g.f.Encrypted = policy.AnswerOf(model.Few(c.Encrypted), err)
+	g.f.Engines = policy.AnswerOf(model.Few(c.Engines), err)
 }

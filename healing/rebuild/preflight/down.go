@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -21,7 +21,7 @@ const bootPatience = 5 * time.Second
 // was last seen of it for the facts.
 func (g *gathering) down() {
 	last, err := g.s.Last()
-	d := &watchdog.Down{Since: last.Observation.At}
+	d := &policy.Down{Since: last.Observation.At}
 	g.f.Down = d
 	switch {
 	case g.f.Self.Trouble != state.TroubleDown:
@@ -33,7 +33,7 @@ func (g *gathering) down() {
 	if err == nil {
 		err = g.s.AwaitDeath(g.ctx, &last, g.deathPatience())
 	}
-	d.Dead = watchdog.AnswerOf("", err)
+	d.Dead = policy.AnswerOf("", err)
 	if err != nil {
 		return
 	}

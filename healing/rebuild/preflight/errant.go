@@ -9,9 +9,10 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/policy"
 )
 
 // traced is what was found in this node's own logs of a set that only it has:
@@ -25,7 +26,7 @@ type traced struct {
 	took   time.Duration
 	effect binlog.Effect
 	err    error           // why not all of set was found
-	undo   watchdog.Answer // why the logs do not take it back; asked of a node that is to follow the primary
+	undo   policy.Answer   // why the logs do not take it back; asked of a node that is to follow the primary
 	tables []mysql.Changed // whose rows that would change
 }
 
@@ -58,10 +59,10 @@ func (g *gathering) strays() {
 	if t.err != nil && g.knownDataless(set) {
 		t.err, t.effect = nil, binlog.Effect{Harmless: true, What: []string{"maintenance statements, checked earlier"}}
 	}
-	if g.f.Rejoin.Undo = t.undo; t.undo == watchdog.AnswerOf("", nil) { // what the server says may change any time
-		g.f.Rejoin.Undo = watchdog.AnswerOf(g.s.Server.MayUndo(g.ctx, t.tables))
+	if g.f.Rejoin.Undo = t.undo; t.undo == policy.AnswerOf("", nil) { // what the server says may change any time
+		g.f.Rejoin.Undo = policy.AnswerOf(g.s.Server.MayUndo(g.ctx, t.tables))
 	}
-	s := watchdog.Strays{GTIDs: set, What: t.effect.What, Harmless: t.err == nil && t.effect.Harmless}
+	s := model.Strays{GTIDs: set, What: t.effect.What, Harmless: t.err == nil && t.effect.Harmless}
 	again := archive.Reissued(set, g.f.Primary.Observation.Executed, g.f.Self)
 	switch {
 	case t.err != nil:
@@ -87,9 +88,9 @@ func (g *gathering) strays() {
 	}
 	var never *archive.ImpossibleError
 	if errors.As(err, &never) {
-		g.f.Archive = watchdog.AnswerOf(never.Reason, nil)
+		g.f.Archive = policy.AnswerOf(never.Reason, nil)
 	} else {
-		g.f.Archive = watchdog.AnswerOf("", err)
+		g.f.Archive = policy.AnswerOf("", err)
 	}
 }
 

@@ -6,19 +6,20 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
 // OnlyHere finds the transactions that this replica has and its primary lacks, and what they
 // do. Those that are known from the last time are not looked into again.
-func (s *Survey) OnlyHere(ctx context.Context, v state.View, known watchdog.Strays) (now watchdog.Strays, err error) {
+func (s *Survey) OnlyHere(ctx context.Context, v state.View, known model.Strays) (now model.Strays, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
 	g := gathering{s: s, ctx: ctx, view: v, role: state.RoleOf(v, v.Self, s.Policy().Fresh), sets: s.Server}
 	if g.role.Primary == "" { // it is to follow one, and does not yet
-		g.role, g.rejoin = watchdog.OwnRoleOf(v, watchdog.Wish{Rejoin: true}, s.Policy()), true
+		g.role, g.rejoin = policy.OwnRoleOf(v, policy.Wish{Rejoin: true}, s.Policy()), true
 	}
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		return known, errors.New(g.f.Self.Err)
@@ -27,7 +28,7 @@ func (s *Survey) OnlyHere(ctx context.Context, v state.View, known watchdog.Stra
 	if err != nil {
 		return known, err
 	}
-	again := func(ctx context.Context) (watchdog.PeerState, error) {
+	again := func(ctx context.Context) (model.PeerState, error) {
 		return AskState(ctx, s.Peers, g.role.Primary)
 	}
 	primary, err := again(ctx) // last, so that it has what was read before
@@ -52,11 +53,11 @@ func (s *Survey) OnlyHere(ctx context.Context, v state.View, known watchdog.Stra
 	case own.Err != nil:
 		return known, own.Err
 	case own.Diff == "":
-		return watchdog.Strays{}, nil
+		return model.Strays{}, nil
 	case own.Diff == known.GTIDs && known.Err == "":
 		return known, nil
 	}
-	g.f.Errant = watchdog.AnswerOf(own.Diff, nil)
+	g.f.Errant = policy.AnswerOf(own.Diff, nil)
 	g.strays()
 	return g.f.Strays, nil
 }

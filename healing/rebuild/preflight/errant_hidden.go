@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
@@ -138,7 +138,7 @@ func (o *Options) WhenFound(primary state.Observation) state.Observation {
 // settle forgets what the primary turns out to have: it was replayed there, or the primary is
 // the server that wrote it, with all its data. Both servers then say that it was made at the
 // same time.
-func (o *Options) settle(ctx context.Context, sets gtids.Sets, primary watchdog.PeerState) error {
+func (o *Options) settle(ctx context.Context, sets gtids.Sets, primary model.PeerState) error {
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
 	}

@@ -13,7 +13,8 @@ import (
 	"testing"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -66,11 +67,11 @@ func (r ran) Last() (mysqld.Last, error) {
 
 // others are nodes that a survey asks.
 type others struct {
-	watchdog.Peers
-	state watchdog.PeerState
+	model.Peers
+	state model.PeerState
 }
 
-func (o *others) State(context.Context, string) (watchdog.PeerState, error) { return o.state, nil }
+func (o *others) State(context.Context, string) (model.PeerState, error) { return o.state, nil }
 
 // holding is a replica with rows of db1 that the new primary db2 never had.
 func holding(t *testing.T) (*Survey, state.Observation, *others) {
@@ -78,14 +79,14 @@ func holding(t *testing.T) (*Survey, state.Observation, *others) {
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	db2 := &others{state: watchdog.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
+	db2 := &others{state: model.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
 	s := &Survey{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: counting{}, Known: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
-		Node: "db3", Policy: func() watchdog.Policy { return watchdog.Policy{} }, Peers: db2}}
+		Node: "db3", Policy: func() policy.Policy { return policy.Policy{} }, Peers: db2}}
 	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
 }
 
 // errant is what a look finds that only this node has.
-func errant(t *testing.T, s *Survey, self state.Observation, primary watchdog.PeerState) string {
+func errant(t *testing.T, s *Survey, self state.Observation, primary model.PeerState) string {
 	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
 	g.f.Self, g.f.Primary = self, &primary
 	g.compare()
@@ -166,7 +167,7 @@ func TestRefusedForWhatNobodyKnows(t *testing.T) {
 		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	logs(t, db3.Datadir, 1)
 	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Primary: "db2"}}
-	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, watchdog.AnswerOf("", nil)
+	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, policy.AnswerOf("", nil)
 	g.rejoins()
 	if why := g.f.Rejoin.Lacks.Open(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
 		t.Errorf("refused by its primary: %q", why)

@@ -1,6 +1,8 @@
 package preflight
 
-import "resilver/watchdog"
+import (
+	"resilver/watchdog/policy"
+)
 
 // extensions asks whether the copy can be given what schema mysql says of this node
 // alone.
@@ -14,5 +16,5 @@ func (g *gathering) extensions() {
 	default:
 		_, err = g.last.KnownExtensions()
 	}
-	g.f.Extensions = watchdog.AnswerOf("", err)
+	g.f.Extensions = policy.AnswerOf("", err)
 }

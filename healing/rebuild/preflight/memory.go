@@ -5,14 +5,14 @@ import (
 
 	"resilver/config/size"
 	"resilver/healing/node/sandbox"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 // memory: the private servers that receive and try out a copy run beside the live one, and where
 // both take more than they may, the kernel kills one of them, mostly the larger.
 func (g *gathering) memory() {
 	left, limit, err := sandbox.MemoryLeft()
-	g.f.Memory = watchdog.AnswerOf(cramped(left, limit, sandbox.MemoryNeed(g.f.Self.Flavor)), err)
+	g.f.Memory = policy.AnswerOf(cramped(left, limit, sandbox.MemoryNeed(g.f.Self.Flavor)), err)
 }
 
 // cramped says what is missing, empty where nothing is.

@@ -14,7 +14,7 @@ import (
 	"strconv"
 
 	"resilver/config/secret"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -29,11 +29,11 @@ type caller interface {
 // it has, or that of mysql.replication, or of another replica, or the one that the primary used as
 // a replica, whichever the primary lets in.
 // Those that only the server itself can try come all, in that order, for it to do so.
-func (o *Options) NextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View) (mysql.SourceConfig, error) {
+func (o *Options) NextSource(ctx context.Context, self state.Observation, primary *model.PeerState, v state.View) (mysql.SourceConfig, error) {
 	return o.nextSource(ctx, self, primary, v, o.Server)
 }
 
-func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, v state.View, by caller) (mysql.SourceConfig, error) {
+func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *model.PeerState, v state.View, by caller) (mysql.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
 		return mysql.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
 	}
@@ -70,10 +70,10 @@ func (o *Options) nextSource(ctx context.Context, self state.Observation, primar
 
 // replicas are the accounts of the other replicas.
 type replicas struct {
-	told   []watchdog.Account
+	told   []model.Account
 	silent error // why some have not told theirs
 	// promoted is the account that the primary used as a replica. It may be outdated, so it is tried last.
-	promoted    watchdog.Account
+	promoted    model.Account
 	promotedErr error
 }
 
@@ -164,7 +164,7 @@ const verifiesFrom = 110400
 // firstSource is what a server without a source is attached with, at the primary's own
 // address, and with the TLS that is usual in the cluster. Where that is none, TLS is used if the
 // primary offers it; where it is not known, it is verified as by the server's default.
-func (o *Options) firstSource(ctx context.Context, self state.Observation, primary *watchdog.PeerState, login mysql.Login, others replicas, by caller) (mysql.SourceConfig, error) {
+func (o *Options) firstSource(ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicas, by caller) (mysql.SourceConfig, error) {
 	source, err := at(mysql.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
 	if err != nil {
 		return source, err
@@ -195,9 +195,9 @@ func (o *Options) firstSource(ctx context.Context, self state.Observation, prima
 
 // usualTLS are the settings of the other replicas. What was is asked only where none tells: a CA
 // may have been given up since. Who is silent is not taken to have none.
-func usualTLS(others replicas, own *watchdog.SourceTLS) ([]watchdog.SourceTLS, error) {
-	var usual []watchdog.SourceTLS
-	add := func(t *watchdog.SourceTLS) {
+func usualTLS(others replicas, own *model.SourceTLS) ([]model.SourceTLS, error) {
+	var usual []model.SourceTLS
+	add := func(t *model.SourceTLS) {
 		if t != nil {
 			usual = append(usual, *t)
 		}
@@ -217,13 +217,13 @@ func usualTLS(others replicas, own *watchdog.SourceTLS) ([]watchdog.SourceTLS, e
 
 // strongest is the first of the strongest settings whose files this node has, but for a
 // client's certificate. There is no way down to weaker ones.
-func strongest(usual []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, error) {
+func strongest(usual []model.SourceTLS, datadir string) (model.SourceTLS, error) {
 	most := 0
 	for _, t := range usual {
 		most = max(most, t.Strength())
 	}
 	if most == 0 {
-		return watchdog.SourceTLS{}, nil
+		return model.SourceTLS{}, nil
 	}
 	lacks := ""
 	for _, t := range usual {
@@ -234,12 +234,12 @@ func strongest(usual []watchdog.SourceTLS, datadir string) (watchdog.SourceTLS, 
 			return t, nil
 		}
 	}
-	return watchdog.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them", errAccount, lacks)
+	return model.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them", errAccount, lacks)
 }
 
 // withOwn is t, and no weaker than what this server had itself as far as that is still here.
 // Another node's certificate is left out where it is not here: whether one is needed, the source says.
-func withOwn(t watchdog.SourceTLS, own *watchdog.SourceTLS, datadir string) watchdog.SourceTLS {
+func withOwn(t model.SourceTLS, own *model.SourceTLS, datadir string) model.SourceTLS {
 	if own != nil && own.TLS {
 		if own.Strength() > t.Strength() && missingTrust(datadir, *own) == "" {
 			t = *own
@@ -257,7 +257,7 @@ func withOwn(t watchdog.SourceTLS, own *watchdog.SourceTLS, datadir string) watc
 }
 
 // missingTrust is the first file that is not here of those by which a source is verified.
-func missingTrust(datadir string, t watchdog.SourceTLS) string {
+func missingTrust(datadir string, t model.SourceTLS) string {
 	return missing(datadir, t.TLSCA, t.TLSCAPath, t.TLSCRL, t.TLSCRLPath)
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"resilver/config/secret"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -40,13 +40,13 @@ func (s letsIn) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 }
 
 // hadTLS is a server that is remembered to have replicated so.
-type hadTLS struct{ tls *watchdog.SourceTLS }
+type hadTLS struct{ tls *model.SourceTLS }
 
 func (h hadTLS) Last() (mysqld.Last, error) { return mysqld.Last{TLS: h.tls}, nil }
 
 // afterFailover is a cluster as db1 sees it: db2 is the primary, and db4 a replica.
-func afterFailover() (*watchdog.PeerState, state.View) {
-	primary := &watchdog.PeerState{Observation: state.Observation{Reachable: true, Address: "10.0.0.2:3307"}}
+func afterFailover() (*model.PeerState, state.View) {
+	primary := &model.PeerState{Observation: state.Observation{Reachable: true, Address: "10.0.0.2:3307"}}
 	primary.Report.Node = "db2"
 	view := state.View{Self: "db1", Nodes: map[string]state.NodeView{"db1": {}, "db2": {Alive: true}, "db3": {Alive: true}, "db4": {Alive: true}}}
 	follower := view.Nodes["db4"]
@@ -74,11 +74,11 @@ func TestNextSource(t *testing.T) {
 		"none that anybody knows":          {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
 		"none, and nothing was configured": {user: "other", password: "4", fails: "set mysql.replication"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: c.user, password: c.password, has: own}, Known: hadTLS{}}, Account: func(_ context.Context, node string) (watchdog.Account, error) {
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: c.user, password: c.password, has: own}, Known: hadTLS{}}, Account: func(_ context.Context, node string) (model.Account, error) {
 			if node != "db4" && node != "db2" {
 				t.Errorf("%s: %s was asked, which replicates from nobody", name, node)
 			}
-			return watchdog.Account{User: "peer", Password: "3"}, nil
+			return model.Account{User: "peer", Password: "3"}, nil
 		}}
 		if c.configured {
 			o.User, o.Password = "repl", always("2")
@@ -104,15 +104,15 @@ func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
 	primary, view := afterFailover()
 	delete(view.Nodes, "db4") // the only replica
 	o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "repl", password: "1"}, Known: hadTLS{}},
-		Account: func(context.Context, string) (watchdog.Account, error) {
-			return watchdog.Account{User: "repl", Password: "1"}, nil
+		Account: func(context.Context, string) (model.Account, error) {
+			return model.Account{User: "repl", Password: "1"}, nil
 		}}
 	if got, err := o.NextSource(t.Context(), state.Observation{}, primary, view); err != nil || got.User != "repl" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 
-	o.Account = func(context.Context, string) (watchdog.Account, error) {
-		return watchdog.Account{}, context.DeadlineExceeded
+	o.Account = func(context.Context, string) (model.Account, error) {
+		return model.Account{}, context.DeadlineExceeded
 	}
 	if _, err := o.NextSource(t.Context(), state.Observation{}, primary, view); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a primary that does not answer gives %v", err)
@@ -149,8 +149,8 @@ func TestServerTriesTheRest(t *testing.T) {
 		tries := 0
 		server := answersSo{letsIn{has: mysql.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
 		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: always("2"),
-			Account: func(context.Context, string) (watchdog.Account, error) {
-				return watchdog.Account{User: "peer", Password: "3"}, nil
+			Account: func(context.Context, string) (model.Account, error) {
+				return model.Account{User: "peer", Password: "3"}, nil
 			}}}
 		for range 2 {
 			tries = 0
@@ -182,15 +182,15 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	encrypted := &watchdog.SourceTLS{TLS: true}
-	byPassword := &watchdog.SourceTLS{TLS: true, TLSVerify: true}
-	byCA := func(ca, cert string) *watchdog.SourceTLS {
-		return &watchdog.SourceTLS{TLS: true, TLSVerify: true, TLSCA: ca, TLSCert: cert, TLSKey: cert, TLSVersion: "TLSv1.3"}
+	encrypted := &model.SourceTLS{TLS: true}
+	byPassword := &model.SourceTLS{TLS: true, TLSVerify: true}
+	byCA := func(ca, cert string) *model.SourceTLS {
+		return &model.SourceTLS{TLS: true, TLSVerify: true, TLSCA: ca, TLSCert: cert, TLSKey: cert, TLSVersion: "TLSv1.3"}
 	}
 	for name, c := range map[string]struct {
 		flavor                   string
 		version, primaryVersion  int
-		own, peer, primary, want *watchdog.SourceTLS
+		own, peer, primary, want *model.SourceTLS
 		silent                   error
 		fails                    string
 	}{
@@ -198,7 +198,7 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"MariaDB that verifies":        {flavor: "mariadb", version: 110809, primaryVersion: 110405, want: byPassword},
 		"whose primary cannot":         {flavor: "mariadb", version: 110809, primaryVersion: 101118, want: encrypted},
 		"where somebody turned it off": {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: encrypted, want: encrypted},
-		"or TLS altogether":            {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &watchdog.SourceTLS{}, want: encrypted},
+		"or TLS altogether":            {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &model.SourceTLS{}, want: encrypted},
 		"as the other replica":         {own: encrypted, peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"as it did itself":             {own: byCA("ca.pem", "db1.pem"), peer: byCA("ca.pem", "db4.pem"), want: byCA("ca.pem", "db1.pem")},
 		"as the primary did":           {primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
@@ -211,11 +211,11 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
 	} {
 		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: always("3"),
-			Account: func(_ context.Context, node string) (watchdog.Account, error) {
+			Account: func(_ context.Context, node string) (model.Account, error) {
 				if node == "db4" && c.silent != nil {
-					return watchdog.Account{}, c.silent
+					return model.Account{}, c.silent
 				}
-				return map[string]watchdog.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
+				return map[string]model.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
 			}}
 		primary.Observation.Flavor, primary.Observation.VersionNumber = c.flavor, c.primaryVersion
 		got, err := o.NextSource(t.Context(), state.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)

@@ -6,8 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 )
 
 // local is what was made by SQL on this node alone, as found a while ago: the
@@ -118,5 +119,5 @@ func (g *gathering) foreign() {
 	for _, o := range objects {
 		names = append(names, o.String())
 	}
-	g.f.Provision.UserObjects = watchdog.AnswerOf(watchdog.Few(names), err)
+	g.f.Provision.UserObjects = policy.AnswerOf(model.Few(names), err)
 }

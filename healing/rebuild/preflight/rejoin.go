@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -18,18 +18,18 @@ func (g *gathering) rejoins() {
 		return
 	}
 	if err := g.unseen(); err != nil {
-		g.f.Rejoin.Lacks = watchdog.AnswerOf("", err)
+		g.f.Rejoin.Lacks = policy.AnswerOf("", err)
 		return
 	}
-	g.f.Rejoin.Lacks = watchdog.AnswerOf(g.purgedWithData())
-	g.f.Rejoin.Crash = watchdog.AnswerOf(g.crashed(g.f.Strays.GTIDs))
+	g.f.Rejoin.Lacks = policy.AnswerOf(g.purgedWithData())
+	g.f.Rejoin.Crash = policy.AnswerOf(g.crashed(g.f.Strays.GTIDs))
 	if g.f.Rejoin.Crash.Text != "" || len(g.f.Self.Sources) > 0 {
 		return
 	}
 
 	lacks, err := g.sets.GTIDBeyond(g.ctx, g.f.Primary.Observation.Executed, 0, g.f.Self)
 	if why := state.LostOwn(lacks, g.f.Self); why != "" || err != nil {
-		g.f.Rejoin.Crash = watchdog.AnswerOf(why, err)
+		g.f.Rejoin.Crash = policy.AnswerOf(why, err)
 	}
 }
 
@@ -65,10 +65,10 @@ func (g *gathering) crashed(own string) (string, error) {
 func (t *traced) undoable(ctx context.Context, found *archive.Found) {
 	undo, err := found.Undo(ctx)
 	if never, is := errors.AsType[*archive.ImpossibleError](err); is {
-		t.undo = watchdog.AnswerOf(never.Reason, nil)
+		t.undo = policy.AnswerOf(never.Reason, nil)
 		return
 	}
-	if t.undo = watchdog.AnswerOf("", err); err != nil {
+	if t.undo = policy.AnswerOf("", err); err != nil {
 		return
 	}
 	if t.tables = undo.Tables(); len(undo.Changes) > 0 {

@@ -8,8 +8,8 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/swap"
-	"resilver/watchdog"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -38,11 +38,11 @@ func (g *gathering) aside() {
 	var unfit *datadir.PlaceError
 	switch {
 	case errors.As(err, &no):
-		a.Fit = watchdog.AnswerOf(no.reason, nil)
+		a.Fit = policy.AnswerOf(no.reason, nil)
 	case errors.As(err, &unfit):
-		a.Fit = watchdog.AnswerOf(unfit.Reason, nil)
+		a.Fit = policy.AnswerOf(unfit.Reason, nil)
 	default:
-		a.Fit = watchdog.AnswerOf("", err)
+		a.Fit = policy.AnswerOf("", err)
 	}
 	if err != nil {
 		return
@@ -50,13 +50,13 @@ func (g *gathering) aside() {
 	a.ID, a.Since = kept.ID, state.StampOf(kept.Since)
 	g.nextIDOn(kept.Ref, true)
 	primary := g.f.Primary.Observation
-	a.Purged = watchdog.AnswerOf(g.sets.GTIDSubtract(g.ctx, primary.Purged, kept.Served.Executed))
+	a.Purged = policy.AnswerOf(g.sets.GTIDSubtract(g.ctx, primary.Purged, kept.Served.Executed))
 	if a.Behind, err = g.sets.GTIDSubtract(g.ctx, primary.Executed, kept.Served.Executed); err == nil {
 		a.Own, err = g.sets.GTIDBeyond(g.ctx, kept.Served.Executed, g.f.Self.ServerID, primary)
 	}
 	a.Behind, a.Own = gtids.Short(a.Behind), gtids.Short(a.Own)
 	if err != nil {
-		a.Fit = watchdog.AnswerOf("", err)
+		a.Fit = policy.AnswerOf("", err)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 // nextID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
@@ -18,7 +18,7 @@ func (g *gathering) nextID() {
 	switch {
 	case !g.known():
 	case g.bare() && g.f.Self.Flavor != "mariadb": // its files are put aside; it was asked before the wipe
-		g.f.NextID = watchdog.NextID{ID: g.f.Self.ServerID, By: watchdog.ByOptionFiles}
+		g.f.NextID = policy.NextID{ID: g.f.Self.ServerID, By: policy.ByOptionFiles}
 	default:
 		g.nextIDOn(datadir.Ref{}, slices.ContainsFunc(g.s.Preserve, func(pattern string) bool {
 			is, _ := filepath.Match(pattern, "mysqld-auto.cnf")
@@ -32,45 +32,45 @@ func (g *gathering) nextID() {
 func (g *gathering) nextIDOn(dir datadir.Ref, persists bool) {
 	next, err := g.readNextID(dir, persists && g.f.Self.Flavor != "mariadb")
 	if err != nil {
-		next = watchdog.NextID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
+		next = policy.NextID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
 	}
 	g.f.NextID = next
 }
 
-func (g *gathering) readNextID(dir datadir.Ref, persists bool) (watchdog.NextID, error) {
+func (g *gathering) readNextID(dir datadir.Ref, persists bool) (policy.NextID, error) {
 	live := g.at.Live
 	if live.Path == "" { // it is no place for an exchange, which guard staging-place says
-		return watchdog.NextID{ID: g.f.Self.ServerID, By: watchdog.ByOptionFiles}, nil
+		return policy.NextID{ID: g.f.Self.ServerID, By: policy.ByOptionFiles}, nil
 	}
 	if dir.Path == "" {
 		dir = live.Ref
 	}
 	program, err := g.program(live.UID, live.GID)
 	if err != nil {
-		return watchdog.NextID{}, err
+		return policy.NextID{}, err
 	}
 	files, err := g.s.Machine.OptionFiles(g.ctx, program)
 	if err != nil {
-		return watchdog.NextID{}, err
+		return policy.NextID{}, err
 	}
 	var persisted map[string]string
 	if persists {
 		if persisted, err = datadir.PersistedOf(dir, "server_id"); err != nil {
-			return watchdog.NextID{}, err
+			return policy.NextID{}, err
 		}
 	}
 	return idBy(files, program.Args, persisted["server_id"])
 }
 
 // idBy is the server_id by these options; both engines have 1 without any.
-func idBy(files, args []string, persisted string) (watchdog.NextID, error) {
+func idBy(files, args []string, persisted string) (policy.NextID, error) {
 	all := sandbox.Given(slices.Concat(files, args))
-	text, by := all["server_id"], watchdog.ByOptionFiles
+	text, by := all["server_id"], policy.ByOptionFiles
 	switch {
 	case persisted != "" && all["persisted_globals_load"] != "OFF" && !slices.Contains(args, "--no-defaults"):
-		text, by = persisted, watchdog.ByPersisted
+		text, by = persisted, policy.ByPersisted
 	case sandbox.Given(args)["server_id"] != "":
-		by = watchdog.ByCommandLine
+		by = policy.ByCommandLine
 	}
 	switch text {
 	case "", "ON": // as Given has 1
@@ -80,7 +80,7 @@ func idBy(files, args []string, persisted string) (watchdog.NextID, error) {
 	}
 	id, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return watchdog.NextID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
+		return policy.NextID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
 	}
-	return watchdog.NextID{ID: uint32(id), By: by}, nil
+	return policy.NextID{ID: uint32(id), By: by}, nil
 }

@@ -4,21 +4,21 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 func TestWhatGivesTheServerID(t *testing.T) {
 	for _, c := range []struct {
 		files, args, persisted string
 		id                     uint32
-		by                     watchdog.GivenBy // empty: not known
+		by                     policy.GivenBy // empty: not known
 	}{
-		{"", "", "", 1, watchdog.ByOptionFiles},
-		{"--server-id=7 --server_id=1", "", "", 1, watchdog.ByOptionFiles},
-		{"--server-id=0", "", "", 0, watchdog.ByOptionFiles},
-		{"--server-id=7", "--server-id 4294967295", "", 4294967295, watchdog.ByCommandLine},
-		{"--server-id=7", "--server-id=8", "9", 9, watchdog.ByPersisted},
-		{"--server-id=7 --persisted-globals-load=OFF", "", "9", 7, watchdog.ByOptionFiles},
+		{"", "", "", 1, policy.ByOptionFiles},
+		{"--server-id=7 --server_id=1", "", "", 1, policy.ByOptionFiles},
+		{"--server-id=0", "", "", 0, policy.ByOptionFiles},
+		{"--server-id=7", "--server-id 4294967295", "", 4294967295, policy.ByCommandLine},
+		{"--server-id=7", "--server-id=8", "9", 9, policy.ByPersisted},
+		{"--server-id=7 --persisted-globals-load=OFF", "", "9", 7, policy.ByOptionFiles},
 		{"--server-id=seven", "", "", 0, ""},
 	} {
 		got, err := idBy(strings.Fields(c.files), strings.Fields(c.args), c.persisted)

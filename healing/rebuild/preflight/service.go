@@ -6,7 +6,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 // closed: the rebuilt server comes up closed, by its option files, by the
@@ -24,14 +24,14 @@ func (g *gathering) closed() {
 		}
 	}
 	if err == nil && why != "" {
-		g.f.Closed = watchdog.AnswerOf(why+remedy, nil)
+		g.f.Closed = policy.AnswerOf(why+remedy, nil)
 		return
 	}
 	if err == nil && slices.Contains(args, "--no-defaults") {
-		g.f.Closed = watchdog.AnswerOf("mysqld runs with --no-defaults"+remedy, nil)
+		g.f.Closed = policy.AnswerOf("mysqld runs with --no-defaults"+remedy, nil)
 		return
 	}
-	g.f.Closed = watchdog.AnswerOf("", err)
+	g.f.Closed = policy.AnswerOf("", err)
 }
 
 // managerCloses says that the manager starts the server as closed as it can be. On MySQL
@@ -86,25 +86,25 @@ func (g *gathering) service() {
 	}
 	status, err := g.s.Service.Status(g.ctx)
 	if err != nil {
-		g.f.Service = watchdog.AnswerOf("the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): "+err.Error(), nil)
+		g.f.Service = policy.AnswerOf("the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): "+err.Error(), nil)
 		return
 	}
 	if status.Outdated {
-		g.f.Service = watchdog.AnswerOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
+		g.f.Service = policy.AnswerOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
 		return
 	}
 	if why, err := g.s.AtWork(g.ctx); err != nil || why != "" {
-		g.f.Service = watchdog.AnswerOf(why, err)
+		g.f.Service = policy.AnswerOf(why, err)
 		return
 	}
 	if g.last != nil { // that it does not run has been proven
-		g.f.Service = watchdog.AnswerOf("", nil)
+		g.f.Service = policy.AnswerOf("", nil)
 		return
 	}
 	pid, err := g.s.PID(g.ctx, g.f.Self)
 	if err == nil && (!status.Running || (status.PID != 0 && status.PID != pid)) {
-		g.f.Service = watchdog.AnswerOf(fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance", status.Managed, g.f.Self.Datadir, pid), nil)
+		g.f.Service = policy.AnswerOf(fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance", status.Managed, g.f.Self.Datadir, pid), nil)
 		return
 	}
-	g.f.Service = watchdog.AnswerOf("", err)
+	g.f.Service = policy.AnswerOf("", err)
 }

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -40,22 +40,22 @@ func (g *gathering) account() {
 	}
 	if g.last == nil && !g.rejoin {
 		if why := RefusedReceiver(g.f.Self); why != "" {
-			g.f.Account = watchdog.AnswerOf(why, nil)
+			g.f.Account = policy.AnswerOf(why, nil)
 			return
 		}
 	}
 	source, err := g.source()
 	switch {
 	case errors.Is(err, errAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrManySources), errors.Is(err, mysql.ErrSourceInFile):
-		g.f.Account = watchdog.AnswerOf(err.Error(), nil)
+		g.f.Account = policy.AnswerOf(err.Error(), nil)
 	case err != nil:
-		g.f.Account = watchdog.AnswerOf("", err)
+		g.f.Account = policy.AnswerOf("", err)
 	case g.f.Self.Flavor == "mysql" && len(source.Password.Reveal()) > longestPassword:
-		g.f.Account = watchdog.AnswerOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
+		g.f.Account = policy.AnswerOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
 	case g.anew: // a rollback brings its own password back
-		g.f.Account = watchdog.AnswerOf("", nil)
+		g.f.Account = policy.AnswerOf("", nil)
 	default:
-		g.f.Account = watchdog.AnswerOf(g.s.Refused(g.ctx, source, g.f.Self, g.last != nil, g.manual), nil)
+		g.f.Account = policy.AnswerOf(g.s.Refused(g.ctx, source, g.f.Self, g.last != nil, g.manual), nil)
 	}
 }
 

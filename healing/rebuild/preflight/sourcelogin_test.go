@@ -16,8 +16,9 @@ import (
 
 	"resilver/config/secret"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -39,14 +40,14 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 			Receiver: state.ThreadStatus{Running: c.running, Errno: c.errno, Message: c.message},
 			Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032, Message: "Error_code: 1032; Can't find record"},
 		}}}
-		g := gathering{s: &Survey{}, ctx: t.Context(), f: watchdog.Facts{Self: obs}}
+		g := gathering{s: &Survey{}, ctx: t.Context(), f: policy.Facts{Self: obs}}
 		g.account()
-		d := watchdog.Decide(watchdog.Input{Facts: &g.f, Wish: watchdog.Wish{Manual: true, Drill: true}}, time.Now())
+		d := policy.Decide(policy.Input{Facts: &g.f, Wish: policy.Wish{Manual: true, Drill: true}}, time.Now())
 		seen := false
 		for _, got := range d.Guards {
 			if got.ID == "source-account" {
 				seen = true
-				if got.Verdict != watchdog.Fail || got.Overridable || !strings.Contains(got.Reason, c.message) || !strings.Contains(got.Reason, "fix the replication account") {
+				if got.Verdict != model.Fail || got.Overridable || !strings.Contains(got.Reason, c.message) || !strings.Contains(got.Reason, "fix the replication account") {
 					t.Errorf("%s %d: %+v", c.flavor, c.errno, got)
 				}
 			}
@@ -79,7 +80,7 @@ func TestNothingToLogInWith(t *testing.T) {
 // TestPasswordTooLongForASource: MySQL would refuse it once the copy is in its place.
 func TestPasswordTooLongForASource(t *testing.T) {
 	last := mysqld.Last{Source: &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
-	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: watchdog.Facts{Self: state.Observation{Flavor: "mysql"}}}
+	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: policy.Facts{Self: state.Observation{Flavor: "mysql"}}}
 	if g.account(); !strings.Contains(g.f.Account.Text, "32 characters") {
 		t.Errorf("%+v", g.f.Account)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"resilver/healing/node/datadir"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 // measureFor is how long old data are measured at most, once each: they do not
@@ -33,7 +33,7 @@ func (g *gathering) kept(device uint64) {
 				continue
 			}
 			if t, known := g.s.takes(now); known {
-				g.f.Kept = append(g.f.Kept, watchdog.OldData{Path: ref.Path, Since: k.Since, Bytes: t.bytes, More: !t.all, Sole: k.Sole()})
+				g.f.Kept = append(g.f.Kept, policy.OldData{Path: ref.Path, Since: k.Since, Bytes: t.bytes, More: !t.all, Sole: k.Sole()})
 			}
 		}
 	}

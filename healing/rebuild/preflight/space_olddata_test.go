@@ -11,7 +11,8 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal/journaltest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -28,10 +29,10 @@ func TestOldDataAreMeasuredOnce(t *testing.T) {
 	old, err := place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), Served: &datadir.Served{Judged: true}})
 	half.Do(t, err)
 	s := &Survey{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
-	look := func() []watchdog.OldData {
+	look := func() []policy.OldData {
 		t.Helper()
 		g := gathering{s: s, root: place.Live.Path, at: place}
-		g.f.Donors = []watchdog.DonorFacts{{Node: "db3", State: &watchdog.PeerState{Contents: watchdog.Contents{Bytes: 1 << 20}}}}
+		g.f.Donors = []policy.DonorFacts{{Node: "db3", State: &model.PeerState{Contents: model.Contents{Bytes: 1 << 20}}}}
 		g.space()
 		return g.f.Kept
 	}

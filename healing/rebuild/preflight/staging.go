@@ -8,7 +8,7 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/swap"
-	"resilver/watchdog"
+	"resilver/watchdog/policy"
 )
 
 // prove tries out what a rebuild will do with the place: once for a datadir, and
@@ -120,19 +120,19 @@ func (g *gathering) canBring(p datadir.Place, paths map[string]string) error {
 }
 
 // obstacle tells a place that does not fit from one that could not be judged.
-func obstacle(err error) watchdog.Answer {
+func obstacle(err error) policy.Answer {
 	var unfit *datadir.PlaceError
 	var path *sandbox.PathError
 	var denied *sandbox.DeniedError
 	switch {
 	case errors.As(err, &unfit):
-		return watchdog.AnswerOf(unfit.Reason, nil)
+		return policy.AnswerOf(unfit.Reason, nil)
 	case errors.As(err, &path):
-		return watchdog.AnswerOf(path.Error(), nil)
+		return policy.AnswerOf(path.Error(), nil)
 	case errors.As(err, &denied):
-		return watchdog.AnswerOf(denied.Error(), nil)
+		return policy.AnswerOf(denied.Error(), nil)
 	}
-	return watchdog.AnswerOf("", err)
+	return policy.AnswerOf("", err)
 }
 
 // layout: what belongs to the data can be exchanged, wherever it lies; and a

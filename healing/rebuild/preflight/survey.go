@@ -9,8 +9,9 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -18,20 +19,20 @@ import (
 type Options struct {
 	mysqld.Instance
 	Node       string
-	StagingDir string                 // empty: beside the datadir
-	Policy     func() watchdog.Policy // what holds now
-	Peers      watchdog.Peers
+	StagingDir string               // empty: beside the datadir
+	Policy     func() policy.Policy // what holds now
+	Peers      model.Peers
 	// Accounts are the names of resilver's accounts at localhost on such a server.
 	Accounts func(state.Observation) []string
 	Methods  []method.Method
 	MinFree  func(total int64) int64 // bytes to keep free on a file system of that size
 	Preserve []string                // files of the live datadir that the copy gets
 	// Account is the one by which another node's server replicates, as its sidecar tells it.
-	Account func(ctx context.Context, node string) (watchdog.Account, error)
+	Account func(ctx context.Context, node string) (model.Account, error)
 	// Origin asks another node when a transaction of its binary logs was made.
-	Origin func(ctx context.Context, node, gtid string) (watchdog.Origin, error)
+	Origin func(ctx context.Context, node, gtid string) (model.Origin, error)
 	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
-	Dataless func() watchdog.Dataless
+	Dataless func() model.Dataless
 	// User and Password are for attach where the live server has none stored. Password is
 	// asked at each use, as it may change; it may be nil.
 	User     string
@@ -66,10 +67,10 @@ type Survey struct {
 // candidates, the disks, and the primary last, so that what it has covers
 // what was read before. It changes nothing but some scratch files in the
 // staging area and beside it, which prove that the exchange will work.
-func (s *Survey) Gather(ctx context.Context, v state.View, w watchdog.Wish) watchdog.Facts {
+func (s *Survey) Gather(ctx context.Context, v state.View, w policy.Wish) policy.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := gathering{s: s, ctx: ctx, view: v, role: watchdog.OwnRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
+	g := gathering{s: s, ctx: ctx, view: v, role: policy.OwnRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
 	g.sets = s.Server
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		g.sets = gtids.By(s.Peers, g.role.Primary)
@@ -121,7 +122,7 @@ func (s *Survey) Gather(ctx context.Context, v state.View, w watchdog.Wish) watc
 // own are the facts of this node alone.
 func (g *gathering) own() {
 	if g.s.Policy().Repairs && !g.manual && !g.rejoin && g.f.Self.Reachable {
-		g.f.Repair = watchdog.AnswerOf(g.s.Server.MayRepair(g.ctx))
+		g.f.Repair = policy.AnswerOf(g.s.Server.MayRepair(g.ctx))
 		g.f.AlreadyHasRows, _ = g.s.Server.AlreadyHasRows(g.ctx) // what is not known is no
 	}
 	g.f.Proven = g.s.Proven()
@@ -171,7 +172,7 @@ type gathering struct {
 	rejoin    bool
 	archives  bool // what only this node has may be archived
 	manual    bool // an operator asks, who may have mended what was refused a while ago
-	f         watchdog.Facts
+	f         policy.Facts
 }
 
 // known says that this node's own server can be judged; else the facts that

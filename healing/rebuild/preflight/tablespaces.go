@@ -9,7 +9,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/swap"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 func (g *gathering) ownScattered() ([]string, error) {
@@ -34,7 +34,7 @@ func (g *gathering) scatteredThere() {
 		err := g.placeable(d.State.Contents.Scattered)
 		var unfit *datadir.PlaceError
 		if errors.As(err, &unfit) {
-			err = &datadir.PlaceError{Reason: fmt.Sprintf("external tablespaces of %s (%s): %s", d.Node, watchdog.Few(d.State.Contents.Scattered), unfit.Reason)}
+			err = &datadir.PlaceError{Reason: fmt.Sprintf("external tablespaces of %s (%s): %s", d.Node, model.Few(d.State.Contents.Scattered), unfit.Reason)}
 		}
 		if err != nil {
 			g.f.Staging = obstacle(err)

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -16,21 +16,21 @@ import (
 // Follower returns what logs in at another node's server as this one's would if that became the
 // primary, by the choice of NextSource. It may be called side by side until ctx ends. No login is
 // spared: it is for an operator's question, not for a loop.
-func (o *Options) Follower(ctx context.Context, self state.Observation, v state.View) func(next *watchdog.PeerState) watchdog.Login {
+func (o *Options) Follower(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.Login {
 	if o.OtherNetwork(ctx, self, false) {
-		return func(*watchdog.PeerState) watchdog.Login {
-			return watchdog.Login{Outcome: watchdog.LoginUntried, Why: "mysqld may be in a different network namespace from the sidecar"}
+		return func(*model.PeerState) model.Login {
+			return model.Login{Outcome: model.LoginUntried, Why: "mysqld may be in a different network namespace from the sidecar"}
 		}
 	}
 	// Each server is asked once for all of them: its sidecar has few sessions there.
 	once := *o
 	once.Server = askedOnce{o.Server, sync.OnceValues(func() (mysql.SourceConfig, error) { return o.Server.SourceConfig(ctx) })}
 	var accounts sync.Map
-	once.Account = func(ctx context.Context, node string) (watchdog.Account, error) {
-		ask, _ := accounts.LoadOrStore(node, sync.OnceValues(func() (watchdog.Account, error) { return o.Account(ctx, node) }))
-		return ask.(func() (watchdog.Account, error))()
+	once.Account = func(ctx context.Context, node string) (model.Account, error) {
+		ask, _ := accounts.LoadOrStore(node, sync.OnceValues(func() (model.Account, error) { return o.Account(ctx, node) }))
+		return ask.(func() (model.Account, error))()
 	}
-	return func(next *watchdog.PeerState) watchdog.Login { return once.tryToFollow(ctx, self, next, v) }
+	return func(next *model.PeerState) model.Login { return once.tryToFollow(ctx, self, next, v) }
 }
 
 // askedOnce is a server whose source configuration stands.
@@ -41,22 +41,22 @@ type askedOnce struct {
 
 func (s askedOnce) SourceConfig(context.Context) (mysql.SourceConfig, error) { return s.source() }
 
-func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *watchdog.PeerState, v state.View) watchdog.Login {
+func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *model.PeerState, v state.View) model.Login {
 	by := &noting{by: o.Server}
 	_, err := o.nextSource(ctx, self, next, v, by)
 	// One account that is let in will do, and one that may be is no cause for alarm.
-	for _, outcome := range []watchdog.LoginOutcome{watchdog.LoginIn, watchdog.LoginUntried, watchdog.LoginUnreached, watchdog.LoginRefused} {
-		if i := slices.IndexFunc(by.logins, func(l watchdog.Login) bool { return l.Outcome == outcome }); i >= 0 {
+	for _, outcome := range []model.LoginOutcome{model.LoginIn, model.LoginUntried, model.LoginUnreached, model.LoginRefused} {
+		if i := slices.IndexFunc(by.logins, func(l model.Login) bool { return l.Outcome == outcome }); i >= 0 {
 			return by.logins[i]
 		}
 	}
-	return watchdog.Login{Outcome: watchdog.LoginUntried, Why: oneLine(err)}
+	return model.Login{Outcome: model.LoginUntried, Why: oneLine(err)}
 }
 
 // noting is a caller that keeps what came of each login.
 type noting struct {
 	by     caller
-	logins []watchdog.Login
+	logins []model.Login
 }
 
 func (n *noting) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
@@ -74,16 +74,16 @@ func (n *noting) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool
 }
 
 func (n *noting) note(ctx context.Context, source mysql.SourceConfig, err error) {
-	login := watchdog.Login{Outcome: watchdog.LoginUntried, User: source.User, Why: oneLine(err)}
+	login := model.Login{Outcome: model.LoginUntried, User: source.User, Why: oneLine(err)}
 	switch {
 	case err == nil:
-		login.Outcome = watchdog.LoginIn
+		login.Outcome = model.LoginIn
 	case source.Password.IsZero(): // the server may have one that cannot be read
 		return
 	case errors.Is(err, mysql.ErrRefused):
-		login.Outcome = watchdog.LoginRefused
+		login.Outcome = model.LoginRefused
 	case ctx.Err() == nil && mysql.OutOfReach(err) && !mysql.Answers(err): // not one that is full, or closed for a while
-		login.Outcome = watchdog.LoginUnreached
+		login.Outcome = model.LoginUnreached
 	}
 	n.logins = append(n.logins, login)
 }

@@ -1,6 +1,8 @@
 package preflight
 
-import "resilver/watchdog"
+import (
+	"resilver/watchdog/policy"
+)
 
 // unlogged: what the primary has purged, or never had in a binary log, and this node has neither
 // executed nor received.
@@ -13,5 +15,5 @@ func (g *gathering) unlogged() {
 	if err == nil && lacks != "" {
 		lacks, err = g.sets.GTIDSubtract(g.ctx, lacks, source.Retrieved)
 	}
-	g.f.Unlogged = watchdog.AnswerOf(lacks, err)
+	g.f.Unlogged = policy.AnswerOf(lacks, err)
 }

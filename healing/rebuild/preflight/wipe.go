@@ -7,8 +7,8 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/swap"
-	"resilver/watchdog"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
 )
 
 // wipe asks what only a rebuild that wipes first must know.
@@ -18,7 +18,7 @@ func (g *gathering) wipe() {
 	}
 	g.f.Wipe.Login = g.login()
 	if g.root == "" {
-		g.f.Wipe.Layout = watchdog.AnswerOf("", errors.New("see safety check staging-place"))
+		g.f.Wipe.Layout = policy.AnswerOf("", errors.New("see safety check staging-place"))
 		return
 	}
 	state, err := filepath.EvalSymlinks(g.s.StateDir)
@@ -29,7 +29,7 @@ func (g *gathering) wipe() {
 	if err == nil {
 		g.f.Wipe.Bytes, err = g.freed()
 	}
-	g.f.Wipe.Layout = watchdog.AnswerOf(why, err)
+	g.f.Wipe.Layout = policy.AnswerOf(why, err)
 }
 
 // freed is what the datadir's file system gains by a wipe.
@@ -54,17 +54,17 @@ func (g *gathering) freed() (sum int64, err error) {
 // login wants the login at the source to have succeeded. What guard
 // source-account lets pass because it cannot be judged is no here, but for what the
 // server itself can try: the step has it do so before anything is closed.
-func (g *gathering) login() watchdog.Answer {
+func (g *gathering) login() policy.Answer {
 	source, err := g.source()
 	if err != nil {
-		return watchdog.AnswerOf("", err)
+		return policy.AnswerOf("", err)
 	}
 	if g.s.OtherNetwork(g.ctx, g.f.Self, g.last != nil) {
-		return watchdog.AnswerOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
+		return policy.AnswerOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
 	}
 	why, err := g.s.logins.ask(g.ctx, source, true, g.s.Server.TryLogin)
 	if errors.Is(err, mysql.ErrUntried) {
 		err = nil
 	}
-	return watchdog.AnswerOf(why, err)
+	return policy.AnswerOf(why, err)
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 )
@@ -57,7 +57,7 @@ func (t *Trail) forgets(ctx context.Context, tables []binlog.Table) (bool, error
 		if err == nil {
 			there, err = t.ObjectsThere(ctx)
 		}
-		if errors.Is(err, mysql.ErrDown) || errors.Is(err, watchdog.ErrOlder) {
+		if errors.Is(err, mysql.ErrDown) || errors.Is(err, model.ErrOlder) {
 			return false, nil
 		}
 		if err != nil {
@@ -72,11 +72,11 @@ func (t *Trail) forgets(ctx context.Context, tables []binlog.Table) (bool, error
 			add(o.Key(), o.Engine != "MEMORY")
 		}
 		for _, key := range there {
-			add(key, !slices.ContainsFunc(t.AtPrimary.Memory, func(m watchdog.TableName) bool { return key == "table "+m.String() }))
+			add(key, !slices.ContainsFunc(t.AtPrimary.Memory, func(m model.TableName) bool { return key == "table "+m.String() }))
 		}
 	}
 	return !slices.ContainsFunc(tables, func(table binlog.Table) bool {
-		name := watchdog.TableName(table).String()
+		name := model.TableName(table).String()
 		lasts, known := t.lasts[strings.ToLower("table "+name)]
 		return lasts || !known && (!plain.MatchString(name) || ofServer.MatchString(name))
 	}), nil

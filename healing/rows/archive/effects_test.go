@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 )
@@ -17,7 +17,7 @@ func TestWhichTablesForget(t *testing.T) {
 	here := []mysql.Object{{Kind: "schema", Schema: "shop"}, {Kind: "table", Schema: "shop", Name: "m", Engine: "MEMORY"}, {Kind: "table", Schema: "shop", Name: "kept", Engine: "MEMORY"},
 		{Kind: "table", Schema: "shop", Name: "Orders", Engine: "InnoDB"}, {Kind: "table", Schema: "shop", Name: "bücher", Engine: "MEMORY"}, {Kind: "table", Schema: "shop", Name: "here", Engine: "MEMORY"}}
 	there := []string{"schema shop", "table shop.m", "table shop.kept", "table shop.Orders", "table shop.bücher", "table shop.there", "table shop.there_too"}
-	memory := []watchdog.TableName{{Schema: "shop", Table: "m"}, {Schema: "shop", Table: "bücher"}, {Schema: "shop", Table: "there"}}
+	memory := []model.TableName{{Schema: "shop", Table: "m"}, {Schema: "shop", Table: "bücher"}, {Schema: "shop", Table: "there"}}
 	down := fmt.Errorf("%w: no such file or directory", mysql.ErrDown)
 	for _, c := range []struct {
 		table       binlog.Table
@@ -39,12 +39,12 @@ func TestWhichTablesForget(t *testing.T) {
 		{table: binlog.Table{Schema: "shop", Table: "#mysql50#orders"}},
 		{table: binlog.Table{Schema: "mysql", Table: "slow_log"}},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, err: down},
-		{table: binlog.Table{Schema: "shop", Table: "gone"}, remote: fmt.Errorf("ask db1: %w", watchdog.ErrOlder)},
+		{table: binlog.Table{Schema: "shop", Table: "gone"}, remote: fmt.Errorf("ask db1: %w", model.ErrOlder)},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, err: errors.New("not asked"), fails: true},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, remote: errors.New("not asked"), fails: true},
 	} {
 		trail := &Trail{Objects: func(context.Context) ([]mysql.Object, error) { return here, c.err },
-			ObjectsThere: func(context.Context) ([]string, error) { return there, c.remote }, AtPrimary: watchdog.Contents{Memory: memory}}
+			ObjectsThere: func(context.Context) ([]string, error) { return there, c.remote }, AtPrimary: model.Contents{Memory: memory}}
 		forgets, err := trail.forgets(t.Context(), []binlog.Table{c.table})
 		if forgets != c.forgets || (err != nil) != c.fails {
 			t.Errorf("%q, %v, %v: %t, %v", c.table, c.err, c.remote, forgets, err)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
@@ -27,7 +27,7 @@ type Trail struct {
 	// has. Of these AtPrimary says which are in MEMORY.
 	Objects      func(ctx context.Context) ([]mysql.Object, error)
 	ObjectsThere func(ctx context.Context) ([]string, error)
-	AtPrimary    watchdog.Contents
+	AtPrimary    model.Contents
 
 	lasts map[string]bool // whether a restart keeps their rows, here or there; once it was asked
 }

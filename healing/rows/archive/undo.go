@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/rowlog"
@@ -48,7 +48,7 @@ func (f *Found) Undo(ctx context.Context) (Undo, error) {
 // Tables are those whose rows they have changed, as the logs have these.
 func (u *Undo) Tables() (out []mysql.Changed) {
 	for _, c := range u.Changes {
-		name := watchdog.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
+		name := model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
 		i := slices.IndexFunc(out, func(t mysql.Changed) bool { return t.TableName == name })
 		if i < 0 {
 			i, out = len(out), append(out, mysql.Changed{TableName: name, Cascades: true})
@@ -60,12 +60,12 @@ func (u *Undo) Tables() (out []mysql.Changed) {
 
 // Rows says in words how many rows of each table they have changed.
 func (u *Undo) Rows() (out []string) {
-	count := map[watchdog.TableName]int{}
+	count := map[model.TableName]int{}
 	for _, c := range u.Changes {
-		count[watchdog.TableName{Schema: c.Table().Schema, Table: c.Table().Name}]++
+		count[model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}]++
 	}
 	for _, t := range u.Tables() {
-		out = append(out, fmt.Sprintf("%s in %s", watchdog.Rows(count[t.TableName]), t))
+		out = append(out, fmt.Sprintf("%s in %s", model.Rows(count[t.TableName]), t))
 	}
 	return out
 }

@@ -5,26 +5,26 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
 // answer is what the primary has said to a question.
 type answer struct {
-	sums watchdog.Checksums
+	sums model.Checksums
 	err  error
 }
 
 // answer is the one that was asked for ahead, or else a new one.
-func (c *Comparison) answer(ctx context.Context, walks []watchdog.Walk) (watchdog.Checksums, error) {
+func (c *Comparison) answer(ctx context.Context, walks []model.Walk) (model.Checksums, error) {
 	if early := c.early; early != nil {
 		c.early = nil
 		return early.sums, early.err
 	}
 	if err := retry.Wait(ctx, time.Until(c.next)); err != nil {
-		return watchdog.Checksums{}, err
+		return model.Checksums{}, err
 	}
-	sums, err := c.ask(ctx, watchdog.ChecksumOrder{Walks: walks, Hash: watchdog.HashCRC, Age: c.age(), Span: c.span, Later: c.o.Later})
+	sums, err := c.ask(ctx, model.ChecksumOrder{Walks: walks, Hash: model.HashCRC, Age: c.age(), Span: c.span, Later: c.o.Later})
 	if sums.Seconds == 0 { // an older release does not say
 		sums.Seconds = c.took.Seconds()
 	}
@@ -39,7 +39,7 @@ func (c *Comparison) answer(ctx context.Context, walks []watchdog.Walk) (watchdo
 // askAhead has the primary read what comes next, where somebody waits for the end, and nobody
 // writes: else it would be old by then. The function returned waits for that; good says that
 // this server has read its own rows.
-func (c *Comparison) askAhead(ctx context.Context, left []watchdog.Walk) (wait func(good bool)) {
+func (c *Comparison) askAhead(ctx context.Context, left []model.Walk) (wait func(good bool)) {
 	if !c.o.Hurry || c.written || len(left) == 0 {
 		return func(bool) {}
 	}
@@ -62,7 +62,7 @@ func (c *Comparison) askAhead(ctx context.Context, left []watchdog.Walk) (wait f
 
 // beyond are the walks that are left after an answer. The first goes on behind its own chunks:
 // those of the walks before it may be of the same table.
-func beyond(walks []watchdog.Walk, batch *watchdog.Checksums) []watchdog.Walk {
+func beyond(walks []model.Walk, batch *model.Checksums) []model.Walk {
 	left := slices.Clone(walks[batch.Ended:])
 	for _, chunk := range batch.Chunks {
 		if len(left) > 0 && !left[0].Random && left[0].TableName == chunk.TableName && slices.Equal(left[0].After, chunk.After) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -21,7 +21,7 @@ const growAt = 20
 
 // ask asks the primary until it answers. What it cannot read in time it is
 // asked for in smaller chunks; any other error says nothing about them.
-func (c *Comparison) ask(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+func (c *Comparison) ask(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error) {
 	deadline := time.Now().Add(c.o.Patience)
 	for {
 		order.Rows = fewer[c.small]
@@ -35,7 +35,7 @@ func (c *Comparison) ask(ctx context.Context, order watchdog.ChecksumOrder) (wat
 			return out, err
 		}
 		c.o.Logger.Debug("checksum request failed", "error", err, "rows", order.Rows)
-		if errors.Is(err, watchdog.ErrTooSlow) && len(order.Walks) > 0 && !order.Walks[0].Single {
+		if errors.Is(err, model.ErrTooSlow) && len(order.Walks) > 0 && !order.Walks[0].Single {
 			c.small = min(c.small+1, len(fewer)-1)
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {
@@ -46,13 +46,13 @@ func (c *Comparison) ask(ctx context.Context, order watchdog.ChecksumOrder) (wat
 
 // final says that the same question gets the same answer.
 func final(err error) bool {
-	return slices.ContainsFunc([]error{watchdog.ErrTokenStale, watchdog.ErrTooLarge, watchdog.ErrOtherKey, watchdog.ErrNoRows, watchdog.ErrNotPrimary},
+	return slices.ContainsFunc([]error{model.ErrTokenStale, model.ErrTooLarge, model.ErrOtherKey, model.ErrNoRows, model.ErrNotPrimary},
 		func(is error) bool { return errors.Is(err, is) })
 }
 
 // grow goes back to larger chunks: at once where the table that was slow is
 // through, and along it bit by bit, since it may have been a slow spell only.
-func (c *Comparison) grow(batch watchdog.Checksums) {
+func (c *Comparison) grow(batch model.Checksums) {
 	switch {
 	case batch.Ended > 0:
 		c.small = 0

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/sys/retry"
@@ -25,14 +25,14 @@ type Options struct {
 	Mode    string // as history has it
 	// Ask asks the primary once; Follow has this server stand at a position, and Sums
 	// reads the same chunks there.
-	Ask    func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
+	Ask    func(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error)
 	Follow func(ctx context.Context, position string) error
-	Sums   func(ctx context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error)
+	Sums   func(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
 	// Differ is told of chunks that are not the same at one position; an error ends it.
 	Differ func(ctx context.Context, found []Difference) error
 	// Went is told after each batch how many walks are left, where the first of them goes
 	// on, and what was read; an error ends the comparison. It may be nil.
-	Went func(ctx context.Context, left []watchdog.Walk, batch watchdog.Checksums) error
+	Went func(ctx context.Context, left []model.Walk, batch model.Checksums) error
 	// Exclude are tables that Tables leaves out: watchdog.TableName.ExcludedBy.
 	Exclude []string
 	// Since lets the primary answer with what it has read for others since then; zero: never.
@@ -61,15 +61,15 @@ type Comparison struct {
 	// written says that something differed in the last batch.
 	written bool
 	lag     map[string]float64
-	seen    map[watchdog.TableName]bool // compared so far
-	out     watchdog.Compared
+	seen    map[model.TableName]bool // compared so far
+	out     model.Compared
 	// listed says that the tables were asked for before.
 	listed bool
 }
 
 // New begins a comparison.
 func New(o Options) *Comparison {
-	return &Comparison{o: o, lag: o.Lags(), span: firstSpan, seen: map[watchdog.TableName]bool{}, out: watchdog.Compared{Mode: o.Mode, With: o.Primary}}
+	return &Comparison{o: o, lag: o.Lags(), span: firstSpan, seen: map[model.TableName]bool{}, out: model.Compared{Mode: o.Mode, With: o.Primary}}
 }
 
 // UntoldError says nothing of the data: they were not compared.
@@ -82,29 +82,29 @@ func (e *UntoldError) Unwrap() error { return e.Err }
 
 // Difference is a chunk that is not the same.
 type Difference struct {
-	There, Here watchdog.Chunk
+	There, Here model.Chunk
 	Position    string
 }
 
 // Walk is the range of the difference, in one chunk.
-func (d *Difference) Walk() watchdog.Walk {
-	return watchdog.Walk{TableName: d.There.TableName, After: d.There.After, Upto: d.There.Upto, Single: true}
+func (d *Difference) Walk() model.Walk {
+	return model.Walk{TableName: d.There.TableName, After: d.There.After, Upto: d.There.Upto, Single: true}
 }
 
 // Compared is what was compared so far.
-func (c *Comparison) Compared() watchdog.Compared {
+func (c *Comparison) Compared() model.Compared {
 	c.out.Tables = len(c.seen)
 	return c.out
 }
 
 // Tables lists what can be compared.
 // The list is the primary's: a table that only this server has is not looked at.
-func (c *Comparison) Tables(ctx context.Context) ([]watchdog.TableSize, error) {
-	all, err := c.ask(ctx, watchdog.ChecksumOrder{Tables: true})
+func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
+	all, err := c.ask(ctx, model.ChecksumOrder{Tables: true})
 	if err != nil {
 		return nil, &UntoldError{err}
 	}
-	var tables []watchdog.TableSize
+	var tables []model.TableSize
 	for _, t := range all.Tables {
 		if by := t.ExcludedBy(c.o.Exclude); by != "" {
 			all.LeftOut = append(all.LeftOut, t.Exclusion(by))
@@ -123,8 +123,8 @@ func (c *Comparison) Tables(ctx context.Context) ([]watchdog.TableSize, error) {
 
 // Fetch asks the primary for rows, as of one position, for as many of the walks as one
 // answer holds.
-func (c *Comparison) Fetch(ctx context.Context, walks []watchdog.Walk) (watchdog.Checksums, error) {
-	out, err := c.ask(ctx, watchdog.ChecksumOrder{Walks: walks[:min(len(walks), maxWalks)], Data: true, Hash: watchdog.HashCRC})
+func (c *Comparison) Fetch(ctx context.Context, walks []model.Walk) (model.Checksums, error) {
+	out, err := c.ask(ctx, model.ChecksumOrder{Walks: walks[:min(len(walks), maxWalks)], Data: true, Hash: model.HashCRC})
 	if err != nil {
 		return out, &UntoldError{err}
 	}
@@ -132,7 +132,7 @@ func (c *Comparison) Fetch(ctx context.Context, walks []watchdog.Walk) (watchdog
 }
 
 // Through goes along all walks, or until a time.
-func (c *Comparison) Through(ctx context.Context, walks []watchdog.Walk, until time.Time) error {
+func (c *Comparison) Through(ctx context.Context, walks []model.Walk, until time.Time) error {
 	at := time.Now()
 	c.early = nil
 	for len(walks) > 0 && (until.IsZero() || time.Now().Before(until)) {
@@ -169,7 +169,7 @@ func (c *Comparison) Through(ctx context.Context, walks []watchdog.Walk, until t
 }
 
 // count adds a batch up, and returns what of the walks is left.
-func (c *Comparison) count(walks []watchdog.Walk, batch watchdog.Checksums) []watchdog.Walk {
+func (c *Comparison) count(walks []model.Walk, batch model.Checksums) []model.Walk {
 	for _, o := range batch.LeftOut {
 		c.out.Omit(o)
 	}
@@ -212,7 +212,7 @@ func (c *Comparison) pace(chunks, differ int) {
 
 // batch asks the primary for chunks as of one position, has this server follow to
 // it and reads the same there. The primary reads for two thirds of the time at most, or four fifths.
-func (c *Comparison) batch(ctx context.Context, walks []watchdog.Walk) (watchdog.Checksums, []Difference, error) {
+func (c *Comparison) batch(ctx context.Context, walks []model.Walk) (model.Checksums, []Difference, error) {
 	batch, err := c.answer(ctx, walks)
 	if err != nil {
 		return batch, nil, &UntoldError{err}
@@ -220,7 +220,7 @@ func (c *Comparison) batch(ctx context.Context, walks []watchdog.Walk) (watchdog
 	if batch.Ended > len(walks) {
 		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.Ended, len(walks))
 	}
-	var own []watchdog.Chunk
+	var own []model.Chunk
 	read := c.askAhead(ctx, beyond(walks, &batch))
 	if err = c.o.Follow(ctx, batch.Position); err == nil {
 		own, err = c.o.Sums(ctx, batch.Chunks)

@@ -14,23 +14,23 @@ import (
 	"time"
 
 	"resilver/healing/rows/compare/comparetest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // asking is a comparison with a primary that answers as told.
-func asking(answer func(watchdog.ChecksumOrder) (watchdog.Checksums, error)) *Comparison {
+func asking(answer func(model.ChecksumOrder) (model.Checksums, error)) *Comparison {
 	return New(Options{Primary: "db1", Patience: 5 * time.Minute, Logger: slog.New(slog.DiscardHandler), Lags: func() map[string]float64 { return nil },
-		Ask: func(_ context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+		Ask: func(_ context.Context, order model.ChecksumOrder) (model.Checksums, error) {
 			return answer(order)
 		}})
 }
 
-func tableWalk(name string) watchdog.Walk {
-	return watchdog.Walk{TableName: watchdog.TableName{Schema: "s", Table: name}}
+func tableWalk(name string) model.Walk {
+	return model.Walk{TableName: model.TableName{Schema: "s", Table: name}}
 }
 
-func chunkOf(name string, upto watchdog.Key) watchdog.Chunk {
-	return watchdog.Chunk{TableName: tableWalk(name).TableName, Upto: upto, Rows: 10}
+func chunkOf(name string, upto model.Key) model.Chunk {
+	return model.Chunk{TableName: tableWalk(name).TableName, Upto: upto, Rows: 10}
 }
 
 // TestChunksGrowAgain: only a chunk that was not read in time makes the next
@@ -40,19 +40,19 @@ func TestChunksGrowAgain(t *testing.T) {
 		var fails []error
 		var asked []int
 		var chunks, ended int
-		c := asking(func(o watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+		c := asking(func(o model.ChecksumOrder) (model.Checksums, error) {
 			asked = append(asked, o.Rows)
 			if len(fails) > 0 {
 				err := fails[0]
 				fails = fails[1:]
-				return watchdog.Checksums{}, err
+				return model.Checksums{}, err
 			}
-			return watchdog.Checksums{Position: "p", Ended: ended, Chunks: slices.Repeat([]watchdog.Chunk{chunkOf("a", watchdog.Key{"9"})}, chunks)}, nil
+			return model.Checksums{Position: "p", Ended: ended, Chunks: slices.Repeat([]model.Chunk{chunkOf("a", model.Key{"9"})}, chunks)}, nil
 		})
-		round := func(walk watchdog.Walk, read, through int, failing ...error) []int {
+		round := func(walk model.Walk, read, through int, failing ...error) []int {
 			fails, asked, chunks, ended = failing, nil, read, through
-			walks := []watchdog.Walk{walk}
-			batch, err := c.ask(t.Context(), watchdog.ChecksumOrder{Walks: walks})
+			walks := []model.Walk{walk}
+			batch, err := c.ask(t.Context(), model.ChecksumOrder{Walks: walks})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -61,7 +61,7 @@ func TestChunksGrowAgain(t *testing.T) {
 			}
 			return asked
 		}
-		slow, other := watchdog.ErrTooSlow, errors.New("connection refused")
+		slow, other := model.ErrTooSlow, errors.New("connection refused")
 		single := tableWalk("a")
 		single.Single = true
 		for _, s := range []struct {
@@ -92,20 +92,20 @@ func TestWalksGoOn(t *testing.T) {
 	c := asking(nil)
 	random := tableWalk("c")
 	random.Random = true
-	walks := []watchdog.Walk{tableWalk("a"), tableWalk("b"), random}
-	next := chunkOf("b", watchdog.Key{"7"})
-	next.After = watchdog.Key{"5"}
-	left := c.count(walks, watchdog.Checksums{Ended: 1, Position: "p", Chunks: []watchdog.Chunk{
-		chunkOf("a", watchdog.Key{"9"}), chunkOf("a", nil), chunkOf("b", watchdog.Key{"5"}), next}})
-	want := []watchdog.Walk{tableWalk("b"), random}
-	want[0].After = watchdog.Key{"7"}
+	walks := []model.Walk{tableWalk("a"), tableWalk("b"), random}
+	next := chunkOf("b", model.Key{"7"})
+	next.After = model.Key{"5"}
+	left := c.count(walks, model.Checksums{Ended: 1, Position: "p", Chunks: []model.Chunk{
+		chunkOf("a", model.Key{"9"}), chunkOf("a", nil), chunkOf("b", model.Key{"5"}), next}})
+	want := []model.Walk{tableWalk("b"), random}
+	want[0].After = model.Key{"7"}
 	if !reflect.DeepEqual(left, want) || c.out.Chunks != 4 || c.out.Rows != 40 || c.Compared().Tables != 2 {
 		t.Fatalf("%+v, %+v", left, c.out)
 	}
-	if left = c.count(left, watchdog.Checksums{}); !reflect.DeepEqual(left, want) {
+	if left = c.count(left, model.Checksums{}); !reflect.DeepEqual(left, want) {
 		t.Errorf("nothing was read: %+v", left)
 	}
-	left = c.count(left, watchdog.Checksums{Ended: 2, LeftOut: []watchdog.LeftOut{{Table: "s.b", Reason: "x"}}})
+	left = c.count(left, model.Checksums{Ended: 2, LeftOut: []model.LeftOut{{Table: "s.b", Reason: "x"}}})
 	if len(left) != 0 || c.out.Omitted != 1 || c.out.LeftOut[0].Table != "s.b" {
 		t.Errorf("%+v, %+v", left, c.out)
 	}
@@ -118,11 +118,11 @@ func TestNoRangeIsLost(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1)) //nolint:gosec // cases to try, no secret
 		table := tableWalk("a").TableName
 		there, here := comparetest.Tables{table: {}}, comparetest.Tables{table: {}}
-		var walks []watchdog.Walk
+		var walks []model.Walk
 		want := map[string]bool{}
 		for key := 10; key <= 400; key += 10 {
 			there[table][key], here[table][key] = key, key
-			w := watchdog.Walk{TableName: table, After: watchdog.Key{strconv.Itoa(key - 10)}, Upto: watchdog.Key{strconv.Itoa(key)}, Single: true}
+			w := model.Walk{TableName: table, After: model.Key{strconv.Itoa(key - 10)}, Upto: model.Key{strconv.Itoa(key)}, Single: true}
 			if r.IntN(2) == 0 {
 				here[table][key-5] = 1 // that only this node has
 				want[w.Upto[0]] = true
@@ -131,11 +131,11 @@ func TestNoRangeIsLost(t *testing.T) {
 		}
 		r.Shuffle(len(walks), func(i, j int) { walks[i], walks[j] = walks[j], walks[i] })
 		synctest.Test(t, func(t *testing.T) {
-			c := asking(func(o watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+			c := asking(func(o model.ChecksumOrder) (model.Checksums, error) {
 				return there.Answer(o, 20, func() bool { return r.IntN(9) == 0 }), nil
 			})
 			c.o.Follow = func(context.Context, string) error { return nil }
-			c.o.Sums = func(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+			c.o.Sums = func(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 				return here.Sums(chunks), nil
 			}
 			found, _, err := c.Parts(t.Context(), walks, 0)
@@ -156,7 +156,7 @@ func TestNoRangeIsLost(t *testing.T) {
 func TestComparedPositionIsShort(t *testing.T) {
 	c := asking(nil)
 	for _, sep := range []string{",", ":"} {
-		c.count(nil, watchdog.Checksums{Position: "7583e806-e72e-11f1-8eee-02fc00000001:1-3" + strings.Repeat(sep+"5-7", 10000)})
+		c.count(nil, model.Checksums{Position: "7583e806-e72e-11f1-8eee-02fc00000001:1-3" + strings.Repeat(sep+"5-7", 10000)})
 		if got := c.out.Position; len(got) > 1010 || len(got) < 900 || !strings.HasSuffix(got, sep+"…") {
 			t.Errorf("position of %d bytes: %s", len(got), got)
 		}
@@ -169,17 +169,17 @@ func TestNoRestForSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const silent, reads = 2 * time.Minute, 3 * time.Second
 		began := time.Now()
-		c := asking(func(watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+		c := asking(func(model.ChecksumOrder) (model.Checksums, error) {
 			if time.Since(began) < silent {
-				return watchdog.Checksums{}, errors.New("connection refused")
+				return model.Checksums{}, errors.New("connection refused")
 			}
 			time.Sleep(reads)
-			return watchdog.Checksums{Ended: 1}, nil
+			return model.Checksums{Ended: 1}, nil
 		})
 		c.o.Follow = func(context.Context, string) error { return nil }
-		c.o.Sums = func(context.Context, []watchdog.Chunk) ([]watchdog.Chunk, error) { return nil, nil }
+		c.o.Sums = func(context.Context, []model.Chunk) ([]model.Chunk, error) { return nil, nil }
 		for range 2 {
-			if _, _, err := c.batch(t.Context(), []watchdog.Walk{tableWalk("a")}); err != nil {
+			if _, _, err := c.batch(t.Context(), []model.Walk{tableWalk("a")}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -191,8 +191,8 @@ func TestNoRestForSilence(t *testing.T) {
 
 // TestExcludedTablesAreLeftOut: by each list, and named once.
 func TestExcludedTablesAreLeftOut(t *testing.T) {
-	c := asking(func(watchdog.ChecksumOrder) (watchdog.Checksums, error) {
-		return watchdog.Checksums{Tables: []watchdog.TableSize{{TableName: tableWalk("a").TableName}, {TableName: tableWalk("tmp_1").TableName}}, LeftOut: []watchdog.LeftOut{{Table: "s.log", Reason: "x"}}}, nil
+	c := asking(func(model.ChecksumOrder) (model.Checksums, error) {
+		return model.Checksums{Tables: []model.TableSize{{TableName: tableWalk("a").TableName}, {TableName: tableWalk("tmp_1").TableName}}, LeftOut: []model.LeftOut{{Table: "s.log", Reason: "x"}}}, nil
 	})
 	c.o.Exclude = []string{"s.tmp_*"}
 	for range 2 {
@@ -201,7 +201,7 @@ func TestExcludedTablesAreLeftOut(t *testing.T) {
 			t.Errorf("%+v, %v", tables, err)
 		}
 	}
-	if out := c.Compared(); out.Omitted != 2 || out.LeftOut[1] != (watchdog.LeftOut{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
+	if out := c.Compared(); out.Omitted != 2 || out.LeftOut[1] != (model.LeftOut{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
 		t.Errorf("%+v", out)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -25,7 +25,7 @@ const maxFine = 500
 
 // Pinpoint returns the small ranges that do differ within those that were found to, and those
 // that were written to at each look, of which nothing can be said.
-func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []watchdog.Walk, err error) {
+func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.Walk, err error) {
 	if found, err = c.calm(ctx, found); err != nil {
 		return nil, nil, err
 	}
@@ -72,7 +72,7 @@ func (c *Comparison) calm(ctx context.Context, found []Difference) ([]Difference
 }
 
 // Again is Pinpoint for ranges that were found to differ some time ago.
-func (c *Comparison) Again(ctx context.Context, walks []watchdog.Walk) (differ []Difference, busy []watchdog.Walk, err error) {
+func (c *Comparison) Again(ctx context.Context, walks []model.Walk) (differ []Difference, busy []model.Walk, err error) {
 	found, err := c.look(ctx, walks)
 	if err != nil {
 		return nil, nil, err
@@ -113,14 +113,14 @@ func (c *Comparison) settle(ctx context.Context, found []Difference) (differ, le
 }
 
 // look is Parts for ranges as they are.
-func (c *Comparison) look(ctx context.Context, walks []watchdog.Walk) ([]Difference, error) {
+func (c *Comparison) look(ctx context.Context, walks []model.Walk) ([]Difference, error) {
 	out, _, err := c.Parts(ctx, walks, 0)
 	return out, err
 }
 
 // Parts compares ranges once, in parts of so many rows at most, or 0: as they are. It returns
 // those that differ, and how many there are.
-func (c *Comparison) Parts(ctx context.Context, walks []watchdog.Walk, rows int) (out []Difference, looked int, err error) {
+func (c *Comparison) Parts(ctx context.Context, walks []model.Walk, rows int) (out []Difference, looked int, err error) {
 	walks = slices.Clone(walks)
 	for i := range walks {
 		walks[i].Single = walks[i].Single && rows == 0
@@ -139,7 +139,7 @@ func (d *Difference) place() string {
 	return d.There.String() + "\x00" + keyText(d.There.After) + "\x00" + keyText(d.There.Upto)
 }
 
-func keyText(k watchdog.Key) (out string) {
+func keyText(k model.Key) (out string) {
 	for _, v := range k {
 		out += v + "\x01"
 	}
@@ -147,7 +147,7 @@ func keyText(k watchdog.Key) (out string) {
 }
 
 // Walks are the ranges of differences.
-func Walks(found []Difference) (out []watchdog.Walk) {
+func Walks(found []Difference) (out []model.Walk) {
 	for i := range found {
 		out = append(out, found[i].Walk())
 	}

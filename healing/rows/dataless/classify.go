@@ -8,7 +8,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/archive"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
@@ -85,7 +85,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
 		return nil
 	}
-	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", watchdog.Few(what))
+	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.Few(what))
 	t.compared = now
 	return t.store(next)
 }
@@ -101,14 +101,14 @@ func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 
 // primaryState asks the primary. If that is dead, the result has only its last known GTID set. An
 // outdated set is safe: it only makes more transactions look errant.
-func (t *Tracker) primaryState(ctx context.Context, view state.View) (watchdog.PeerState, error) {
+func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.PeerState, error) {
 	node := view.Primary.Node
 	answer, err := t.ask(ctx, node)
 	if err == nil && answer.Observation.Reachable {
 		answer.Report.Node = node
 		return answer, nil
 	}
-	var last watchdog.PeerState
+	var last model.PeerState
 	last.Observation.Executed, err = t.o.Server.GTIDUnion(ctx, t.o.LastOfPrimary(), view.Nodes[node].Executed)
 	if err == nil && last.Observation.Executed == "" {
 		err = errors.New("the GTID set of the primary " + node + " is not known")
@@ -127,7 +127,7 @@ var errHasData = errors.New("errant transactions change data")
 
 // inspect reads the unchecked transactions from the binary logs, by the rule that rebuilds use. It
 // returns a verdict without its GTIDs, and the kinds of the statements.
-func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *watchdog.PeerState, d difference) (v verdict, what []string, err error) {
+func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.LogsTimeout)
 	defer cancel()
 	last, err := t.o.Known()

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // cluster is db1, which runs the tracker, and db2, which has a GTID without data.
 type cluster struct {
 	here    state.Observation
-	there   watchdog.PeerState
+	there   model.PeerState
 	record  state.PrimaryRecord
 	paused  string
 	waiting func() // runs while the tracker waits for its turn
@@ -24,7 +24,7 @@ type cluster struct {
 func newCluster() *cluster {
 	return &cluster{
 		here: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "a", Executed: "a:1-9"},
-		there: watchdog.PeerState{Dataless: watchdog.Dataless{GTIDs: "b:1"},
+		there: model.PeerState{Dataless: model.Dataless{GTIDs: "b:1"},
 			Observation: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "b", Executed: "a:1-9,b:1"}},
 		record:  state.PrimaryRecord{Node: "db1", Server: "a"},
 		waiting: func() {},
@@ -62,7 +62,7 @@ type fakePeers struct {
 	c *cluster
 }
 
-func (p fakePeers) State(context.Context, string) (watchdog.PeerState, error) { return p.c.there, nil }
+func (p fakePeers) State(context.Context, string) (model.PeerState, error) { return p.c.there, nil }
 
 func (c *cluster) view() state.View {
 	record := c.record

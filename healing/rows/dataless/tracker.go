@@ -14,7 +14,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
@@ -30,7 +30,7 @@ type Server interface {
 
 // Peers are the other sidecars.
 type Peers interface {
-	State(ctx context.Context, node string) (watchdog.PeerState, error)
+	State(ctx context.Context, node string) (model.PeerState, error)
 	Objects(ctx context.Context, node string) ([]string, error)
 }
 
@@ -125,7 +125,7 @@ func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 }
 
 // ask requests another node's current state.
-func (t *Tracker) ask(ctx context.Context, node string) (watchdog.PeerState, error) {
+func (t *Tracker) ask(ctx context.Context, node string) (model.PeerState, error) {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
 	return t.o.Peers.State(ctx, node)

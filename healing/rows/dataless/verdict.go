@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
@@ -15,7 +15,7 @@ import (
 // verdict is the content of dataless.json. Other nodes skip its GTIDs, so it must be dropped before
 // the server can give one of them to another transaction. The other fields detect that.
 type verdict struct {
-	watchdog.Dataless
+	model.Dataless
 	Data   string             `json:"data"`   // mysqld.Last.Data
 	Server string             `json:"server"` // server_uuid
 	Last   binlog.Fingerprint `json:"last"`   // of the last transaction
@@ -50,17 +50,17 @@ func (t *Tracker) store(v verdict) error {
 
 // Current returns this server's errant GTIDs without data. It does not query the server. If there
 // are any, it reads a few bytes of the binary logs to check that the verdict still applies.
-func (t *Tracker) Current() watchdog.Dataless {
+func (t *Tracker) Current() model.Dataless {
 	v := t.stored()
 	if v.GTIDs == "" {
-		return watchdog.Dataless{}
+		return model.Dataless{}
 	}
 	last, err := t.o.Known()
 	if err != nil {
-		return watchdog.Dataless{}
+		return model.Dataless{}
 	}
 	if applies, err := v.applies(&last, t.watching()); err != nil || !applies {
-		return watchdog.Dataless{}
+		return model.Dataless{}
 	}
 	return v.Dataless
 }

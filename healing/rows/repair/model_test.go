@@ -12,7 +12,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/compare/comparetest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -24,8 +24,8 @@ type rows = comparetest.Rows
 // change is what a transaction does to one row; zero: there is none before, or after.
 type change struct{ fromKey, from, toKey, to int }
 
-// model is a primary that writes on, and its replica.
-type model struct {
+// fakeCluster is a primary that writes on, and its replica.
+type fakeCluster struct {
 	mysqld.Repairer
 	r       *rand.Rand
 	log     []change
@@ -35,16 +35,16 @@ type model struct {
 	kept    map[change]bool // rows that were removed here, and stand in the file
 	late    int
 	wrong   []string
-	answers func(order watchdog.ChecksumOrder, as watchdog.Checksums) watchdog.Checksums // in place of the primary
-	large   bool                                                                         // an answer holds one row
-	started bool                                                                         // now and then somebody starts replication while rows are replaced
-	partly  bool                                                                         // the log has rows in part
+	answers func(order model.ChecksumOrder, as model.Checksums) model.Checksums // in place of the primary
+	large   bool                                                                // an answer holds one row
+	started bool                                                                // now and then somebody starts replication while rows are replaced
+	partly  bool                                                                // the log has rows in part
 }
 
 var errRow = errors.New("a row is missing, or there already")
 
 // write has the primary do some transactions.
-func (m *model) write(n int) {
+func (m *fakeCluster) write(n int) {
 	for range n {
 		key, value := 1+m.r.IntN(60), len(m.log)+1000
 		c := change{toKey: key, to: value}
@@ -87,7 +87,7 @@ func (c change) on(t rows) error {
 	return nil
 }
 
-func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
+func (m *fakeCluster) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
 	for until, _ := strconv.Atoi(position); m.applied < until; m.applied++ {
 		if err := m.log[m.applied].on(m.here); err != nil {
 			return &mysql.ApplierError{Reason: err.Error()}
@@ -97,7 +97,7 @@ func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) 
 }
 
 // RestoreRows: the row before the change is there, and what the row after it has is nowhere else.
-func (m *model) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (done mysql.RestoredRows, err error) {
+func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (done mysql.RestoredRows, err error) {
 	if m.started && m.r.IntN(4) == 0 {
 		return done, mysql.ErrPosition
 	}
@@ -105,7 +105,7 @@ func (m *model) RestoreRows(_ context.Context, _ int, record func(mysql.Restored
 		return done, mysql.ErrRuns
 	}
 	c := m.log[m.applied]
-	done.GTID, done.Tables = strconv.Itoa(m.applied), []watchdog.TableName{theTable}
+	done.GTID, done.Tables = strconv.Itoa(m.applied), []model.TableName{theTable}
 	missing := c.fromKey != 0 && m.here[c.fromKey] != c.from
 	for key, value := range maps.Clone(m.here) {
 		switch {
@@ -122,7 +122,7 @@ func (m *model) RestoreRows(_ context.Context, _ int, record func(mysql.Restored
 	}
 	switch {
 	case missing && m.partly:
-		done.Wanted = []watchdog.Walk{m.alone(c.fromKey)}
+		done.Wanted = []model.Walk{m.alone(c.fromKey)}
 	case missing:
 		m.here[c.fromKey] = c.from
 		done.Added++
@@ -131,15 +131,15 @@ func (m *model) RestoreRows(_ context.Context, _ int, record func(mysql.Restored
 }
 
 // alone is the range that ends with a key, and holds none of the other rows here.
-func (m *model) alone(key int) watchdog.Walk {
-	w := watchdog.Walk{TableName: theTable, Single: true, Upto: watchdog.Key{strconv.Itoa(key)}}
-	if before := m.here.In(nil, watchdog.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
-		w.After = watchdog.Key{strconv.Itoa(before[len(before)-1])}
+func (m *fakeCluster) alone(key int) model.Walk {
+	w := model.Walk{TableName: theTable, Single: true, Upto: model.Key{strconv.Itoa(key)}}
+	if before := m.here.In(nil, model.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
+		w.After = model.Key{strconv.Itoa(before[len(before)-1])}
 	}
 	return w
 }
 
-func (m *model) Fill(_ context.Context, want []watchdog.Chunk, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+func (m *fakeCluster) Fill(_ context.Context, want []model.Chunk, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
 	for _, c := range want {
 		if len(c.Data) == 0 || *c.Data[len(c.Data)-1][0] != c.Upto[0] {
 			return done, errors.New("the row is gone at the primary")
@@ -154,33 +154,33 @@ func (m *model) Fill(_ context.Context, want []watchdog.Chunk, record func(mysql
 	return done, record(done, "x")
 }
 
-func (m *model) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
+func (m *fakeCluster) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
 	return comparetest.IDs(nil).Trace(ctx, tables)
 }
 
-func (m *model) Openness(context.Context) (mysql.Openness, error) {
+func (m *fakeCluster) Openness(context.Context) (mysql.Openness, error) {
 	return mysql.Openness{ReadOnly: true, SuperReadOnly: true}, nil
 }
 
 // Observe is a look while the applier runs.
-func (m *model) Observe(ctx context.Context) state.Observation {
+func (m *fakeCluster) Observe(ctx context.Context) state.Observation {
 	m.write(m.r.IntN(3))
 	_ = m.ApplyTo(ctx, "", strconv.Itoa(len(m.log)), 0)
 	return modeltest.Server("db2", "db1", strconv.Itoa(m.applied)).Observation
 }
 
-func (m *model) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
 }
 
-func (m *model) Sums(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+func (m *fakeCluster) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	return comparetest.Tables{theTable: m.here}.Sums(chunks), nil
 }
 
 // ask is answered by the primary, in chunks of a few rows, which writes on meanwhile.
-func (m *model) ask(_ context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+func (m *fakeCluster) ask(_ context.Context, order model.ChecksumOrder) (model.Checksums, error) {
 	m.write(m.r.IntN(6))
-	out := watchdog.Checksums{Position: strconv.Itoa(len(m.log))}
+	out := model.Checksums{Position: strconv.Itoa(len(m.log))}
 	if m.r.IntN(5) == 0 && m.late != len(m.log) { // as on MySQL: the last transaction is in the snapshot, and comes into the set a moment later
 		m.late = len(m.log)
 		out.Position = strconv.Itoa(max(m.applied, m.late-1))
@@ -192,7 +192,7 @@ func (m *model) ask(_ context.Context, order watchdog.ChecksumOrder) (watchdog.C
 		order.Walks = order.Walks[:min(len(order.Walks), 1)]
 		for _, w := range order.Walks {
 			if len(m.there.In(w.After, w.Upto)) > 1 {
-				return out, watchdog.ErrTooLarge
+				return out, model.ErrTooLarge
 			}
 		}
 	}
@@ -201,7 +201,7 @@ func (m *model) ask(_ context.Context, order watchdog.ChecksumOrder) (watchdog.C
 	return sums, nil
 }
 
-func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+func (m *fakeCluster) Mend(_ context.Context, _ string, want []model.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
 	if m.applied < len(m.log)-1 {
 		m.wrong = append(m.wrong, fmt.Sprintf("rows of %d are replaced at %d", len(m.log), m.applied))
 	}
@@ -219,7 +219,7 @@ func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus
 	return done, err
 }
 
-func (m *model) compare(o compare.Options) *compare.Comparison {
+func (m *fakeCluster) compare(o compare.Options) *compare.Comparison {
 	o.Ask, o.Lags = m.ask, func() map[string]float64 { return nil }
 	return compare.New(o)
 }

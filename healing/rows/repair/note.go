@@ -12,7 +12,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -28,11 +28,11 @@ const restoreLimit = time.Minute
 // note is in the datadir from before the first row is written until the tables of the
 // fault were compared with the primary's. It goes where the data go.
 type note struct {
-	Version int               `json:"version"`
-	Rebuild string            `json:"rebuild"`
-	Since   state.Stamp       `json:"since"`
-	At      state.Stamp       `json:"at"`     // when such rows were last written; absent: an older release does not say
-	Tables  []watchdog.Traced `json:"tables"` // still to be compared; none: what is written is as the primary has it
+	Version int            `json:"version"`
+	Rebuild string         `json:"rebuild"`
+	Since   state.Stamp    `json:"since"`
+	At      state.Stamp    `json:"at"`     // when such rows were last written; absent: an older release does not say
+	Tables  []model.Traced `json:"tables"` // still to be compared; none: what is written is as the primary has it
 	// SuperReadOnly says that the variable was on before.
 	SuperReadOnly bool `json:"super_read_only"`
 	// Scan is of an older release, and says that Tables are not to be compared.
@@ -70,9 +70,9 @@ func (n *note) save(dir string) error {
 // Unproven are tables whose rows a repair has changed, or whose rows the failed transaction
 // changes, and that were not compared with the primary's since.
 type Unproven struct {
-	Traced []watchdog.Traced
-	Tables []watchdog.TableName // that have these rows now, or may have, by whoever has asked the server
-	At     state.Stamp          // a comparison that began before that proves nothing
+	Traced []model.Traced
+	Tables []model.TableName // that have these rows now, or may have, by whoever has asked the server
+	At     state.Stamp       // a comparison that began before that proves nothing
 	note   note
 	dir    string
 }
@@ -111,7 +111,7 @@ func (u *Unproven) Compared() error {
 }
 
 // Leave has tables compared whose rows are in doubt for another reason.
-func Leave(dir string, tables []watchdog.Traced) error {
+func Leave(dir string, tables []model.Traced) error {
 	n, err := noted(dir)
 	if err != nil {
 		return err
@@ -124,9 +124,9 @@ func Leave(dir string, tables []watchdog.Traced) error {
 }
 
 // add takes up tables that are not there yet.
-func (n *note) add(tables []watchdog.Traced) {
+func (n *note) add(tables []model.Traced) {
 	for _, t := range tables {
-		if !slices.ContainsFunc(n.Tables, func(o watchdog.Traced) bool { return o.TableName == t.TableName && slices.Equal(o.IDs, t.IDs) }) {
+		if !slices.ContainsFunc(n.Tables, func(o model.Traced) bool { return o.TableName == t.TableName && slices.Equal(o.IDs, t.IDs) }) {
 			n.Tables = append(n.Tables, t)
 		}
 	}
@@ -146,11 +146,11 @@ func Doubt(dir string) *state.Condition {
 		if err != nil {
 			d.Quoted = "cannot determine which rows were repaired: " + err.Error()
 		} else {
-			d.Since, d.Quoted = n.Since, watchdog.Few(namesOf(n.Tables))
+			d.Since, d.Quoted = n.Since, model.Few(namesOf(n.Tables))
 		}
 		return d
 	case len(n.Tables) > 0:
-		return &state.Condition{ID: state.RowsUnproven, Since: n.Since, Quoted: watchdog.Few(namesOf(n.Tables))}
+		return &state.Condition{ID: state.RowsUnproven, Since: n.Since, Quoted: model.Few(namesOf(n.Tables))}
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -59,9 +59,9 @@ type Options struct {
 type Repair struct {
 	o       Options
 	note    *note
-	touched []watchdog.TableName
+	touched []model.TableName
 	c       *compare.Comparison
-	out     watchdog.Repaired
+	out     model.Repaired
 	bytes   int64 // of rows that the primary sent
 
 	stops int
@@ -78,7 +78,7 @@ func New(o Options) *Repair {
 }
 
 // Done is what was repaired, and how many bytes of rows were sent, so far.
-func (r *Repair) Done() (watchdog.Repaired, int64) {
+func (r *Repair) Done() (model.Repaired, int64) {
 	r.out.Tables = namesOf(r.touched[:min(len(r.touched), maxNamed)])
 	return r.out, r.bytes
 }
@@ -106,7 +106,7 @@ func (r *Repair) Run(ctx context.Context) error {
 // complete gives rows that the log has in part, or that were removed for what is unique in
 // another one, the primary's values as of one position. What does not come of it, the
 // comparison finds.
-func (r *Repair) complete(ctx context.Context, ranges []watchdog.Walk) error {
+func (r *Repair) complete(ctx context.Context, ranges []model.Walk) error {
 	if err := r.replaceAndHalt(ctx, ranges); err != nil {
 		if ctx.Err() != nil {
 			return err
@@ -137,7 +137,7 @@ func (r *Repair) begin(ctx context.Context) error {
 }
 
 // doubt adds tables to those that are to be compared.
-func (r *Repair) doubt(ctx context.Context, tables []watchdog.TableName) error {
+func (r *Repair) doubt(ctx context.Context, tables []model.TableName) error {
 	traced, err := r.o.Server.Trace(ctx, tables)
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func (r *Repair) doubt(ctx context.Context, tables []watchdog.TableName) error {
 
 // serve has replication go on, past one stop after the other, and returns which rows may
 // be others than the primary's all the same.
-func (r *Repair) serve(ctx context.Context) (doubtful []watchdog.Walk, err error) {
+func (r *Repair) serve(ctx context.Context) (doubtful []model.Walk, err error) {
 	for last := ""; ; {
 		if r.o.Only != nil {
 			if err := r.o.Only(ctx); err != nil {
@@ -209,7 +209,7 @@ func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 
 // fetch writes rows that the log does not have in full as the primary has them now: they
 // are the same once the replica is there, and are compared then.
-func (r *Repair) fetch(ctx context.Context, wanted []watchdog.Walk) error {
+func (r *Repair) fetch(ctx context.Context, wanted []model.Walk) error {
 	for len(wanted) > 0 {
 		batch, err := r.c.Fetch(ctx, wanted)
 		if err != nil {

@@ -16,16 +16,16 @@ import (
 	"time"
 
 	"resilver/healing/node/datadir"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
-var theTable = watchdog.TableName{Schema: "s", Table: "t"}
+var theTable = model.TableName{Schema: "s", Table: "t"}
 
 // broken is a replica that differs in some rows, and has stopped at one of them.
-func broken(seed uint64) *model {
-	m := &model{r: rand.New(rand.NewPCG(seed, 0)), there: rows{}, here: rows{}, kept: map[change]bool{}}
+func broken(seed uint64) *fakeCluster {
+	m := &fakeCluster{r: rand.New(rand.NewPCG(seed, 0)), there: rows{}, here: rows{}, kept: map[change]bool{}}
 	m.write(100)
 	for _, c := range m.log {
 		_ = c.on(m.here)
@@ -57,7 +57,7 @@ func broken(seed uint64) *model {
 	return m
 }
 
-func (m *model) repair(t *testing.T, dir string, most int) (*Repair, error) {
+func (m *fakeCluster) repair(t *testing.T, dir string, most int) (*Repair, error) {
 	t.Helper()
 	place, err := datadir.PlaceFor(dir, "")
 	if err != nil {
@@ -67,7 +67,7 @@ func (m *model) repair(t *testing.T, dir string, most int) (*Repair, error) {
 	return r, r.Run(t.Context())
 }
 
-func (m *model) options(place datadir.Place, most int) Options {
+func (m *fakeCluster) options(place datadir.Place, most int) Options {
 	return Options{
 		Rebuild: "r1", Place: place, Server: m, Compare: m.compare, MaxRows: most, Stall: time.Minute, Failpoint: func(string) {}, Logger: slog.New(slog.DiscardHandler),
 		Serve: func(ctx context.Context) error {
@@ -89,19 +89,19 @@ func place(t *testing.T) string {
 // TestRepairTouchesWhatFails: whatever rows differ, and whatever is written meanwhile, a replica
 // goes on without an error in the end. Rows that no transaction has met are as they were, and
 // what went for one is in the file.
-func TestRepairTouchesWhatFails(t *testing.T) { touchesWhatFails(t, 60, func(*model) {}) }
+func TestRepairTouchesWhatFails(t *testing.T) { touchesWhatFails(t, 60, func(*fakeCluster) {}) }
 
 // TestRepairOfLargeRows: they are sent one by one where an answer holds no more.
 func TestRepairOfLargeRows(t *testing.T) {
-	touchesWhatFails(t, 20, func(m *model) { m.large = true })
+	touchesWhatFails(t, 20, func(m *fakeCluster) { m.large = true })
 }
 
 // TestStartedMeanwhile: an operator's START REPLICA costs no copy.
 func TestStartedMeanwhile(t *testing.T) {
-	touchesWhatFails(t, 20, func(m *model) { m.started = true })
+	touchesWhatFails(t, 20, func(m *fakeCluster) { m.started = true })
 }
 
-func touchesWhatFails(t *testing.T, times int, with func(*model)) {
+func touchesWhatFails(t *testing.T, times int, with func(*fakeCluster)) {
 	dir := place(t)
 	seed, _ := strconv.ParseUint(os.Getenv("RESILVER_SEED"), 10, 64)
 	ended, stayed := 0, 0
@@ -151,12 +151,12 @@ func touchesWhatFails(t *testing.T, times int, with func(*model)) {
 
 // overwritten says that the primary has changed or removed the row of that key since, which
 // any replica applies.
-func (m *model) overwritten(key int) bool {
+func (m *fakeCluster) overwritten(key int) bool {
 	return slices.ContainsFunc(m.log[100:], func(c change) bool { return c.fromKey == key })
 }
 
 // met says that a transaction since has to do with a row, by its key or by what is unique in it.
-func (m *model) met(key, value int) bool {
+func (m *fakeCluster) met(key, value int) bool {
 	return slices.ContainsFunc(m.log[100:], func(c change) bool {
 		return key == c.fromKey || key == c.toKey || value == c.from || value == c.to
 	})
@@ -198,17 +198,17 @@ func TestOlderNotes(t *testing.T) {
 // TestBrokenAnswers: a primary that says nothing of a table, or sends another range than it
 // was asked for, has no row changed here.
 func TestBrokenAnswers(t *testing.T) {
-	silent := func(order watchdog.ChecksumOrder, as watchdog.Checksums) watchdog.Checksums {
+	silent := func(order model.ChecksumOrder, as model.Checksums) model.Checksums {
 		as.Ended = len(order.Walks)
 		return as
 	}
-	stray := func(order watchdog.ChecksumOrder, as watchdog.Checksums) watchdog.Checksums {
+	stray := func(order model.ChecksumOrder, as model.Checksums) model.Checksums {
 		for _, w := range order.Walks {
-			as.Chunks = append(as.Chunks, watchdog.Chunk{TableName: w.TableName, Upto: watchdog.Key{"1000"}})
+			as.Chunks = append(as.Chunks, model.Chunk{TableName: w.TableName, Upto: model.Key{"1000"}})
 		}
 		return silent(order, as)
 	}
-	for name, answers := range map[string]func(watchdog.ChecksumOrder, watchdog.Checksums) watchdog.Checksums{"silent": silent, "stray": stray} {
+	for name, answers := range map[string]func(model.ChecksumOrder, model.Checksums) model.Checksums{"silent": silent, "stray": stray} {
 		dir := place(t)
 		synctest.Test(t, func(t *testing.T) {
 			m := broken(2)
@@ -217,7 +217,7 @@ func TestBrokenAnswers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = Replace(t.Context(), m.options(place, 1000), []watchdog.Walk{{TableName: theTable}})
+			_, err = Replace(t.Context(), m.options(place, 1000), []model.Walk{{TableName: theTable}})
 			if strings.Contains(fmt.Sprint(err), "not requested") != (name == "stray") || len(m.kept) > 0 {
 				t.Errorf("%s: %v, %v", name, err, m.kept)
 			}
@@ -229,7 +229,7 @@ func TestBrokenAnswers(t *testing.T) {
 // compared has others to be compared.
 func TestNewerNoteStays(t *testing.T) {
 	dir := place(t)
-	first := note{Rebuild: "r1", Tables: []watchdog.Traced{{TableName: theTable}}}
+	first := note{Rebuild: "r1", Tables: []model.Traced{{TableName: theTable}}}
 	if err := first.save(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestNewerNoteStays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := note{Rebuild: "r2", Tables: []watchdog.Traced{{TableName: theTable}, {TableName: watchdog.TableName{Schema: "s", Table: "other"}}}}
+	newer := note{Rebuild: "r2", Tables: []model.Traced{{TableName: theTable}, {TableName: model.TableName{Schema: "s", Table: "other"}}}}
 	if err := newer.save(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -267,11 +267,11 @@ func TestNotesOfAReleaseBefore(t *testing.T) {
 
 // turns is a server on which a row is in the way of one in another range until it is removed.
 type turns struct {
-	*model
+	*fakeCluster
 	calls int
 }
 
-func (t *turns) Mend(context.Context, string, []watchdog.Chunk, mysql.Surplus, func(mysql.Mended, string) error) (mysql.Mended, error) {
+func (t *turns) Mend(context.Context, string, []model.Chunk, mysql.Surplus, func(mysql.Mended, string) error) (mysql.Mended, error) {
 	t.calls++
 	return map[int]mysql.Mended{1: {Removed: 1}, 2: {Added: 1}}[t.calls], nil
 }
@@ -285,9 +285,9 @@ func TestReplaceInTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := broken(3)
 		m.here, m.applied = maps.Clone(m.there), len(m.log)
-		o, server := m.options(place, 1000), &turns{model: m}
+		o, server := m.options(place, 1000), &turns{fakeCluster: m}
 		o.Server, o.Surplus = server, mysql.RemoveSurplus
-		if done, err := Replace(t.Context(), o, []watchdog.Walk{{TableName: theTable, Single: true}}); err != nil || done.Removed != 1 || done.Added != 1 || server.calls != 3 {
+		if done, err := Replace(t.Context(), o, []model.Walk{{TableName: theTable, Single: true}}); err != nil || done.Removed != 1 || done.Added != 1 || server.calls != 3 {
 			t.Errorf("%+v, %v, after %d calls", done, err, server.calls)
 		}
 	})

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
@@ -17,10 +17,10 @@ const maxParted = 3
 
 // replace gives ranges the primary's rows: one by one where they are so large that an
 // answer does not hold those of a range.
-func (r *Repair) replace(ctx context.Context, ranges []watchdog.Walk) error {
+func (r *Repair) replace(ctx context.Context, ranges []model.Walk) error {
 	for left, parted := ranges, 0; len(left) > 0; {
 		batch, err := r.c.Fetch(ctx, left)
-		if errors.Is(err, watchdog.ErrTooLarge) && parted < maxParted {
+		if errors.Is(err, model.ErrTooLarge) && parted < maxParted {
 			parted++
 			if left, err = r.parts(ctx, left); err == nil {
 				continue
@@ -32,9 +32,9 @@ func (r *Repair) replace(ctx context.Context, ranges []watchdog.Walk) error {
 		for _, c := range batch.Chunks {
 			r.bytes += int64(c.Size())
 			if c.Rows > 0 && len(c.Data) == 0 {
-				return fmt.Errorf("fetch rows from the primary: %w", watchdog.ErrOlder)
+				return fmt.Errorf("fetch rows from the primary: %w", model.ErrOlder)
 			}
-			asked := func(w watchdog.Walk) bool {
+			asked := func(w model.Walk) bool {
 				return w.TableName == c.TableName && slices.Equal(w.After, c.After) && slices.Equal(w.Upto, c.Upto)
 			}
 			if !slices.ContainsFunc(left, asked) {
@@ -63,7 +63,7 @@ func (r *Repair) replace(ctx context.Context, ranges []watchdog.Walk) error {
 }
 
 // parts returns the single rows of ranges that differ.
-func (r *Repair) parts(ctx context.Context, ranges []watchdog.Walk) ([]watchdog.Walk, error) {
+func (r *Repair) parts(ctx context.Context, ranges []model.Walk) ([]model.Walk, error) {
 	found, _, err := r.c.Parts(ctx, ranges, 1)
 	if err == nil && len(found) > r.o.MaxRows {
 		err = r.tooMuch()

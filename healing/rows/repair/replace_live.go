@@ -7,7 +7,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
@@ -17,7 +17,7 @@ const maxEscapes = 5
 // Replace gives ranges of a replica that serves the primary's rows, as of one position, in one
 // transaction for each answer of the primary. Its applier stands for moments. Release is
 // called afterwards, whatever has come of it.
-func Replace(ctx context.Context, o Options, ranges []watchdog.Walk) (watchdog.Repaired, error) {
+func Replace(ctx context.Context, o Options, ranges []model.Walk) (model.Repaired, error) {
 	r, dir := New(o), o.Place.Live.Path
 	for _, w := range ranges {
 		if n := len(r.touched); n == 0 || r.touched[n-1] != w.TableName {
@@ -53,13 +53,13 @@ func Replace(ctx context.Context, o Options, ranges []watchdog.Walk) (watchdog.R
 const atOnce = 200
 
 // some replaces ranges, and has the applier go on.
-func (r *Repair) some(ctx context.Context, ranges []watchdog.Walk) error {
+func (r *Repair) some(ctx context.Context, ranges []model.Walk) error {
 	return errors.Join(r.replaceAndHalt(ctx, ranges), r.o.Serve(context.WithoutCancel(ctx)))
 }
 
 // replaceAndHalt replaces ranges of a replica that may be ahead of the primary's answer at first. It
 // stands afterwards.
-func (r *Repair) replaceAndHalt(ctx context.Context, ranges []watchdog.Walk) (err error) {
+func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.Walk) (err error) {
 	for left := maxEscapes; left > 0; left-- {
 		done := r.out.Removed + r.out.Added
 		if err = r.replace(ctx, ranges); errors.Is(err, mysql.ErrPosition) {

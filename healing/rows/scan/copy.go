@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -26,14 +26,14 @@ type Copy struct {
 	// Sample is for how long single chunks are looked into, beside the tables that come First; 0: all
 	// rows are compared.
 	Sample time.Duration
-	First  func(watchdog.TableName) bool
+	First  func(model.TableName) bool
 	// Replaces says that it takes the place of this node's server, whose lag holds up nothing then.
 	Replaces bool
 }
 
 // CompareCopy holds a copy's rows against the primary's. It ends at the first that differ, with a
 // *DiffersError; nothing is noted or repaired, and the primary gets no rests beyond a comparison's own.
-func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (watchdog.Compared, error) {
+func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (model.Compared, error) {
 	set := s.o.Settings()
 	var c *compare.Comparison
 	o := s.comparing(set, of.Primary, compare.Options{
@@ -63,14 +63,14 @@ func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (watchdog.Compared, 
 }
 
 // full goes through all tables, and then through those made meanwhile.
-func full(ctx context.Context, c *compare.Comparison, tables []watchdog.TableSize) error {
+func full(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	const times = 3
-	done := map[watchdog.TableName]bool{}
+	done := map[model.TableName]bool{}
 	for range times {
-		var walks []watchdog.Walk
+		var walks []model.Walk
 		for _, t := range tables {
 			if !done[t.TableName] {
-				walks = append(walks, watchdog.Walk{TableName: t.TableName})
+				walks = append(walks, model.Walk{TableName: t.TableName})
 				done[t.TableName] = true
 			}
 		}
@@ -97,16 +97,16 @@ const smallTable = 1 << 20
 // sample goes through the tables that come first, and then, for a
 // while, through single chunks: one of each other table, in no order,
 // and more of the large ones.
-func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []watchdog.TableSize) error {
-	var first, once []watchdog.Walk
+func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
+	var first, once []model.Walk
 	total := int64(0)
 	for _, t := range tables {
 		total += t.Bytes
 		if of.First(t.TableName) {
-			first = append(first, watchdog.Walk{TableName: t.TableName})
+			first = append(first, model.Walk{TableName: t.TableName})
 			continue
 		}
-		once = append(once, watchdog.Walk{TableName: t.TableName, Random: t.Bytes > smallTable})
+		once = append(once, model.Walk{TableName: t.TableName, Random: t.Bytes > smallTable})
 	}
 	if err := c.Through(ctx, first, time.Time{}); err != nil {
 		return err
@@ -127,14 +127,14 @@ func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []watc
 }
 
 // weighted picks tables that were read in part, large ones more often.
-func weighted(tables []watchdog.TableSize, total int64) []watchdog.Walk {
-	var out []watchdog.Walk
+func weighted(tables []model.TableSize, total int64) []model.Walk {
+	var out []model.Walk
 	for range chunksAtOnce {
 		at := rand.Int64N(total) //nolint:gosec // a sample, no secret
 		for _, t := range tables {
 			if at -= t.Bytes; at < 0 {
 				if t.Bytes > smallTable {
-					out = append(out, watchdog.Walk{TableName: t.TableName, Random: true})
+					out = append(out, model.Walk{TableName: t.TableName, Random: true})
 				}
 				break
 			}
@@ -160,9 +160,9 @@ func (e *DiffersError) Error() string {
 	return text
 }
 
-func chunkText(c, other watchdog.Chunk) string {
+func chunkText(c, other model.Chunk) string {
 	switch {
-	case c.Rows == watchdog.ManyRows:
+	case c.Rows == model.ManyRows:
 		return "many more rows"
 	case c.Rows < 0:
 		return "no such table"
@@ -172,7 +172,7 @@ func chunkText(c, other watchdog.Chunk) string {
 	return fmt.Sprintf("%d rows with checksum %s", c.Rows, c.Sum)
 }
 
-func rangeText(c watchdog.Chunk) string {
+func rangeText(c model.Chunk) string {
 	switch {
 	case c.After == nil && c.Upto == nil:
 		return "all rows"
@@ -185,7 +185,7 @@ func rangeText(c watchdog.Chunk) string {
 }
 
 // keyText is a key to be read: texts as such where they can be read.
-func keyText(key watchdog.Key) string {
+func keyText(key model.Key) string {
 	var out []string
 	for _, v := range key {
 		if digits, ok := strings.CutPrefix(v, "0x"); ok {

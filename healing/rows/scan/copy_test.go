@@ -8,26 +8,26 @@ import (
 	"time"
 
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 func TestDifferenceInWords(t *testing.T) {
-	there := watchdog.Chunk{TableName: watchdog.TableName{Schema: "shop", Table: "orders"}, After: watchdog.Key{"10", "0x6162"}, Upto: watchdog.Key{"20", "0xFF"}, Rows: 9, Sum: "123", Shape: "s"}
+	there := model.Chunk{TableName: model.TableName{Schema: "shop", Table: "orders"}, After: model.Key{"10", "0x6162"}, Upto: model.Key{"20", "0xFF"}, Rows: 9, Sum: "123", Shape: "s"}
 	for _, c := range []struct {
-		here watchdog.Chunk
+		here model.Chunk
 		want string
 	}{
-		{watchdog.Chunk{Rows: 8, Sum: "124", Shape: "s"}, "differs from the primary db1 in table shop.orders, keys after (10, \"ab\") up to (20, 0xFF): 9 rows with checksum 123 on the primary, 8 rows with checksum 124 in the clone, at uuid:1-9"},
-		{watchdog.Chunk{Rows: -1}, "no such table in the clone"},
-		{watchdog.Chunk{Shape: "other"}, "different columns in the clone"},
+		{model.Chunk{Rows: 8, Sum: "124", Shape: "s"}, "differs from the primary db1 in table shop.orders, keys after (10, \"ab\") up to (20, 0xFF): 9 rows with checksum 123 on the primary, 8 rows with checksum 124 in the clone, at uuid:1-9"},
+		{model.Chunk{Rows: -1}, "no such table in the clone"},
+		{model.Chunk{Shape: "other"}, "different columns in the clone"},
 	} {
 		err := &DiffersError{"db1", []compare.Difference{{There: there, Here: c.here, Position: "uuid:1-9"}}}
 		if !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, want %s", err, c.want)
 		}
 	}
-	for text, chunk := range map[string]watchdog.Chunk{"all rows": {}, "keys up to (1)": {Upto: watchdog.Key{"1"}}, "keys after (2)": {After: watchdog.Key{"2"}}} {
+	for text, chunk := range map[string]model.Chunk{"all rows": {}, "keys up to (1)": {Upto: model.Key{"1"}}, "keys after (2)": {After: model.Key{"2"}}} {
 		if got := rangeText(chunk); got != text {
 			t.Errorf("%s, want %s", got, text)
 		}
@@ -35,7 +35,7 @@ func TestDifferenceInWords(t *testing.T) {
 }
 
 // nobody is a cluster without replicas.
-type nobody struct{ watchdog.Cluster }
+type nobody struct{ model.Cluster }
 
 func (nobody) View() state.View { return state.View{} }
 
@@ -43,11 +43,11 @@ func (nobody) View() state.View { return state.View{} }
 // primary is asked without a lease, which a copy may outlive.
 func TestExcludedTablesOfACopy(t *testing.T) {
 	s := &Scanner{o: Options{Cluster: nobody{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, Stall: time.Minute} }}}
-	s.o.Ask = func(_ context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+	s.o.Ask = func(_ context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
 		if node != "db1" || !order.Tables || order.Token != 0 {
 			t.Errorf("%s is asked for %+v", node, order)
 		}
-		return watchdog.Checksums{Tables: []watchdog.TableSize{{TableName: watchdog.TableName{Schema: "percona", Table: "checksums"}}}}, nil
+		return model.Checksums{Tables: []model.TableSize{{TableName: model.TableName{Schema: "percona", Table: "checksums"}}}}, nil
 	}
 	if out, err := s.CompareCopy(t.Context(), Copy{Primary: "db1", Mode: "full"}); err != nil || out.Omitted != 1 || out.Mode != "full" || out.With != "db1" {
 		t.Errorf("%+v, %v", out, err)

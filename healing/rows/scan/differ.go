@@ -10,20 +10,20 @@ import (
 	"time"
 
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // difference is what of a table is not the primary's.
 type difference struct {
-	watchdog.TableDiffer
+	model.TableDiffer
 	// Ranges have the rows, a few each; of more than maxRanges the rest is not kept.
-	Ranges []watchdog.Walk     `json:"ranges"`
-	Looked state.Stamp         `json:"looked"` // when they were last judged; absent: not yet
-	Soon   bool                `json:"soon"`   // what keeps them from being repaired passes by itself
-	Mended state.Stamp         `json:"mended"` // when they were repaired; absent: they were not
-	Was    watchdog.RowsDiffer `json:"was"`    // repaired then,
-	WasIn  string              `json:"was_in"` // and kept in this file
+	Ranges []model.Walk     `json:"ranges"`
+	Looked state.Stamp      `json:"looked"` // when they were last judged; absent: not yet
+	Soon   bool             `json:"soon"`   // what keeps them from being repaired passes by itself
+	Mended state.Stamp      `json:"mended"` // when they were repaired; absent: they were not
+	Was    model.RowsDiffer `json:"was"`    // repaired then,
+	WasIn  string           `json:"was_in"` // and kept in this file
 
 	// Pass is the comparison that has found them: the next one finds them anew. Tries is how often
 	// their repair has failed since.
@@ -55,8 +55,8 @@ const (
 	onlyAgain   = 6 * time.Hour
 )
 
-func (d *difference) traced() []watchdog.Traced {
-	return []watchdog.Traced{{TableName: d.TableName, IDs: d.IDs, Newest: d.Newest}}
+func (d *difference) traced() []model.Traced {
+	return []model.Traced{{TableName: d.TableName, IDs: d.IDs, Newest: d.Newest}}
 }
 
 // stays says that rows are not the primary's now, as far as is known.
@@ -91,7 +91,7 @@ func (d *difference) due(now time.Time) bool {
 
 // found takes up ranges that differed at the first look.
 func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
-	odd := map[watchdog.TableName]bool{}
+	odd := map[model.TableName]bool{}
 	found = slices.DeleteFunc(found, func(d compare.Difference) bool { // one range tells it of the whole table
 		again := odd[d.There.TableName]
 		odd[d.There.TableName] = again || otherTable(&d)
@@ -118,7 +118,7 @@ func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []comp
 	return nil
 }
 
-func tablesOf(found []compare.Difference) (out []watchdog.TableName) {
+func tablesOf(found []compare.Difference) (out []model.TableName) {
 	for i := range found {
 		if name := found[i].There.TableName; !slices.Contains(out, name) {
 			out = append(out, name)
@@ -133,7 +133,7 @@ func otherTable(d *compare.Difference) bool {
 }
 
 // note adds a range to what differs.
-func (s *stored) note(found *compare.Difference, traced []watchdog.Traced) {
+func (s *stored) note(found *compare.Difference, traced []model.Traced) {
 	name := found.There.TableName
 	t := s.find(name)
 	if t == nil { // dropped since
@@ -146,10 +146,10 @@ func (s *stored) note(found *compare.Difference, traced []watchdog.Traced) {
 	i := slices.IndexFunc(s.Differ, func(d *difference) bool { return d.TableName == name })
 	if i < 0 {
 		i = len(s.Differ)
-		s.Differ = append(s.Differ, &difference{TableDiffer: watchdog.TableDiffer{TableName: name, Since: state.StampOf(time.Now()), Also: []string{}}})
+		s.Differ = append(s.Differ, &difference{TableDiffer: model.TableDiffer{TableName: name, Since: state.StampOf(time.Now()), Also: []string{}}})
 	}
 	d := s.Differ[i]
-	if i := slices.IndexFunc(traced, func(t watchdog.Traced) bool { return t.TableName == name }); i >= 0 {
+	if i := slices.IndexFunc(traced, func(t model.Traced) bool { return t.TableName == name }); i >= 0 {
 		d.IDs, d.Newest = traced[i].IDs, traced[i].Newest
 	}
 	if !d.Pass.Equal(t.Began.Time) {
@@ -186,7 +186,7 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 	var failed error
 	for _, d := range s.pending() {
 		now, err := s.examine(ctx, primary, *d)
-		if err != nil && (failed != nil || ctx.Err() != nil || errors.Is(err, watchdog.ErrNotPrimary)) {
+		if err != nil && (failed != nil || ctx.Err() != nil || errors.Is(err, model.ErrNotPrimary)) {
 			return err // it is not this table's alone
 		}
 		if failed = err; err != nil {
@@ -209,7 +209,7 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 }
 
 // idOf tells a row from all others.
-func idOf(t watchdog.TableName, key watchdog.Key) string {
+func idOf(t model.TableName, key model.Key) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", t.Schema, t.Table, key))
 	return hex.EncodeToString(sum[:8])
 }

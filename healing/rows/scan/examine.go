@@ -8,14 +8,14 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // examined is what is known of rows that differ, as of now.
 type examined struct {
 	node  string // named in advice, which is also shown on other hosts
-	rows  watchdog.RowsDiffer
+	rows  model.RowsDiffer
 	parts []part
 	text  string      // both versions, as statements
 	also  []string    // other replicas that differ from it there
@@ -29,8 +29,8 @@ type examined struct {
 
 // part is a range that differs.
 type part struct {
-	watchdog.Walk
-	rows  watchdog.RowsDiffer
+	model.Walk
+	rows  model.RowsDiffer
 	alike bool // another replica does not have the primary's rows there either
 }
 
@@ -38,7 +38,7 @@ type part struct {
 func (p *part) wrong() bool { return p.rows.Missing+p.rows.Other > 0 }
 
 // sum adds up the parts that others have alike, or the rest.
-func (e *examined) sum(alike bool) (out watchdog.RowsDiffer) {
+func (e *examined) sum(alike bool) (out model.RowsDiffer) {
 	for _, p := range e.parts {
 		if p.alike == alike {
 			out = out.And(p.rows)
@@ -56,7 +56,7 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 	}
 	c := compare.New(s.comparing(set, primary, compare.Options{}))
 	found, busy, err := c.Again(ctx, d.Ranges)
-	if errors.Is(err, watchdog.ErrOtherKey) { // altered since: they are looked for anew
+	if errors.Is(err, model.ErrOtherKey) { // altered since: they are looked for anew
 		return s.moved(ctx, &d, true)
 	}
 	if err != nil || len(found) == 0 && len(busy) > 0 {
@@ -117,7 +117,7 @@ func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference
 	parted := false
 	for left := d.Ranges; len(left) > 0; {
 		batch, err := c.Fetch(ctx, left)
-		if errors.Is(err, watchdog.ErrTooLarge) && !parted { // of the first range: row by row
+		if errors.Is(err, model.ErrTooLarge) && !parted { // of the first range: row by row
 			found, _, err := c.Parts(ctx, left[:1], 1)
 			if err != nil {
 				return err
@@ -125,11 +125,11 @@ func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference
 			left, parted = append(compare.Walks(found), left[1:]...), true
 			continue
 		}
-		if errors.Is(err, watchdog.ErrTooLarge) || errors.Is(err, watchdog.ErrNoRows) {
+		if errors.Is(err, model.ErrTooLarge) || errors.Is(err, model.ErrNoRows) {
 			e.why = err.Error()
 			break
 		}
-		if errors.Is(err, watchdog.ErrTokenStale) {
+		if errors.Is(err, model.ErrTokenStale) {
 			e.dark = "the primary's sidecar runs an older release that cannot send rows"
 			break
 		}
@@ -169,12 +169,12 @@ func (e *examined) deleteAdvice() string {
 }
 
 // add takes up how rows of ranges differ.
-func (e *examined) add(chunks []watchdog.Chunk, rows []watchdog.RowsDiffer) {
+func (e *examined) add(chunks []model.Chunk, rows []model.RowsDiffer) {
 	for i, r := range rows {
 		c, keys := &chunks[i], append(e.rows.Keys, r.Keys...)
 		e.rows = e.rows.And(r)
 		e.rows.Keys = keys
-		e.parts = append(e.parts, part{Walk: watchdog.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true}, rows: r})
+		e.parts = append(e.parts, part{Walk: model.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true}, rows: r})
 	}
 }
 
@@ -241,7 +241,7 @@ func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
 }
 
 // left is what stays after a repair, and why.
-func (e *examined) left(d *difference) (rows watchdog.RowsDiffer, why, cure string) {
+func (e *examined) left(d *difference) (rows model.RowsDiffer, why, cure string) {
 	rows = e.sum(true)
 	if rows.Any() {
 		why, cure = e.alike()

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"resilver/healing/rows/compare/comparetest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-var excluded = watchdog.LeftOut{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
+var excluded = model.LeftOut{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
 
 // setExclude is an operator's change of verify.exclude while the sidecar runs.
-func (m *model) setExclude(patterns ...string) {
+func (m *fakeCluster) setExclude(patterns ...string) {
 	m.change(func(comparetest.Rows) { m.set.Exclude = patterns })
 }
 
@@ -38,7 +38,7 @@ func TestExcludedTables(t *testing.T) {
 		"after one, found before":       {every: 10 * time.Minute, repaired: true, known: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				m.change(func(here comparetest.Rows) {
 					here[7], here[100], m.set.Every, m.set.Heals = 5000, 1, c.every, false
 					delete(here, 8)
@@ -64,7 +64,7 @@ func TestExcludedTables(t *testing.T) {
 				})
 				later()
 				is := s.Status()
-				if !slices.Equal(is.LeftOut, []watchdog.LeftOut{excluded}) || len(is.Differ)+len(is.Failed)+len(is.Repaired) > 0 || is.Tables != 1 || s.Doubt() != nil {
+				if !slices.Equal(is.LeftOut, []model.LeftOut{excluded}) || len(is.Differ)+len(is.Failed)+len(is.Repaired) > 0 || is.Tables != 1 || s.Doubt() != nil {
 					t.Errorf("%+v, %+v", is, s.Doubt())
 				}
 				if d := s.Unproven(filepath.Join(m.dir, "data")); d != nil {
@@ -83,9 +83,9 @@ func TestExcludedTables(t *testing.T) {
 
 // TestExcludedMeanwhile: a difference that is about to be repaired is let go of.
 func TestExcludedMeanwhile(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(here comparetest.Rows) { here[7], m.set.Every, m.set.Exclude = 5000, 0, []string{"s"} })
-		d := difference{TableDiffer: watchdog.TableDiffer{TableName: still}, Ranges: []watchdog.Walk{{TableName: still, Single: true}}}
+		d := difference{TableDiffer: model.TableDiffer{TableName: still}, Ranges: []model.Walk{{TableName: still, Single: true}}}
 		if left, err := s.examine(t.Context(), "db1", d); left != nil || err != nil || m.nodes["db2"][still][7] != 5000 {
 			t.Errorf("%+v, %v", left, err)
 		}
@@ -95,9 +95,9 @@ func TestExcludedMeanwhile(t *testing.T) {
 // TestExcludedIsAskedFor: by its name it is refused, with the way out, and among all others it is
 // passed over; who waits for it while it is excluded waits no longer.
 func TestExcludedIsAskedFor(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.setExclude("s.st*")
-		err := s.Begin(t.Context(), []watchdog.TableName{hot, still}, true, "ana")
+		err := s.Begin(t.Context(), []model.TableName{hot, still}, true, "ana")
 		if no, is := err.(*Refusal); !is || no.Why != "cannot scan s.still: matches the verify.exclude pattern s.st*" || !strings.Contains(no.Cure, "resilver config verify.exclude") { //nolint:errorlint // by its contract
 			t.Errorf("%v", err)
 		}
@@ -114,7 +114,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 		m.change(func(comparetest.Rows) { m.dark = "db1" })
 		time.Sleep(10 * time.Second)
 		m.change(func(comparetest.Rows) { m.dark = "" })
-		if err := s.Begin(t.Context(), []watchdog.TableName{still}, true, "ana"); err != nil {
+		if err := s.Begin(t.Context(), []model.TableName{still}, true, "ana"); err != nil {
 			t.Fatal(err)
 		}
 		m.setExclude("s")
@@ -130,7 +130,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 func TestExcludedBeforeAStart(t *testing.T) {
 	is := &stored{Mended: map[string]mended{}}
 	is.exclude([]string{"s.still"})
-	is.listed([]watchdog.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
+	is.listed([]model.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
 	for _, c := range []struct {
 		exclude []string
 		tables  int

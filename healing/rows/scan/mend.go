@@ -12,7 +12,7 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -27,7 +27,7 @@ const mendLimit = time.Minute
 func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *examined) (*difference, error) {
 	d.RowsDiffer, d.Also, d.Mended = e.rows, append([]string{}, e.also...), state.Stamp{}
 	mine := e.sum(false)
-	d.Was, d.Alike = watchdog.RowsDiffer{}, len(e.also) > 0 && mine.Missing+mine.Other == 0 && !e.rows.More
+	d.Was, d.Alike = model.RowsDiffer{}, len(e.also) > 0 && mine.Missing+mine.Other == 0 && !e.rows.More
 	why, cure := d.Why, d.Cure
 	if d.Surplus > 0 { // they stay, unless an operator wants them removed
 		if err := s.tell(d, e.text); err != nil {
@@ -38,13 +38,13 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 	if d.Why, d.Cure, d.Soon = e.verdict(d); d.Why == "" && d.removes == "" && d.Tries >= maxTries {
 		d.Why, d.Cure = why, cure
 	}
-	var no *watchdog.Refusal
+	var no *model.Refusal
 	if d.Why == "" {
 		done, err := s.mend(ctx, primary, d, e)
 		switch {
 		case errors.As(err, &no):
 			d.Why, d.Cure, d.Soon = "cannot acquire the rebuild lease: "+no.Reason, "wait for resilver to retry", true
-		case errors.Is(err, watchdog.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges):
+		case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges):
 			d.Why, d.Cure, d.Soon = err.Error(), "wait for resilver to retry", true
 		case errors.Is(err, mysql.ErrInTheWay):
 			d.Why, d.Tries = mysql.ErrInTheWay.Error(), maxTries
@@ -89,7 +89,7 @@ func (s *Scanner) mended(d *difference, e *examined) {
 			delete(s.is.Mended, key)
 		}
 	}
-	var keys []watchdog.Key
+	var keys []model.Key
 	for _, p := range e.parts {
 		if !p.alike {
 			keys = append(keys, p.rows.Keys...)
@@ -113,7 +113,7 @@ func (s *Scanner) tell(d *difference, text string) error {
 }
 
 // mend gives the rows the primary's values, under the lease.
-func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *examined) (done watchdog.Repaired, err error) {
+func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *examined) (done model.Repaired, err error) {
 	place, err := s.place()
 	if err == nil {
 		err = s.spares(ctx, primary)
@@ -121,9 +121,9 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 	if err != nil {
 		return done, err
 	}
-	id := watchdog.NewID(time.Now())
-	lease, err := s.o.Leases.Acquire(ctx, watchdog.Request{ID: id, Donor: primary, Method: watchdog.MethodRepair, Trigger: state.TriggerScan,
-		By: cmp.Or(d.removes, "resilver"), Budget: watchdog.Budget{NodePerDay: unbounded, ClusterPerHour: unbounded}, Cause: state.State{Since: d.Since}.With(state.Condition{ID: state.RowsDiffer}).Cause()})
+	id := model.NewID(time.Now())
+	lease, err := s.o.Leases.Acquire(ctx, model.Request{ID: id, Donor: primary, Method: model.MethodRepair, Trigger: state.TriggerScan,
+		By: cmp.Or(d.removes, "resilver"), Budget: model.Budget{NodePerDay: unbounded, ClusterPerHour: unbounded}, Cause: state.State{Since: d.Since}.With(state.Condition{ID: state.RowsDiffer}).Cause()})
 	if err != nil {
 		return done, err
 	}
@@ -135,9 +135,9 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 		}
 		err = errors.Join(err, released)
 	}
-	rec := watchdog.Record{Outcome: watchdog.Passed, Method: watchdog.MethodRepair, Repaired: &done, Untouched: true}
+	rec := model.Record{Outcome: model.Passed, Method: model.MethodRepair, Repaired: &done, Untouched: true}
 	if err != nil && !(errors.Is(err, mysql.ErrInTheWay) && done.Added > 0) { // what can be said of the rest, the list says
-		rec.Outcome, rec.Error = watchdog.Cancelled, err.Error()
+		rec.Outcome, rec.Error = model.Cancelled, err.Error()
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), mendLimit)
 	defer cancel()
@@ -151,7 +151,7 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *ex
 }
 
 // replace has the applier stand, for moments, and rows written.
-func (s *Scanner) replace(ctx context.Context, primary, id string, place datadir.Place, lease watchdog.Lease, d *difference, e *examined) (watchdog.Repaired, error) {
+func (s *Scanner) replace(ctx context.Context, primary, id string, place datadir.Place, lease model.Lease, d *difference, e *examined) (model.Repaired, error) {
 	s.holds.Store(true)
 	defer s.holds.Store(false)
 	limited, end := context.WithTimeout(lease.Context(), mendLimit)
@@ -163,7 +163,7 @@ func (s *Scanner) replace(ctx context.Context, primary, id string, place datadir
 		Compare: func(o compare.Options) *compare.Comparison {
 			o = s.comparing(e.set, primary, o)
 			ask := o.Ask
-			o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+			o.Ask = func(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error) {
 				order.ClusterID, order.Token = lease.ClusterID(), lease.Token()
 				return ask(ctx, order)
 			}
@@ -176,7 +176,7 @@ func (s *Scanner) replace(ctx context.Context, primary, id string, place datadir
 }
 
 // changed are the ranges that are given the primary's rows.
-func (e *examined) changed() (out []watchdog.Walk) {
+func (e *examined) changed() (out []model.Walk) {
 	for _, p := range e.parts {
 		if !p.alike {
 			out = append(out, p.Walk)
@@ -218,7 +218,7 @@ func (s *Scanner) conclude(ctx context.Context) error {
 	if l == nil || l.Holder != s.o.Node || l.Trigger != state.TriggerScan {
 		return nil
 	}
-	return s.o.Leases.Conclude(ctx, l.Token, watchdog.Record{ID: l.ID, Outcome: watchdog.Cancelled, Untouched: true, Error: "the sidecar exited during the row repair; the rows will be checked again"})
+	return s.o.Leases.Conclude(ctx, l.Token, model.Record{ID: l.ID, Outcome: model.Cancelled, Untouched: true, Error: "the sidecar exited during the row repair; the rows will be checked again"})
 }
 
 // goOn has the applier go on where an earlier process has left it standing.

@@ -17,7 +17,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/compare/comparetest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -25,14 +25,14 @@ import (
 
 // still is a table that nobody writes to, and hot one whose rows change all the time.
 var (
-	still = watchdog.TableName{Schema: "s", Table: "still"}
-	hot   = watchdog.TableName{Schema: "s", Table: "hot"}
+	still = model.TableName{Schema: "s", Table: "still"}
+	hot   = model.TableName{Schema: "s", Table: "hot"}
 )
 
-// model is a primary, db1, and its replicas db2 and db3. The Scanner is db2's.
-type model struct {
+// fakeCluster is a primary, db1, and its replicas db2 and db3. The Scanner is db2's.
+type fakeCluster struct {
 	mysqld.Repairer
-	watchdog.Leases
+	model.Leases
 	t        *testing.T
 	mu       sync.Mutex // an operator's question is asked beside the comparison
 	r        *rand.Rand
@@ -43,16 +43,16 @@ type model struct {
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
 	anyCase  bool   // of names of tables is the same
-	holding  *watchdog.Holding
-	history  []watchdog.Record
+	holding  *model.Holding
+	history  []model.Record
 	set      Settings
 	dir      string
 	data     string
 	ids      comparetest.IDs // of db2's tables
 }
 
-func newModel(t *testing.T, seed uint64) *model {
-	m := &model{t: t, r: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]comparetest.Tables{}, dir: t.TempDir(), data: "d1", //nolint:gosec // cases to try, no secret
+func newModel(t *testing.T, seed uint64) *fakeCluster {
+	m := &fakeCluster{t: t, r: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]comparetest.Tables{}, dir: t.TempDir(), data: "d1", //nolint:gosec // cases to try, no secret
 		set: Settings{Every: 10 * time.Minute, MaxLag: time.Minute, Stall: time.Minute, MaxRows: 100, Heals: true}}
 	if err := os.MkdirAll(filepath.Join(m.dir, "data", "mysql"), 0o700); err != nil {
 		t.Fatal(err)
@@ -68,10 +68,10 @@ func newModel(t *testing.T, seed uint64) *model {
 }
 
 // start is that of a sidecar; one ends with its context.
-func (m *model) start(ctx context.Context) *Scanner {
+func (m *fakeCluster) start(ctx context.Context) *Scanner {
 	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, Data: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir: func() string { return filepath.Join(m.dir, "data") },
-		Seen:    func() state.Observation { return m.Observe(ctx) }, Fresh: time.Hour, Cluster: m, Leases: m, Server: m, Ask: m.ask, State: func(context.Context, string) (watchdog.PeerState, error) { return watchdog.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
+		Seen:    func() state.Observation { return m.Observe(ctx) }, Fresh: time.Hour, Cluster: m, Leases: m, Server: m, Ask: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func (m *model) start(ctx context.Context) *Scanner {
 	return s
 }
 
-func locked[T any](m *model, value *T) T {
+func locked[T any](m *fakeCluster, value *T) T {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return *value
@@ -87,7 +87,7 @@ func locked[T any](m *model, value *T) T {
 
 // write changes a hot row, which replicas have at once: what the primary answered before is
 // another one.
-func (m *model) write() {
+func (m *fakeCluster) write() {
 	m.position++
 	key := 1 + m.r.IntN(2)
 	for name, t := range m.nodes {
@@ -97,32 +97,32 @@ func (m *model) write() {
 	}
 }
 
-func (m *model) ask(_ context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if order.Primary && node != "db1" {
-		return watchdog.Checksums{}, watchdog.ErrNotPrimary
+		return model.Checksums{}, model.ErrNotPrimary
 	}
 	if node == m.dark {
-		return watchdog.Checksums{}, fmt.Errorf("%s does not answer", node)
+		return model.Checksums{}, fmt.Errorf("%s does not answer", node)
 	}
 	if m.r.IntN(3) > 0 {
 		m.write()
 	}
-	if i := slices.IndexFunc(order.Walks, func(w watchdog.Walk) bool { return m.unread && w.TableName == still }); i == 0 {
-		return watchdog.Checksums{}, errors.New("the table is marked as crashed")
+	if i := slices.IndexFunc(order.Walks, func(w model.Walk) bool { return m.unread && w.TableName == still }); i == 0 {
+		return model.Checksums{}, errors.New("the table is marked as crashed")
 	} else if i > 0 {
 		order.Walks = order.Walks[:i]
 	}
 	out := m.nodes[node].Answer(order, 20, func() bool { return m.r.IntN(9) == 0 })
 	if m.silent {
-		out.Chunks = slices.DeleteFunc(out.Chunks, func(c watchdog.Chunk) bool { return c.TableName == still })
+		out.Chunks = slices.DeleteFunc(out.Chunks, func(c model.Chunk) bool { return c.TableName == still })
 	}
 	out.Position, out.Seconds, out.Bytes = strconv.Itoa(m.position), 0.1, 1000
 	return out, nil
 }
 
-func (m *model) View() state.View {
+func (m *fakeCluster) View() state.View {
 	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for name, source := range map[string]string{"db1": "", "db2": "db1", "db3": "db1"} {
 		v.Nodes[name] = state.NodeView{Alive: true, Heard: true, Report: modeltest.Server(name, source, "").Report}
@@ -130,21 +130,21 @@ func (m *model) View() state.View {
 	return v
 }
 
-func (m *model) Publish(state.Report) {}
+func (m *fakeCluster) Publish(state.Report) {}
 
 // What is asked of db2's server.
 
-func (m *model) Observe(context.Context) state.Observation {
+func (m *fakeCluster) Observe(context.Context) state.Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
 }
 
-func (m *model) GTIDSubtract(_ context.Context, a, b string) (string, error) {
+func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
 }
 
-func (m *model) Sums(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chunk, error) {
+func (m *fakeCluster) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.r.IntN(3) > 0 {
@@ -153,21 +153,21 @@ func (m *model) Sums(_ context.Context, chunks []watchdog.Chunk) ([]watchdog.Chu
 	return m.nodes["db2"].Sums(chunks), nil
 }
 
-func (m *model) Hold(_ context.Context, want []watchdog.Chunk) ([]watchdog.RowsDiffer, string, error) {
+func (m *fakeCluster) Hold(_ context.Context, want []model.Chunk) ([]model.RowsDiffer, string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.nodes["db2"].Hold(want), "-- rows\n", nil
 }
 
-func (m *model) LastKey(_ context.Context, t watchdog.TableName) (watchdog.Key, error) {
+func (m *fakeCluster) LastKey(_ context.Context, t model.TableName) (model.Key, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	keys := m.nodes["db2"][t].In(nil, nil)
-	return watchdog.Key{strconv.Itoa(keys[len(keys)-1])}, nil
+	return model.Key{strconv.Itoa(keys[len(keys)-1])}, nil
 }
 
 // OnlyHere: a statement for each row.
-func (m *model) OnlyHere(_ context.Context, there []watchdog.Chunk, write func(int, string) error) error {
+func (m *fakeCluster) OnlyHere(_ context.Context, there []model.Chunk, write func(int, string) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range there {
@@ -188,26 +188,26 @@ func (m *model) OnlyHere(_ context.Context, there []watchdog.Chunk, write func(i
 	return nil
 }
 
-func (m *model) Trace(ctx context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
+func (m *fakeCluster) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ids.Trace(ctx, tables)
 }
 
-func (m *model) Find(ctx context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, err error) {
+func (m *fakeCluster) Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ids.Find(ctx, traced)
 }
 
-func (m *model) Openness(context.Context) (mysql.Openness, error) {
+func (m *fakeCluster) Openness(context.Context) (mysql.Openness, error) {
 	return mysql.Openness{ReadOnly: true, SuperReadOnly: true}, nil
 }
 
-func (m *model) CloseForRoot(context.Context) error { return nil }
+func (m *fakeCluster) CloseForRoot(context.Context) error { return nil }
 
 // ApplyTo: at first the replica is ahead.
-func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
+func (m *fakeCluster) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if was := m.stopped; !was {
@@ -222,7 +222,7 @@ func (m *model) ApplyTo(_ context.Context, _, position string, _ time.Duration) 
 	return nil
 }
 
-func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (mysql.Mended, error) {
+func (m *fakeCluster) Mend(_ context.Context, _ string, want []model.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (mysql.Mended, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.stopped || m.holding == nil {
@@ -231,7 +231,7 @@ func (m *model) Mend(_ context.Context, _ string, want []watchdog.Chunk, surplus
 	return m.nodes["db2"].Mend(want, surplus, record)
 }
 
-func (m *model) StartApplier(context.Context) error {
+func (m *fakeCluster) StartApplier(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stopped = false
@@ -241,40 +241,40 @@ func (m *model) StartApplier(context.Context) error {
 
 // The lease, which db2 alone takes here.
 
-func (m *model) State() watchdog.LeaseState {
+func (m *fakeCluster) State() model.LeaseState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return watchdog.LeaseState{Lease: m.holding}
+	return model.LeaseState{Lease: m.holding}
 }
 
-func (m *model) Acquire(_ context.Context, req watchdog.Request) (watchdog.Lease, error) {
+func (m *fakeCluster) Acquire(_ context.Context, req model.Request) (model.Lease, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.holding != nil {
-		return nil, &watchdog.Refusal{Guard: "lease", Reason: "held"}
+		return nil, &model.Refusal{Guard: "lease", Reason: "held"}
 	}
-	m.holding = &watchdog.Holding{Holder: "db2", ID: req.ID, Trigger: req.Trigger}
+	m.holding = &model.Holding{Holder: "db2", ID: req.ID, Trigger: req.Trigger}
 	return m.lease(), nil
 }
 
 type held struct {
-	watchdog.Lease
-	m *model
+	model.Lease
+	m *fakeCluster
 }
 
-func (m *model) lease() watchdog.Lease { return held{m: m} }
+func (m *fakeCluster) lease() model.Lease { return held{m: m} }
 
 func (h held) Token() uint64            { return 1 }
 func (h held) ClusterID() string        { return "c" }
 func (h held) Context() context.Context { return h.m.t.Context() }
-func (h held) Release(_ context.Context, rec watchdog.Record) error {
+func (h held) Release(_ context.Context, rec model.Record) error {
 	h.m.mu.Lock()
 	defer h.m.mu.Unlock()
 	h.m.holding, h.m.history = nil, append(h.m.history, rec)
 	return nil
 }
 
-func (m *model) Variables(context.Context, ...string) (map[string]string, error) {
+func (m *fakeCluster) Variables(context.Context, ...string) (map[string]string, error) {
 	if locked(m, &m.anyCase) {
 		return map[string]string{"lower_case_table_names": "1"}, nil
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -18,7 +18,7 @@ const otherLooks = 8
 // others finds out which other replicas do not have the primary's rows either that are missing or
 // others here, and marks their parts; if that is not known of one, it says why.
 func (s *Scanner) others(ctx context.Context, primary string, parts []part) (also []string, dark string, err error) {
-	var ranges []watchdog.Walk
+	var ranges []model.Walk
 	for _, p := range parts {
 		if p.wrong() {
 			ranges = append(ranges, p.Walk)
@@ -53,19 +53,19 @@ func (s *Scanner) others(ctx context.Context, primary string, parts []part) (als
 
 // differAt asks primary and node for the same ranges until they are the same, and returns those
 // that are not. One of an older release has sums of its own kind.
-func (s *Scanner) differAt(ctx context.Context, primary, node string, left []watchdog.Walk) ([]watchdog.Walk, error) {
+func (s *Scanner) differAt(ctx context.Context, primary, node string, left []model.Walk) ([]model.Walk, error) {
 	for try := range otherLooks {
 		if err := retry.Wait(ctx, time.Duration(try)*200*time.Millisecond); err != nil {
 			return nil, err
 		}
-		var differ []watchdog.Walk
+		var differ []model.Walk
 		for ; len(left) > 0; left = left[min(maxTodo, len(left)):] {
 			some := left[:min(maxTodo, len(left))]
-			here, err := s.sums(ctx, node, watchdog.ChecksumOrder{Hash: watchdog.HashCRC}, some)
+			here, err := s.sums(ctx, node, model.ChecksumOrder{Hash: model.HashCRC}, some)
 			if err != nil {
 				return nil, err
 			}
-			there, err := s.sums(ctx, primary, watchdog.ChecksumOrder{Hash: here[0].Hash, Primary: true}, some)
+			there, err := s.sums(ctx, primary, model.ChecksumOrder{Hash: here[0].Hash, Primary: true}, some)
 			if err != nil {
 				return nil, err
 			}
@@ -84,11 +84,11 @@ func (s *Scanner) differAt(ctx context.Context, primary, node string, left []wat
 
 // markAlike marks the parts of ranges of whose rows a node lacks some, too. Where they are too
 // large to be sent, ranges that differ are taken for that.
-func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []watchdog.Walk, parts []part) (any bool, err error) {
+func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []model.Walk, parts []part) (any bool, err error) {
 	have, large := map[string]map[string]bool{}, false
 	for _, name := range []string{primary, node} {
-		chunks, err := s.sums(ctx, name, watchdog.ChecksumOrder{Data: true, Hash: watchdog.HashCRC, Primary: name == primary}, ranges)
-		if large = errors.Is(err, watchdog.ErrTooLarge) || errors.Is(err, watchdog.ErrNoRows); large {
+		chunks, err := s.sums(ctx, name, model.ChecksumOrder{Data: true, Hash: model.HashCRC, Primary: name == primary}, ranges)
+		if large = errors.Is(err, model.ErrTooLarge) || errors.Is(err, model.ErrNoRows); large {
 			break
 		}
 		if err != nil {
@@ -103,8 +103,8 @@ func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []
 	}
 	for i := range parts {
 		p := &parts[i]
-		same := func(w watchdog.Walk) bool { return slices.Equal(w.After, p.After) && slices.Equal(w.Upto, p.Upto) }
-		lacks := func(r watchdog.Row) bool { return have[primary][r.String()] && !have[node][r.String()] }
+		same := func(w model.Walk) bool { return slices.Equal(w.After, p.After) && slices.Equal(w.Upto, p.Upto) }
+		lacks := func(r model.Row) bool { return have[primary][r.String()] && !have[node][r.String()] }
 		if slices.ContainsFunc(ranges, same) && (large || slices.ContainsFunc(p.rows.Rows, lacks)) {
 			p.alike, any = true, true
 		}
@@ -116,7 +116,7 @@ func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []
 var errNoTable = errors.New("the table does not exist")
 
 // sums are those of ranges at a node, one each.
-func (s *Scanner) sums(ctx context.Context, node string, order watchdog.ChecksumOrder, ranges []watchdog.Walk) (out []watchdog.Chunk, err error) {
+func (s *Scanner) sums(ctx context.Context, node string, order model.ChecksumOrder, ranges []model.Walk) (out []model.Chunk, err error) {
 	for i := range ranges {
 		ranges[i].Single = true
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -31,7 +31,7 @@ type pace struct {
 
 // after is how long it rests after a batch, beside what a comparison does by itself: for half as
 // long as the primary has read.
-func (p *pace) after(batch watchdog.Checksums, maxRate int64, hurry bool) (rest time.Duration, busy bool) {
+func (p *pace) after(batch model.Checksums, maxRate int64, hurry bool) (rest time.Duration, busy bool) {
 	usual := float64(share - 1)
 	if hurry {
 		usual = 0.5
@@ -66,7 +66,7 @@ type interruption struct{ error }
 func (i *interruption) Unwrap() error { return i.error }
 
 // rest waits after a batch, and for what must not be disturbed; an error ends the comparison.
-func (s *Scanner) rest(ctx context.Context, primary string, batch watchdog.Checksums) error {
+func (s *Scanner) rest(ctx context.Context, primary string, batch model.Checksums) error {
 	set := s.o.Settings()
 	s.mu.Lock()
 	pause, busy := s.pace.after(batch, set.MaxRate, s.hurries(set.Every))

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // TestPace: the primary reads for a tenth of the time, for two thirds of it where somebody waits, for
@@ -30,15 +30,15 @@ func TestPace(t *testing.T) {
 		var rest time.Duration
 		var busy bool
 		for _, speed := range c.speeds {
-			rest, busy = p.after(watchdog.Checksums{Seconds: 1, Bytes: speed * mb}, c.maxRate, c.hurry)
+			rest, busy = p.after(model.Checksums{Seconds: 1, Bytes: speed * mb}, c.maxRate, c.hurry)
 		}
 		if busy != c.busy || rest < c.rest || rest > c.rest+time.Second {
 			t.Errorf("%s: it rests for %s, busy: %t", name, rest, busy)
 		}
 	}
 	var p pace
-	p.after(watchdog.Checksums{Seconds: 1, Bytes: 400 * mb}, 0, true)
-	if _, busy := p.after(watchdog.Checksums{Seconds: 0.1, Bytes: mb}, 0, true); busy {
+	p.after(model.Checksums{Seconds: 1, Bytes: 400 * mb}, 0, true)
+	if _, busy := p.after(model.Checksums{Seconds: 0.1, Bytes: mb}, 0, true); busy {
 		t.Error("a small table says that the primary is slow")
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -30,7 +30,7 @@ func (s *Scanner) repaired(ctx context.Context) error {
 	if left != nil && state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary { // its rows are the ones that count
 		err, left = left.Compared(), nil
 	}
-	var found, newer []watchdog.TableName
+	var found, newer []model.TableName
 	if left != nil {
 		if found, newer, err = s.o.Server.Find(ctx, left.Traced); err != nil {
 			return err
@@ -61,7 +61,7 @@ func (s *Scanner) unprovenTables() (left, now []*table) {
 		return nil, nil
 	}
 	for _, name := range s.unproven.Tables {
-		if name.ExcludedBy(s.is.Exclude) != "" || slices.Contains(s.local, name) || slices.ContainsFunc(s.is.LeftOut, func(o watchdog.LeftOut) bool { return o.Table == name.String() }) {
+		if name.ExcludedBy(s.is.Exclude) != "" || slices.Contains(s.local, name) || slices.ContainsFunc(s.is.LeftOut, func(o model.LeftOut) bool { return o.Table == name.String() }) {
 			continue
 		}
 		t := s.is.find(name)
@@ -84,8 +84,8 @@ func (s *Scanner) unprovenTables() (left, now []*table) {
 
 // absent says that the primary did not have a table in its last list which has, or may have, rows
 // of a repair; with the lock.
-func (s *Scanner) absent(tables []watchdog.TableName) bool {
-	return slices.ContainsFunc(tables, func(t watchdog.TableName) bool { return s.is.find(t) == nil && !slices.Contains(s.local, t) })
+func (s *Scanner) absent(tables []model.TableName) bool {
+	return slices.ContainsFunc(tables, func(t model.TableName) bool { return s.is.find(t) == nil && !slices.Contains(s.local, t) })
 }
 
 // localTables finds out which new tables only this replica has, and which so have no rows of a
@@ -93,9 +93,9 @@ func (s *Scanner) absent(tables []watchdog.TableName) bool {
 // and that are still here once this replica has applied what the primary had by then.
 func (s *Scanner) localTables(ctx context.Context, primary string) error {
 	s.mu.Lock()
-	var here []watchdog.TableName
+	var here []model.TableName
 	for _, t := range s.newer {
-		if s.unproven != nil && s.absent([]watchdog.TableName{t}) {
+		if s.unproven != nil && s.absent([]model.TableName{t}) {
 			here, s.heard = append(here, t), time.Time{}
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Scanner) localTables(ctx context.Context, primary string) error {
 		return err
 	}
 	o := s.comparing(s.o.Settings(), primary, compare.Options{})
-	now, err := o.Ask(ctx, watchdog.ChecksumOrder{Later: true}) // of no table
+	now, err := o.Ask(ctx, model.ChecksumOrder{Later: true}) // of no table
 	if err == nil {
 		err = o.Follow(ctx, now.Position)
 	}
@@ -164,7 +164,7 @@ func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*diff
 	}
 	names = append(names, newer...)
 	if !rebuilt { // without ids an older release has found it
-		names = slices.DeleteFunc(names, func(n watchdog.TableName) bool { return n == d.TableName || len(d.IDs) == 0 })
+		names = slices.DeleteFunc(names, func(n model.TableName) bool { return n == d.TableName || len(d.IDs) == 0 })
 	}
 	if len(names) == 0 {
 		return nil, nil //nolint:nilnil // nothing is left of it

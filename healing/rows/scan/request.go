@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -19,13 +19,13 @@ func (r *Refusal) Error() string { return r.Why }
 
 // request is an operator's word that tables are compared now.
 type request struct {
-	tables  []watchdog.TableName // none: all
-	removes bool                 // rows that only this replica has
+	tables  []model.TableName // none: all
+	removes bool              // rows that only this replica has
 	by      string
 	at      state.Stamp
 	listed  bool // left is known
 	begun   bool
-	left    map[watchdog.TableName]bool
+	left    map[model.TableName]bool
 	// afterCrash says that resilver made it, for the tables that were not compared since at.
 	afterCrash bool
 }
@@ -35,7 +35,7 @@ func (r *request) take(is *stored) {
 	if r.listed {
 		return
 	}
-	r.listed, r.left = true, map[watchdog.TableName]bool{}
+	r.listed, r.left = true, map[model.TableName]bool{}
 	for _, t := range is.Tables {
 		if r.names(t.TableName) && (!r.afterCrash || t.Proven.Before(r.at.Time)) {
 			r.left[t.TableName], t.After = true, nil
@@ -43,13 +43,13 @@ func (r *request) take(is *stored) {
 	}
 }
 
-func (r *request) names(t watchdog.TableName) bool {
+func (r *request) names(t model.TableName) bool {
 	return len(r.tables) == 0 || slices.Contains(r.tables, t)
 }
 
 // Begin has tables compared at once, all where none is named, and rows removed that only this
 // replica has where that is wanted. Who asks for a table has ended what wrote to it here.
-func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, removes bool, by string) error {
+func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removes bool, by string) error {
 	if off := s.off(); off != "" {
 		return &Refusal{off, "run `resilver status` to list the replicas, then run the scan on one of them"}
 	}
@@ -92,7 +92,7 @@ func (s *Scanner) Begin(ctx context.Context, tables []watchdog.TableName, remove
 
 // asStored are these names as the servers have them: in lower case, where they store all so and
 // take any case for it. Elsewhere another case is another table, whose rows nobody has asked about.
-func (s *Scanner) asStored(ctx context.Context, tables []watchdog.TableName) (out []watchdog.TableName) {
+func (s *Scanner) asStored(ctx context.Context, tables []model.TableName) (out []model.TableName) {
 	const variable = "lower_case_table_names"
 	if len(tables) == 0 {
 		return nil
@@ -101,7 +101,7 @@ func (s *Scanner) asStored(ctx context.Context, tables []watchdog.TableName) (ou
 		return tables // a server that does not answer is waited for, as without names
 	}
 	for _, t := range tables {
-		out = append(out, watchdog.TableName{Schema: strings.ToLower(t.Schema), Table: strings.ToLower(t.Table)})
+		out = append(out, model.TableName{Schema: strings.ToLower(t.Schema), Table: strings.ToLower(t.Table)})
 	}
 	return out
 }
@@ -114,7 +114,7 @@ func (s *Scanner) Stop() {
 }
 
 // unknown names a table that is not compared.
-func (s *Scanner) unknown(tables []watchdog.TableName) error {
+func (s *Scanner) unknown(tables []model.TableName) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range tables {

@@ -14,7 +14,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/rows/compare/comparetest"
 	"resilver/healing/rows/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -27,7 +27,7 @@ func TestOneRule(t *testing.T) {
 	testtier.Integration(t)
 	for seed := range uint64(20) {
 		repaired := seed%2 == 0
-		scanned(t, seed, func(t *testing.T, m *model, s *Scanner) {
+		scanned(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			if repaired {
 				m.set.Every = 0
 			} else {
@@ -77,7 +77,7 @@ func TestOneRule(t *testing.T) {
 }
 
 // damage changes a row of a node, or of both replicas.
-func (m *model) damage(node string) {
+func (m *fakeCluster) damage(node string) {
 	key, value, kind := 1+m.r.IntN(60), 5000+m.r.IntN(3), m.r.IntN(3)
 	nodes := []string{node}
 	if node == "both" {
@@ -98,7 +98,7 @@ func (m *model) damage(node string) {
 }
 
 // noteRepair leaves the note of a repair that has just ended.
-func (m *model) noteRepair() {
+func (m *fakeCluster) noteRepair() {
 	text := `{"version":2,"rebuild":"r1","since":"` + state.StampOf(time.Now()).String() + `","tables":[{"schema":"s","table":"still"}]}`
 	if err := datadir.NoteRepair(filepath.Join(m.dir, "data"), []byte(text)); err != nil {
 		m.t.Error(err)
@@ -108,10 +108,10 @@ func (m *model) noteRepair() {
 // TestRepairedTablesAreProven: until they were compared, the node is in doubt; other nodes hold
 // the lease meanwhile.
 func TestRepairedTablesAreProven(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
 		m.change(func(here comparetest.Rows) {
-			m.set.Every, m.dark, m.holding = 0, "db1", &watchdog.Holding{Holder: "db3"}
+			m.set.Every, m.dark, m.holding = 0, "db1", &model.Holding{Holder: "db3"}
 			here[100] = 1
 			m.noteRepair()
 		})
@@ -140,7 +140,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 
 // TestNoteOfALaterTime: a clock that was put back since does not keep tables in doubt.
 func TestNoteOfALaterTime(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
 		at := state.StampOf(time.Now().Add(time.Hour)).String()
 		if err := datadir.NoteRepair(dir, []byte(`{"version":2,"rebuild":"r1","since":"`+at+`","at":"`+at+`","tables":[{"schema":"s","table":"still"}]}`)); err != nil {
@@ -155,7 +155,7 @@ func TestNoteOfALaterTime(t *testing.T) {
 
 // TestKeepBeforeACopy: the rows that only this replica has are written down, and no others.
 func TestKeepBeforeACopy(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(here comparetest.Rows) { here[7], here[100], here[101] = 5000, 1, 2; delete(here, 8) })
 		later()
 		room := func(int64) error { return nil }
@@ -186,21 +186,21 @@ func TestKeepBeforeACopy(t *testing.T) {
 // TestRowsAreFollowed: what a repair or a comparison has left to be done is done where the rows are
 // now, whatever has become of their table.
 func TestRowsAreFollowed(t *testing.T) {
-	old, other := watchdog.TableName{Schema: "s", Table: "old"}, watchdog.TableName{Schema: "archive", Table: "still_2026"}
+	old, other := model.TableName{Schema: "s", Table: "old"}, model.TableName{Schema: "archive", Table: "still_2026"}
 	for name, c := range map[string]struct {
 		ids   comparetest.IDs // afterwards
-		where watchdog.TableName
+		where model.TableName
 	}{
 		"renamed":              {comparetest.IDs{old: 5, hot: 6}, old},
 		"rotated":              {comparetest.IDs{old: 5, hot: 6, still: 7}, old},
 		"rebuilt":              {comparetest.IDs{still: 7, hot: 6}, still},
 		"renamed, and rebuilt": {comparetest.IDs{still: 7, hot: 6, other: 8}, other},
-		"dropped":              {comparetest.IDs{hot: 6}, watchdog.TableName{}},
-		"dropped, and others":  {comparetest.IDs{hot: 6, {Schema: "s", Table: "only_here"}: 9}, watchdog.TableName{}},
+		"dropped":              {comparetest.IDs{hot: 6}, model.TableName{}},
+		"dropped, and others":  {comparetest.IDs{hot: 6, {Schema: "s", Table: "only_here"}: 9}, model.TableName{}},
 	} {
 		for _, repaired := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, repaired %t", name, repaired), func(t *testing.T) {
-				scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+				scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 					dir := filepath.Join(m.dir, "data")
 					alter := func() {
 						m.ids = c.ids
@@ -219,7 +219,7 @@ func TestRowsAreFollowed(t *testing.T) {
 						m.ids, m.set.Every, m.set.Heals = comparetest.IDs{still: 5, hot: 6}, 0, false
 						delete(here, 7)
 						if repaired {
-							if traced, err := m.ids.Trace(t.Context(), []watchdog.TableName{still}); err != nil || repair.Leave(dir, traced) != nil {
+							if traced, err := m.ids.Trace(t.Context(), []model.TableName{still}); err != nil || repair.Leave(dir, traced) != nil {
 								t.Error(err)
 							}
 							alter()
@@ -236,11 +236,11 @@ func TestRowsAreFollowed(t *testing.T) {
 						m.change(func(comparetest.Rows) { alter() })
 					}
 					later()
-					want := []watchdog.TableName{}
+					want := []model.TableName{}
 					if c.where.Table != "" {
 						want = append(want, c.where)
 					}
-					got := []watchdog.TableName{}
+					got := []model.TableName{}
 					for _, d := range s.Status().Differ {
 						got = append(got, d.TableName)
 					}
@@ -256,11 +256,11 @@ func TestRowsAreFollowed(t *testing.T) {
 // TestRemoveAfterARepair: an operator's word holds for a table of a repair, and waits for no
 // other one, which the primary may never have.
 func TestRemoveAfterARepair(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
-		gone := watchdog.TableName{Schema: "s", Table: "gone"}
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		gone := model.TableName{Schema: "s", Table: "gone"}
 		m.change(func(here comparetest.Rows) {
 			here[100] = 1
-			if err := repair.Leave(filepath.Join(m.dir, "data"), []watchdog.Traced{{TableName: still}, {TableName: gone}}); err != nil {
+			if err := repair.Leave(filepath.Join(m.dir, "data"), []model.Traced{{TableName: still}, {TableName: gone}}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -283,7 +283,7 @@ func TestRemoveAfterARepair(t *testing.T) {
 func TestNoProofWithoutTheTable(t *testing.T) {
 	for name, c := range map[string]struct{ node, says string }{"not here": {"db2", otherColumns}, "not at the primary": {"db1", "the primary has no table"}} {
 		t.Run(name, func(t *testing.T) {
-			scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				rows := comparetest.Rows(nil)
 				m.change(func(comparetest.Rows) {
 					rows = m.nodes[c.node][still]

@@ -16,7 +16,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/repair"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
@@ -38,11 +38,11 @@ type Server interface {
 	mysqld.Repairer
 	Observe(ctx context.Context) state.Observation
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
-	Hold(ctx context.Context, want []watchdog.Chunk) ([]watchdog.RowsDiffer, string, error)
+	Hold(ctx context.Context, want []model.Chunk) ([]model.RowsDiffer, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	StartApplier(ctx context.Context) error
-	LastKey(ctx context.Context, t watchdog.TableName) (watchdog.Key, error)
-	OnlyHere(ctx context.Context, there []watchdog.Chunk, write func(rows int, text string) error) error
+	LastKey(ctx context.Context, t model.TableName) (model.Key, error)
+	OnlyHere(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error
 }
 
 // Options is what a Scanner needs.
@@ -56,13 +56,13 @@ type Options struct {
 	Idle     func() bool              // this node is not being rebuilt
 	Seen     func() state.Observation // the last look at this node's server
 	Fresh    time.Duration
-	Cluster  watchdog.Cluster
-	Leases   watchdog.Leases
+	Cluster  model.Cluster
+	Leases   model.Leases
 	Server   Server
 	// Ask asks a node for sums of its rows, or for the rows.
-	Ask func(ctx context.Context, node string, order watchdog.ChecksumOrder) (watchdog.Checksums, error)
+	Ask func(ctx context.Context, node string, order model.ChecksumOrder) (model.Checksums, error)
 	// State asks a node for its present state.
-	State func(ctx context.Context, node string) (watchdog.PeerState, error)
+	State func(ctx context.Context, node string) (model.PeerState, error)
 	// AfterCrash is what crashes ask of the comparison now; it may be nil.
 	AfterCrash func() AfterCrash
 	// Failpoint is called at named points of a repair, for crash tests; it may be nil.
@@ -81,7 +81,7 @@ type Scanner struct {
 	unproven *repair.Unproven
 	// newer are those of its tables that only may have its rows, and local are tables of this
 	// replica alone.
-	newer, local []watchdog.TableName
+	newer, local []model.TableName
 	// stopped says that an operator wants what he has asked for to end.
 	stopped bool
 	now     progress
@@ -240,7 +240,7 @@ func (s *Scanner) exclude(set Settings) bool {
 		return false
 	}
 	for _, r := range s.asked {
-		maps.DeleteFunc(r.left, func(t watchdog.TableName, _ bool) bool { return t.ExcludedBy(set.Exclude) != "" })
+		maps.DeleteFunc(r.left, func(t model.TableName, _ bool) bool { return t.ExcludedBy(set.Exclude) != "" })
 	}
 	return true
 }
@@ -260,7 +260,7 @@ func (s *Scanner) list(ctx context.Context, primary string) error {
 	if known {
 		return nil
 	}
-	all, err := s.o.Ask(ctx, primary, watchdog.ChecksumOrder{Tables: true})
+	all, err := s.o.Ask(ctx, primary, model.ChecksumOrder{Tables: true})
 	if err != nil {
 		return err
 	}

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"resilver/healing/rows/compare/comparetest"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
 
 // scanned has a case run beside the steady writes of the model.
-func scanned(t *testing.T, seed uint64, f func(t *testing.T, m *model, s *Scanner)) {
+func scanned(t *testing.T, seed uint64, f func(t *testing.T, m *fakeCluster, s *Scanner)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t, seed)
@@ -32,14 +32,14 @@ func scanned(t *testing.T, seed uint64, f func(t *testing.T, m *model, s *Scanne
 func later() { time.Sleep(20 * time.Minute); synctest.Wait() }
 
 // change is made to the model, whose db2 has these rows.
-func (m *model) change(f func(here comparetest.Rows)) {
+func (m *fakeCluster) change(f func(here comparetest.Rows)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f(m.nodes["db2"][still])
 }
 
 // equal: db2 has the rows of the primary, and those that only it has.
-func (m *model) equal(surplus ...int) {
+func (m *fakeCluster) equal(surplus ...int) {
 	m.t.Helper()
 	want := maps.Clone(m.nodes["db1"][still])
 	for _, key := range surplus {
@@ -56,7 +56,7 @@ func (m *model) equal(surplus ...int) {
 func TestDifferencesAreRepaired(t *testing.T) {
 	testtier.Integration(t)
 	for seed := range uint64(15) {
-		scanned(t, seed, func(t *testing.T, m *model, s *Scanner) {
+		scanned(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			later()
 			if is := s.Status(); is.Proven.IsZero() || is.Overdue || len(is.Differ)+len(is.Repaired)+len(m.history) > 0 || s.Doubt() != nil {
 				t.Fatalf("seed %d: nothing differs: %+v", seed, is)
@@ -82,7 +82,7 @@ func TestDifferencesAreRepaired(t *testing.T) {
 				t.Errorf("seed %d: it goes on serving, and gives no copies: %+v", seed, d)
 			}
 			m.change(func(here comparetest.Rows) { here[102] = 3 })
-			if err := s.Begin(t.Context(), []watchdog.TableName{still}, true, "ana"); err != nil {
+			if err := s.Begin(t.Context(), []model.TableName{still}, true, "ana"); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
@@ -99,13 +99,13 @@ func TestDifferencesAreRepaired(t *testing.T) {
 // TestDifferencesThatStay: each says why, and nothing is changed.
 func TestDifferencesThatStay(t *testing.T) {
 	for name, c := range map[string]struct {
-		do   func(m *model)
+		do   func(m *fakeCluster)
 		want string
 	}{
-		"another replica has the same": {func(m *model) { m.nodes["db3"][still][7] = 5001 }, "also differ from the primary on db3"},
-		"another one does not answer":  {func(m *model) { m.dark = "db3" }, "db3 does not answer"},
-		"nothing is repaired here":     {func(m *model) { m.set.Heals = false }, "observe"},
-		"there are too many": {func(m *model) {
+		"another replica has the same": {func(m *fakeCluster) { m.nodes["db3"][still][7] = 5001 }, "also differ from the primary on db3"},
+		"another one does not answer":  {func(m *fakeCluster) { m.dark = "db3" }, "db3 does not answer"},
+		"nothing is repaired here":     {func(m *fakeCluster) { m.set.Heals = false }, "observe"},
+		"there are too many": {func(m *fakeCluster) {
 			m.set.MaxRows = 3
 			for key := range 10 {
 				delete(m.nodes["db2"][still], key+20)
@@ -113,7 +113,7 @@ func TestDifferencesThatStay(t *testing.T) {
 		}, "repair.max_rows"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				m.change(func(here comparetest.Rows) { here[7] = 5000; c.do(m) })
 				before := maps.Clone(m.nodes["db2"][still])
 				later()
@@ -132,7 +132,7 @@ func TestDifferencesThatStay(t *testing.T) {
 // TestSurplusEverywhere: who archives on all replicas has other rows repaired all the same, and
 // can have the archive removed from each.
 func TestSurplusEverywhere(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(here comparetest.Rows) { here[100], m.nodes["db3"][still][100] = 1, 1; delete(here, 7) })
 		later()
 		m.equal(100)
@@ -151,7 +151,7 @@ func TestSurplusEverywhere(t *testing.T) {
 // TestSomethingWritesHere: rows that differ again after their repair are left alone, until an
 // operator asks for their table.
 func TestSomethingWritesHere(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		for range 3 {
 			m.change(func(here comparetest.Rows) { here[7] = 5000 })
 			later()
@@ -160,7 +160,7 @@ func TestSomethingWritesHere(t *testing.T) {
 		if len(is.Differ) != 1 || !strings.Contains(is.Differ[0].Why, "differ again") || len(m.history) != 1 {
 			t.Fatalf("%+v, %+v", is.Differ, m.history)
 		}
-		if err := s.Begin(t.Context(), []watchdog.TableName{still}, false, "ana"); err != nil {
+		if err := s.Begin(t.Context(), []model.TableName{still}, false, "ana"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -205,8 +205,8 @@ func TestScanGoesOn(t *testing.T) {
 
 // TestTablesThatCannotBeCompared: they are named, and never taken for equal.
 func TestTablesThatCannotBeCompared(t *testing.T) {
-	for name, mute := range map[string]func(*model){"the primary says nothing of it": func(m *model) { m.silent = true }, "it cannot be read": func(m *model) { m.unread = true }} {
-		scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
+	for name, mute := range map[string]func(*fakeCluster){"the primary says nothing of it": func(m *fakeCluster) { m.silent = true }, "it cannot be read": func(m *fakeCluster) { m.unread = true }} {
+		scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			later()
 			m.change(func(comparetest.Rows) { mute(m) })
 			if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
@@ -224,8 +224,8 @@ func TestTablesThatCannotBeCompared(t *testing.T) {
 
 // TestWhatIsAskedFor: an unknown table is refused with its reason.
 func TestWhatIsAskedFor(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, _ *model, s *Scanner) {
-		err := s.Begin(t.Context(), []watchdog.TableName{{Schema: "s", Table: "nope"}}, false, "ana")
+	scanned(t, 1, func(t *testing.T, _ *fakeCluster, s *Scanner) {
+		err := s.Begin(t.Context(), []model.TableName{{Schema: "s", Table: "nope"}}, false, "ana")
 		if no, is := errors.AsType[*Refusal](err); !is || !strings.Contains(no.Why, "no such table") || no.Cure == "" || s.Status().Asked != 0 {
 			t.Errorf("%v", err)
 		}
@@ -234,8 +234,8 @@ func TestWhatIsAskedFor(t *testing.T) {
 
 // TestCaseOfNames: it matters where it does to the server, and the refusal names the table then.
 func TestCaseOfNames(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *model, s *Scanner) {
-		asked := []watchdog.TableName{{Schema: "S", Table: "Still"}}
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		asked := []model.TableName{{Schema: "S", Table: "Still"}}
 		if no, is := errors.AsType[*Refusal](s.Begin(t.Context(), asked, true, "ana")); !is || no.Cure != "did you mean "+still.String()+"?" {
 			t.Errorf("where case matters: %+v", no)
 		}

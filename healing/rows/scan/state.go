@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -17,35 +17,35 @@ const (
 
 // stored is what a later process goes on from.
 type stored struct {
-	Version int                `json:"version"`
-	Data    string             `json:"data"`   // that were compared: a rebuild brings others
-	Since   state.Stamp        `json:"since"`  // when they were first looked at
-	Tables  []*table           `json:"tables"` // in the primary's order
-	LeftOut []watchdog.LeftOut `json:"left_out"`
+	Version int             `json:"version"`
+	Data    string          `json:"data"`   // that were compared: a rebuild brings others
+	Since   state.Stamp     `json:"since"`  // when they were first looked at
+	Tables  []*table        `json:"tables"` // in the primary's order
+	LeftOut []model.LeftOut `json:"left_out"`
 	// Exclude is what an operator has named last, and Excluded are the tables that it keeps from
 	// being compared; they are not among Tables.
-	Exclude  []string             `json:"exclude"`
-	Excluded []watchdog.TableSize `json:"excluded"`
-	Differ   []*difference        `json:"differ"`
+	Exclude  []string          `json:"exclude"`
+	Excluded []model.TableSize `json:"excluded"`
+	Differ   []*difference     `json:"differ"`
 	// Mended are rows that were repaired: one that differs again has a writer of its own.
 	Mended map[string]mended `json:"mended"`
 	// Unproven are the tables that have the rows now which a repair has left to be compared, and
 	// Moved is since when.
-	Unproven []watchdog.TableName `json:"unproven"`
-	Moved    state.Stamp          `json:"moved"`
+	Unproven []model.TableName `json:"unproven"`
+	Moved    state.Stamp       `json:"moved"`
 	// ApplierStopped says that the applier was stopped to repair rows, and not started again yet.
 	ApplierStopped bool `json:"stands"`
 }
 
 // table is how far the comparison of one came.
 type table struct {
-	watchdog.TableName
+	model.TableName
 	Bytes int64 `json:"bytes"`
 	// Proven is when the last comparison from end to end began; absent: there was none.
 	Proven state.Stamp `json:"proven"`
 	// Began and After are of the one that is under way.
-	Began state.Stamp  `json:"began"`
-	After watchdog.Key `json:"after"`
+	Began state.Stamp `json:"began"`
+	After model.Key   `json:"after"`
 	// Left is why it cannot be compared, by its last comparison.
 	Left string `json:"left,omitempty"`
 	// Failed is why it could not be compared, and Aside since when it is left alone for that.
@@ -60,8 +60,8 @@ type table struct {
 
 // mended is when a row was repaired.
 type mended struct {
-	Table watchdog.TableName `json:"table"`
-	At    state.Stamp        `json:"at"`
+	Table model.TableName `json:"table"`
+	At    state.Stamp     `json:"at"`
 }
 
 func load(stateDir string) (*stored, error) {
@@ -78,8 +78,8 @@ func load(stateDir string) (*stored, error) {
 }
 
 // listed takes up which tables there are. Those that are new are to be compared first.
-func (s *stored) listed(now []watchdog.TableSize, leftOut []watchdog.LeftOut) {
-	known := map[watchdog.TableName]*table{}
+func (s *stored) listed(now []model.TableSize, leftOut []model.LeftOut) {
+	known := map[model.TableName]*table{}
 	for _, t := range s.Tables {
 		known[t.TableName] = t
 	}
@@ -110,9 +110,9 @@ func (s *stored) exclude(patterns []string) bool {
 	if slices.Equal(s.Exclude, patterns) {
 		return false
 	}
-	var all []watchdog.TableSize
+	var all []model.TableSize
 	for _, t := range s.Tables {
-		all = append(all, watchdog.TableSize{TableName: t.TableName, Bytes: t.Bytes})
+		all = append(all, model.TableSize{TableName: t.TableName, Bytes: t.Bytes})
 	}
 	all = append(all, s.Excluded...)
 	s.Exclude = patterns
@@ -121,7 +121,7 @@ func (s *stored) exclude(patterns []string) bool {
 }
 
 // leftOut are the tables that are not compared.
-func (s *stored) leftOut() []watchdog.LeftOut {
+func (s *stored) leftOut() []model.LeftOut {
 	out := slices.Clone(s.LeftOut)
 	for _, t := range s.Excluded {
 		out = append(out, t.Exclusion(t.ExcludedBy(s.Exclude)))
@@ -129,7 +129,7 @@ func (s *stored) leftOut() []watchdog.LeftOut {
 	return out
 }
 
-func (s *stored) find(name watchdog.TableName) *table {
+func (s *stored) find(name model.TableName) *table {
 	i := slices.IndexFunc(s.Tables, func(t *table) bool { return t.TableName == name })
 	if i < 0 {
 		return nil

@@ -6,18 +6,18 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // Status is how far the comparison is, and what it has found.
-func (s *Scanner) Status() watchdog.Scan { return s.status(s.off()) }
+func (s *Scanner) Status() model.Scan { return s.status(s.off()) }
 
-func (s *Scanner) status(off string) watchdog.Scan {
+func (s *Scanner) status(off string) model.Scan {
 	set := s.o.Settings()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := watchdog.Scan{Off: off, Waits: s.why, LeftOut: s.is.leftOut(), Differ: []watchdog.TableDiffer{}, Repaired: []watchdog.TableDiffer{}, Failed: []watchdog.LeftOut{}}
+	out := model.Scan{Off: off, Waits: s.why, LeftOut: s.is.leftOut(), Differ: []model.TableDiffer{}, Repaired: []model.TableDiffer{}, Failed: []model.LeftOut{}}
 	for _, r := range s.asked {
 		out.Asked += max(1, len(r.left))
 	}
@@ -30,11 +30,11 @@ func (s *Scanner) status(off string) watchdog.Scan {
 	var oldest *table
 	for _, t := range s.is.Tables {
 		if t.Left != "" {
-			out.LeftOut = append(out.LeftOut, watchdog.LeftOut{Table: t.String(), Reason: t.Left})
+			out.LeftOut = append(out.LeftOut, model.LeftOut{Table: t.String(), Reason: t.Left})
 			continue
 		}
 		if t.Failed != "" {
-			out.Failed = append(out.Failed, watchdog.LeftOut{Table: t.String(), Reason: t.Failed})
+			out.Failed = append(out.Failed, model.LeftOut{Table: t.String(), Reason: t.Failed})
 		}
 		out.Tables++
 		if oldest == nil || t.Proven.Before(oldest.Proven.Time) {

@@ -10,7 +10,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
@@ -33,7 +33,7 @@ type Keeping struct {
 // they are those that were written down when they were found. What cannot be read is said, and
 // holds up no heal.
 // Those of tables that are not compared, as by verify.exclude, stay in the old datadir alone.
-func (s *Scanner) Keep(ctx context.Context, o Keeping) (*watchdog.OnlyHere, error) {
+func (s *Scanner) Keep(ctx context.Context, o Keeping) (*model.OnlyHere, error) {
 	var differ []difference
 	s.mu.Lock()
 	if s.is.Data == s.o.Data() {
@@ -81,7 +81,7 @@ type keeper struct {
 	o     Keeping
 	file  *os.File
 	bytes int64
-	out   watchdog.OnlyHere
+	out   model.OnlyHere
 }
 
 // read asks the primary which rows of the ranges it has by now, whatever the replica has applied.
@@ -97,14 +97,14 @@ func (k *keeper) read(ctx context.Context, d *difference) error {
 }
 
 // table is the one that has the rows now.
-func (k *keeper) table(ctx context.Context, d *difference, name watchdog.TableName) error {
+func (k *keeper) table(ctx context.Context, d *difference, name model.TableName) error {
 	last, err := k.s.o.Server.LastKey(ctx, name)
 	if err != nil || last == nil {
 		return err
 	}
 	ranges := slices.Clone(d.Ranges)
 	if d.More || name != d.TableName {
-		ranges = []watchdog.Walk{{TableName: name}}
+		ranges = []model.Walk{{TableName: name}}
 	}
 	for i := range ranges {
 		if ranges[i].Upto == nil {
@@ -121,7 +121,7 @@ func (k *keeper) table(ctx context.Context, d *difference, name watchdog.TableNa
 	parted := false
 	for left := compare.Walks(found); len(left) > 0; {
 		batch, err := c.Fetch(ctx, left)
-		if errors.Is(err, watchdog.ErrTooLarge) && !parted {
+		if errors.Is(err, model.ErrTooLarge) && !parted {
 			fine, _, err := c.Parts(ctx, left[:1], 1)
 			if err != nil {
 				return err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/healing/rows/compare"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -19,20 +19,20 @@ func (s *Scanner) compare(ctx context.Context, primary string, todo []*table) er
 	if todo[0].fails > 0 { // alone, so that its error is known to be its own
 		todo = todo[:1]
 	}
-	walks := make([]watchdog.Walk, len(todo))
+	walks := make([]model.Walk, len(todo))
 	s.mu.Lock()
 	for i, t := range todo {
 		if t.After == nil {
 			t.Began, t.partly = state.StampOf(time.Now()), ""
 		}
-		walks[i] = watchdog.Walk{TableName: t.TableName, After: t.After}
+		walks[i] = model.Walk{TableName: t.TableName, After: t.After}
 	}
 	s.mu.Unlock()
 	var c *compare.Comparison
 	c = compare.New(s.comparing(set, primary, compare.Options{
 		Since: s.since(todo), Hurry: s.hurry(set.Every),
 		Differ: func(ctx context.Context, found []compare.Difference) error { return s.found(ctx, c, found) },
-		Went: func(ctx context.Context, left []watchdog.Walk, batch watchdog.Checksums) error {
+		Went: func(ctx context.Context, left []model.Walk, batch model.Checksums) error {
 			err := s.went(todo, left, batch)
 			if err == nil {
 				err = s.rest(ctx, primary, batch)
@@ -49,7 +49,7 @@ func (s *Scanner) compare(ctx context.Context, primary string, todo []*table) er
 	switch {
 	case errors.Is(err, errAsked):
 		return nil
-	case err == nil || interrupted || heldUp || errors.Is(err, watchdog.ErrNotPrimary) || errors.Is(err, mysql.ErrDenied) || ctx.Err() != nil:
+	case err == nil || interrupted || heldUp || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, mysql.ErrDenied) || ctx.Err() != nil:
 		return err
 	}
 	return s.failed(todo, err)
@@ -69,7 +69,7 @@ func (s *Scanner) failed(todo []*table, err error) error {
 		return err
 	}
 	t := todo[at]
-	if errors.Is(err, watchdog.ErrOtherKey) { // it was altered: from its beginning
+	if errors.Is(err, model.ErrOtherKey) { // it was altered: from its beginning
 		t.After = nil
 	}
 	if t.fails++; t.fails < maxFails {
@@ -97,7 +97,7 @@ var errAsked = errors.New("an operator requested a scan of other tables")
 // comparing are the options of all comparisons with the primary.
 func (s *Scanner) comparing(set Settings, primary string, o compare.Options) compare.Options {
 	o.Primary, o.Mode, o.MaxLag, o.Patience, o.Logger = primary, state.TriggerScan, set.MaxLag, min(set.Stall, patience), s.o.Logger
-	o.Ask = func(ctx context.Context, order watchdog.ChecksumOrder) (watchdog.Checksums, error) {
+	o.Ask = func(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error) {
 		order.Primary = true
 		return s.o.Ask(ctx, primary, order)
 	}
@@ -113,14 +113,14 @@ func (s *Scanner) comparing(set Settings, primary string, o compare.Options) com
 const patience = 30 * time.Second
 
 // went notes how far the comparison came; an error ends it.
-func (s *Scanner) went(todo []*table, left []watchdog.Walk, batch watchdog.Checksums) error {
+func (s *Scanner) went(todo []*table, left []model.Walk, batch model.Checksums) error {
 	if s.goneOn(todo, left, batch); time.Since(s.saved) < saveEvery {
 		return nil
 	}
 	return s.save()
 }
 
-func (s *Scanner) goneOn(todo []*table, left []watchdog.Walk, batch watchdog.Checksums) {
+func (s *Scanner) goneOn(todo []*table, left []model.Walk, batch model.Checksums) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := len(todo) - len(left)
@@ -141,14 +141,14 @@ const (
 
 // through ends the comparison of a table. One whose end the primary has not read is not equal
 // for that: it was dropped, or is left out.
-func (s *Scanner) through(t *table, last *watchdog.Checksums) {
+func (s *Scanner) through(t *table, last *model.Checksums) {
 	for _, d := range s.is.Differ {
 		if d.TableName == t.TableName && !d.Pass.Equal(t.Began.Time) { // it was not found again
 			d.Looked = state.Stamp{}
 		}
 	}
 	t.Proven, t.Began, t.After, t.Left = t.Began, state.Stamp{}, nil, notToItsEnd
-	if slices.ContainsFunc(last.Chunks, func(c watchdog.Chunk) bool { return c.TableName == t.TableName && c.Upto == nil }) {
+	if slices.ContainsFunc(last.Chunks, func(c model.Chunk) bool { return c.TableName == t.TableName && c.Upto == nil }) {
 		t.Left = ""
 	}
 	if t.other {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -22,8 +22,8 @@ type Options struct {
 	Except  func() []string // schemas and tables that only the primary has, on purpose
 	Data    func() string   // tells this node's data from those that a rebuild brings
 	Server  *mysql.Server
-	Cluster watchdog.Cluster
-	Peers   watchdog.Peers
+	Cluster model.Cluster
+	Peers   model.Peers
 	Seen    func() state.Observation // the last look at this node's server
 	Logger  *slog.Logger
 }
@@ -94,7 +94,7 @@ func (c *Census) look(ctx context.Context) error {
 		return nil // it cannot be told now, and what was found stands
 	}
 	data := c.o.Data()
-	primary := func(ctx context.Context) (watchdog.Structure, error) {
+	primary := func(ctx context.Context) (model.Structure, error) {
 		is, err := c.o.Peers.Structure(ctx, role.Primary)
 		return is.Without(c.o.Except()), err
 	}
@@ -122,7 +122,7 @@ func (c *Census) found(data, primary string, missing []string) {
 	defer c.mu.Unlock()
 	if len(missing) > 0 && len(c.missing) == 0 {
 		c.since = state.StampOf(time.Now())
-		c.o.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", watchdog.Few(missing))
+		c.o.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", model.Few(missing))
 	}
 	c.missing, c.data, c.primary = missing, data, primary
 }
@@ -134,5 +134,5 @@ func (c *Census) Doubt() *state.Condition {
 	if len(c.missing) == 0 || c.data != c.o.Data() {
 		return nil
 	}
-	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: watchdog.Few(c.missing)}
+	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: model.Few(c.missing)}
 }

@@ -4,12 +4,12 @@ import (
 	"log/slog"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // alone is the view of a node that sees nobody.
-type alone struct{ watchdog.Cluster }
+type alone struct{ model.Cluster }
 
 func (alone) View() state.View { return state.View{Self: "db1"} }
 

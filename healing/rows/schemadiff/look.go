@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -16,8 +16,8 @@ import (
 type Look struct {
 	Sets     gtids.Sets
 	Patience time.Duration // for the replica to have what the primary had
-	Primary  func(context.Context) (watchdog.Structure, error)
-	There    func(context.Context) (watchdog.Structure, error)
+	Primary  func(context.Context) (model.Structure, error)
+	There    func(context.Context) (model.Structure, error)
 	Observe  func(context.Context) (state.Observation, error) // the replica
 }
 
@@ -30,7 +30,7 @@ const (
 
 // Missing is what the replica lacks of what the primary had in a first look and
 // has still.
-func (l *Look) Missing(ctx context.Context, first watchdog.Structure) (missing []string, err error) {
+func (l *Look) Missing(ctx context.Context, first model.Structure) (missing []string, err error) {
 	for i := range looks {
 		if i > 0 {
 			if err := retry.Wait(ctx, lookPause); err != nil {
@@ -60,7 +60,7 @@ func (l *Look) Missing(ctx context.Context, first watchdog.Structure) (missing [
 }
 
 // caughtUp waits until the replica has all that the primary had executed.
-func (l *Look) caughtUp(ctx context.Context, first watchdog.Structure) error {
+func (l *Look) caughtUp(ctx context.Context, first model.Structure) error {
 	return retry.Until(ctx, l.Patience, 250*time.Millisecond, func() (bool, error) {
 		replica, err := l.Observe(ctx)
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
@@ -22,12 +22,12 @@ func (upToDate) GTIDBeyond(context.Context, string, uint32, state.Observation) (
 // A replica is caught between a DROP and a CREATE in every look, each time of
 // another table: it lacks nothing. One table that is never there is missing.
 func TestOnlyALackThatLastsCounts(t *testing.T) {
-	table := func(name string) watchdog.Definition {
-		return watchdog.Definition{Kind: "table", Schema: "shop", Name: name}
+	table := func(name string) model.Definition {
+		return model.Definition{Kind: "table", Schema: "shop", Name: name}
 	}
-	tables := []watchdog.Definition{table("a"), table("b"), table("c")}
-	is := func(without ...watchdog.Definition) watchdog.Structure {
-		s := watchdog.Structure{Executed: "x", Defined: map[watchdog.Definition]string{}}
+	tables := []model.Definition{table("a"), table("b"), table("c")}
+	is := func(without ...model.Definition) model.Structure {
+		s := model.Structure{Executed: "x", Defined: map[model.Definition]string{}}
 		for _, d := range tables {
 			if !slices.Contains(without, d) {
 				s.Defined[d] = "1"
@@ -37,19 +37,19 @@ func TestOnlyALackThatLastsCounts(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name  string
-		lacks func(look int) []watchdog.Definition
+		lacks func(look int) []model.Definition
 		want  []string
 	}{
-		{"another one each time", func(look int) []watchdog.Definition { return tables[look%3 : look%3+1] }, nil},
-		{"always the same", func(int) []watchdog.Definition { return tables[:1] }, []string{"table shop.a is missing"}},
-		{"one of them always", func(look int) []watchdog.Definition { return []watchdog.Definition{tables[0], tables[1+look%2]} }, []string{"table shop.a is missing"}},
-		{"once", func(look int) []watchdog.Definition { return tables[:max(0, 1-look)] }, nil},
+		{"another one each time", func(look int) []model.Definition { return tables[look%3 : look%3+1] }, nil},
+		{"always the same", func(int) []model.Definition { return tables[:1] }, []string{"table shop.a is missing"}},
+		{"one of them always", func(look int) []model.Definition { return []model.Definition{tables[0], tables[1+look%2]} }, []string{"table shop.a is missing"}},
+		{"once", func(look int) []model.Definition { return tables[:max(0, 1-look)] }, nil},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			look := 0
 			l := Look{Sets: upToDate{}, Patience: time.Second,
-				Primary: func(context.Context) (watchdog.Structure, error) { return is(), nil },
-				There: func(context.Context) (watchdog.Structure, error) {
+				Primary: func(context.Context) (model.Structure, error) { return is(), nil },
+				There: func(context.Context) (model.Structure, error) {
 					look++
 					return is(c.lacks(look - 1)...), nil
 				},

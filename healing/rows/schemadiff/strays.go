@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -18,11 +18,11 @@ type StraysOptions struct {
 	Every   func() time.Duration // between two looks at a replica that has none; 0: only after a change of its source
 	Fresh   time.Duration
 	Data    func() string // tells this node's data from those that a rebuild brings
-	Cluster watchdog.Cluster
+	Cluster model.Cluster
 	Seen    func() state.Observation // the last look at this node's server
 	Joins   func() string            // the primary that it is to follow, and does not yet; empty: none
 	// Find is what this node has and its primary lacks, and what was known of that.
-	Find   func(ctx context.Context, v state.View, known watchdog.Strays) (watchdog.Strays, error)
+	Find   func(ctx context.Context, v state.View, known model.Strays) (model.Strays, error)
 	Logger *slog.Logger
 }
 
@@ -35,7 +35,7 @@ type Strays struct {
 	next   time.Time // when it is looked again, though it stands there still
 
 	mu    sync.Mutex
-	found watchdog.Strays
+	found model.Strays
 	at    place
 	since state.Stamp
 }
@@ -70,7 +70,7 @@ func (s *Strays) look(ctx context.Context) error {
 	view, obs := s.o.Cluster.View(), s.o.Seen()
 	role, src := state.RoleOf(view, s.o.Node, s.o.Fresh), obs.Source()
 	if role.Role == state.RolePrimary {
-		s.tell(place{}, watchdog.Strays{})
+		s.tell(place{}, model.Strays{})
 		s.looked = place{}
 		return nil
 	}
@@ -88,7 +88,7 @@ func (s *Strays) look(ctx context.Context) error {
 	known := s.found
 	s.mu.Unlock()
 	if at != s.looked {
-		known = watchdog.Strays{}
+		known = model.Strays{}
 	}
 	found, err := s.o.Find(ctx, view, known)
 	s.looked, s.next = at, time.Time{}
@@ -103,7 +103,7 @@ func (s *Strays) look(ctx context.Context) error {
 	return err
 }
 
-func (s *Strays) tell(at place, found watchdog.Strays) {
+func (s *Strays) tell(at place, found model.Strays) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if found.GTIDs != s.found.GTIDs {
@@ -116,7 +116,7 @@ func (s *Strays) tell(at place, found watchdog.Strays) {
 }
 
 // Forget is for a server that a rebuild has made another one: it is looked at again.
-func (s *Strays) Forget() { s.tell(place{}, watchdog.Strays{}) }
+func (s *Strays) Forget() { s.tell(place{}, model.Strays{}) }
 
 // Doubt is what the last look found, nil for nothing, or nothing with data.
 func (s *Strays) Doubt() *state.Condition {

@@ -9,13 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // follower is db2's view of a cluster whose primary changes.
 type follower struct {
-	watchdog.Cluster
+	model.Cluster
 	mu      sync.Mutex // over all that a test changes while it is looked at
 	primary string
 }
@@ -39,7 +39,7 @@ func (f *follower) View() state.View {
 func TestStraysAreLookedForRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, looks := &follower{primary: "db1"}, 0
-		var has watchdog.Strays
+		var has model.Strays
 		var fails error
 		running := state.ThreadStatus{Running: state.ThreadRunning}
 		s, err := NewStrays(StraysOptions{Node: "db2", Every: func() time.Duration { return time.Hour }, Fresh: time.Minute, Data: func() string { return "d" }, Joins: func() string { return "" }, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
@@ -48,7 +48,7 @@ func TestStraysAreLookedForRarely(t *testing.T) {
 				defer cluster.mu.Unlock()
 				return state.Observation{Sources: []state.SourceStatus{{UUID: cluster.primary, Receiver: running, Applier: running}}}
 			},
-			Find: func(context.Context, state.View, watchdog.Strays) (watchdog.Strays, error) {
+			Find: func(context.Context, state.View, model.Strays) (model.Strays, error) {
 				cluster.mu.Lock()
 				defer cluster.mu.Unlock()
 				looks++
@@ -66,10 +66,10 @@ func TestStraysAreLookedForRarely(t *testing.T) {
 			doubted bool
 		}{
 			{"the first look", func() {}, 50 * time.Minute, 1, false},
-			{"another source, by which it has some", func() { cluster.primary, has = "db3", watchdog.Strays{GTIDs: "u2:1", What: []string{"a.b (1 row)"}} }, 10 * time.Second, 1, true},
+			{"another source, by which it has some", func() { cluster.primary, has = "db3", model.Strays{GTIDs: "u2:1", What: []string{"a.b (1 row)"}} }, 10 * time.Second, 1, true},
 			{"nobody answers", func() { fails = errors.New("no answer") }, 10 * time.Minute, 9, true},
-			{"they were replayed", func() { fails, has = nil, watchdog.Strays{} }, 10 * time.Minute, 1, false},
-			{"without data", func() { has = watchdog.Strays{GTIDs: "u2:1", What: []string{"FLUSH"}, Harmless: true} }, time.Hour, 7, false},
+			{"they were replayed", func() { fails, has = nil, model.Strays{} }, 10 * time.Minute, 1, false},
+			{"without data", func() { has = model.Strays{GTIDs: "u2:1", What: []string{"FLUSH"}, Harmless: true} }, time.Hour, 7, false},
 			{"it is the primary itself", func() { cluster.primary = "db2" }, time.Hour, 0, false},
 		} {
 			cluster.mu.Lock()

@@ -30,7 +30,7 @@ import (
 	"time"
 
 	"resilver/healing/node/service"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -70,7 +70,7 @@ type Node interface {
 	Gone(p service.Identity) bool
 	Kill(p service.Identity) error
 
-	Renew(ctx context.Context, node, address string, r watchdog.Renewal) error
+	Renew(ctx context.Context, node, address string, r model.Renewal) error
 	// Knock is nil where the server at an address answers.
 	Knock(ctx context.Context, address string) error
 }
@@ -243,7 +243,7 @@ func (h *Holder) Open(ctx context.Context, open func(may func() error) error) er
 	asked := h.o.Clock()
 	err := open(func() error {
 		if noted == nil && h.left() <= o.closeAt() {
-			return fmt.Errorf("%w: the primary lease has expired", watchdog.ErrNoQuorum)
+			return fmt.Errorf("%w: the primary lease has expired", model.ErrNoQuorum)
 		}
 		return noted
 	})
@@ -390,14 +390,14 @@ func (h *Holder) goOn(ctx context.Context, o *Orders) {
 	}
 }
 
-func (h *Holder) renewal(o *Orders, open bool) (r watchdog.Renewal, attached []string) {
+func (h *Holder) renewal(o *Orders, open bool) (r model.Renewal, attached []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.o.Clock()
 	if now-h.sights.last.at < 2*o.beat() {
 		attached = h.sights.last.Attached
 	}
-	return watchdog.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Leaves: h.leaves.Load(), Silent: now - h.alive, Last: h.sights.told(now),
+	return model.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Leaves: h.leaves.Load(), Silent: now - h.alive, Last: h.sights.told(now),
 		Shutdown: h.shutdown.told()}, attached
 }
 
@@ -430,7 +430,7 @@ func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
 		}
 	}
 	if agreed <= len(o.Members)/2 && !h.allAbsent(ctx, o, against) {
-		return fmt.Errorf("renew the primary lease: %w: %w", watchdog.ErrNoQuorum, errors.Join(against...))
+		return fmt.Errorf("renew the primary lease: %w: %w", model.ErrNoQuorum, errors.Join(against...))
 	}
 	if open {
 		_ = h.note(func(s *Slot) { s.Until = max(s.Until, sent+o.TTL) }) // the other holder finds out by itself
@@ -443,7 +443,7 @@ type absence struct{ Member }
 
 func (a absence) Error() string { return "the sidecar on " + a.Name + " is not running" }
 
-func (h *Holder) ask(ctx context.Context, o *Orders, m Member, r watchdog.Renewal, attached bool) error {
+func (h *Holder) ask(ctx context.Context, o *Orders, m Member, r model.Renewal, attached bool) error {
 	if m.Name == o.Node {
 		return nil
 	}

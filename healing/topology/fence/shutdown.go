@@ -3,7 +3,7 @@ package fence
 import (
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // shutdown tracks a writable server that refuses connections while its process still runs.
@@ -38,12 +38,12 @@ func (s *shutdown) observe(at, renewed, beat time.Duration, seen *sights) (fence
 }
 
 // told is what the other nodes learn with the next renewal.
-func (s *shutdown) told() watchdog.Shutdown {
+func (s *shutdown) told() model.Shutdown {
 	switch {
 	case s.drained:
-		return watchdog.ShutdownDrained
+		return model.ShutdownDrained
 	case s.since != 0:
-		return watchdog.ShutdownUndrained
+		return model.ShutdownUndrained
 	}
 	return ""
 }

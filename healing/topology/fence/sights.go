@@ -3,7 +3,7 @@ package fence
 import (
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -44,10 +44,10 @@ func (s *sights) add(now sight) {
 func (s *sights) stalled() bool { return s.last.at > s.flowed }
 
 // told is nil before the first.
-func (s *sights) told(now time.Duration) *watchdog.LastSeen {
+func (s *sights) told(now time.Duration) *model.LastSeen {
 	if !s.last.Reachable {
 		return nil
 	}
-	return &watchdog.LastSeen{Ago: now - s.last.at, Before: s.last.at - s.settled.at, Executed: s.settled.Executed, Replicated: s.settled.Replicated,
+	return &model.LastSeen{Ago: now - s.last.at, Before: s.last.at - s.settled.at, Executed: s.settled.Executed, Replicated: s.settled.Replicated,
 		ServerID: s.last.ServerID, Awaits: !s.last.Writable() || s.last.SemiSync.On && !s.last.SemiSync.Lapsed, Stuck: s.last.at - s.flowed}
 }

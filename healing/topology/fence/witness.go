@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -24,9 +24,9 @@ type Witness struct {
 	renewed  time.Time
 	greeted  time.Time
 	left     time.Time
-	last     *watchdog.LastSeen
+	last     *model.LastSeen
 	lastAt   time.Time
-	shutdown watchdog.Shutdown
+	shutdown model.Shutdown
 }
 
 // NewWitness is to be called once the sidecar's port is open.
@@ -42,7 +42,7 @@ func withDrift(d time.Duration) time.Duration { return d + d/100 }
 
 // Renew promises a node to have no other opened for a while, or says why not. A later record than
 // this sidecar's is taken on the asker's word: a promise only ever holds a failover back.
-func (w *Witness) Renew(node string, q watchdog.Renewal) error {
+func (w *Witness) Renew(node string, q model.Renewal) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r, now := w.record(), time.Now()
@@ -81,7 +81,7 @@ func (w *Witness) about(node string) {
 
 // Signs are those of the recorded primary, with the epoch of that record: where that ends the lease,
 // Promised only grows less.
-func (w *Witness) Signs() (s watchdog.Signs, epoch uint64) {
+func (w *Witness) Signs() (s model.Signs, epoch uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := w.record()

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
@@ -22,7 +22,7 @@ const (
 // compare holds what the primary has now against what is remembered, and
 // remembers what it has now where that is no less. Most looks are too soon after
 // another one, and judge nothing.
-func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *watchdog.Loss, judged bool, err error) {
+func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *model.Loss, judged bool, err error) {
 	was, now := w.is.Primary, sight{Node: n.Node, Server: n.ServerUUID, Executed: n.Executed, Log: n.Log}
 	if r := w.o.Leases.State().Primary; r.Names(n) {
 		now.Reign = r.Since.UnixMilli()
@@ -67,7 +67,7 @@ func (w *Witness) ownOutdated(own state.Observation, log string) bool {
 }
 
 // ask has the primary itself confirm what its report says.
-func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation, log string, again bool) (found *watchdog.Loss, judged bool, err error) {
+func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation, log string, again bool) (found *model.Loss, judged bool, err error) {
 	state, err := w.o.Peers.State(ctx, now.Node)
 	if err != nil {
 		return nil, false, err
@@ -145,8 +145,8 @@ func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, 
 	return false, nil // only what was written here
 }
 
-func lossOf(was, now sight, again bool, gone string) *watchdog.Loss {
-	l := &watchdog.Loss{Primary: now.Node, GTIDs: gtids.Short(gone), Since: state.StampOf(time.Now())}
+func lossOf(was, now sight, again bool, gone string) *model.Loss {
+	l := &model.Loss{Primary: now.Node, GTIDs: gtids.Short(gone), Since: state.StampOf(time.Now())}
 	switch {
 	case again:
 		l.What, l.GTIDs = givenAgain(now.Node), ""

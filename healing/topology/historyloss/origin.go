@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
@@ -33,7 +33,7 @@ const longestUnanswered = time.Hour
 // while no sidecar ran here, or in the first moment of one. Once for each primary, and each
 // time that its logs begin anew, both say when the oldest transaction was made that this
 // node has of it. What cannot be told is no difference: logs go back only so far.
-func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysqld.Last) *watchdog.Loss {
+func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysqld.Last) *model.Loss {
 	now := proof{w.is.Data, n.ServerUUID, n.Log}
 	if n.Node == w.o.Node {
 		return nil
@@ -54,7 +54,7 @@ func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysql
 	if w.proven = same; same {
 		return nil
 	}
-	return &watchdog.Loss{Primary: n.Node, What: givenAgain(n.Node), Since: state.StampOf(time.Now())}
+	return &model.Loss{Primary: n.Node, What: givenAgain(n.Node), Since: state.StampOf(time.Now())}
 }
 
 // errNoneYet: a primary whose logs were just reset has given no number again so far.

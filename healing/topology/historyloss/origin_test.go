@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
@@ -30,22 +30,22 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		t.Fatal(own, err)
 	}
 	for name, c := range map[string]struct {
-		says  watchdog.Origin
+		says  model.Origin
 		err   error
 		lost  bool
 		again bool // it is asked for again
 	}{
-		"the same":                  {watchdog.Origin{GTID: own.GTID, At: own.At}, nil, false, false},
-		"another of that name":      {watchdog.Origin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
-		"it goes back less far":     {watchdog.Origin{GTID: "0-1-999999", At: 1}, nil, false, false},
-		"it has none yet":           {watchdog.Origin{}, nil, false, true},
-		"it does not answer":        {watchdog.Origin{}, errors.New("no answer"), false, true},
-		"its sidecar does not know": {watchdog.Origin{}, watchdog.ErrOlder, false, true},
+		"the same":                  {model.Origin{GTID: own.GTID, At: own.At}, nil, false, false},
+		"another of that name":      {model.Origin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
+		"it goes back less far":     {model.Origin{GTID: "0-1-999999", At: 1}, nil, false, false},
+		"it has none yet":           {model.Origin{}, nil, false, true},
+		"it does not answer":        {model.Origin{}, errors.New("no answer"), false, true},
+		"its sidecar does not know": {model.Origin{}, model.ErrOlder, false, true},
 	} {
 		s := newScene(t)
 		s.paths, s.asked = paths, proof{}
 		asked := 0
-		s.made = func(gtid string) (watchdog.Origin, error) {
+		s.made = func(gtid string) (model.Origin, error) {
 			if asked++; gtid != own.GTID {
 				t.Errorf("%s: asked for %s", name, gtid)
 			}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 )
 
@@ -77,7 +77,7 @@ func writeLog(t *testing.T, dir string, row []byte) map[string]string {
 func TestEmptyLogProvesNothing(t *testing.T) {
 	s, dir := newScene(t), t.TempDir()
 	s.paths, s.asked = writeLog(t, dir, nil), proof{}
-	s.made = func(gtid string) (watchdog.Origin, error) { return watchdog.Origin{GTID: gtid, At: 1}, nil }
+	s.made = func(gtid string) (model.Origin, error) { return model.Origin{GTID: gtid, At: 1}, nil }
 	s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000007@aa")
 	if d := s.looks(t); d != nil {
 		t.Fatalf("%+v", d)
@@ -96,9 +96,9 @@ func TestResetWithinOneSecond(t *testing.T) {
 		if !primary.BeganAt(loggedAt*1e6) || primary.BeganAt((loggedAt+1)*1e6) {
 			t.Fatal("wrong creation time of the log")
 		}
-		s.made = func(gtid string) (watchdog.Origin, error) {
+		s.made = func(gtid string) (model.Origin, error) {
 			digest, err := primary.Digest(t.Context(), gtid)
-			return watchdog.Origin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
+			return model.Origin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
 		}
 		s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000001@bb")
 		if d := s.looks(t); (d != nil) != lost {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -25,7 +25,7 @@ type testimony struct {
 	// Accepted is the last decision of an operator that was taken up.
 	Accepted state.Stamp `json:"accepted"`
 	// Losses are by the data that they concern: a rollback brings old ones back.
-	Losses map[string]watchdog.Loss `json:"losses"`
+	Losses map[string]model.Loss `json:"losses"`
 }
 
 // sight is a primary as it was seen last.
@@ -41,7 +41,7 @@ type sight struct {
 // maxLosses bounds how many old datadirs are remembered.
 const maxLosses = 16
 
-func (t *testimony) loss() *watchdog.Loss {
+func (t *testimony) loss() *model.Loss {
 	if l, lost := t.Losses[t.Data]; lost {
 		return &l
 	}
@@ -51,7 +51,7 @@ func (t *testimony) loss() *watchdog.Loss {
 func testimonyPath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
 
 func loadTestimony(stateDir string) (testimony, error) {
-	t := testimony{Version: testimonyVersion, Losses: map[string]watchdog.Loss{}}
+	t := testimony{Version: testimonyVersion, Losses: map[string]model.Loss{}}
 	was := t
 	_, err := statedir.Load(testimonyPath(stateDir), &was)
 	if err == nil && was.Version != testimonyVersion {

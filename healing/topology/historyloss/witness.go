@@ -13,8 +13,9 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -27,14 +28,14 @@ type Options struct {
 	Fresh    time.Duration // how old a report may be
 	// Policy says how long a difference to a new primary must last, and whether what that
 	// lacks is archived where a node that has it is rebuilt: then no operator has to decide.
-	Policy  func() watchdog.Policy
+	Policy  func() policy.Policy
 	Known   mysqld.Memory // of this node's server
 	Server  Sets
-	Cluster watchdog.Cluster
-	Leases  interface{ State() watchdog.LeaseState }
-	Peers   watchdog.Peers
+	Cluster model.Cluster
+	Leases  interface{ State() model.LeaseState }
+	Peers   model.Peers
 	// Origin asks a node when a transaction of its binary logs was made.
-	Origin func(ctx context.Context, node, gtid string) (watchdog.Origin, error)
+	Origin func(ctx context.Context, node, gtid string) (model.Origin, error)
 	Logger *slog.Logger
 }
 
@@ -196,7 +197,7 @@ func (w *Witness) told(view state.View) error {
 	switch {
 	case l == nil && len(holders) > 0:
 		return w.change(func(t *testimony) {
-			t.Losses[t.Data] = watchdog.Loss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
+			t.Losses[t.Data] = model.Loss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
 				What: fmt.Sprintf("%s lost transactions that %s may still have", w.o.Node, strings.Join(holders, " and "))}
 		})
 	case !w.alone.IsZero() && time.Since(w.alone) > goneForGood:
@@ -250,7 +251,7 @@ func (w *Witness) decided() error {
 
 // rebased forgets a loss of another node where this one's own history was begun
 // anew by hand since: it was seen to.
-func (w *Witness) rebased(ctx context.Context, l *watchdog.Loss, log string) error {
+func (w *Witness) rebased(ctx context.Context, l *model.Loss, log string) error {
 	anew := binlog.BegunAgain(w.is.OwnLog, log)
 	if l.Primary == w.o.Node || !anew && time.Since(w.paced) < setsPace {
 		return nil

@@ -12,7 +12,8 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -43,19 +44,19 @@ type scene struct {
 	*Witness
 	own     *words
 	view    state.View
-	state   watchdog.PeerState
-	leases  watchdog.LeaseState
+	state   model.PeerState
+	leases  model.LeaseState
 	datadir string
 	relayed string // received, and not executed yet
 	paths   map[string]string
-	made    func(gtid string) (watchdog.Origin, error) // what the primary says; nil: nobody is asked
+	made    func(gtid string) (model.Origin, error) // what the primary says; nil: nobody is asked
 }
 
 func (s *scene) View() state.View { return s.view }
 
 func (s *scene) Publish(state.Report) {}
 
-func (s *scene) State() watchdog.LeaseState { return s.leases }
+func (s *scene) State() model.LeaseState { return s.leases }
 
 func (s *scene) Last() (mysqld.Last, error) {
 	obs := state.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
@@ -63,11 +64,11 @@ func (s *scene) Last() (mysqld.Last, error) {
 }
 
 type peerOf struct {
-	watchdog.Peers
+	model.Peers
 	s *scene
 }
 
-func (p peerOf) State(context.Context, string) (watchdog.PeerState, error) { return p.s.state, nil }
+func (p peerOf) State(context.Context, string) (model.PeerState, error) { return p.s.state, nil }
 
 func newScene(t *testing.T) *scene {
 	t.Helper()
@@ -82,8 +83,8 @@ func newScene(t *testing.T) *scene {
 		s.view.Nodes[name] = n
 	}
 	s.primary("db1", "u1", "a1 a2 a3", "", "binlog.000007@aa")
-	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, Fresh: time.Minute, Policy: func() watchdog.Policy { return watchdog.Policy{} },
-		Known: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (watchdog.Origin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
+	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, Fresh: time.Minute, Policy: func() policy.Policy { return policy.Policy{} },
+		Known: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (model.Origin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +103,7 @@ func (s *scene) primary(node, server, executed, purged, log string) {
 		}
 		s.view.Nodes[name] = n
 	}
-	s.state = watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
+	s.state = model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
 }
 
 func (s *scene) looks(t *testing.T) *state.Condition {
@@ -159,7 +160,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	lose := func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }
 	s := newScene(t)
 	lose(s)
-	s.leases.Accepted = &watchdog.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
+	s.leases.Accepted = &model.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
 	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
 		t.Fatalf("%+v", d)
@@ -189,7 +190,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	s = newScene(t)
 	lose(s)
 	s.looks(t)
-	s.leases.Accepted = &watchdog.Accepted{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
+	s.leases.Accepted = &model.Accepted{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
 	if d := s.looks(t); d != nil {
 		t.Errorf("accepted, and %+v", d)
 	}
@@ -229,7 +230,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Cure(), "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
-	s.leases.Accepted = &watchdog.Accepted{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
+	s.leases.Accepted = &model.Accepted{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
 	if d := s.looks(t); d == nil || d.ID != state.OtherHistory {
 		t.Errorf("the other one is accepted: %+v", d)
 	}
@@ -285,7 +286,7 @@ func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
 		ends              bool
 	}{{"db1", "db1", false}, {"db1", "db2", false}, {"db2", "db1", false}, {"db2", "db2", true}} {
 		s.primary(c.primary, "u"+c.primary[2:], "a1 a2 a3", "", "binlog.000007@aa")
-		s.leases.Accepted = &watchdog.Accepted{Node: c.accepted, By: "ann", At: later}
+		s.leases.Accepted = &model.Accepted{Node: c.accepted, By: "ann", At: later}
 		s.looks(t)
 		if note, err := datadir.RepairNote(s.datadir); err != nil || (note == nil) != c.ends {
 			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, note, err)

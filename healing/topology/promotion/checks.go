@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
@@ -132,7 +132,7 @@ func (p *planner) checkPause(c *Candidate) Finding {
 	}
 	paused := Finding{Value: "paused", Reason: c.Name + " is paused by " + c.PausedBy, Fix: "run `resilver switch " + quote.Shell(c.Name) + "`"}
 	if p.Forecast {
-		paused.Fix = watchdog.Pause{Node: c.Name}.Cure()
+		paused.Fix = model.Pause{Node: c.Name}.Cure()
 	}
 	return paused
 }

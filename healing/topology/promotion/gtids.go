@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -143,7 +143,7 @@ func (p *planner) notApplying(c *Candidate) Finding {
 		return Finding{}
 	case src.Applier.Running != state.ThreadRunning:
 		return p.stoppedApplier(c)
-	case c.Lock.Kind == watchdog.GlobalReadLock:
+	case c.Lock.Kind == model.GlobalReadLock:
 		return lockHeld(c)
 	case src.Delay > 0:
 		return Finding{Value: "delayed", Reason: c.Name + " applies transactions with a delay"}

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -37,7 +37,7 @@ type Cluster struct {
 	// MaxLag is verify.max_lag.
 	MaxLag time.Duration
 	// Order is an operator's; its zero value is an automatic decision.
-	Order watchdog.SwitchOrder
+	Order model.SwitchOrder
 }
 
 // Primary is the server that is to be replaced.
@@ -60,9 +60,9 @@ type Node struct {
 	// Absent is why the sidecar or its server did not answer. The other fields are empty then.
 	Absent string
 
-	watchdog.PeerState
-	watchdog.Candidacy
-	Duties watchdog.Duties
+	model.PeerState
+	model.Candidacy
+	Duties model.Duties
 
 	// Follows says that its sidecar will repoint it to the next primary.
 	Follows bool
@@ -82,7 +82,7 @@ type Node struct {
 type Candidate struct {
 	Node
 	// Guards are the checks that can refuse it for this purpose, whether they pass or not.
-	Guards []watchdog.Guard
+	Guards []model.Guard
 	// Drawbacks do not refuse it, but rank it below the replicas that are free of them.
 	Drawbacks []Finding
 
@@ -121,7 +121,7 @@ func (c *Candidate) Eligible() bool { return c.Obstacle().Reason == "" }
 
 // Obstacle is the first guard that refuses it; the zero Finding if none does.
 func (c *Candidate) Obstacle() Finding {
-	if failing := watchdog.Failing(c.Guards); len(failing) > 0 {
+	if failing := model.Failing(c.Guards); len(failing) > 0 {
 		return Finding{Value: failing[0].Value, Reason: failing[0].Reason, Fix: failing[0].Cure}
 	}
 	return Finding{}
@@ -233,14 +233,14 @@ func (r Ranking) Best() Ranking {
 }
 
 // Refused lists the ineligible replicas with their reasons.
-func (r Ranking) Refused() (refused []watchdog.Candidate) {
+func (r Ranking) Refused() (refused []model.Candidate) {
 	for _, c := range r {
 		var reasons []string
-		for _, g := range watchdog.Failing(c.Guards) {
+		for _, g := range model.Failing(c.Guards) {
 			reasons = append(reasons, g.Reason)
 		}
 		if len(reasons) > 0 {
-			refused = append(refused, watchdog.Candidate{Name: c.Name, Reasons: reasons})
+			refused = append(refused, model.Candidate{Name: c.Name, Reasons: reasons})
 		}
 	}
 	return refused

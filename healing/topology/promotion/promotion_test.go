@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -47,7 +47,7 @@ const primaryGTIDs = "0-1-100"
 
 func healthy(id int) Node {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
-	n := Node{Name: fmt.Sprint("db", id), Follows: true, Duties: watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: true, Scheduler: true}}
+	n := Node{Name: fmt.Sprint("db", id), Follows: true, Duties: model.Duties{Awaits: true, Acknowledges: true, Acknowledging: true, Scheduler: true}}
 	n.Diagnosis.Class, n.Report.Class, n.Report.Reachable = state.ClassHealthy, state.ClassHealthy, true
 	n.Observation = state.Observation{
 		Reachable: true, Flavor: "mariadb", VersionNumber: 101118, ServerUUID: fmt.Sprint("server-id:", id), ReadOnly: true,
@@ -96,8 +96,8 @@ var defects = map[string]struct {
 	"a refused login": {func(db2, _ *Node) {
 		source(db2).Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
 	}, [3]string{refused, first, first}},
-	"a read lock":      {func(db2, _ *Node) { db2.Lock.Kind = watchdog.GlobalReadLock }, [3]string{refused, refused, refused}},
-	"a backup lock":    {func(db2, _ *Node) { db2.Lock.Kind = watchdog.BackupLock }, [3]string{refused, refused, refused}},
+	"a read lock":      {func(db2, _ *Node) { db2.Lock.Kind = model.GlobalReadLock }, [3]string{refused, refused, refused}},
+	"a backup lock":    {func(db2, _ *Node) { db2.Lock.Kind = model.BackupLock }, [3]string{refused, refused, refused}},
 	"no binary log":    {func(db2, _ *Node) { db2.Observation.LogBin = false }, [3]string{refused, refused, refused}},
 	"filters":          {func(db2, _ *Node) { source(db2).Filters = "Replicate_Do_DB=shop" }, [3]string{refused, refused, refused}},
 	"a delay":          {func(db2, _ *Node) { source(db2).Delay = time.Hour }, [3]string{refused, refused, refused}},
@@ -222,7 +222,7 @@ func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
 // lacks the end of what db2 wrote, and must not count as having everything.
 func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 	db2, db3 := healthy(2), healthy(3)
-	db2.Observation.Executed, db2.Dataless = "0-2-51", watchdog.Dataless{GTIDs: "0-2-51", Shared: "0-2-50"}
+	db2.Observation.Executed, db2.Dataless = "0-2-51", model.Dataless{GTIDs: "0-2-51", Shared: "0-2-50"}
 	db3.Observation.Executed = "0-2-40"
 	primary := Primary{Name: "db1", Server: "server-id:1", Last: &state.Observation{Executed: "0-2-50"}}
 	ranking := Rank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}}, mariadbSets{})
@@ -255,7 +255,7 @@ func TestSkippedPositionFixNamesTheConnection(t *testing.T) {
 	} {
 		ranking := rank(Failover, func(db2, _ *Node) {
 			source(db2).Channel = connection
-			db2.Skipped = watchdog.SkippedPosition{Applied: "0-1-90", Correct: "0-1-90"}
+			db2.Skipped = model.SkippedPosition{Applied: "0-1-90", Correct: "0-1-90"}
 		})
 		if got := ranking.Named("db2").Obstacle().Fix; got != want {
 			t.Errorf("got %s, want %s", got, want)

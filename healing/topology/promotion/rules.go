@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -56,7 +56,7 @@ var rules = []rule{
 }
 
 // guards are in the order in which they are shown.
-var guards = []watchdog.Guard{
+var guards = []model.Guard{
 	{ID: GuardCandidate, Want: "a healthy replica with little lag and no lock"},
 	{ID: GuardErrant, Want: "no errant transactions that change data", Overridable: true},
 	{ID: "series", Want: "no other node on an older release series", Overridable: true},
@@ -79,7 +79,7 @@ func Overridable() (ids []string) {
 func (p *planner) judge(c *Candidate) {
 	if c.Absent != "" {
 		absent := Finding{Value: "unknown", Reason: c.Name + " is not responding: " + c.Absent, Fix: "start mysqld and resilver on " + c.Name}
-		c.Guards = []watchdog.Guard{p.verdict(guards[0], c, absent)}
+		c.Guards = []model.Guard{p.verdict(guards[0], c, absent)}
 		c.rank = []int{len(rules)} // after every replica that has answered
 		return
 	}
@@ -109,16 +109,16 @@ func (p *planner) judge(c *Candidate) {
 	}
 }
 
-func (p *planner) verdict(g watchdog.Guard, c *Candidate, f Finding) watchdog.Guard {
-	g.Verdict, g.Value, g.Reason, g.Cure = watchdog.Fail, f.Value, f.Reason, f.Fix
+func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
+	g.Verdict, g.Value, g.Reason, g.Cure = model.Fail, f.Value, f.Reason, f.Fix
 
 	// A failover promotes a replica despite a guard only if the operator names it.
 	overridden := g.Overridable && slices.Contains(p.Order.Override, g.ID) && (p.Purpose == Switchover || p.Order.To == c.Name)
 	switch {
 	case f.Reason == "":
-		g.Verdict = watchdog.Pass
+		g.Verdict = model.Pass
 	case overridden:
-		g.Verdict, g.Reason, g.Cure = watchdog.Pass, "overridden: "+f.Reason, ""
+		g.Verdict, g.Reason, g.Cure = model.Pass, "overridden: "+f.Reason, ""
 	case p.Forecast: // the override would be a switchover
 	case g.Overridable && f.Fix == "":
 		g.Cure = "run " + OverrideCommand(c.Name, g.ID)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -19,7 +19,7 @@ type Facts struct {
 	View     state.View
 	Fresh    time.Duration // how old a report may be
 	Own      state.Observation
-	Accepted *watchdog.Accepted
+	Accepted *model.Accepted
 	Scan     Comparison
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -51,7 +51,7 @@ func comparedAgo(d time.Duration) func(*state.NodeView) {
 
 func TestAfterACrash(t *testing.T) {
 	accepted := factsAt("db1")
-	accepted.Accepted = &watchdog.Accepted{Node: "db1", At: state.StampOf(now)}
+	accepted.Accepted = &model.Accepted{Node: "db1", At: state.StampOf(now)}
 	unverified, warned := []state.ID{state.CrashUnverified}, []state.ID{state.CrashUnverified, state.CrashPossibleLoss}
 
 	for name, c := range map[string]struct {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -22,7 +22,7 @@ import (
 type intent struct {
 	Primary string `json:"primary"`
 	// Repoint is set if a switchover or failover asked for it.
-	Repoint *watchdog.Repointing `json:"repoint,omitempty"`
+	Repoint *model.Repointing `json:"repoint,omitempty"`
 }
 
 // isOver says that replication runs again. MySQL's applier never stops while it is repointed.
@@ -46,7 +46,7 @@ func (m *Curer) Follow(ctx context.Context, primary string) error {
 
 // Repoint is Follow for a switchover or failover. It also moves a replica whose applier is stopped,
 // broken or blocked by a lock, so that its receiver acknowledges the new primary's commits.
-func (m *Curer) Repoint(ctx context.Context, primary string, how watchdog.Repointing) error {
+func (m *Curer) Repoint(ctx context.Context, primary string, how model.Repointing) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.follow(ctx, intent{Primary: primary, Repoint: &how})
@@ -58,7 +58,7 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	defer cancel()
 	answer, err := m.Peers.State(ctx, primary)
 	if err != nil {
-		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
 	}
 	source, prepared := m.prepared.source, m.prepared
 	m.prepared = preparation{}
@@ -70,7 +70,7 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	obs := m.Server.Observe(ctx)
 	switch src := obs.Source(); {
 	case !obs.Reachable:
-		return fmt.Errorf("%w: mysqld is unreachable: %s", watchdog.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrNotYet, obs.Err)
 	case obs.Writable():
 		return errors.New("mysqld is writable")
 	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
@@ -90,7 +90,7 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	}
 	m.given = now
 	if err := statedir.Store(m.intentPath(), in); err != nil {
-		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err) // what was begun stays begun
+		return fmt.Errorf("%w: %w", model.ErrNotYet, err) // what was begun stays begun
 	}
 
 	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
@@ -159,7 +159,7 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 	answer, err := m.Peers.State(ctx, primary)
 	source := answer.Observation
 	if err != nil || !source.Writable() && !(source.Reachable && opening) {
-		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", watchdog.ErrNotYet, primary, errors.Join(err, errors.New(source.Err)))
+		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", model.ErrNotYet, primary, errors.Join(err, errors.New(source.Err)))
 	}
 
 	errant, err = m.Server.GTIDBeyond(ctx, held, obs.ServerID, source)
@@ -187,7 +187,7 @@ func (m *Curer) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observa
 	return err
 }
 
-func (m *Curer) nothingPurged(ctx context.Context, primary string, source *watchdog.PeerState, obs state.Observation) error {
+func (m *Curer) nothingPurged(ctx context.Context, primary string, source *model.PeerState, obs state.Observation) error {
 	lacks, err := m.Server.GTIDSubtract(ctx, source.Observation.Purged, obs.Executed)
 	if err == nil && lacks != "" && source.Coverable() != "" { // they are covered here, not fetched
 		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.Coverable())
@@ -230,17 +230,17 @@ func (m *Curer) finish(ctx context.Context) error {
 		return err
 	}
 	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
-		return fmt.Errorf("%w: mysqld is unreachable: %s", watchdog.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrNotYet, obs.Err)
 	} else if obs.Writable() || obs.Source() != nil && was.isOver(obs.Source()) {
 		return m.done() // somebody has taken the server in hand, or it has started by itself
 	}
 	// Another one may be the primary since: the old one may even accept writes again.
 	primary := m.Primary()
 	if primary == "" {
-		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", watchdog.ErrNotYet, was.Primary)
+		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrNotYet, was.Primary)
 	}
 	err := m.follow(ctx, intent{Primary: primary, Repoint: was.Repoint})
-	if err == nil || errors.Is(err, watchdog.ErrNotYet) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrHung) {
+	if err == nil || errors.Is(err, model.ErrNotYet) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrHung) {
 		return err
 	}
 	return errors.Join(err, m.done())

@@ -7,49 +7,49 @@ import (
 	"os"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
 // follower is a closed server that was the primary, and its curer.
-func follower(t *testing.T) (*Curer, *fakeServer, *watchdog.PeerState) {
+func follower(t *testing.T) (*Curer, *fakeServer, *model.PeerState) {
 	s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
-	answer := &watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
+	answer := &model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
 	return &Curer{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), Reopen: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
 		Hidden: func(_ context.Context, own string, _ state.Observation) (string, error) {
 			return own + s.hidden, nil
 		},
 		Opening: func(string) bool { return false }, Logger: slog.New(slog.DiscardHandler),
-		Source: func(context.Context, *watchdog.PeerState) (mysql.SourceConfig, error) {
+		Source: func(context.Context, *model.PeerState) (mysql.SourceConfig, error) {
 			return mysql.SourceConfig{Host: "db2"}, nil
 		}}, s, answer
 }
 
 type told struct {
-	watchdog.Peers
-	state *watchdog.PeerState
+	model.Peers
+	state *model.PeerState
 }
 
-func (p told) State(context.Context, string) (watchdog.PeerState, error) { return *p.state, nil }
+func (p told) State(context.Context, string) (model.PeerState, error) { return *p.state, nil }
 
 // TestFollow: nothing is changed where the server, or the primary, would lose something.
 func TestFollow(t *testing.T) {
 	for name, c := range map[string]struct {
-		but func(*fakeServer, *watchdog.PeerState)
+		but func(*fakeServer, *model.PeerState)
 		did string
 	}{
-		"nothing is in the way":      {func(*fakeServer, *watchdog.PeerState) {}, "follow"},
-		"it accepts writes":          {func(s *fakeServer, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, ""},
-		"it is down":                 {func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Reachable = false }, ""},
-		"transactions of its own":    {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "executed" }, ""},
-		"some that the numbers hide": {func(s *fakeServer, _ *watchdog.PeerState) { s.hidden = "0-1-70" }, ""},
-		"only in its relay logs": {func(s *fakeServer, _ *watchdog.PeerState) {
+		"nothing is in the way":      {func(*fakeServer, *model.PeerState) {}, "follow"},
+		"it accepts writes":          {func(s *fakeServer, _ *model.PeerState) { s.obs.ReadOnly = false }, ""},
+		"it is down":                 {func(s *fakeServer, _ *model.PeerState) { s.obs.Reachable = false }, ""},
+		"transactions of its own":    {func(s *fakeServer, _ *model.PeerState) { s.lacks = "executed" }, ""},
+		"some that the numbers hide": {func(s *fakeServer, _ *model.PeerState) { s.hidden = "0-1-70" }, ""},
+		"only in its relay logs": {func(s *fakeServer, _ *model.PeerState) {
 			s.lacks, s.obs.Sources = "retrieved", []state.SourceStatus{{Retrieved: "retrieved"}}
 		}, ""},
-		"the primary purged logs": {func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "purged" }, ""},
-		"the primary is closed":   {func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.ReadOnly = true }, ""},
-		"it follows it already": {func(s *fakeServer, _ *watchdog.PeerState) {
+		"the primary purged logs": {func(s *fakeServer, _ *model.PeerState) { s.lacks = "purged" }, ""},
+		"the primary is closed":   {func(_ *fakeServer, p *model.PeerState) { p.Observation.ReadOnly = true }, ""},
+		"it follows it already": {func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Sources = []state.SourceStatus{{UUID: "p", Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}
 		}, ""},
 	} {
@@ -68,16 +68,16 @@ func TestFollow(t *testing.T) {
 // TestRepoint: a relay log is given up only if the primary has all of it. Only a replica's own errant
 // GTIDs may stay, and the primary's errant GTIDs without data are covered first.
 func TestRepoint(t *testing.T) {
-	keep := watchdog.Repointing{KeepErrant: true}
+	keep := model.Repointing{KeepErrant: true}
 	for name, c := range map[string]struct {
-		how             watchdog.Repointing
+		how             model.Repointing
 		lacks, dataless string
 		did             string
 	}{
-		"a stopped applier":          {watchdog.Repointing{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
+		"a stopped applier":          {model.Repointing{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
 		"more in the relay log":      {keep, "old:9", "", ""},
 		"its own errant GTID":        {keep, "self:1", "", "repoint{LeaveApplierStopped:false HasErrant:true}"},
-		"the same, a former primary": {watchdog.Repointing{}, "self:1", "", ""},
+		"the same, a former primary": {model.Repointing{}, "self:1", "", ""},
 		"the primary's dataless":     {keep, "nothing", "p:1", "cover p:1, repoint{LeaveApplierStopped:false HasErrant:false}"},
 	} {
 		m, s, primary := follower(t)
@@ -94,7 +94,7 @@ func TestInterruptedRepointIsFinished(t *testing.T) {
 	m, s, _ := follower(t)
 	s.obs.Sources = []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadStopped}}}
 	s.fails = mysql.ErrDown
-	if err := m.Repoint(t.Context(), "db2", watchdog.Repointing{LeaveApplierStopped: true}); err == nil {
+	if err := m.Repoint(t.Context(), "db2", model.Repointing{LeaveApplierStopped: true}); err == nil {
 		t.Fatal("it does not fail")
 	}
 	s.did, s.fails = "", nil
@@ -116,7 +116,7 @@ func TestFollowInASwitch(t *testing.T) {
 		t.Fatalf("did %q, %v", s.did, err)
 	}
 	m.Opening = func(node string) bool { return node == "db2" }
-	m.Source = func(context.Context, *watchdog.PeerState) (mysql.SourceConfig, error) {
+	m.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) {
 		return mysql.SourceConfig{}, os.ErrNotExist
 	}
 	if err := m.Follow(t.Context(), "db2"); err != nil || s.did != "follow" {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -48,7 +48,7 @@ func TestReconnect(t *testing.T) {
 		c.change(w)
 		got := 0
 		r := &Reconnector{
-			Curer: &Curer{Server: w.fakeServer, Peers: peers{state: watchdog.PeerState{Observation: w.primary}},
+			Curer: &Curer{Server: w.fakeServer, Peers: peers{state: model.PeerState{Observation: w.primary}},
 				Complete: func(c mysql.SourceConfig) mysql.SourceConfig { return c }},
 			Seen: func() state.Observation { return w.obs }, Primary: func() *state.PrimaryRecord { return w.record },
 			Exclusively: func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -32,11 +32,11 @@ type Server interface {
 // Curer carries them out; it is a watchdog.Curer.
 type Curer struct {
 	Server Server
-	Peers  watchdog.Peers
+	Peers  model.Peers
 	// Complete adds what the configuration knows of the source's account.
 	Complete func(mysql.SourceConfig) mysql.SourceConfig
 	// Source is what this node replicates with from the primary.
-	Source func(ctx context.Context, primary *watchdog.PeerState) (mysql.SourceConfig, error)
+	Source func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error)
 	// Hidden adds to what only this node has, by the numbers, what the primary's hide.
 	Hidden func(ctx context.Context, own string, primary state.Observation) (string, error)
 	// Primary is the node that the group has on record, empty where that is this one, or none.
@@ -104,13 +104,13 @@ func (m *Curer) still(ctx context.Context, s state.State) (state.Observation, er
 	}
 	switch now := state.Shown(obs).Fault().ID; {
 	case src == nil:
-		return obs, fmt.Errorf("%w: the replica does not have exactly one source", watchdog.ErrNotYet)
+		return obs, fmt.Errorf("%w: the replica does not have exactly one source", model.ErrNotYet)
 	case obs.Writable():
-		return obs, fmt.Errorf("%w: the server is writable", watchdog.ErrNotYet)
+		return obs, fmt.Errorf("%w: the server is writable", model.ErrNotYet)
 	case now != shows:
-		return obs, fmt.Errorf("%w: the replica's state changed to %q", watchdog.ErrNotYet, now)
+		return obs, fmt.Errorf("%w: the replica's state changed to %q", model.ErrNotYet, now)
 	case src.StoppedByOperator(time.Since(s.Since.Time)) && !obs.NeverStarted():
-		return obs, fmt.Errorf("%w: an operator has stopped replication", watchdog.ErrNotYet)
+		return obs, fmt.Errorf("%w: an operator has stopped replication", model.ErrNotYet)
 	}
 	return obs, nil
 }
@@ -123,11 +123,11 @@ func (m *Curer) answers(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
 	}
 	err = m.Server.TryLogin(ctx, m.Complete(c))
 	if errors.Is(err, mysql.ErrRefused) || mysql.OutOfReach(err) {
-		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
 	}
 	return nil
 }
@@ -147,28 +147,28 @@ func (m *Curer) covered(ctx context.Context, source string) error {
 	obs := m.Server.Observe(ctx)
 	src := obs.Source()
 	if src == nil {
-		return fmt.Errorf("%w: cannot read the replica's status: %s", watchdog.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: cannot read the replica's status: %s", model.ErrNotYet, obs.Err)
 	}
 	if !src.AutoPosition {
 		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
 	}
 	state, err := m.Peers.State(ctx, source)
 	if err != nil || !state.Observation.Reachable {
-		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", watchdog.ErrNotYet, source, errors.Join(err, errors.New(state.Observation.Err)))
+		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", model.ErrNotYet, source, errors.Join(err, errors.New(state.Observation.Err)))
 	}
 	if src.UUID != "" && src.UUID != state.Observation.ServerUUID {
 		return fmt.Errorf("the replica's source is %s, not %s, so resilver cannot tell which binary logs it still has", src.UUID, source)
 	}
 	lacks, err := m.Server.GTIDSubtract(ctx, state.Observation.Purged, obs.Executed)
 	if err != nil {
-		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
 	}
 	if lacks != "" {
 		return fmt.Errorf("%s has purged %s, which may now exist only in the relay logs", source, lacks)
 	}
 	held, err := m.Server.GTIDSubtract(ctx, src.Retrieved, state.Observation.Logged())
 	if err != nil {
-		return fmt.Errorf("%w: %w", watchdog.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
 	}
 	if held != "" {
 		return fmt.Errorf("%s lacks %s, which the relay logs may contain", source, held)

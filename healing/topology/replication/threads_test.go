@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -67,11 +67,11 @@ func (s *fakeServer) CoverGTIDs(_ context.Context, set string) error {
 }
 
 type peers struct {
-	watchdog.Peers
-	state watchdog.PeerState
+	model.Peers
+	state model.PeerState
 }
 
-func (p peers) State(context.Context, string) (watchdog.PeerState, error) { return p.state, nil }
+func (p peers) State(context.Context, string) (model.PeerState, error) { return p.state, nil }
 
 // TestCure: nothing is done while the cause is there, nor against another fault than
 // that diagnosed; relay logs are thrown away only where the source has what is in them.
@@ -85,46 +85,46 @@ func TestCure(t *testing.T) {
 		reason state.ID
 		rung   state.Rung
 		tries  int
-		change func(*fakeServer, *watchdog.PeerState)
+		change func(*fakeServer, *model.PeerState)
 		did    string
 		notYet bool
 	}{
 		{"the source is back", away, state.RungRestart, 0, nil, "start", false},
 		{"a start did not help", away, state.RungRestart, 1, nil, "restart", false},
-		{"still away", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) {
+		{"still away", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.login = &net.OpError{Op: "dial", Err: errors.New("refused")}
 		}, "", true},
-		{"still refused", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.login = mysql.ErrRefused }, "", true},
-		{"not to be told from here", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
-		{"its source is in a file", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.unread = mysql.ErrSourceInFile }, "start", false},
-		{"an operator has stopped it meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) {
+		{"still refused", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = mysql.ErrRefused }, "", true},
+		{"not to be told from here", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
+		{"its source is in a file", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.unread = mysql.ErrSourceInFile }, "start", false},
+		{"an operator has stopped it meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("no", 0), thread("no", 0)
 		}, "", true},
-		{"an operator has stopped the applier meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
-		{"promoted meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.ReadOnly = false }, "", true},
-		{"MariaDB keeps its relay logs while a thread runs", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
-		{"MariaDB's start throws away what the source lacks", away, state.RungRestart, 0, func(s *fakeServer, _ *watchdog.PeerState) {
+		{"an operator has stopped the applier meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
+		{"promoted meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.ReadOnly = false }, "", true},
+		{"MariaDB keeps its relay logs while a thread runs", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
+		{"MariaDB's start throws away what the source lacks", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Flavor, s.lacks, s.obs.Sources[0].Applier = "mariadb", "retrieved", thread("no", 1317)
 		}, "", false},
 		{"relay logs", damaged, state.RungRefetch, 0, nil, "refetch", false},
-		{"the source has purged them", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "purged" }, "", false},
-		{"the source lacks what they have", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.lacks = "retrieved" }, "", false},
-		{"positions", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *watchdog.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
-		{"another source", damaged, state.RungRefetch, 0, func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
-		{"the primary is down", damaged, state.RungRefetch, 0, func(_ *fakeServer, p *watchdog.PeerState) { p.Observation.Reachable = false }, "", true},
+		{"the source has purged them", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "purged" }, "", false},
+		{"the source lacks what they have", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "retrieved" }, "", false},
+		{"positions", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
+		{"another source", damaged, state.RungRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
+		{"the primary is down", damaged, state.RungRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.Reachable = false }, "", true},
 	} {
 		s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "e", Sources: []state.SourceStatus{{
 			UUID: "p", AutoPosition: true, Retrieved: "retrieved", Receiver: thread("no", 2003), Applier: thread("yes", 0)}}}}
 		if c.reason == damaged {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("yes", 0), thread("no", 13121)
 		}
-		answer := watchdog.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
+		answer := model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
 		if c.change != nil {
 			c.change(s, &answer)
 		}
 		m := &Curer{Server: s, Peers: peers{state: answer}, Complete: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
 		err := m.Cure(t.Context(), state.State{Turn: state.Turn{Rung: c.rung, Tries: state.Tries{Restart: c.tries}}}.With(state.Condition{ID: c.reason}), "db1")
-		if s.did != c.did || errors.Is(err, watchdog.ErrNotYet) != c.notYet || (err == nil) != (c.did != "") {
+		if s.did != c.did || errors.Is(err, model.ErrNotYet) != c.notYet || (err == nil) != (c.did != "") {
 			t.Errorf("%s: did %q, %v", c.name, s.did, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -19,7 +19,7 @@ type Options struct {
 	Interval time.Duration // between two looks at the others' reports
 	Fresh    time.Duration // how old a report may be
 	Server   Server
-	Cluster  watchdog.Cluster
+	Cluster  model.Cluster
 	Seen     func() state.Observation // the last look at this node's server
 	Logger   *slog.Logger
 }
@@ -45,7 +45,7 @@ type need struct {
 	executed string // the last set that it told: a dead server has no less
 	still    bool
 	asked    time.Time
-	looks    []watchdog.LogNeed // while it is in trouble, those of the last half hour
+	looks    []model.LogNeed // while it is in trouble, those of the last half hour
 	lost     time.Time
 }
 
@@ -102,7 +102,7 @@ func (r *Retention) look(ctx context.Context) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.purges = watchdog.Soonest(lost)
+	r.purges = model.Soonest(lost)
 }
 
 // judge is when that replica loses what it needs; zero: not soon.
@@ -128,7 +128,7 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 		return is.lost
 	}
 	is.asked = now
-	last := watchdog.LogNeed{At: now, Lag: lag}
+	last := model.LogNeed{At: now, Lag: lag}
 	var err error
 	if last.Until, last.Kept, err = r.o.Server.KeepsUntil(ctx, is.executed); err != nil {
 		if ctx.Err() == nil {
@@ -141,7 +141,7 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 	}
 	is.looks = append(is.looks, last)
 	was := is.lost
-	switch is.lost = watchdog.LostAt(is.looks[0], last); {
+	switch is.lost = model.LostAt(is.looks[0], last); {
 	case gone(is.lost) && !gone(was):
 		r.o.Logger.Warn("binary logs that a replica needs have been purged", "replica", n.Node)
 	case was.IsZero() && !is.lost.IsZero():

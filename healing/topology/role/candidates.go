@@ -6,24 +6,24 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // This file describes the cluster to the promotion planner.
 
 // candidacy takes a lock that cannot be looked for as absent: that alone must not prevent a failover.
-func (k *Keeper) candidacy(ctx context.Context) watchdog.Candidacy {
+func (k *Keeper) candidacy(ctx context.Context) model.Candidacy {
 	lock, err := k.o.Server.PromotionLock(ctx)
 	if err != nil {
 		k.o.Logger.Debug("cannot look for locks that block a promotion", "error", err)
 	}
-	return watchdog.Candidacy{Priority: k.o.Priority, Lock: lock, Diverged: k.told.Load().Diverged}
+	return model.Candidacy{Priority: k.o.Priority, Lock: lock, Diverged: k.told.Load().Diverged}
 }
 
 // cluster describes a switchover. refusedLogins keeps, between calls, which nodes could not replicate
 // from which candidate.
-func (f *facts) cluster(maxLag time.Duration, order watchdog.SwitchOrder, refusedLogins map[string]map[string]string) promotion.Cluster {
+func (f *facts) cluster(maxLag time.Duration, order model.SwitchOrder, refusedLogins map[string]map[string]string) promotion.Cluster {
 	own := f.own()
 	cluster := promotion.Cluster{Purpose: promotion.Switchover, MaxLag: maxLag, Order: order, Primary: promotion.Primary{
 		Name: f.self, Server: own.Observation.ServerUUID, Zone: own.Report.Zone,
@@ -86,7 +86,7 @@ func (q *inquest) cluster() promotion.Cluster {
 }
 
 // nodeOf takes a sidecar's answer, which is nil if there was none.
-func nodeOf(name string, t *watchdog.Testimony) promotion.Node {
+func nodeOf(name string, t *model.Testimony) promotion.Node {
 	switch {
 	case t == nil:
 		return promotion.Node{Name: name, Absent: "its sidecar is unreachable"}
@@ -124,7 +124,7 @@ func (k *Keeper) Advise(ctx context.Context) Advice {
 	replicas := v.Which(func(name string, n state.NodeView) bool {
 		return name == k.o.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
 	})
-	answers := each(replicas, func(name string) (watchdog.Testimony, error) {
+	answers := each(replicas, func(name string) (model.Testimony, error) {
 		ctx, cancel := context.WithTimeout(ctx, askLimit)
 		defer cancel()
 		return k.party(name).Testify(ctx)

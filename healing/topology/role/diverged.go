@@ -3,7 +3,7 @@ package role
 import (
 	"context"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -32,7 +32,7 @@ func (k *Keeper) noteDivergence(ctx context.Context, obs *state.Observation) {
 
 // skippedPosition checks a refused replica's position against its binary log. Unlike noteDivergence, it
 // also works if the primary failed before this sidecar saw the refusal.
-func (k *Keeper) skippedPosition(ctx context.Context, obs *state.Observation) (skipped watchdog.SkippedPosition) {
+func (k *Keeper) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
 	if obs.Flavor != "mariadb" || k.told.Load().Diverged || !state.Shown(*obs).Has(state.Ahead) {
 		return skipped
 	}
@@ -42,7 +42,7 @@ func (k *Keeper) skippedPosition(ctx context.Context, obs *state.Observation) (s
 		skipped, err = k.o.Server.SkippedPosition(ctx)
 	}
 	if err != nil {
-		return watchdog.SkippedPosition{CheckError: state.Short(err.Error())}
+		return model.SkippedPosition{CheckError: state.Short(err.Error())}
 	}
 	return skipped
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -15,8 +15,8 @@ type shortLogServer struct {
 	err error
 }
 
-func (s shortLogServer) SkippedPosition(context.Context) (watchdog.SkippedPosition, error) {
-	return watchdog.SkippedPosition{Applied: "0-1-90"}, s.err
+func (s shortLogServer) SkippedPosition(context.Context) (model.SkippedPosition, error) {
+	return model.SkippedPosition{Applied: "0-1-90"}, s.err
 }
 
 // GTIDBeyond is only asked about a later position.
@@ -31,10 +31,10 @@ func TestShortLogIsNotAlwaysASkip(t *testing.T) {
 		change func(*state.Observation)
 		crash  state.ID
 		err    error
-		want   watchdog.SkippedPosition
+		want   model.SkippedPosition
 	}{
-		"skipped":              {want: watchdog.SkippedPosition{Applied: "0-1-90"}},
-		"the check fails":      {err: errors.New("timeout"), want: watchdog.SkippedPosition{CheckError: "timeout"}},
+		"skipped":              {want: model.SkippedPosition{Applied: "0-1-90"}},
+		"the check fails":      {err: errors.New("timeout"), want: model.SkippedPosition{CheckError: "timeout"}},
 		"after a crash":        {crash: state.CrashUnverified},
 		"not refused":          {change: func(o *state.Observation) { o.Source().Receiver = o.Source().Applier }},
 		"replication filters":  {change: func(o *state.Observation) { o.Source().Filters = "Replicate_Do_DB=shop" }},

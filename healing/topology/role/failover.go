@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -45,7 +45,7 @@ func (k *Keeper) watch(ctx context.Context) {
 			said = ""
 			continue
 		}
-		out, err := k.FailOver(ctx, watchdog.SwitchOrder{})
+		out, err := k.FailOver(ctx, model.SwitchOrder{})
 		c := refusalOf(out, err)
 		if c.Source = r.Node; c.ID == "" {
 			k.stays.Store(nil)
@@ -60,10 +60,10 @@ func (k *Keeper) watch(ctx context.Context) {
 }
 
 // refusalOf is the condition of a failover that was not made; without an id where there is nothing to tell.
-func refusalOf(out watchdog.Switched, err error) state.Condition {
-	failing := watchdog.Failing(out.Guards)
+func refusalOf(out model.Switched, err error) state.Condition {
+	failing := model.Failing(out.Guards)
 	switch {
-	case errors.Is(err, watchdog.ErrNoQuorum):
+	case errors.Is(err, model.ErrNoQuorum):
 		return state.Condition{ID: state.NotFailedOver, Object: "there is no quorum of sidecars, so the primary may still be running behind a network partition", Way: majorityCure}
 	case len(failing) > 0 && failing[0].ID != guardDead:
 		return state.Condition{ID: state.NotFailedOver, Object: failing[0].Reason, Way: failing[0].Cure}
@@ -81,7 +81,7 @@ func (k *Keeper) Silent() bool {
 // FailOver puts another node in the place of a dead primary. An order that is by nobody is resilver's own.
 // An answer whose guards do not all pass is no error; without them nothing was changed, unless a failover
 // was under way.
-func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watchdog.Switched, err error) {
+func (k *Keeper) FailOver(ctx context.Context, o model.SwitchOrder) (out model.Switched, err error) {
 	ctx, cancel := context.WithTimeout(ctx, switchLimit)
 	defer cancel()
 	if err := k.confirm(ctx); err != nil {
@@ -99,14 +99,14 @@ func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watc
 			return out, err
 		}
 		out = q.verdict()
-		failing := watchdog.Failing(out.Guards)
+		failing := model.Failing(out.Guards)
 		early := len(failing) > 0 && failing[0].ID == guardDead && o.By != "" && !o.Plan && time.Since(began) < r.Lease.TTL()
 		if !early && (o.Plan || len(failing) > 0) {
 			return out, nil
 		}
 		if !early {
 			k.stays.Store(new(q.condition()))
-			if err = k.round(ctx, q); err != nil && !errors.Is(err, watchdog.ErrChanged) {
+			if err = k.round(ctx, q); err != nil && !errors.Is(err, model.ErrChanged) {
 				return out, err
 			}
 			tried.observe(q, time.Now())
@@ -124,11 +124,11 @@ func (k *Keeper) FailOver(ctx context.Context, o watchdog.SwitchOrder) (out watc
 }
 
 // overtaken ends a failover whose record has moved on, by this node or another.
-func (k *Keeper) overtaken(ctx context.Context, dead *state.PrimaryRecord, out watchdog.Switched) (watchdog.Switched, error) {
+func (k *Keeper) overtaken(ctx context.Context, dead *state.PrimaryRecord, out model.Switched) (model.Switched, error) {
 	k.stays.Store(nil)
 	r := k.record()
 	if r.FailedOver() == nil || r.Switch.From != dead.Node || r.Node == dead.Node {
-		return out, watchdog.ErrChanged
+		return out, model.ErrChanged
 	}
 	out.From, out.To = dead.Node, r.Node
 	v := k.o.View()
@@ -152,7 +152,7 @@ func (k *Keeper) overtaken(ctx context.Context, dead *state.PrimaryRecord, out w
 	return out, nil
 }
 
-func (k *Keeper) party(node string) watchdog.Party {
+func (k *Keeper) party(node string) model.Party {
 	if node == k.o.Node {
 		return k
 	}
@@ -193,7 +193,7 @@ func (k *Keeper) round(ctx context.Context, q *inquest) error {
 	s, lease := q.switchOf(state.StageOpening), *r.Lease
 	lease.Unwhole = state.StampOf(time.Now())
 	err := k.propose(ctx, r, state.PrimaryRecord{Node: q.next, Server: q.said[q.next].Observation.ServerUUID, Switch: &s, Lease: &lease})
-	if _, is := errors.AsType[*watchdog.Refusal](err); is {
+	if _, is := errors.AsType[*model.Refusal](err); is {
 		q.attempt.failed[q.next] = q.next + ": " + err.Error()
 		return nil
 	}
@@ -201,7 +201,7 @@ func (k *Keeper) round(ctx context.Context, q *inquest) error {
 }
 
 // Testify implements watchdog.Party.
-func (k *Keeper) Testify(ctx context.Context) (t watchdog.Testimony, err error) {
+func (k *Keeper) Testify(ctx context.Context) (t model.Testimony, err error) {
 	t.Signs, t.Epoch = k.o.Witness.Signs()
 	t.Closed = k.o.Holder.Armed() != nil && !k.o.Holder.MayBeOpen()
 	t.ChecksCrashes, t.Passive = true, k.o.Passive()
@@ -243,12 +243,12 @@ func (k *Keeper) retire(ctx context.Context, r *state.PrimaryRecord, obs *state.
 }
 
 // inquire asks all nodes, and weighs what they say.
-func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder, tried *attempt) (*inquest, error) {
+func (k *Keeper) inquire(ctx context.Context, r *state.PrimaryRecord, o model.SwitchOrder, tried *attempt) (*inquest, error) {
 	after, unless := k.o.FailsOver(ctx)
 	q := &inquest{record: r, order: o, group: k.o.Group.State(), view: k.o.View(), maxLag: k.o.MaxLag(), attempt: tried,
-		auto: after > 0, unless: unless, said: map[string]*watchdog.Testimony{}}
+		auto: after > 0, unless: unless, said: map[string]*model.Testimony{}}
 	q.members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lease.Members, q.group.Members))))
-	for node, a := range each(q.members, func(node string) (watchdog.Testimony, error) {
+	for node, a := range each(q.members, func(node string) (model.Testimony, error) {
 		limit := testifyLimit
 		if node == r.Node {
 			limit = silentLimit

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -129,17 +129,17 @@ func TestFailoverWaits(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(*world)
 		cure   string
-		order  *watchdog.SwitchOrder
+		order  *model.SwitchOrder
 	}{
-		"a pause":           {func(w *world) { w.pauses = []watchdog.Pause{{By: "ann"}} }, "resilver resume", &watchdog.SwitchOrder{}},
+		"a pause":           {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "resilver resume", &model.SwitchOrder{}},
 		"no candidate":      {is(state.NoCandidate, 1, 2), "promote a replica manually", nil},
 		"rows that differ":  {is(state.RowsDiffer, 1, 2), "promote a replica manually", nil},
-		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &watchdog.SwitchOrder{Lose: true}},
+		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &model.SwitchOrder{Lose: true}},
 		"only filters have it": {func(w *world) {
 			w.nodes[2].filters, w.nodes[1].stalled = "Replicate_Do_DB=shop", time.Now().Add(20*time.Second)
-		}, "--lose", &watchdog.SwitchOrder{Lose: true}},
+		}, "--lose", &model.SwitchOrder{Lose: true}},
 		"it was unguarded": {func(w *world) { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killStandby(time.Hour) },
-			"--override fenced", &watchdog.SwitchOrder{Override: []string{"fenced"}}},
+			"--override fenced", &model.SwitchOrder{Override: []string{"fenced"}}},
 		"a second one": {func(w *world) {
 			next := *w.record // the sidecars read the one that they have without a lock
 			next.Epoch, next.Lease = next.Epoch+1, new(*next.Lease)
@@ -148,7 +148,7 @@ func TestFailoverWaits(t *testing.T) {
 			for _, n := range w.nodes {
 				n.known = &next
 			}
-		}, "`resilver switch`", &watchdog.SwitchOrder{}},
+		}, "`resilver switch`", &model.SwitchOrder{}},
 	} {
 		inLeased(t, setting{semiSync: true}, func(w *world) {
 			w.with(func() { c.before(w) })
@@ -253,7 +253,7 @@ func TestCutOffWhileItTakesOver(t *testing.T) {
 				return mishap{name: "is severed", to: func(*world, *node) { db2.severed = lasting(time.Minute) }, lost: true}
 			}
 		})
-		w.running.Go(func() { _, _ = w.switches(watchdog.SwitchOrder{To: "db2"}) })
+		w.running.Go(func() { _, _ = w.switches(model.SwitchOrder{To: "db2"}) })
 		time.Sleep(3 * after)
 		if primary := w.settles(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
@@ -321,7 +321,7 @@ func TestMostAreLostForGood(t *testing.T) {
 					n.dies(time.Hour)
 				}
 			})
-			order := watchdog.SwitchOrder{By: "ann"}
+			order := model.SwitchOrder{By: "ann"}
 			if next, _ := w.opened(nil, time.Minute); next != "" {
 				t.Fatalf("of %d, %s is opened without a majority", nodes, next)
 			}
@@ -402,7 +402,7 @@ func TestFailoversAmidMishaps(t *testing.T) {
 					}
 				})
 				if pace.IntN(4) == 0 {
-					w.running.Go(func() { _, _ = w.switches(watchdog.SwitchOrder{}) })
+					w.running.Go(func() { _, _ = w.switches(model.SwitchOrder{}) })
 					time.Sleep(time.Duration(pace.IntN(1200)) * time.Millisecond)
 				}
 				for i := range 3 {

@@ -11,23 +11,23 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // inquest is what all nodes say of a silent primary and of themselves, and who is to take over by that.
 type inquest struct {
 	record  *state.PrimaryRecord
-	order   watchdog.SwitchOrder
-	group   watchdog.LeaseState
+	order   model.SwitchOrder
+	group   model.LeaseState
 	view    state.View
 	maxLag  time.Duration
 	auto    bool
 	unless  state.Condition
 	attempt *attempt
 	members []string
-	said    map[string]*watchdog.Testimony // by the others that have answered
-	old     *watchdog.Testimony            // by its own sidecar; nil: that is silent, too
+	said    map[string]*model.Testimony // by the others that have answered
+	old     *model.Testimony            // by its own sidecar; nil: that is silent, too
 
 	ranking promotion.Ranking
 	awaits  promotion.Ranking // the replicas of which one has to apply its relay log first
@@ -49,8 +49,8 @@ const (
 const majorityCure = "start the unreachable sidecars or restore the network; if most nodes are lost for good, run `resilver node remove NODE... --majority-lost`, then `resilver switch`, on a surviving node"
 
 // verdict has the guards in the order in which they are told.
-func (q *inquest) verdict() watchdog.Switched {
-	out := watchdog.Switched{From: q.record.Node, To: q.next, Failover: q.failover()}
+func (q *inquest) verdict() model.Switched {
+	out := model.Switched{From: q.record.Node, To: q.next, Failover: q.failover()}
 	for _, c := range []struct {
 		id, want string
 		judge    func() (seen, why, cure string)
@@ -64,13 +64,13 @@ func (q *inquest) verdict() watchdog.Switched {
 		{"acknowledged", "every acknowledged write is available, or semi-sync was off", q.acknowledged},
 		{"current", "the candidate was up to date shortly before the failure", q.current},
 	} {
-		g := watchdog.Guard{ID: c.id, Want: c.want, Overridable: c.id == guardFenced, Verdict: watchdog.Pass}
+		g := model.Guard{ID: c.id, Want: c.want, Overridable: c.id == guardFenced, Verdict: model.Pass}
 		switch g.Value, g.Reason, g.Cure = c.judge(); {
 		case g.Reason == "":
 		case g.Overridable && slices.Contains(q.order.Override, c.id), (c.id == "acknowledged" || c.id == "current") && q.order.Lose:
 			g.Reason, g.Cure = "overridden: "+g.Reason, ""
 		default:
-			g.Verdict = watchdog.Fail
+			g.Verdict = model.Fail
 		}
 		out.Guards = append(out.Guards, g)
 	}
@@ -86,7 +86,7 @@ func (q *inquest) verdict() watchdog.Switched {
 }
 
 // newest is the least of an age that the others tell.
-func (q *inquest) newest(age func(watchdog.Signs) *time.Duration) (least time.Duration, told bool) {
+func (q *inquest) newest(age func(model.Signs) *time.Duration) (least time.Duration, told bool) {
 	for _, t := range q.said {
 		if d := age(t.Signs); d != nil && t.Epoch != 0 && (!told || *d < least) {
 			least, told = *d, true
@@ -96,20 +96,20 @@ func (q *inquest) newest(age func(watchdog.Signs) *time.Duration) (least time.Du
 }
 
 func (q *inquest) silent() time.Duration {
-	d, _ := q.newest(func(s watchdog.Signs) *time.Duration { return &s.Silent })
+	d, _ := q.newest(func(s model.Signs) *time.Duration { return &s.Silent })
 	return d
 }
 
 // last is the newest that anybody has heard of what the primary had; nil: nothing. One that a switch has
 // recorded, and that has never renewed its lease, has what it took over.
-func (q *inquest) last() (last *watchdog.LastSeen) {
+func (q *inquest) last() (last *model.LastSeen) {
 	for _, t := range q.said {
 		if l := t.Signs.Last; l != nil && (last == nil || l.Ago < last.Ago) {
 			last = l
 		}
 	}
 	if s := q.record.Switch; last == nil && s != nil && s.Position != "" {
-		return &watchdog.LastSeen{Ago: q.silent(), Executed: s.Position, Awaits: true}
+		return &model.LastSeen{Ago: q.silent(), Executed: s.Position, Awaits: true}
 	}
 	return last
 }
@@ -131,7 +131,7 @@ func (q *inquest) voters() []string {
 }
 
 // count is how many of these have answered so.
-func (q *inquest) count(is func(*watchdog.Testimony) bool) (n int) {
+func (q *inquest) count(is func(*model.Testimony) bool) (n int) {
 	for _, name := range q.voters() {
 		if t := q.said[name]; t != nil && is(t) {
 			n++
@@ -141,7 +141,7 @@ func (q *inquest) count(is func(*watchdog.Testimony) bool) (n int) {
 }
 
 func (q *inquest) majority() (seen, why, cure string) {
-	n := q.count(func(*watchdog.Testimony) bool { return true })
+	n := q.count(func(*model.Testimony) bool { return true })
 	if q.old != nil {
 		n++
 	}
@@ -157,7 +157,7 @@ func (q *inquest) closed() bool {
 	if q.old != nil && q.old.Closed && q.old.Epoch == q.record.Epoch {
 		return true
 	}
-	over := func(t *watchdog.Testimony) bool { return t.Epoch == q.record.Epoch && t.Signs.Promised == 0 }
+	over := func(t *model.Testimony) bool { return t.Epoch == q.record.Epoch && t.Signs.Promised == 0 }
 	return q.count(over) > len(q.voters())/2
 }
 
@@ -208,10 +208,10 @@ func (q *inquest) brakes() (seen, why, cure string) {
 }
 
 // pause is one that holds for a node.
-func (q *inquest) pause(node string) (watchdog.Pause, bool) {
-	i := slices.IndexFunc(q.group.Pauses, func(p watchdog.Pause) bool { return p.Node == "" || p.Node == node })
+func (q *inquest) pause(node string) (model.Pause, bool) {
+	i := slices.IndexFunc(q.group.Pauses, func(p model.Pause) bool { return p.Node == "" || p.Node == node })
 	if i < 0 {
-		return watchdog.Pause{}, false
+		return model.Pause{}, false
 	}
 	return q.group.Pauses[i], true
 }
@@ -220,8 +220,8 @@ func (q *inquest) pause(node string) (watchdog.Pause, bool) {
 // its lease were silent, or no sidecar that runs now has ever heard that it was open under one.
 func (q *inquest) fenced() (seen, why, cure string) {
 	cure = "start " + q.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
-	greeted, answered := q.newest(func(s watchdog.Signs) *time.Duration { return s.Greeted })
-	renewed, _ := q.newest(func(s watchdog.Signs) *time.Duration { return &s.Unrenewed })
+	greeted, answered := q.newest(func(s model.Signs) *time.Duration { return s.Greeted })
+	renewed, _ := q.newest(func(s model.Signs) *time.Duration { return &s.Unrenewed })
 	switch {
 	case q.last() == nil:
 		return "unknown", "no sidecar has reached the primary since starting, so it may still be starting too", cure

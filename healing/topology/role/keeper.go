@@ -29,7 +29,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -37,15 +37,15 @@ import (
 // Server is this node's; see replica.Server.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
-	Duties(ctx context.Context) (watchdog.Duties, error)
+	Duties(ctx context.Context) (model.Duties, error)
 	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	PromotionLock(ctx context.Context) (watchdog.Lock, error)
-	SkippedPosition(ctx context.Context) (watchdog.SkippedPosition, error)
+	PromotionLock(ctx context.Context) (model.Lock, error)
+	SkippedPosition(ctx context.Context) (model.SkippedPosition, error)
 	Position(ctx context.Context) (string, error)
 	Await(ctx context.Context, position string, within time.Duration) error
 
-	Resign(ctx context.Context) (watchdog.Resigned, error)
+	Resign(ctx context.Context) (model.Resigned, error)
 	OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error
 	RunEvents(ctx context.Context, events []state.Event, run bool) error
 	StartScheduler(ctx context.Context) error
@@ -72,13 +72,13 @@ type Manager interface {
 // Follower gives it another source; see threads.Curer.
 type Follower interface {
 	Prepare(ctx context.Context, next string) error
-	Repoint(ctx context.Context, primary string, how watchdog.Repointing) error
+	Repoint(ctx context.Context, primary string, how model.Repointing) error
 }
 
 // Group keeps the record; see lease.Node.
 type Group interface {
 	Primary() *state.PrimaryRecord
-	State() watchdog.LeaseState
+	State() model.LeaseState
 	Confirm(ctx context.Context) error
 	Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error
 	YieldLeadership(ctx context.Context) error
@@ -86,8 +86,8 @@ type Group interface {
 
 // Peers are the other sidecars; see peer.Client.
 type Peers interface {
-	State(ctx context.Context, node string) (watchdog.PeerState, error)
-	Party(node string) watchdog.Party
+	State(ctx context.Context, node string) (model.PeerState, error)
+	Party(node string) model.Party
 }
 
 // Options are what a Keeper needs. All but Failpoint are required.
@@ -101,7 +101,7 @@ type Options struct {
 	Peers    Peers
 	View     func() state.View
 	// Self is this node's answer to Peers.State.
-	Self func(ctx context.Context) watchdog.PeerState
+	Self func(ctx context.Context) model.PeerState
 	// Opens is policy.open_primary; MaxLag is how far the next primary may be behind.
 	Opens  func() bool
 	MaxLag func() time.Duration
@@ -261,7 +261,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			k.o.Logger.Warn("the role change is not complete yet", "error", err)
 		}
 		_, held := errors.AsType[heldBack](err)
-		if held || errors.Is(err, watchdog.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
+		if held || errors.Is(err, model.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
 			continue
 		}
 		pause := failedPause
@@ -433,7 +433,7 @@ func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 	case t == stopReceiving:
 		c = r.Switch.Condition()
 	case t == giveUp, t == takeOver:
-		if c = r.Switch.Condition(); open && err != nil && !errors.Is(err, watchdog.ErrNoQuorum) {
+		if c = r.Switch.Condition(); open && err != nil && !errors.Is(err, model.ErrNoQuorum) {
 			c.Object = k.o.Node
 		}
 	default: // the loop names a replica that is left behind
@@ -537,7 +537,7 @@ func (k *Keeper) propose(ctx context.Context, r *state.PrimaryRecord, next state
 func (k *Keeper) giveUp(ctx context.Context, r *state.PrimaryRecord, why string) error {
 	s := *r.Switch
 	s.Stage, s.GivenUp = state.StageOpening, state.Short(why)
-	if err := k.advance(ctx, r, r.Node, r.Server, s); !errors.Is(err, watchdog.ErrChanged) || k.record().Epoch == r.Epoch {
+	if err := k.advance(ctx, r, r.Node, r.Server, s); !errors.Is(err, model.ErrChanged) || k.record().Epoch == r.Epoch {
 		return err
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -195,7 +195,7 @@ func (k *Keeper) arm(ctx context.Context, r *state.PrimaryRecord, l *state.Write
 	if err == nil {
 		err = k.o.Holder.Arm(ctx, o)
 	}
-	if err == nil || errors.Is(err, watchdog.ErrNoQuorum) {
+	if err == nil || errors.Is(err, model.ErrNoQuorum) {
 		return state.Condition{}, err
 	}
 	if was != nil && k.o.Manager.StartsClosed() && was.Process == o.Process && was.TTL == o.TTL && len(was.Members) == len(o.Members) { // those in force will do
@@ -298,5 +298,5 @@ func (k *Keeper) armFor(ctx context.Context, r *state.PrimaryRecord, obs *state.
 	if now := k.record(); now.Node == r.Node && now.Stage() == r.Stage() && now.Lease == nil {
 		return now, nil
 	}
-	return r, watchdog.ErrChanged
+	return r, model.ErrChanged
 }

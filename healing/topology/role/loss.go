@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -66,15 +66,15 @@ func (q *inquest) failover() *state.Failover {
 			f.Cause = state.NoAnswer
 		}
 	}
-	left := q.old == nil && q.count(func(t *watchdog.Testimony) bool { return t.Signs.Left }) > 0
+	left := q.old == nil && q.count(func(t *model.Testimony) bool { return t.Signs.Left }) > 0
 	if n := q.view.Nodes[q.record.Node]; left || n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
 		f.Cause = state.ShutDown
 	}
-	if q.reported(watchdog.ShutdownDrained) || q.reported(watchdog.ShutdownUndrained) {
+	if q.reported(model.ShutdownDrained) || q.reported(model.ShutdownUndrained) {
 		f.Cause = state.ShutDown
 	}
 	// A shutdown sends an OK for commits that still wait, unless the clients were disconnected first.
-	undrained := f.Cause == state.ShutDown && !q.reported(watchdog.ShutdownDrained)
+	undrained := f.Cause == state.ShutDown && !q.reported(model.ShutdownDrained)
 	if _, why, _ := q.acknowledged(); why == "" && q.awaited() && !undrained && !q.nextUnverified() && !q.record.Lease.ExposesWaitingCommits() {
 		last := q.last()
 		f.Lossless = q.record.Lease.Holds(last.Stuck + max(0, last.Ago-q.silent()))
@@ -83,6 +83,6 @@ func (q *inquest) failover() *state.Failover {
 }
 
 // reported says that the primary has told at least one node of such a shutdown.
-func (q *inquest) reported(how watchdog.Shutdown) bool {
-	return q.count(func(t *watchdog.Testimony) bool { return t.Signs.Shutdown == how }) > 0
+func (q *inquest) reported(how model.Shutdown) bool {
+	return q.count(func(t *model.Testimony) bool { return t.Signs.Shutdown == how }) > 0
 }

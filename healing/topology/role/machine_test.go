@@ -15,7 +15,7 @@ import (
 
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -252,7 +252,7 @@ func (p process) Kill(id service.Identity) error {
 	})
 }
 
-func (p process) Renew(_ context.Context, name, _ string, r watchdog.Renewal) error {
+func (p process) Renew(_ context.Context, name, _ string, r model.Renewal) error {
 	var to *sidecar
 	err := p.does(func() error {
 		n := p.w.named(name)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -137,7 +137,7 @@ func (k *Keeper) openServer(ctx context.Context, semiSync map[string]string) err
 	return k.o.Holder.Open(ctx, func(leased func() error) error {
 		return k.o.Server.OpenToWriters(ctx, semiSync, func() error {
 			if r := k.record(); r != nil && (r.Node != k.o.Node || r.Stage() == state.StageEnding) {
-				return watchdog.ErrChanged
+				return model.ErrChanged
 			}
 			return leased()
 		})
@@ -226,7 +226,7 @@ func (k *Keeper) unrivalled(ctx context.Context) error {
 		replaced := group.Primary.FailedOver() != nil && name == group.Primary.Switch.From && n.Epoch <= group.Primary.Switch.Begun
 		return name != k.o.Node && n.Alive && !replaced
 	})
-	said := each(others, func(name string) (watchdog.PeerState, error) { return k.o.Peers.State(ctx, name) })
+	said := each(others, func(name string) (model.PeerState, error) { return k.o.Peers.State(ctx, name) })
 	for _, name := range others {
 		obs, report := said[name].is.Observation, said[name].is.Report
 		free := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().Halted()
@@ -246,7 +246,7 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 		unconfirmed := k.confirm(ctx)
 		r, obs := k.record(), k.o.Server.Observe(ctx)
 		no := func(format string, args ...any) error {
-			return &watchdog.Refusal{Guard: "primary", Reason: fmt.Sprintf(format, args...)}
+			return &model.Refusal{Guard: "primary", Reason: fmt.Sprintf(format, args...)}
 		}
 		switch {
 		case r != nil && r.Node != k.o.Node && unconfirmed != nil:

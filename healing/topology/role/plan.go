@@ -10,7 +10,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -32,9 +32,9 @@ func Overridable() []string { return append(promotion.Overridable(), guardFenced
 type facts struct {
 	self, next string
 	nodes      []string // all, in order
-	standings  map[string]answer[watchdog.Standing]
+	standings  map[string]answer[model.Standing]
 	primaryNow state.Observation // taken after all others, so it has everything that they have received
-	group      watchdog.LeaseState
+	group      model.LeaseState
 	closes     answer[bool] // this server will start closed
 }
 
@@ -43,12 +43,12 @@ const standingLimit = 10 * time.Second
 
 // plan chooses the next primary, and judges the switchover to it. Whether the others can log in at a
 // candidate is tried only for the one that is first in the ranking, which may then change.
-func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder) (*facts, watchdog.Switched, error) {
+func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o model.SwitchOrder) (*facts, model.Switched, error) {
 	v := k.o.View()
 	replicas := v.Which(func(name string, _ state.NodeView) bool { return name != v.Self })
 	if len(replicas) == 0 {
-		none := watchdog.Guard{ID: promotion.GuardCandidate, Want: "a replica", Verdict: watchdog.Fail, Reason: "there is no other node", Cure: "add a replica: docs/install.md"}
-		return nil, watchdog.Switched{From: r.Node, Guards: []watchdog.Guard{none}}, nil
+		none := model.Guard{ID: promotion.GuardCandidate, Want: "a replica", Verdict: model.Fail, Reason: "there is no other node", Cure: "add a replica: docs/install.md"}
+		return nil, model.Switched{From: r.Node, Guards: []model.Guard{none}}, nil
 	}
 
 	var f *facts
@@ -59,7 +59,7 @@ func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o watchdog.Sw
 		f = k.gather(ctx, v, next)
 		c := &counter{sets: k.o.Server, ctx: ctx}
 		if ranking = promotion.Rank(f.cluster(k.o.MaxLag(), o, refusedLogins), c); c.err != nil {
-			return nil, watchdog.Switched{From: r.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", c.err)
+			return nil, model.Switched{From: r.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", c.err)
 		}
 
 		// Lag may change the order at each round, so no node is tried more than twice.
@@ -72,9 +72,9 @@ func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o watchdog.Sw
 	f.closes.is, f.closes.err = k.o.Manager.MayStartClosed(ctx, f.primaryNow)
 	chosen := ranking.Named(f.next)
 	if chosen == nil { // the order names this node
-		return nil, watchdog.Switched{From: r.Node}, watchdog.ErrChanged
+		return nil, model.Switched{From: r.Node}, model.ErrChanged
 	}
-	out := watchdog.Switched{From: r.Node, To: f.next, Guards: append(f.judgeCluster(), chosen.Guards...)}
+	out := model.Switched{From: r.Node, To: f.next, Guards: append(f.judgeCluster(), chosen.Guards...)}
 	if o.To == "" {
 		out.PassedOver = ranking.Where(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
@@ -86,7 +86,7 @@ func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o watchdog.Sw
 
 func (k *Keeper) gather(ctx context.Context, v state.View, next string) *facts {
 	f := &facts{self: k.o.Node, next: next, nodes: v.Names(), group: k.o.Group.State()}
-	f.standings = each(f.nodes, func(node string) (watchdog.Standing, error) {
+	f.standings = each(f.nodes, func(node string) (model.Standing, error) {
 		ctx, cancel := context.WithTimeout(ctx, standingLimit)
 		defer cancel()
 		return k.party(node).Standing(ctx, next)
@@ -95,21 +95,21 @@ func (k *Keeper) gather(ctx context.Context, v state.View, next string) *facts {
 	return f
 }
 
-func (f *facts) judgeCluster() (guards []watchdog.Guard) {
+func (f *facts) judgeCluster() (guards []model.Guard) {
 	for _, c := range clusterChecks {
-		g := watchdog.Guard{ID: c.id, Want: c.want, Verdict: watchdog.Pass}
+		g := model.Guard{ID: c.id, Want: c.want, Verdict: model.Pass}
 		if g.Value, g.Reason, g.Cure = c.judge(f); g.Reason != "" {
-			g.Verdict = watchdog.Fail
+			g.Verdict = model.Fail
 		}
 		guards = append(guards, g)
 	}
 	return guards
 }
 
-func (f *facts) own() *watchdog.Standing { return new(f.standings[f.self].is) }
+func (f *facts) own() *model.Standing { return new(f.standings[f.self].is) }
 
 // which names the nodes that have answered so.
-func (f *facts) which(is func(node string, s *watchdog.Standing) bool) []string {
+func (f *facts) which(is func(node string, s *model.Standing) bool) []string {
 	return slices.DeleteFunc(slices.Clone(f.nodes), func(node string) bool {
 		a := f.standings[node]
 		return a.err != nil || !is(node, &a.is)
@@ -117,11 +117,11 @@ func (f *facts) which(is func(node string, s *watchdog.Standing) bool) []string 
 }
 
 func (f *facts) answering() []string {
-	return f.which(func(string, *watchdog.Standing) bool { return true })
+	return f.which(func(string, *model.Standing) bool { return true })
 }
 
 func (f *facts) following() []string {
-	return f.which(func(node string, s *watchdog.Standing) bool { return s.Follows && node != f.next })
+	return f.which(func(node string, s *model.Standing) bool { return s.Follows && node != f.next })
 }
 
 func (f *facts) lease() (seen, why, cure string) {
@@ -173,7 +173,7 @@ func (f *facts) switchOf(r *state.PrimaryRecord, by string) state.Switch {
 	if s.SemiSync == nil {
 		return s
 	}
-	s.Acknowledge = append(f.which(func(_ string, s *watchdog.Standing) bool { return s.Observation.SemiSync.Replica }), f.self)
+	s.Acknowledge = append(f.which(func(_ string, s *model.Standing) bool { return s.Observation.SemiSync.Replica }), f.self)
 	for _, node := range f.nodes {
 		if f.standings[node].err != nil && r.Switch != nil && slices.Contains(r.Switch.Acknowledge, node) {
 			s.Acknowledge = append(s.Acknowledge, node)
@@ -213,5 +213,5 @@ func (f *facts) warnings() []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("read_only does not stop these connected accounts: %s. If they reconnect to %s after the switchover, their writes succeed there and never reach %s. Fix: run `%s` on the primary, then reconnect these clients.",
-		strings.Join(own.Privileged, ", "), f.self, f.next, watchdog.RevokeReadOnlyBypass(own.Grantees))}
+		strings.Join(own.Privileged, ", "), f.self, f.next, model.RevokeReadOnlyBypass(own.Grantees))}
 }

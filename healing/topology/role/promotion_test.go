@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -46,8 +46,8 @@ func forBothEngines(t *testing.T, test func(w *world)) {
 func TestUnwellReplicaAcknowledges(t *testing.T) {
 	for name, fault := range map[string]func(*node){
 		"a stopped applier":  func(n *node) { n.idle = true },
-		"a global read lock": func(n *node) { n.lock = watchdog.GlobalReadLock },
-		"a backup lock":      func(n *node) { n.lock = watchdog.BackupLock },
+		"a global read lock": func(n *node) { n.lock = model.GlobalReadLock },
+		"a backup lock":      func(n *node) { n.lock = model.BackupLock },
 		"no progress":        func(n *node) { n.slow = lasting(time.Hour) },
 		"errant data":        func(n *node) { n.rows = n.rows.with(rows{{"db2", 900000, 900001}}) },
 	} {
@@ -113,7 +113,7 @@ func TestStalledReplicaHasTheOnlyCopy(t *testing.T) {
 		if c := w.refusal("db3"); !strings.HasPrefix(c.Object, "db2") || !strings.Contains(c.Way, "--lose") {
 			t.Fatalf("db3 says %+v", c)
 		}
-		out, err := w.keeperOf("db3").FailOver(w.life, watchdog.SwitchOrder{By: "ann", Lose: true})
+		out, err := w.keeperOf("db3").FailOver(w.life, model.SwitchOrder{By: "ann", Lose: true})
 		if err != nil || out.To != "db3" || out.Failover.Lacks == "" {
 			t.Errorf("%+v, %v", out, err)
 		}
@@ -130,7 +130,7 @@ func TestLoseWaitsForTheOnlyCandidate(t *testing.T) {
 		if c := w.refusal("db3"); c.ID == "" || strings.Contains(c.Way, "--lose") {
 			t.Errorf("db3 says %+v", c)
 		}
-		out, err := w.keeperOf("db3").FailOver(w.life, watchdog.SwitchOrder{By: "ann", Lose: true})
+		out, err := w.keeperOf("db3").FailOver(w.life, model.SwitchOrder{By: "ann", Lose: true})
 		if err != nil || out.RestedSeconds == nil || out.Failover.Lacks != "" {
 			t.Errorf("%+v, %v", out, err)
 		}
@@ -170,8 +170,8 @@ func TestErrantDataOnAllReplicasNeedsAnOverride(t *testing.T) {
 			t.Fatalf("the fix is: %s", fix)
 		}
 
-		order := watchdog.SwitchOrder{By: "ann", To: "db2", Override: []string{"own-transactions"}}
-		if out, err := w.keeperOf("db2").FailOver(w.life, order); err != nil || len(watchdog.Failing(out.Guards)) == 0 {
+		order := model.SwitchOrder{By: "ann", To: "db2", Override: []string{"own-transactions"}}
+		if out, err := w.keeperOf("db2").FailOver(w.life, order); err != nil || len(model.Failing(out.Guards)) == 0 {
 			t.Fatalf("db2 is promoted without acknowledged rows: %+v, %v", out, err)
 		}
 		order.To = "db3"
@@ -221,12 +221,12 @@ func TestLockDuringASwitchover(t *testing.T) {
 		w.with(func() {
 			w.trouble = func(*node) mishap {
 				if !db1.open {
-					db2.lock = watchdog.BackupLock
+					db2.lock = model.BackupLock
 				}
 				return mishap{}
 			}
 		})
-		_, err := w.switches(watchdog.SwitchOrder{To: "db2"})
+		_, err := w.switches(model.SwitchOrder{To: "db2"})
 		if primary := w.settles(); err == nil || primary != "db1" {
 			t.Errorf("the primary is %s: %v", primary, err)
 		}
@@ -244,12 +244,12 @@ func TestReadinessForetellsTheFailover(t *testing.T) {
 		"healthy":           {func(*world, *node, *node) {}, []string{"db2", "db3"}, ""},
 		"a priority":        {func(_ *world, _, db3 *node) { db3.priority = 1; db3.killSidecar(time.Second) }, []string{"db3"}, ""},
 		"a stopped applier": {func(_ *world, db2, _ *node) { db2.idle = true }, []string{"db3"}, "SQL thread on db2"},
-		"a lock":            {func(_ *world, db2, _ *node) { db2.lock = watchdog.BackupLock }, []string{"db3"}, ""},
-		"two locks":         {func(_ *world, db2, db3 *node) { db2.lock, db3.lock = watchdog.BackupLock, watchdog.BackupLock }, nil, "holds a lock"},
+		"a lock":            {func(_ *world, db2, _ *node) { db2.lock = model.BackupLock }, []string{"db3"}, ""},
+		"two locks":         {func(_ *world, db2, db3 *node) { db2.lock, db3.lock = model.BackupLock, model.BackupLock }, nil, "holds a lock"},
 		"errant data on both": {func(_ *world, db2, db3 *node) {
 			db2.rows, db3.rows = db2.rows.with(rows{{"db2", 900000, 900000}}), db3.rows.with(rows{{"db3", 900009, 900009}})
 		}, nil, "errant"},
-		"a pause":                             {func(w *world, _, _ *node) { w.pauses = []watchdog.Pause{{By: "ann"}} }, nil, "paused"},
+		"a pause":                             {func(w *world, _, _ *node) { w.pauses = []model.Pause{{By: "ann"}} }, nil, "paused"},
 		"a dead sidecar":                      {func(_ *world, db2, _ *node) { db2.killSidecar(time.Hour) }, nil, "quorum"},
 		"a dead server":                       {func(_ *world, db2, _ *node) { db2.killServer(time.Hour) }, nil, "--lose"},
 		"a stopped receiver":                  {func(_ *world, db2, _ *node) { db2.deaf = true; db2.idle = true }, nil, "acknowledge its commits"},

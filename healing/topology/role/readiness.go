@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -28,7 +28,7 @@ func (k *Keeper) Readiness(ctx context.Context) (*state.Readiness, error) {
 
 	forecast := newAttempt()
 	forecast.forecast = true
-	q, err := k.inquire(ctx, r, watchdog.SwitchOrder{}, forecast)
+	q, err := k.inquire(ctx, r, model.SwitchOrder{}, forecast)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -72,11 +72,11 @@ func (k *Keeper) stopReceiving(ctx context.Context, obs *state.Observation) erro
 func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
 	return k.inTurn(ctx, func(ctx context.Context) error {
 		if r := k.record(); r.Stage() != state.StageEnding || r.Epoch != epoch {
-			return watchdog.ErrChanged
+			return model.ErrChanged
 		}
 		defer k.hold()()
 		k.stopped(true) // whoever is the primary in the end, it is to follow that one
-		if err := k.o.Follower.Repoint(ctx, from, watchdog.Repointing{KeepErrant: true}); err != nil {
+		if err := k.o.Follower.Repoint(ctx, from, model.Repointing{KeepErrant: true}); err != nil {
 			return err
 		}
 		return k.connected(ctx, from, k.o.View().Nodes[from].ServerUUID)
@@ -88,7 +88,7 @@ func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
 func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
 	// An earlier try may have stopped the applier, or cleared its error.
 	applied := k.note.Stopped && k.note.Applied
-	var how watchdog.Repointing
+	var how model.Repointing
 	if src := obs.Source(); src != nil {
 		how.LeaveApplierStopped = stoppedByOperator(src.Applier) && !applied
 		how.KeepErrant = r.Switch != nil && r.Switch.From != k.o.Node
@@ -98,7 +98,7 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 	if !obs.Writable() {
 		err = k.follow(ctx, r, obs.StartedAt, how)
 	}
-	if err == nil || !k.note.Stopped && r.FailedOver() == nil || r.Switching() || errors.Is(err, watchdog.ErrNotYet) {
+	if err == nil || !k.note.Stopped && r.FailedOver() == nil || r.Switching() || errors.Is(err, model.ErrNotYet) {
 		return err
 	}
 	now := k.o.Server.Observe(ctx)
@@ -136,7 +136,7 @@ func (k *Keeper) resume(ctx context.Context, obs *state.Observation, applied boo
 }
 
 // follow has the server that was started then replicate from the primary that a switch has made.
-func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started time.Time, how watchdog.Repointing) error {
+func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started time.Time, how model.Repointing) error {
 	s := cmp.Or(r.Switch, &state.Switch{}) // an operator's word may have ended it
 	if slices.Contains(s.Acknowledge, k.o.Node) {
 		if _, err := k.o.Server.Acknowledge(ctx); err != nil {

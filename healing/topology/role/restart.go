@@ -11,7 +11,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -47,7 +47,7 @@ type restart struct {
 }
 
 // compareRestart asks all nodes. order names an operator's choice of the successor, if any.
-func (k *Keeper) compareRestart(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, order watchdog.SwitchOrder) (*restart, error) {
+func (k *Keeper) compareRestart(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, order model.SwitchOrder) (*restart, error) {
 	crash, err := k.o.Unverified(ctx, *obs)
 	if err != nil {
 		return nil, fmt.Errorf("check for a crash: %w", err)
@@ -215,7 +215,7 @@ func (k *Keeper) checkRestart(ctx context.Context, r *state.PrimaryRecord, obs *
 	if r == nil || obs.Writable() {
 		return nil
 	}
-	rs, err := k.compareRestart(ctx, r, obs, watchdog.SwitchOrder{})
+	rs, err := k.compareRestart(ctx, r, obs, model.SwitchOrder{})
 	if err != nil {
 		return err
 	}
@@ -308,7 +308,7 @@ func (rs *restart) lossless() bool {
 
 // switchRestarted is `resilver switch` for a read-only primary that lacks what a replica has, or that
 // is being checked; handled is false for any other.
-func (k *Keeper) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o watchdog.SwitchOrder) (out watchdog.Switched, handled bool, err error) {
+func (k *Keeper) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o model.SwitchOrder) (out model.Switched, handled bool, err error) {
 	obs := k.o.Server.Observe(ctx)
 	if !obs.Reachable || obs.Writable() || obs.ServerUUID != r.Server || r.Switching() && r.Switch.GivenUp == "" {
 		return out, false, nil
@@ -328,7 +328,7 @@ func (k *Keeper) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o 
 		return out, false, nil
 	}
 
-	out = watchdog.Switched{From: r.Node, To: o.To, Guards: []watchdog.Guard{rs.guard()}}
+	out = model.Switched{From: r.Node, To: o.To, Guards: []model.Guard{rs.guard()}}
 	if rs.successor == nil {
 		return out, true, nil
 	}
@@ -352,8 +352,8 @@ func (k *Keeper) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o 
 }
 
 // guard is the verdict on an operator's choice of the successor.
-func (rs *restart) guard() watchdog.Guard {
-	g := watchdog.Guard{ID: "candidate", Want: "a replica that has every transaction", Verdict: watchdog.Fail}
+func (rs *restart) guard() model.Guard {
+	g := model.Guard{ID: "candidate", Want: "a replica that has every transaction", Verdict: model.Fail}
 	switch {
 	case rs.successor == nil:
 		g.Reason = cmp.Or(rs.order.To, "no replica") + " cannot replace the restarted primary without a loss"
@@ -361,7 +361,7 @@ func (rs *restart) guard() watchdog.Guard {
 	case !rs.caughtUp && !rs.order.Plan:
 		g.Reason, g.Cure = rs.successor.Name+" has not applied all transactions yet", "try again"
 	default:
-		g.Value, g.Verdict = rs.successor.Name, watchdog.Pass
+		g.Value, g.Verdict = rs.successor.Name, model.Pass
 	}
 	return g
 }
@@ -371,13 +371,13 @@ func (k *Keeper) refuseIfBehind(ctx context.Context, r *state.PrimaryRecord, obs
 	if r == nil || obs.Writable() || r.Switching() && r.Switch.GivenUp == "" {
 		return nil
 	}
-	rs, err := k.compareRestart(ctx, r, obs, watchdog.SwitchOrder{})
+	rs, err := k.compareRestart(ctx, r, obs, model.SwitchOrder{})
 	if err != nil {
 		return err
 	}
 	if rs.lost != "" {
 		c := rs.behind()
-		return &watchdog.Refusal{Guard: "primary", Reason: c.Detail() + ": " + c.Cure()}
+		return &model.Refusal{Guard: "primary", Reason: c.Detail() + ": " + c.Cure()}
 	}
 	if k.note.HandsOver == r.Epoch && k.confirm(ctx) == nil {
 		return errors.New("a replica may have been promoted a moment ago: see `resilver status`, and try again")

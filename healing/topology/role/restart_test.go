@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -88,7 +88,7 @@ func TestPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
 		}
 
 		w.with(func() { w.nodes[0].runsEvent = false }) // MySQL runs none while it is read-only
-		if out, err := w.switches(watchdog.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
+		if out, err := w.switches(model.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
 			t.Errorf("switch: %+v, %v", out, err)
 		}
 		if next, _ := w.opened(nil, time.Second); next != "db2" {
@@ -107,7 +107,7 @@ func TestSwitchFromAPrimaryThatNobodyOpens(t *testing.T) {
 			w.nodes[0].crashAndForget(2 * time.Second)
 		})
 		time.Sleep(10 * time.Second)
-		if out, err := w.switches(watchdog.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
+		if out, err := w.switches(model.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
 			t.Errorf("switch: %+v, %v", out, err)
 		}
 	})
@@ -137,7 +137,7 @@ func TestDoubtAfterACrash(t *testing.T) {
 			w.nodes[1].killServer(time.Hour)
 			w.nodes[2].killServer(time.Hour)
 		}, "", 3 * restartWait},
-		"a pause": {func(w *world) { w.pauses = []watchdog.Pause{{By: "ann"}} }, "db1", 5 * time.Second},
+		"a pause": {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "db1", 5 * time.Second},
 	} {
 		inLeased(t, setting{}, func(w *world) {
 			w.with(func() { w.nodes[0].crashUnverified(2 * time.Second); c.happens(w) })
@@ -195,7 +195,7 @@ func TestStaleReplicasNeedAnOperator(t *testing.T) {
 			if !waits {
 				return
 			}
-			out, err := w.keeperOf("db2").FailOver(w.life, watchdog.SwitchOrder{By: "ann", Lose: true})
+			out, err := w.keeperOf("db2").FailOver(w.life, model.SwitchOrder{By: "ann", Lose: true})
 			if err != nil || out.RestedSeconds == nil || out.Failover.Lacks == "" {
 				t.Errorf("switch --lose: %+v, %v", out, err)
 			}

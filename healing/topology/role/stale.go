@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -26,7 +26,7 @@ type executedAt struct {
 }
 
 // add takes the newest that has been heard of a primary; last may be nil.
-func (h *primaryHistory) add(server string, last *watchdog.LastSeen, now time.Time) {
+func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if server != h.server {

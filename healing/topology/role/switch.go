@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -31,7 +31,7 @@ const (
 )
 
 // Switch implements watchdog.Party.
-func (k *Keeper) Switch(ctx context.Context, o watchdog.SwitchOrder) (out watchdog.Switched, err error) {
+func (k *Keeper) Switch(ctx context.Context, o model.SwitchOrder) (out model.Switched, err error) {
 	err = k.inTurn(ctx, func(ctx context.Context) error {
 		defer func() { k.acted = time.Now() }()
 		if err := k.confirm(ctx); err != nil {
@@ -39,14 +39,14 @@ func (k *Keeper) Switch(ctx context.Context, o watchdog.SwitchOrder) (out watchd
 		}
 		r := k.record()
 		if r == nil || r.Node != k.o.Node || r.Epoch != o.Epoch {
-			return watchdog.ErrChanged
+			return model.ErrChanged
 		}
 		if restarted, handled, err := k.switchRestarted(ctx, r, o); handled {
 			out = restarted
 			return err
 		}
 		f, planned, err := k.plan(ctx, r, o)
-		if out = planned; err != nil || o.Plan || len(watchdog.Failing(out.Guards)) > 0 {
+		if out = planned; err != nil || o.Plan || len(model.Failing(out.Guards)) > 0 {
 			return err
 		}
 		if err := k.catchUp(ctx, f.next); err != nil {
@@ -82,13 +82,13 @@ func (k *Keeper) catchUp(ctx context.Context, next string) error {
 }
 
 // make is a switch whose guards have passed.
-func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by string, out *watchdog.Switched) error {
+func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by string, out *model.Switched) error {
 	s := f.switchOf(r, by)
 	if err := k.advance(ctx, r, r.Node, r.Server, s); err != nil {
 		return fmt.Errorf("%s was not demoted: %w", r.Node, err)
 	}
 	if r = k.record(); r.Stage() != state.StageClosing {
-		return watchdog.ErrChanged
+		return model.ErrChanged
 	}
 	k.o.Logger.Info("starting a switchover", "to", s.To, "by", by)
 	k.o.Failpoint("switch-begun")
@@ -112,7 +112,7 @@ func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by 
 	}
 	k.o.Failpoint("switch-caught-up")
 	s.Stage = state.StageOpening
-	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); errors.Is(err, watchdog.ErrChanged) {
+	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); errors.Is(err, model.ErrChanged) {
 		release()
 		return k.back(ctx, r, errors.New("an operator has chosen a primary in the meantime"))
 	} else if err != nil {
@@ -142,7 +142,7 @@ func (k *Keeper) endEvents(ctx context.Context, events []state.Event) error {
 }
 
 // handOver returns all that the closed primary has, once the next one has it, too.
-func (k *Keeper) handOver(ctx context.Context, closed watchdog.Resigned, next string) (string, error) {
+func (k *Keeper) handOver(ctx context.Context, closed model.Resigned, next string) (string, error) {
 	position, err := closed.Position(ctx)
 	if err != nil {
 		return "", err
@@ -184,7 +184,7 @@ func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) er
 }
 
 // forward has all nodes do their parts, side by side.
-func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release func(), out *watchdog.Switched) error {
+func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release func(), out *model.Switched) error {
 	asked, nodes := time.Now(), f.answering()
 	moved := each(nodes, func(node string) (time.Duration, error) {
 		if node != k.o.Node {
@@ -196,9 +196,9 @@ func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release
 		release()
 		r := k.record()
 		if r.Stage() == "" || r.Node == k.o.Node { // an operator has named another
-			return 0, watchdog.ErrChanged
+			return 0, model.ErrChanged
 		}
-		return 0, k.follow(ctx, r, f.own().Observation.StartedAt, watchdog.Repointing{})
+		return 0, k.follow(ctx, r, f.own().Observation.StartedAt, model.Repointing{})
 	})
 	for _, node := range f.nodes {
 		if err := moved[node].err; err != nil && node != f.next {
@@ -220,7 +220,7 @@ func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release
 }
 
 // Standing implements watchdog.Party.
-func (k *Keeper) Standing(ctx context.Context, next string) (s watchdog.Standing, err error) {
+func (k *Keeper) Standing(ctx context.Context, next string) (s model.Standing, err error) {
 	if s.PeerState = k.o.Self(ctx); !s.Observation.Reachable {
 		return s, errors.New("mysqld is not responding: " + s.Observation.Err)
 	}

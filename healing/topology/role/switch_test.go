@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -61,7 +61,7 @@ func TestSwitchWithAMishapAtEachStep(t *testing.T) {
 		steps, runs, switched := 0, 0, 0
 		inWorld(t, newer, newer, func(t *testing.T, w *world) {
 			w.with(func() { w.trouble = func(*node) mishap { steps++; return mishap{} } })
-			if out, err := w.switches(watchdog.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil || len(out.Left) > 0 {
+			if out, err := w.switches(model.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil || len(out.Left) > 0 {
 				t.Fatalf("without a mishap: %+v, %v", out, err)
 			}
 			w.with(func() {
@@ -83,7 +83,7 @@ func TestSwitchWithAMishapAtEachStep(t *testing.T) {
 							return mishap{}
 						}
 					})
-					out, err := w.switches(watchdog.SwitchOrder{To: "db2"})
+					out, err := w.switches(model.SwitchOrder{To: "db2"})
 					primary := w.settles()
 					if runs++; primary == "db2" {
 						switched++
@@ -118,7 +118,7 @@ func TestSwitchesAmidMishaps(t *testing.T) {
 						return all[random.IntN(len(all))]
 					}
 				})
-				_, _ = w.switches(watchdog.SwitchOrder{To: to})
+				_, _ = w.switches(model.SwitchOrder{To: to})
 				time.Sleep(30 * time.Second)
 				if w.settles() == to {
 					switched++
@@ -146,7 +146,7 @@ func TestOldPrimaryOpensWithoutAMajority(t *testing.T) {
 				return mishap{}
 			}
 		})
-		_, err := w.switches(watchdog.SwitchOrder{To: "db2"})
+		_, err := w.switches(model.SwitchOrder{To: "db2"})
 		w.with(func() {
 			if err == nil || !db1.open || !db1.runsEvent || w.record.Stage() != state.StageClosing {
 				w.fail("%v; open %t, runs the event %t", err, db1.open, db1.runsEvent)
@@ -177,7 +177,7 @@ func TestOperatorsWordEndsASwitch(t *testing.T) {
 					return mishap{}
 				}
 			})
-			_, _ = w.switches(watchdog.SwitchOrder{To: "db2"})
+			_, _ = w.switches(model.SwitchOrder{To: "db2"})
 			time.Sleep(10 * time.Second)
 			w.with(func() {
 				if open := w.which(func(n *node) bool { return n.open }); !slices.Equal(open, []string{w.record.Node}) {
@@ -201,7 +201,7 @@ func TestOldPrimaryThatMayLackRows(t *testing.T) {
 				return mishap{}
 			}
 		})
-		_, _ = w.switches(watchdog.SwitchOrder{To: "db2"})
+		_, _ = w.switches(model.SwitchOrder{To: "db2"})
 		time.Sleep(time.Minute)
 		w.with(func() {
 			if db1.source != nil || !w.nodes[1].open {
@@ -216,14 +216,14 @@ func TestGuardsOfASwitch(t *testing.T) {
 	is := func(id state.ID) func(*world) {
 		return func(w *world) { w.nodes[1].conditions = []state.Condition{{ID: id}} }
 	}
-	duties := func(change func(*watchdog.Duties)) func(*world) {
+	duties := func(change func(*model.Duties)) func(*world) {
 		return func(w *world) { w.nodes[1].duties = change }
 	}
 	for name, c := range map[string]struct {
 		bring func(*world)
 		guard string
 	}{
-		"a rebuild":            {func(w *world) { w.lease = &watchdog.Holding{Holder: "db3"} }, "lease"},
+		"a rebuild":            {func(w *world) { w.lease = &model.Holding{Holder: "db3"} }, "lease"},
 		"a closed primary":     {func(w *world) { w.nodes[0].open, w.nodes[0].shut = false, true }, "primary"},
 		"a dead server":        {func(w *world) { w.nodes[1].killServer(time.Hour) }, "candidate"},
 		"stopped replication":  {func(w *world) { w.nodes[1].halted = true }, "candidate"},
@@ -231,24 +231,24 @@ func TestGuardsOfASwitch(t *testing.T) {
 		"rows too many":        {is(state.RowsSurplus), "candidate"},
 		"a table is missing":   {is(state.ObjectsMissing), "candidate"},
 		"a full disk":          {is(state.DiskFull), "candidate"},
-		"a backup lock":        {func(w *world) { w.nodes[1].lock = watchdog.BackupLock }, "candidate"},
+		"a backup lock":        {func(w *world) { w.nodes[1].lock = model.BackupLock }, "candidate"},
 		"its own transactions": {func(w *world) { w.nodes[1].rows = w.nodes[1].rows.with(rows{{"db2", 9000, 9001}}) }, "own-transactions"},
 		"a newer series":       {func(w *world) { w.nodes[1].version = 100000 }, "series"},
 		"a refused login":      {func(w *world) { w.nodes[2].stays = errors.New("refused") }, "followers"},
-		"no semi-sync":         {duties(func(d *watchdog.Duties) { d.Awaits = false }), "semi-sync"},
-		"no scheduler":         {duties(func(d *watchdog.Duties) { d.Scheduler = false }), "events"},
-		"no right":             {duties(func(d *watchdog.Duties) { d.Grant = "GRANT EVENT" }), "events"},
+		"no semi-sync":         {duties(func(d *model.Duties) { d.Awaits = false }), "semi-sync"},
+		"no scheduler":         {duties(func(d *model.Duties) { d.Scheduler = false }), "events"},
+		"no right":             {duties(func(d *model.Duties) { d.Grant = "GRANT EVENT" }), "events"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, true, true, func(t *testing.T, w *world) {
 				w.with(func() { c.bring(w) })
-				out, err := w.switches(watchdog.SwitchOrder{To: "db2"})
-				failing := watchdog.Failing(out.Guards)
+				out, err := w.switches(model.SwitchOrder{To: "db2"})
+				failing := model.Failing(out.Guards)
 				if err != nil || len(failing) != 1 || failing[0].ID != c.guard || failing[0].Cure == "" {
 					t.Fatalf("%+v, %v", failing, err)
 				}
-				out, _ = w.switches(watchdog.SwitchOrder{To: "db2", Plan: true, Override: Overridable()})
-				if passes := len(watchdog.Failing(out.Guards)) == 0; passes != slices.Contains(Overridable(), c.guard) {
+				out, _ = w.switches(model.SwitchOrder{To: "db2", Plan: true, Override: Overridable()})
+				if passes := len(model.Failing(out.Guards)) == 0; passes != slices.Contains(Overridable(), c.guard) {
 					t.Errorf("overridden: %+v", out.Guards)
 				}
 				w.with(func() {
@@ -267,7 +267,7 @@ func TestSwitchTakesOneThatFits(t *testing.T) {
 	inWorld(t, false, false, func(t *testing.T, w *world) {
 		db1, db2 := w.nodes[0], w.nodes[1]
 		w.with(func() { db2.killSidecar(time.Minute) })
-		out, err := w.switches(watchdog.SwitchOrder{})
+		out, err := w.switches(model.SwitchOrder{})
 		if err != nil || out.To != "db3" || len(out.PassedOver) != 1 || !strings.HasPrefix(strings.Join(out.Left, ""), "db2") {
 			t.Fatalf("%+v, %v", out, err)
 		}

@@ -15,7 +15,7 @@ import (
 
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -28,7 +28,7 @@ type world struct {
 	life                   context.Context
 	nodes                  []*node
 	record                 *state.PrimaryRecord
-	lease                  *watchdog.Holding
+	lease                  *model.Holding
 	semiSync               bool
 	opens                  bool // policy.open_primary; db1's option file leaves it open otherwise
 	overruled              bool // by an operator, so that two may be open for a moment
@@ -36,7 +36,7 @@ type world struct {
 	acknowledged, archived rows
 	failsOver              time.Duration // policy.failover_after; 0: never
 	wants                  int           // acknowledgements
-	pauses                 []watchdog.Pause
+	pauses                 []model.Pause
 	failovers              int
 	born                   time.Time
 	story                  []string
@@ -54,10 +54,10 @@ type node struct {
 	startsClosed               bool // by its manager
 	rows, received, unanswered rows
 	source                     *node
-	halted, deaf               bool              // both threads are stopped, or the receiver alone
-	idle                       bool              // the applier alone is stopped
-	mariadb                    bool              // it discards its relay log when a thread is started while both are stopped
-	lock                       watchdog.LockKind // of a backup
+	halted, deaf               bool           // both threads are stopped, or the receiver alone
+	idle                       bool           // the applier alone is stopped
+	mariadb                    bool           // it discards its relay log when a thread is started while both are stopped
+	lock                       model.LockKind // of a backup
 	priority                   int
 	noSuper                    bool // its sidecar may not start the scheduler
 	scheduler                  bool
@@ -67,7 +67,7 @@ type node struct {
 	stalled                    time.Time // until when it receives nothing
 	version                    int
 	conditions                 []state.Condition
-	duties                     func(*watchdog.Duties)
+	duties                     func(*model.Duties)
 	stays                      error
 	filters                    string
 
@@ -195,7 +195,7 @@ func (w *world) check() {
 // goOn has each replica apply and receive, and then a client write: replicas are always behind.
 func (w *world) goOn() {
 	for _, n := range w.nodes {
-		if n.runs() && n.source != nil && !n.halted && !n.idle && n.lock != watchdog.GlobalReadLock && !n.awaits && !n.slow.lasts() {
+		if n.runs() && n.source != nil && !n.halted && !n.idle && n.lock != model.GlobalReadLock && !n.awaits && !n.slow.lasts() {
 			n.rows = n.rows.with(n.received)
 		}
 		if n.receives() {
@@ -259,7 +259,7 @@ func (n *node) startSidecar() {
 		},
 		Passive: func() bool { return false }, Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
 		Node: n.name, Priority: n.priority, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
-		Self:  func(ctx context.Context) watchdog.PeerState { return s.peerState(s.Observe(ctx)) },
+		Self:  func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
 		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
 		Look: func() {}, Confirmed: func(time.Time) {}, Note: n.note, Logger: slog.New(slog.DiscardHandler),
 		Keep: func(note Note) {
@@ -347,9 +347,9 @@ func (n *node) look() state.Observation {
 	return obs
 }
 
-func (n *node) peerState(obs state.Observation) (p watchdog.PeerState) {
+func (n *node) peerState(obs state.Observation) (p model.PeerState) {
 	n.w.with(func() {
-		p = watchdog.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Report: state.Report{Reachable: true, Conditions: n.conditions}}
+		p = model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Report: state.Report{Reachable: true, Conditions: n.conditions}}
 	})
 	return p
 }
@@ -406,9 +406,9 @@ func (s *sidecar) Observe(context.Context) (obs state.Observation) {
 
 var nightly = state.Event{Schema: "shop", Name: "nightly"}
 
-func (s *sidecar) Duties(context.Context) (d watchdog.Duties, err error) {
+func (s *sidecar) Duties(context.Context) (d model.Duties, err error) {
 	err = s.set("reads its duties", func() {
-		if d = (watchdog.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: s.scheduler}); s.awaits {
+		if d = (model.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: s.scheduler}); s.awaits {
 			d.SemiSync = map[string]string{"timeout": "60000", "wait_for_replica_count": strconv.Itoa(s.w.wants)}
 		}
 		if s.runsEvent {
@@ -429,14 +429,14 @@ func (s *sidecar) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return rowsOf(a).with(rowsOf(b)).String(), nil
 }
 
-func (s *sidecar) PromotionLock(context.Context) (lock watchdog.Lock, err error) {
+func (s *sidecar) PromotionLock(context.Context) (lock model.Lock, err error) {
 	s.w.with(func() { lock.Kind = s.lock })
 	return lock, nil
 }
 
 // SkippedPosition finds nothing, because the model has no position apart from its rows.
-func (s *sidecar) SkippedPosition(context.Context) (watchdog.SkippedPosition, error) {
-	return watchdog.SkippedPosition{}, nil
+func (s *sidecar) SkippedPosition(context.Context) (model.SkippedPosition, error) {
+	return model.SkippedPosition{}, nil
 }
 
 func (s *sidecar) StartScheduler(context.Context) error {
@@ -468,7 +468,7 @@ type closed struct {
 	of time.Time
 }
 
-func (s *sidecar) Resign(context.Context) (watchdog.Resigned, error) {
+func (s *sidecar) Resign(context.Context) (model.Resigned, error) {
 	c := closed{sidecar: s}
 	err := s.set("closes", func() { s.open, s.shut, s.locked, c.of = false, true, true, s.started })
 	if err != nil {
@@ -585,11 +585,11 @@ func (s *sidecar) Prepare(context.Context, string) error {
 	return s.sql("prepares", func() error { return s.stays })
 }
 
-func (s *sidecar) Repoint(_ context.Context, primary string, how watchdog.Repointing) error {
+func (s *sidecar) Repoint(_ context.Context, primary string, how model.Repointing) error {
 	return s.sql("follows "+primary, func() error {
 		p := s.w.named(primary)
 		if !p.runs() || !p.reaches() || !s.reaches() {
-			return watchdog.ErrNotYet
+			return model.ErrNotYet
 		}
 		if s.full.lasts() {
 			s.halted = true
@@ -615,9 +615,9 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 	return r
 }
 
-func (g group) State() (s watchdog.LeaseState) {
+func (g group) State() (s model.LeaseState) {
 	g.w.with(func() {
-		s = watchdog.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
+		s = model.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
 	})
 	return s
 }
@@ -625,7 +625,7 @@ func (g group) State() (s watchdog.LeaseState) {
 func (g group) Confirm(context.Context) error {
 	return g.step("confirms", func() error {
 		if !g.inTouch() {
-			return watchdog.ErrNoQuorum
+			return model.ErrNoQuorum
 		}
 		g.known = g.w.record
 		return nil
@@ -635,10 +635,10 @@ func (g group) Confirm(context.Context) error {
 func (g group) Advance(_ context.Context, was uint64, next state.PrimaryRecord) error {
 	return g.step(fmt.Sprint("proposes ", next.Node, " ", next.Stage()), func() error {
 		if !g.inTouch() {
-			return watchdog.ErrNoQuorum
+			return model.ErrNoQuorum
 		}
 		if g.known = g.w.record; g.known.Epoch != was {
-			return watchdog.ErrChanged
+			return model.ErrChanged
 		}
 		if next.Epoch = was + 1; g.known.Stage() == state.StageEnding && next.Node != g.known.Node {
 			g.w.failovers++
@@ -659,10 +659,10 @@ type (
 	}
 )
 
-func (p peers) Party(node string) watchdog.Party { return party{p.sidecar, p.w.named(node)} }
+func (p peers) Party(node string) model.Party { return party{p.sidecar, p.w.named(node)} }
 
-func (p peers) State(ctx context.Context, node string) (watchdog.PeerState, error) {
-	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Keeper) (watchdog.PeerState, error) { return k.o.Self(ctx), nil })
+func (p peers) State(ctx context.Context, node string) (model.PeerState, error) {
+	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Keeper) (model.PeerState, error) { return k.o.Self(ctx), nil })
 }
 
 // call is a message there, and one back.
@@ -685,12 +685,12 @@ func call[A any](p party, what string, ask func(*Keeper) (A, error)) (answer A, 
 	return got, failed
 }
 
-func (p party) Switch(context.Context, watchdog.SwitchOrder) (watchdog.Switched, error) {
-	return watchdog.Switched{}, errors.New("only an operator asks for that")
+func (p party) Switch(context.Context, model.SwitchOrder) (model.Switched, error) {
+	return model.Switched{}, errors.New("only an operator asks for that")
 }
 
-func (p party) Standing(ctx context.Context, next string) (watchdog.Standing, error) {
-	return call(p, "its standing", func(k *Keeper) (watchdog.Standing, error) { return k.Standing(ctx, next) })
+func (p party) Standing(ctx context.Context, next string) (model.Standing, error) {
+	return call(p, "its standing", func(k *Keeper) (model.Standing, error) { return k.Standing(ctx, next) })
 }
 
 func (p party) Await(ctx context.Context, position string, within time.Duration) error {
@@ -702,8 +702,8 @@ func (p party) Move(ctx context.Context) (time.Duration, error) {
 	return call(p, "its part", func(k *Keeper) (time.Duration, error) { return k.Move(ctx) })
 }
 
-func (p party) Testify(ctx context.Context) (watchdog.Testimony, error) {
-	return call(p, "its testimony", func(k *Keeper) (watchdog.Testimony, error) { return k.Testify(ctx) })
+func (p party) Testify(ctx context.Context) (model.Testimony, error) {
+	return call(p, "its testimony", func(k *Keeper) (model.Testimony, error) { return k.Testify(ctx) })
 }
 
 func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
@@ -722,12 +722,12 @@ func (w *world) keeperOf(name string) (k *Keeper) {
 }
 
 // switches is an operator's order.
-func (w *world) switches(o watchdog.SwitchOrder) (watchdog.Switched, error) {
+func (w *world) switches(o model.SwitchOrder) (model.Switched, error) {
 	var r *state.PrimaryRecord
 	w.with(func() { r = w.record })
 	k := w.keeperOf(r.Node)
 	if o.Epoch, o.By = r.Epoch, "ann"; k == nil {
-		return watchdog.Switched{}, errLost
+		return model.Switched{}, errLost
 	}
 	return k.Switch(w.life, o)
 }

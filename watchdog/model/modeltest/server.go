@@ -3,13 +3,13 @@
 package modeltest
 
 import (
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // Server is what db1 to db9 tell of themselves: both threads of a replica run, and one without a
 // source is the primary, and accepts writes.
-func Server(name, source, executed string) watchdog.PeerState {
+func Server(name, source, executed string) model.PeerState {
 	id, address, primary := name[2:], name+":3306", source == ""
 	r := state.Report{Node: name, Health: state.HealthHealthy, Class: state.ClassHealthy, Version: "9.7.4", Flavor: "mysql", SQLAddress: address, ServerUUID: "u" + id, Reachable: true, Writable: primary, MayDonate: true, Executed: executed}
 	obs := state.Observation{Reachable: true, Flavor: r.Flavor, Version: r.Version, VersionNumber: 90704, ServerID: uint32(id[0] - '0'), ServerUUID: r.ServerUUID, Address: address,
@@ -18,5 +18,5 @@ func Server(name, source, executed string) watchdog.PeerState {
 		r.Channels, r.SourceAddress, r.SourceUUID = 1, source+":3306", "u"+source[2:]
 		obs.Sources = []state.SourceStatus{{Host: source, Port: 3306, UUID: r.SourceUUID, AutoPosition: true, Receiver: runs, Applier: runs, Lag: state.Lag{Known: true}}}
 	}
-	return watchdog.PeerState{Report: r, Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: watchdog.Contents{Bytes: obs.Bytes}}
+	return model.PeerState{Report: r, Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: model.Contents{Bytes: obs.Bytes}}
 }

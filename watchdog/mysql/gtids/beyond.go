@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -27,7 +27,7 @@ type errantRule interface {
 // Beyond finds what of each claim the primary does not have, even after the
 // primary was read again for up to patience: a difference that passes was only
 // a race between two reads. All are confirmed at once, by the same reads.
-func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary state.Observation, patience time.Duration, again func(context.Context) (watchdog.PeerState, error)) {
+func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary state.Observation, patience time.Duration, again func(context.Context) (model.PeerState, error)) {
 	deadline := time.Now().Add(patience)
 	for _, c := range claims {
 		c.Diff = c.Set
@@ -44,7 +44,7 @@ func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary state
 		}
 		claims = open
 		err := retry.Wait(ctx, min(500*time.Millisecond, patience/4))
-		var state watchdog.PeerState
+		var state model.PeerState
 		if err == nil {
 			state, err = again(ctx)
 		}

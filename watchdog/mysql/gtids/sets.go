@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -18,10 +18,10 @@ type Sets interface {
 }
 
 // By is the arithmetic of another node's server, for one that is dead here.
-func By(peers watchdog.Peers, node string) Sets { return byPeer{peers, node} }
+func By(peers model.Peers, node string) Sets { return byPeer{peers, node} }
 
 type byPeer struct {
-	peers watchdog.Peers
+	peers model.Peers
 	node  string
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -38,9 +38,9 @@ func TestDifferencesAreConfirmedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = 10 * time.Second
 		reads := 0
-		again := func(context.Context) (watchdog.PeerState, error) {
+		again := func(context.Context) (model.PeerState, error) {
 			reads++
-			return watchdog.PeerState{Observation: state.Observation{Executed: "abc"}}, nil
+			return model.PeerState{Observation: state.Observation{Executed: "abc"}}, nil
 		}
 		claims := []*Claim{{Set: "ab"}, {Set: "abcx"}, {Set: "abc"}, {Set: "axy"}, {Set: "?"}}
 		began := time.Now()

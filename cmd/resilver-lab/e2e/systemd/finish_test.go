@@ -10,7 +10,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -26,7 +26,7 @@ func (m *machine) half(step state.Step, done bool) {
 	m.sql("UPDATE t.w SET w = 'old'")
 	m.drives("kill")
 	m.mark(live)
-	j := journal.Journal{Version: 1, Step: step, Done: done, Label: journal.Label{Staged: m.ref(staging + "/new"), Record: watchdog.Record{ID: "r1", Node: "db1", Started: state.StampOf(time.Now())}, Replaced: journal.Replaced{Live: m.ref(live)}}}
+	j := journal.Journal{Version: 1, Step: step, Done: done, Label: journal.Label{Staged: m.ref(staging + "/new"), Record: model.Record{ID: "r1", Node: "db1", Started: state.StampOf(time.Now())}, Replaced: journal.Replaced{Live: m.ref(live)}}}
 	j.Was = datadir.Dir{Ref: j.Live}
 	m.save(j)
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // nodeStatus and the others are what `resilver` prints as JSON, as far as it
@@ -21,7 +21,7 @@ type (
 	}
 	planResult struct {
 		Diagnosis struct{ Class, Reason string }
-		Guards    []watchdog.Guard
+		Guards    []model.Guard
 	}
 )
 
@@ -44,10 +44,10 @@ func status(m *machine) statusResult {
 }
 
 // records are the ended rebuilds of a node, newest first.
-func records(m *machine) []watchdog.Record {
+func records(m *machine) []model.Record {
 	m.t.Helper()
-	all, _ := ask[[]watchdog.Record](m, "history")
-	var out []watchdog.Record
+	all, _ := ask[[]model.Record](m, "history")
+	var out []model.Record
 	for _, r := range all {
 		if r.Node == m.name && !r.Ended.IsZero() && !r.CopyWaits {
 			out = append(out, r)
@@ -66,7 +66,7 @@ func refused(m *machine, guard, reason string) {
 			last = p
 		}
 		for _, g := range last.Guards {
-			if (guard == "" || g.ID == guard) && g.Verdict != watchdog.Pass && strings.Contains(g.Reason+g.Value, reason) {
+			if (guard == "" || g.ID == guard) && g.Verdict != model.Pass && strings.Contains(g.Reason+g.Value, reason) {
 				return
 			}
 		}
@@ -76,7 +76,7 @@ func refused(m *machine, guard, reason string) {
 
 // healed waits until the newest rebuild of a node has healed it; earlier ones
 // since may have been cancelled, not failed.
-func (f *fleet) healed(m *machine, before int) watchdog.Record {
+func (f *fleet) healed(m *machine, before int) model.Record {
 	m.t.Helper()
 	for deadline := time.Now().Add(4 * time.Minute); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		all := records(m)
@@ -84,11 +84,11 @@ func (f *fleet) healed(m *machine, before int) watchdog.Record {
 			continue
 		}
 		for _, r := range all[:len(all)-before] {
-			if r.Outcome != watchdog.Healed && r.Outcome != watchdog.Cancelled {
+			if r.Outcome != model.Healed && r.Outcome != model.Cancelled {
 				m.t.Fatalf("%s: outcome %s: %s", m.name, r.Outcome, r.Error)
 			}
 		}
-		if r := all[0]; r.Outcome == watchdog.Healed {
+		if r := all[0]; r.Outcome == model.Healed {
 			m.t.Logf("%s healed from %s by %s, %.1f s after the grant, after %d that were cancelled",
 				m.name, r.Donor, r.Method, r.Ended.Sub(r.Started.Time).Seconds(), len(all)-before-1)
 			return r
@@ -96,7 +96,7 @@ func (f *fleet) healed(m *machine, before int) watchdog.Record {
 	}
 	p, _ := ask[planResult](m, "plan")
 	m.t.Fatalf("%s has not healed within 4 minutes: %+v; its plan: %+v", m.name, records(m), p)
-	return watchdog.Record{}
+	return model.Record{}
 }
 
 // breaks makes a row of a replica go missing behind replication's back, and

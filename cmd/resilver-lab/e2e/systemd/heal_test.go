@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -43,7 +43,7 @@ func TestHeal(t *testing.T) {
 }
 
 // whole is what every heal must leave behind.
-func (f *fleet) whole(m *machine, r watchdog.Record, old string, l *load) {
+func (f *fleet) whole(m *machine, r model.Record, old string, l *load) {
 	m.t.Helper()
 	m.settles()
 	for property, want := range map[string]string{"ActiveState": "active", "Result": "success", "NRestarts": "0"} {

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // mysql80: all servers are taken for MySQL 8.0. One without a sidecar gets it installed
@@ -40,7 +40,7 @@ func mysql80(f *fleet, l *load) {
 		f.t.Errorf("it has the rights of another series: %s", rights)
 	}
 	m.sh("resilver drill --follow")
-	if r := records(m)[0]; r.Outcome != watchdog.Passed {
+	if r := records(m)[0]; r.Outcome != model.Passed {
 		f.t.Fatalf("the drill: %s: %s", r.Outcome, r.Error)
 	}
 	old, began := m.inode(), len(records(m))

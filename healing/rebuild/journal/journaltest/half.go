@@ -9,7 +9,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -46,7 +46,7 @@ func New(t *testing.T, step state.Step, done bool) Half {
 	if err := os.Mkdir(h.State, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	h.J = &journal.Journal{Step: step, Done: done, Label: journal.Label{Staged: refs[1], Record: watchdog.Record{ID: "r1"}, Replaced: journal.Replaced{Live: refs[0], Was: datadir.Dir{Ref: refs[0]}}}}
+	h.J = &journal.Journal{Step: step, Done: done, Label: journal.Label{Staged: refs[1], Record: model.Record{ID: "r1"}, Replaced: journal.Replaced{Live: refs[0], Was: datadir.Dir{Ref: refs[0]}}}}
 	return h
 }
 

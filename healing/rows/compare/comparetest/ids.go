@@ -5,15 +5,15 @@ import (
 	"maps"
 	"slices"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // IDs are those of a server's tables; nil: it has none, and its tables keep their names.
-type IDs map[watchdog.TableName]uint64
+type IDs map[model.TableName]uint64
 
 // Trace is that of a replica.Server.
-func (n IDs) Trace(_ context.Context, tables []watchdog.TableName) ([]watchdog.Traced, error) {
-	out := make([]watchdog.Traced, len(tables))
+func (n IDs) Trace(_ context.Context, tables []model.TableName) ([]model.Traced, error) {
+	out := make([]model.Traced, len(tables))
 	for i, t := range tables {
 		if out[i].TableName = t; n[t] > 0 {
 			out[i].IDs, out[i].Newest = []uint64{n[t]}, slices.Max(slices.Collect(maps.Values(n)))
@@ -23,7 +23,7 @@ func (n IDs) Trace(_ context.Context, tables []watchdog.TableName) ([]watchdog.T
 }
 
 // Find is that of a replica.Server.
-func (n IDs) Find(_ context.Context, traced []watchdog.Traced) (found, newer []watchdog.TableName, _ error) {
+func (n IDs) Find(_ context.Context, traced []model.Traced) (found, newer []model.TableName, _ error) {
 	for _, t := range traced {
 		if len(t.IDs) == 0 {
 			found = append(found, t.TableName)

@@ -1,14 +1,14 @@
 package comparetest
 
 import (
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
 // Hold says how the rows of each range differ from an answer's, as replica.Server.Hold does.
-func (ts Tables) Hold(want []watchdog.Chunk) (out []watchdog.RowsDiffer) {
+func (ts Tables) Hold(want []model.Chunk) (out []model.RowsDiffer) {
 	for _, c := range want {
-		t, d := ts[c.TableName], watchdog.RowsDiffer{}
+		t, d := ts[c.TableName], model.RowsDiffer{}
 		for _, r := range c.Data {
 			key, value := Row(r)
 			here, is := t[key]
@@ -30,7 +30,7 @@ func (ts Tables) Hold(want []watchdog.Chunk) (out []watchdog.RowsDiffer) {
 
 // Mend gives ranges the rows of an answer once it is recorded how many change, as
 // replica.Server.Mend does.
-func (ts Tables) Mend(want []watchdog.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+func (ts Tables) Mend(want []model.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
 	for _, d := range ts.Hold(want) {
 		if done.Added, done.Removed = done.Added+d.Missing+d.Other, done.Removed+d.Other; surplus == mysql.RemoveSurplus {
 			done.Removed += d.Surplus

@@ -9,17 +9,17 @@ import (
 	"strconv"
 	"strings"
 
-	"resilver/watchdog"
+	"resilver/watchdog/model"
 )
 
 // Rows is a table: values by their keys, which are positive.
 type Rows map[int]int
 
-func keyOf(key int) watchdog.Key { return watchdog.Key{strconv.Itoa(key)} }
+func keyOf(key int) model.Key { return model.Key{strconv.Itoa(key)} }
 
 // In are the keys of a range, in order.
-func (t Rows) In(after, upto watchdog.Key) []int {
-	bound := func(k watchdog.Key, none int) int {
+func (t Rows) In(after, upto model.Key) []int {
+	bound := func(k model.Key, none int) int {
 		if k == nil {
 			return none
 		}
@@ -31,30 +31,30 @@ func (t Rows) In(after, upto watchdog.Key) []int {
 }
 
 // Chunk is what a range comes to, and has the rows themselves where they are wanted.
-func (t Rows) Chunk(name watchdog.TableName, after, upto watchdog.Key, data bool) watchdog.Chunk {
-	c := watchdog.Chunk{TableName: name, After: after, Upto: upto}
+func (t Rows) Chunk(name model.TableName, after, upto model.Key, data bool) model.Chunk {
+	c := model.Chunk{TableName: name, After: after, Upto: upto}
 	for _, k := range t.In(after, upto) {
 		c.Rows++
 		c.Sum += fmt.Sprintf("%d=%d ", k, t[k])
 		if data {
-			c.Data = append(c.Data, watchdog.Row{new(strconv.Itoa(k)), new(strconv.Itoa(t[k]))})
+			c.Data = append(c.Data, model.Row{new(strconv.Itoa(k)), new(strconv.Itoa(t[k]))})
 		}
 	}
 	return c
 }
 
 // Row is the key and the value of one that a Chunk has.
-func Row(r watchdog.Row) (key, value int) {
+func Row(r model.Row) (key, value int) {
 	key, _ = strconv.Atoi(*r[0])
 	value, _ = strconv.Atoi(*r[1])
 	return key, value
 }
 
 // Tables are those of a server.
-type Tables map[watchdog.TableName]Rows
+type Tables map[model.TableName]Rows
 
 // Sums are those of the same ranges here, as replica.Server.Sums has them.
-func (ts Tables) Sums(chunks []watchdog.Chunk) (out []watchdog.Chunk) {
+func (ts Tables) Sums(chunks []model.Chunk) (out []model.Chunk) {
 	for _, c := range chunks {
 		own := ts[c.TableName].Chunk(c.TableName, c.After, c.Upto, false)
 		if _, there := ts[c.TableName]; !there {
@@ -67,15 +67,15 @@ func (ts Tables) Sums(chunks []watchdog.Chunk) (out []watchdog.Chunk) {
 
 // Answer goes along the walks of an order in chunks of so many rows, and stops before the end
 // where stops says so.
-func (ts Tables) Answer(order watchdog.ChecksumOrder, most int, stops func() bool) (out watchdog.Checksums) {
+func (ts Tables) Answer(order model.ChecksumOrder, most int, stops func() bool) (out model.Checksums) {
 	if order.Rows > 0 {
 		most = min(most, order.Rows)
 	}
 	if order.Tables {
 		for name := range ts {
-			out.Tables = append(out.Tables, watchdog.TableSize{TableName: name})
+			out.Tables = append(out.Tables, model.TableSize{TableName: name})
 		}
-		slices.SortFunc(out.Tables, func(a, b watchdog.TableSize) int { return strings.Compare(a.String(), b.String()) })
+		slices.SortFunc(out.Tables, func(a, b model.TableSize) int { return strings.Compare(a.String(), b.String()) })
 	}
 	for _, w := range order.Walks {
 		t, there := ts[w.TableName]

@@ -1,4 +1,0 @@
-package watchdog
-
-// fixed is a setting that does not change.
-func fixed[T any](v T) func() T { return func() T { return v } }

@@ -1,0 +1,191 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// ErrTooSlow means that a chunk was not read in time: ask for a smaller one.
+var ErrTooSlow = errors.New("timed out reading a chunk")
+
+// ErrTooLarge means that one answer does not hold the rows of a chunk: ask for fewer.
+var ErrTooLarge = errors.New("the rows are too large for one response")
+
+// ErrOtherKey means that a table has no such range: it was altered since.
+var ErrOtherKey = errors.New("the table's primary key has changed")
+
+// ErrNoRows means that the rows of a table cannot be told or written one by one.
+var ErrNoRows = errors.New("rows cannot be repaired")
+
+// ErrNotPrimary means that a node was asked as the primary, and accepts no writes.
+var ErrNotPrimary = errors.New("the queried node is not the primary")
+
+// TableName is a table of a user schema.
+type TableName struct {
+	Schema string `json:"schema"`
+	Table  string `json:"table"`
+}
+
+func (t TableName) String() string { return t.Schema + "." + t.Table }
+
+// Traced is a table whose rows are found again after it was renamed, exchanged with a partition,
+// or rebuilt.
+type Traced struct {
+	TableName
+	// IDs are InnoDB's, of the table or its partitions: they stay with the rows. None: an older
+	// release has noted the table.
+	IDs []uint64 `json:"ids,omitempty"`
+	// Newest is the highest id of all tables at that time. What is rebuilt gets a higher one.
+	Newest uint64 `json:"newest,omitempty"`
+}
+
+// Key is a value of a table's primary key, or of its first columns, as the
+// checksum functions of `watchdog/mysql` write it: numbers and times as text,
+// strings as 0x and the hexadecimal digits of their bytes.
+type Key []string
+
+// Walk is a way through a table's rows in the order of the primary key, chunk
+// by chunk.
+type Walk struct {
+	TableName
+	After  Key  `json:"after"`  // begin after this key; nil: at the first row
+	Single bool `json:"single"` // all of it in one chunk
+	Upto   Key  `json:"upto"`   // end with this key; nil: with the last row
+	Random bool `json:"random"` // one chunk that begins somewhere
+}
+
+// Chunk is a range of a table's rows and what they come to.
+type Chunk struct {
+	TableName
+	After Key `json:"after"` // exclusive; nil: from the first row
+	Upto  Key `json:"upto"`  // inclusive; nil: to the last row
+	// Rows is their number, -1 where the table is not there, and Sum the sum of
+	// a hash of each, by the function Hash.
+	Rows int64  `json:"rows"`
+	Sum  string `json:"sum"`
+	Hash string `json:"hash,omitempty"`
+	// Shape stands for the columns that went into it, and the key.
+	Shape string `json:"shape"`
+	// Data are the rows themselves, where they were asked for.
+	Data []Row `json:"data,omitempty"`
+}
+
+// HashCRC is a function for Chunk.Hash, a fast one. With it go keys of all kinds that have an
+// order, and MySQL's generated ones, shown or not. HashBefore is the same function by its name
+// in the release before, which knows fewer of these; without a name it is a slow one.
+const (
+	HashCRC    = "crc32 2"
+	HashBefore = "crc32"
+)
+
+// ManyRows is Chunk.Rows of a range that has so many more rows than the primary's that they
+// were not read in time.
+const ManyRows = -2
+
+// Size is about how many bytes its rows have on their way.
+func (c *Chunk) Size() (n int) {
+	for _, row := range c.Data {
+		for _, v := range row {
+			if v != nil {
+				n += len(*v)
+			}
+		}
+	}
+	return n
+}
+
+// Row is one row of a table: the values of the columns that can be written to, in
+// their order, each as a Key has it; nil: NULL.
+type Row []*string
+
+// String tells a row from all others.
+func (r Row) String() string {
+	var b strings.Builder
+	for _, v := range r {
+		if v == nil {
+			b.WriteString("-;")
+		} else {
+			fmt.Fprintf(&b, "%d:%s;", len(*v), *v)
+		}
+	}
+	return b.String()
+}
+
+// Same says that two chunks of the same range hold the same.
+func (c Chunk) Same(o Chunk) bool {
+	return c.Rows == o.Rows && c.Sum == o.Sum && c.Hash == o.Hash && c.Shape == o.Shape
+}
+
+// ChecksumOrder asks a node, under the lease, for chunks as of one position.
+type ChecksumOrder struct {
+	ClusterID string `json:"cluster_id"`
+	Token     uint64 `json:"token"`
+	Tables    bool   `json:"tables"` // only which tables there are
+	Walks     []Walk `json:"walks"`  // in order, as far as time allows
+	Rows      int    `json:"rows"`   // in a chunk, at most; 0: as the node sees fit
+	Data      bool   `json:"data"`   // with the rows themselves
+	Hash      string `json:"hash,omitempty"`
+	// Age says that sums will do which were read for another node, in the last so many seconds.
+	Age float64 `json:"age,omitempty"`
+	// Primary has a node refuse that accepts no writes: who asks may not have heard yet that
+	// another one is the primary.
+	Primary bool `json:"primary,omitempty"`
+	// Later says that the position may be a later one than the chunks are as of: to know that
+	// exactly costs a server more than to read them.
+	Later bool `json:"later,omitempty"`
+	// Span is for how many seconds chunks are begun; 0: as the node sees fit.
+	Span float64 `json:"span,omitempty"`
+}
+
+// Checksums is the answer.
+type Checksums struct {
+	Position string  `json:"position"` // the executed set that the chunks are as of
+	Chunks   []Chunk `json:"chunks"`
+	// Seconds is how long the reading took, and Bytes about how much was read; 0: an older
+	// release does not say.
+	Seconds float64 `json:"seconds,omitempty"`
+	Bytes   int64   `json:"bytes,omitempty"`
+	// Ended counts the walks that are through, from the first on.
+	Ended int `json:"ended"`
+	// Tables are those that can be compared, and LeftOut those that cannot.
+	Tables  []TableSize `json:"tables"`
+	LeftOut []LeftOut   `json:"left_out"`
+}
+
+// TableSize is a table and about how much it holds.
+type TableSize struct {
+	TableName
+	Bytes int64 `json:"bytes"`
+}
+
+// LeftOut is a table that was not compared.
+type LeftOut struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
+}
+
+// Compared is what of a copy was compared with the primary, as history keeps
+// it.
+type Compared struct {
+	Mode     string    `json:"mode" tell:"all"` // sample | full
+	With     string    `json:"with" tell:"all"` // the primary's node
+	Tables   int       `json:"tables"`
+	Chunks   int       `json:"chunks"`
+	Rows     int64     `json:"rows"`
+	Position string    `json:"position" tell:"all"` // of the last comparison
+	LeftOut  []LeftOut `json:"left_out"`            // the first ten
+	Omitted  int       `json:"omitted"`             // how many were left out in all
+}
+
+// Omit notes a table that is not compared.
+func (c *Compared) Omit(o LeftOut) {
+	c.Omitted++
+	if len(c.LeftOut) < 10 {
+		c.LeftOut = append(c.LeftOut, o)
+	}
+}
+
+func (c *Compared) String() string {
+	return fmt.Sprintf("%d rows in %d chunks of %d tables match %s (%s); %d tables skipped", c.Rows, c.Chunks, c.Tables, c.With, c.Mode, c.Omitted)
+}

@@ -1,0 +1,68 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// LogNeed is one look at what a replica that is not well needs of the primary's
+// binary logs.
+type LogNeed struct {
+	At    time.Time
+	Until time.Time     // when the log that it must go on in is purged; zero: nothing threatens it
+	Kept  time.Duration // how long the primary keeps a log
+	Lag   state.Lag     // unknown: it stands still
+}
+
+// LostAt is when a replica will no longer find what it lacks in the primary's logs,
+// judged by the last look at it and an earlier one; zero while that need not be
+// told: there is more than a day left, or half of what the primary keeps. One that
+// stands still loses a second each second, one that is slow as much as its lag grows.
+func LostAt(first, last LogNeed) time.Time {
+	left := last.Until.Sub(last.At)
+	if last.Until.IsZero() || left <= 0 {
+		return last.Until
+	}
+	loses := 1.0
+	if last.Lag.Known {
+		passed := last.At.Sub(first.At)
+		if passed <= 0 || !first.Lag.Known {
+			return time.Time{} // one look tells no rate
+		}
+		loses = min(1, float64(last.Lag.Behind-first.Lag.Behind)/float64(passed))
+	}
+	if told := min(24*time.Hour, last.Kept/2); float64(left) >= float64(told)*loses {
+		return time.Time{}
+	}
+	return last.At.Add(time.Duration(float64(left) / loses))
+}
+
+// mostPurges is how many nodes a report names: it must fit into a packet.
+const mostPurges = 6
+
+// Soonest are those of at that come first, as a report tells them; nil for none.
+func Soonest(at map[string]time.Time) map[string]state.Stamp {
+	var out map[string]state.Stamp
+	nodes := slices.SortedFunc(maps.Keys(at), func(a, b string) int { return cmp.Or(at[a].Compare(at[b]), cmp.Compare(a, b)) })
+	for _, node := range nodes[:min(len(nodes), mostPurges)] {
+		if out == nil {
+			out = map[string]state.Stamp{}
+		}
+		out[node] = state.StampOf(at[node].Truncate(time.Second))
+	}
+	return out
+}
+
+// PurgedAt is when the logs that a node needs are purged, as its primary tells;
+// absent where nothing threatens them.
+func PurgedAt(v state.View, node string, fresh time.Duration) state.Stamp {
+	primary := v.Nodes[state.RoleOf(v, node, fresh).Primary]
+	if !primary.Fresh(fresh) || primary.Node == node {
+		return state.Stamp{}
+	}
+	return primary.Purges[node]
+}

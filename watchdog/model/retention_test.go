@@ -1,0 +1,23 @@
+package model
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// TestSoonestPurges: a report names few nodes, those that are due first.
+func TestSoonestPurges(t *testing.T) {
+	now := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
+	all := map[string]time.Time{}
+	for i := range 20 {
+		all[fmt.Sprintf("db%d", i)] = now.Add(time.Duration(20-i) * time.Hour)
+	}
+	got := Soonest(all)
+	if len(got) != mostPurges || got["db19"].IsZero() || !got["db1"].IsZero() {
+		t.Errorf("%v", got)
+	}
+	if got := Soonest(nil); got != nil {
+		t.Errorf("of none: %v", got)
+	}
+}

@@ -1,0 +1,178 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// ErrOlder means that a node's sidecar is of an older release, and does not know
+// the question.
+var ErrOlder = errors.New("its sidecar runs an older release")
+
+// Definition is something that was made by SQL.
+type Definition struct {
+	Kind   string `json:"k"` // schema, table, view, sequence, index, constraint, trigger, event, or a kind of routine
+	Schema string `json:"s"`
+	Table  string `json:"t,omitempty"` // of an index, a constraint or a trigger
+	Name   string `json:"n,omitempty"` // empty for a schema
+}
+
+func (d Definition) String() string {
+	text := d.Kind + " " + d.Schema
+	if d.Table != "" && d.Kind != "trigger" {
+		text += "." + d.Table
+	}
+	if d.Name != "" {
+		text += "." + d.Name
+	}
+	return text
+}
+
+// Structure is what was made by SQL in user schemas, each with a hash of its
+// definition; that of a table has eight digits for each of its columns.
+type Structure struct {
+	Flavor        string
+	VersionNumber int
+	ServerID      uint32
+	// Executed is what the server had executed once all of it was read.
+	Executed string
+	// Logged are the schemas that its binary log is limited to, where there are
+	// any, and Unlogged those that it leaves out: replicas need not have these.
+	Logged, Unlogged []string
+	Defined          map[Definition]string
+}
+
+// Without leaves out what an operator has named: a schema, or a table of one,
+// with all that belongs to it.
+func (s Structure) Without(names []string) Structure {
+	if len(names) == 0 {
+		return s
+	}
+	all := s.Defined
+	s.Defined = map[Definition]string{}
+	for d, hash := range all {
+		table := d.Table
+		if table == "" {
+			table = d.Name
+		}
+		if !slices.Contains(names, d.Schema) && !slices.Contains(names, d.Schema+"."+table) {
+			s.Defined[d] = hash
+		}
+	}
+	return s
+}
+
+// Settled is what two looks at the same server found the same.
+func (s Structure) Settled(later Structure) Structure {
+	both := map[Definition]string{}
+	for d, hash := range s.Defined {
+		if now, there := later.Defined[d]; there && now == hash {
+			both[d] = hash
+		}
+	}
+	s.Defined = both
+	return s
+}
+
+// Missing is what another server lacks of s, or has in another form; what it has
+// beyond that is its own affair, as are columns after those that s has. Servers of
+// different release series word the same definition differently, so there only a
+// lack counts.
+// A table that was altered there before the primary's cannot be told from one that is wrong, and counts.
+func (s Structure) Missing(there Structure) []string {
+	alike := s.Flavor == there.Flavor && s.VersionNumber/100 == there.VersionNumber/100
+	var out []string
+	paired := s.paired(there, alike)
+	for d, hash := range s.Defined {
+		has, ok := there.Defined[d]
+		if s.unnamed(d) {
+			has, ok = hash, paired[d]
+		}
+		switch {
+		case slices.Contains(s.Unlogged, d.Schema), len(s.Logged) > 0 && !slices.Contains(s.Logged, d.Schema):
+		case ok && (!alike || has == hash || d.Kind == "table" && strings.HasPrefix(has, hash)), !ok && s.said(d, there):
+		case ok:
+			out = append(out, d.String()+" has a different definition")
+		default:
+			out = append(out, d.String()+" is missing")
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// madeUp is what MariaDB calls a foreign key that was given no name: TABLE_ibfk_N, and from
+// 12.1 on N. Older names stay in an upgrade, and from then on when their table is renamed,
+// so servers of one series differ too.
+var madeUp = regexp.MustCompile(`^(.+_ibfk_)?[0-9]+$`)
+
+func (s Structure) unnamed(d Definition) bool {
+	return s.Flavor == "mariadb" && d.Kind == "constraint" && madeUp.MatchString(d.Name)
+}
+
+// paired are the foreign keys without a name for each of which the same table has one there.
+// The closest are paired first, so that the one that is left over is the one that is missing.
+func (s Structure) paired(there Structure, alike bool) map[Definition]bool {
+	out, theirs := map[Definition]bool{}, there.unnamedKeys()
+	for table, keys := range s.unnamedKeys() {
+		left := theirs[table]
+		for _, fits := range []func(d, o Definition) bool{
+			func(d, o Definition) bool { return s.Defined[d] == there.Defined[o] && d == o },
+			func(d, o Definition) bool { return s.Defined[d] == there.Defined[o] },
+			func(_, _ Definition) bool { return !alike },
+		} {
+			for _, d := range keys {
+				if i := slices.IndexFunc(left, func(o Definition) bool { return fits(d, o) }); i >= 0 && !out[d] {
+					out[d], left = true, slices.Delete(left, i, i+1)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// unnamedKeys are the foreign keys without a name, by schema and table, in a fixed order.
+func (s Structure) unnamedKeys() map[[2]string][]Definition {
+	out := map[[2]string][]Definition{}
+	for d := range s.Defined {
+		if table := [2]string{d.Schema, d.Table}; s.unnamed(d) {
+			out[table] = append(out[table], d)
+		}
+	}
+	for _, keys := range out {
+		slices.SortFunc(keys, func(a, b Definition) int { return strings.Compare(a.Name, b.Name) })
+	}
+	return out
+}
+
+// said says that the schema or table that a definition belongs to is missing as
+// well, and stands for it.
+func (s Structure) said(d Definition, there Structure) bool {
+	schema, table := Definition{Kind: "schema", Schema: d.Schema}, Definition{Kind: "table", Schema: d.Schema, Name: d.Table}
+	for _, owner := range []Definition{schema, table} {
+		_, here := s.Defined[owner]
+		_, has := there.Defined[owner]
+		if owner != d && here && !has {
+			return true
+		}
+	}
+	return false
+}
+
+// Held is what of a copy's structure was held against the primary's, as history
+// keeps it.
+type Held struct {
+	With    string `json:"with" tell:"all"`        // the primary's node
+	Objects int    `json:"objects"`                // how many of the primary's the copy had to have
+	Skipped string `json:"skipped" tell:"history"` // why nothing was held against it; empty: it was
+}
+
+func (h *Held) String() string {
+	if h.Skipped != "" {
+		return fmt.Sprintf("not compared with %s: %s", h.With, h.Skipped)
+	}
+	return fmt.Sprintf("has all %d schemas, tables, indexes and routines of %s", h.Objects, h.With)
+}

@@ -1,0 +1,259 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// Input is all that a decision rests on.
+type Input struct {
+	State  state.State
+	View   state.View
+	Lease  model.LeaseState
+	Policy Policy
+	Facts  *Facts       // nil: not gathered yet; the guards that need them are left out
+	Wiped  *model.Wiped // nil: there are data here
+	// Recheck is how things stand by what a rebuild has found; nil before its preflight has ended.
+	Recheck *Recheck
+	Wish
+	// Holding is the id of this node's own rebuild: its lease is no obstacle
+	// to it, nor is the charge that the grant made.
+	Holding string
+	// Underway says that this rebuild is past its preflight, in which the server
+	// answered: if it has died since, the copy is still wanted.
+	Underway bool
+	// Waited says that a replica was waited for as a donor for long enough: the
+	// primary need not be spared any more.
+	Waited bool
+	// Upstream says that the servers were asked about this very fault a moment ago, and that its
+	// cause is upstream.
+	Upstream bool
+}
+
+// Wish is what an operator asks for; the zero Wish is an automatic rebuild.
+type Wish struct {
+	// Manual is a rebuild that an operator asked for: the guards that stand in
+	// for the operator (mode, broken-long-enough, fixable-by-rebuild, size) pass.
+	Manual   bool
+	Drill    bool // a copy that is rehearsed and never goes live
+	Rollback bool // no copy: the datadir that the last rebuild set aside
+	// WipeFirst removes the live data before the copy is made: never automatic,
+	// and judged by guard wipe-first too.
+	WipeFirst bool
+	// Provision makes a replica of an empty server: never automatic, and judged
+	// by guard provision instead of those of role and fault.
+	Provision bool
+	// Rejoin is of a node that is to follow the primary on record, and does not yet. Unless an
+	// operator wants a copy, or with Archive, nothing is copied where less does.
+	Rejoin bool
+	// Archive says that what only this node has is archived, whatever the policy is.
+	Archive bool
+	// Rows says that nothing is to be copied: what only a copy takes is not asked.
+	Rows     bool
+	From     string // the donor
+	Method   string
+	Override []string // ids of overridable guards that may fail
+}
+
+// method is the wished method, else the first that fits; empty for none.
+func (in Input) method() string {
+	fit := in.Facts.Methods
+	switch {
+	case slices.Contains(fit, in.Method):
+		return in.Method
+	case in.Method != "" || len(fit) == 0:
+		return ""
+	}
+	return fit[0]
+}
+
+// Decide says which rung of the ladder is due and whether every guard lets
+// it be climbed. It is pure; with the same input it says the same.
+func Decide(in Input, now time.Time) model.Decision {
+	// Nobody is BACKUPING for a lease that has expired. Guard lease refuses all the
+	// same: no leader is known then.
+	in.Lease.Lease = in.Lease.InForce()
+	if in.Rollback {
+		return decideRollback(in, now)
+	}
+	ownRole := in.LocalRole()
+	d := model.Decision{Rung: rungFor(in)}
+	d.Donors = judgeDonors(in, ownRole, now)
+	if len(d.Donors) > 0 && d.Donors[0].Fit {
+		d.Donor = d.Donors[0].Name
+	}
+	if in.Facts != nil {
+		d.Method, d.Bytes, d.Weighed, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
+		d.Unlogged, d.Own = in.unloggedAt(ownRole.Primary), in.Facts.own()
+		d.Already = in.already() && len(systemic(in, now)) > 0
+		if d.Repairs, d.Copies = in.repairs(); d.Copies != "" {
+			d.Warnings = append(d.Warnings, "a full rebuild is needed because row repair is not possible: "+d.Copies)
+		}
+		var why string
+		if d.Rewinds, why = in.rewinds(); why != "" {
+			d.Warnings = append(d.Warnings, "a full rebuild is needed: "+why)
+		}
+	}
+	g := guards{in: in, now: now, ownRole: ownRole}
+	if (d.Rung.Mild() || d.Rung == state.RungFollow) && ownRole.Role != state.RolePrimary {
+		if g.mild(); d.Rung == state.RungFollow {
+			g.follows()
+		}
+		d.Guards, d.Donors, d.Donor = g.out, nil, ""
+		d.WouldAct = len(model.Failing(d.Guards)) == 0
+		return d
+	}
+	if ownRole.Role == state.RolePrimary {
+		g.role() // which refuses: nothing else matters
+		d.Guards = g.out
+		return d
+	}
+	g.settings()
+	switch {
+	case in.Drill:
+		g.role()
+		g.drill()
+	case !in.Provision: // guard provision replaces both
+		g.role()
+		g.fault()
+	}
+	g.cluster()
+	g.bounds()
+	g.server()
+	if in.Facts == nil || in.Facts.known() {
+		g.donors(d.Donors)
+		g.facts()
+	}
+	g.wipesFirst(d.Donors)
+	g.provisions()
+	d.Guards = overridden(g.out, in.Overrides())
+	switch { // no lease is without a donor
+	case d.Repairs:
+		d.Guards, d.Donor = spared(d.Guards, "for row repair"), cmp.Or(d.Donor, ownRole.Primary)
+	case d.Rewinds:
+		but := []string{"service", "source-account"}
+		if in.Facts.Self.Flavor == "mysql" { // which is started anew
+			but = append(but, "server-id")
+		}
+		if in.wantsProof() != "" {
+			but = append(but, "versions")
+		}
+		d.Guards, d.Donor = spared(d.Guards, "without a clone", but...), cmp.Or(d.Donor, ownRole.Primary)
+	}
+	d.WouldAct = d.Rung == state.RungRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
+	return d
+}
+
+func rungFor(in Input) state.Rung {
+	switch {
+	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == state.RungFollow):
+		return in.wayBack()
+	case in.Manual || in.Drill || in.Wiped != nil:
+		return state.RungRebuild
+	}
+	return in.State.Turn.Rung
+}
+
+// overridden lets the overridable guards of ids pass; the reason keeps what they
+// found.
+func overridden(gs []model.Guard, ids []string) []model.Guard {
+	for i := range gs {
+		g := &gs[i]
+		if g.Verdict != model.Pass && g.Overridable && slices.Contains(ids, g.ID) {
+			g.Verdict, g.Cure = model.Pass, ""
+			g.Reason = "overridden by the operator: " + g.Reason
+		}
+	}
+	return gs
+}
+
+// asksFirst says that the servers may know more of a fault that several replicas have.
+func (in Input) asksFirst() bool {
+	return in.Facts == nil && !in.Upstream && (in.State.Chief().Is(state.OfRows) || in.unlogged())
+}
+
+// already says that the primary has come to what this replica had all the time: whoever brings
+// back there what was lost, or removes what was too much, stops all replicas alike, and nothing
+// upstream is wrong. That holds for the repair of these rows, and for no copy.
+func (in Input) already() bool {
+	repairs, _ := in.repairs()
+	return repairs && in.Facts.AlreadyHasRows
+}
+
+// systemic names the other replicas that diverged within the window around
+// this node's own fault, or at the same transaction: one cause upstream, which
+// no rebuild cures, however long ago it was. A purged replica is alone with
+// its fault.
+func systemic(in Input, now time.Time) []string {
+	own := in.State.Divergence()
+	if own.ID == "" || in.asksFirst() {
+		return nil // or servers may say more
+	}
+	mine := own.Since.Time
+	if mine.IsZero() {
+		mine = now // a fault seen just now
+	}
+	near := func(node string, t state.Stamp) bool {
+		apart := t.Sub(mine)
+		if n := in.View.Nodes[node]; n.Fresh(in.Policy.Fresh) && !n.Time.IsZero() {
+			// Its clock is not this one's, and may have been right when it noted t.
+			if ahead := n.Time.Add(n.Age).Sub(now); ahead.Abs() > model.MaxSkew {
+				apart = min(apart.Abs(), (apart - ahead).Abs())
+			}
+		}
+		return apart.Abs() <= in.Policy.SystemicWindow
+	}
+	found := map[string]string{}
+	alike := func(node string, s state.State) {
+		if c := s.Divergence(); c.ID != "" && node != in.View.Self && (c.GTID != "" && c.GTID == own.GTID || near(node, c.Since)) {
+			found[node] = fmt.Sprintf("%s (%s since %s)", node, c.ID, c.Since)
+		}
+	}
+	primary := in.LocalRole().Primary
+	for name, n := range in.View.Nodes {
+		if n.Heard {
+			alike(name, in.View.StateOf(name, primary, in.Policy.Fresh))
+		}
+	}
+	if in.Facts != nil { // what they answer themselves is newer than gossip
+		for _, d := range in.Facts.Donors {
+			if d.State != nil {
+				alike(d.Node, d.State.State(d.Node, primary))
+			}
+		}
+	}
+	for _, r := range in.Lease.History {
+		c := r.Cause.State().Divergence()
+		if since := cmp.Or(c.Since, r.Started); r.Node != in.View.Self && c.ID != "" && near(r.Node, since) && found[r.Node] == "" {
+			found[r.Node] = fmt.Sprintf("%s (%s since %s, rebuild started %s)", r.Node, c.ID, since, r.Started)
+		}
+	}
+	out := make([]string, 0, len(found))
+	for _, name := range in.View.Names() {
+		if found[name] != "" {
+			out = append(out, found[name])
+		}
+	}
+	return out
+}
+
+func (in Input) LocalRole() state.RoleVerdict { return OwnRoleOf(in.View, in.Wish, in.Policy) }
+
+// OwnRoleOf is this node's role and primary. An empty node that is to be
+// provisioned has no role yet, and the primary is the one that it will follow.
+func OwnRoleOf(v state.View, w Wish, p Policy) state.RoleVerdict {
+	s := state.RoleOf(v, v.Self, p.Fresh)
+	if w.Rejoin {
+		return v.Joining(s, p.Fresh)
+	}
+	if !w.Provision {
+		return s
+	}
+	primary, why := primaryBeside(v, p)
+	return state.RoleVerdict{Role: state.RoleUnknown, Primary: primary, Why: why}
+}

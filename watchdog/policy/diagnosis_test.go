@@ -1,0 +1,28 @@
+package policy_test
+
+import (
+	"testing"
+
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
+)
+
+// TestNoWordIsSaidTwice: some reasons are called as their class is.
+func TestNoWordIsSaidTwice(t *testing.T) {
+	for want, d := range map[string]state.Cause{
+		"purged":                  {Class: state.ClassPurged, Reason: state.Purged},
+		"configuration":           {Class: state.ClassConfiguration, Reason: state.Configuration},
+		"stopped":                 {Class: state.ClassStopped},
+		"divergent (row-missing)": {Class: state.ClassDivergent, Reason: "row-missing"},
+	} {
+		if got := d.Words(); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	in := Broken()
+	in.State = InState(state.Configuration)
+	if got := policy.FirstReason(policy.Decide(in, Now).Guards); got != "a rebuild would not fix this: configuration" {
+		t.Errorf("refused with %q", got)
+	}
+}

@@ -1,0 +1,145 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// judgeDonors says of every other node whether it can be copied from, best
+// first; where the operator chose one, of that alone, by the same rules. One that
+// is left alone for an earlier fault serves where an operator asks for the
+// rebuild and no other fits.
+func judgeDonors(in Input, ownRole state.RoleVerdict, now time.Time) []model.Candidate {
+	out := judgeAll(in, ownRole, now, true)
+	if in.Manual && !slices.ContainsFunc(out, func(c model.Candidate) bool { return c.Fit }) {
+		out = judgeAll(in, ownRole, now, false)
+	}
+	return out
+}
+
+// judgeAll judges them; faults says that earlier ones count.
+func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) []model.Candidate {
+	facts := map[string]DonorFacts{}
+	if in.Facts != nil {
+		for _, d := range in.Facts.Donors {
+			facts[d.Node] = d
+		}
+	}
+	var out []model.Candidate
+	for _, name := range in.View.Names() {
+		if name == in.View.Self || (in.From != "" && name != in.From) {
+			continue
+		}
+		w := weighing{in: in, now: now, primary: ownRole.Primary}
+		if faults && in.From != name {
+			w.earlier(name)
+		}
+		out = append(out, w.judge(in.View.Nodes[name], facts[name]))
+	}
+	demotePrimary(in, out, ownRole.Primary)
+	sort.SliceStable(out, func(i, j int) bool {
+		if out[i].Fit != out[j].Fit {
+			return out[i].Fit
+		}
+		return out[i].Score > out[j].Score
+	})
+	return out
+}
+
+// demotePrimary applies donor.primary: the primary is no donor while a
+// replica fits, or merely has to be waited for, which nobody does for ever.
+func demotePrimary(in Input, cs []model.Candidate, primary string) {
+	replica := ""
+	for _, c := range cs {
+		if c.Name != primary && (c.Fit || c.Wait && !in.Waited) {
+			replica = c.Name
+		}
+	}
+	for i := range cs {
+		if cs[i].Name != primary {
+			continue
+		}
+		switch {
+		case in.Policy.Donor.Primary == config.PrimaryNever:
+			cs[i].Fit, cs[i].Wait = false, false
+			cs[i].Reasons = append(cs[i].Reasons, "is the primary (donor.primary: never)")
+		case in.Policy.Donor.Primary == config.PrimaryLastResort && replica != "" && in.From == "":
+			cs[i].Fit = false
+			cs[i].Reasons = append(cs[i].Reasons, fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))
+		}
+	}
+}
+
+// backuping says what the lease has the node do, empty for nothing.
+func backuping(l model.LeaseState, node string) string {
+	switch {
+	case l.Lease == nil:
+		return ""
+	case l.Lease.Donor == node:
+		return fmt.Sprintf("is BACKUPING for %s", l.Lease.Holder)
+	case l.Lease.Holder == node:
+		return "is being rebuilt"
+	}
+	return ""
+}
+
+// begunBytes is from when on a copy had begun: to log in takes some, too.
+const begunBytes = 1 << 20
+
+// leftAlone is until when a donor is not copied from, and why: for half an hour after a copy that came
+// to nothing by its fault, for a minute where that passes by itself, and twice as long with each in a
+// row. A copy of it that was good since clears it.
+func leftAlone(history []model.Record, donor string) (until time.Time, why string) {
+	inRow := 0
+	for _, r := range slices.Backward(history) { // the oldest first
+		alone, longest := 30*time.Minute, 24*time.Hour
+		switch {
+		case r.Donor != donor || r.Method == model.MethodRepair:
+			continue
+		case r.Outcome == model.Healed || r.Outcome == model.Passed:
+			until, why, inRow = time.Time{}, "", 0
+		case r.DonorPasses && r.Bytes >= begunBytes: // the copy itself may be what ends its server
+			alone = time.Minute
+		case r.DonorPasses:
+			alone, longest = time.Minute, 10*time.Minute
+		}
+		if r.DonorFault == "" {
+			continue
+		}
+		if end := r.Ended.Add(min(alone<<min(inRow, 12), longest)); end.After(until) {
+			until, why = end, r.DonorFault
+		}
+		inRow++
+	}
+	return until, why
+}
+
+// failedLast says that this node's last rebuild failed with that donor: any
+// other that fits comes first then. Drills say nothing here, neither one that
+// failed nor one that passed since.
+func failedLast(in Input, donor string) bool {
+	for _, r := range in.Lease.History {
+		if r.Node == in.View.Self && !r.Ended.IsZero() && model.Copies(r.Trigger) && r.Trigger != state.TriggerScan {
+			return r.Donor == donor && r.Outcome == model.Failed
+		}
+	}
+	return false
+}
+
+// donorScore prefers replicas, then the same zone, then little lag; 0 to 200.
+func donorScore(s state.State, sameZone bool) float64 {
+	if s.Role == state.RolePrimary {
+		return 1
+	}
+	score := 100 / (1 + s.Lag.Behind.Seconds())
+	if sameZone {
+		score += 100
+	}
+	return score
+}

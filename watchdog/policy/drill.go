@@ -1,0 +1,40 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// GivesWay is why no drill may begin or go on: this node is the primary or does
+// not replicate, or another node needs the lease for a rebuild. Empty where none
+// of that is so.
+func GivesWay(v state.View, fresh time.Duration) string {
+	if s := state.RoleOf(v, v.Self, fresh); s.Role == state.RolePrimary {
+		return v.Self + " is the primary: " + s.Why
+	}
+	self := v.Nodes[v.Self]
+	if s := self.Told(); !s.Replicates() {
+		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", v.Self, cmp.Or(string(self.Class), "not diagnosed yet"))
+	}
+	return needsLease(v)
+}
+
+// needsLease names a node that may need the lease for a rebuild, empty for none;
+// this one does not count where it is being rebuilt.
+func needsLease(v state.View) string {
+	for _, name := range v.Names() {
+		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
+			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, n.Class)
+		}
+	}
+	return ""
+}
+
+// drill replaces the guards about the fault.
+func (g *guards) drill() {
+	why := GivesWay(g.in.View, g.in.Policy.Fresh)
+	g.add("drill", why == "", orText(why), why)
+}

@@ -1,0 +1,132 @@
+package policy_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
+)
+
+// healthy is db2 with nothing to mend and a drill that is due by its schedule.
+func healthy() policy.Input {
+	in := Broken()
+	in.View = Cluster()
+	in.State = InState("")
+	in.Drill = true
+	return in
+}
+
+func TestDrillNeedsNoFault(t *testing.T) {
+	d := policy.Decide(healthy(), Now)
+	if !d.WouldAct || d.Donor != "db3" || d.Method != "clone" {
+		t.Fatalf("would act %t, donor %q, method %q; failing: %+v", d.WouldAct, d.Donor, d.Method, model.Failing(d.Guards))
+	}
+	in := healthy()
+	in.Drill = false
+	if policy.Decide(in, Now).WouldAct {
+		t.Error("a healthy node would be rebuilt")
+	}
+}
+
+// Each case spoils one thing; exactly the named guards must fail.
+func TestDrillGuards(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		spoil func(*policy.Input)
+		want  string
+	}{
+		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
+		{"observe, by an operator", func(in *policy.Input) { in.Policy.Mode, in.Manual = config.ModeObserve, true }, ""},
+		{"excluded", func(in *policy.Input) { in.Policy.Exclude = true }, "node-excluded"},
+		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
+		{"breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, "breaker"},
+		{"held", func(in *policy.Input) {
+			in.Lease.Lease = &model.Holding{ID: "other", Holder: "db4", Donor: "db5", Trigger: state.TriggerDrill}
+		}, "lease"},
+		{"primary", func(in *policy.Input) {
+			Change(in.View, "db2", func(n *state.NodeView) { n.Writable, n.Channels = true, 0 })
+			Change(in.View, "db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
+			Change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
+		}, "not-primary"},
+		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, ""},
+		{"acknowledging", func(in *policy.Input) {
+			in.Facts.Self.SemiSync.Replica = true
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
+		}, ""},
+		{"this node is broken", func(in *policy.Input) {
+			Change(in.View, "db2", func(n *state.NodeView) { n.Class = state.ClassCredential })
+		}, "drill"},
+		{"this node lags", func(in *policy.Input) {
+			Change(in.View, "db2", func(n *state.NodeView) { n.Class = state.ClassLagging })
+		}, ""},
+		{"this node is not known", func(in *policy.Input) { Change(in.View, "db2", func(n *state.NodeView) { n.Class = "" }) }, "drill"},
+		{"another waits for a rebuild", func(in *policy.Input) {
+			Change(in.View, "db3", func(n *state.NodeView) { n.Class = state.ClassPurged })
+			in.Facts.Donors = in.Facts.Donors[:1]
+			in.Policy.Donor.Primary = config.PrimaryAllowed
+		}, "drill"},
+		{"one that is gone does not", func(in *policy.Input) {
+			in.View.Nodes["db4"] = state.NodeView{Report: state.Report{Node: "db4", Class: state.ClassDivergent}, Heard: true}
+		}, ""},
+		{"budgets", func(in *policy.Input) {
+			in.Policy.Budget, in.Policy.Cooldown = config.Budget{NodePerDay: 1, ClusterPerHour: 1}, time.Hour
+			in.Lease.Attempts = AttemptsOf(model.Record{Node: "db2", Started: state.StampOf(Now.Add(-2 * time.Minute)), Ended: state.StampOf(Now.Add(-time.Minute)), Outcome: model.Failed})
+		}, ""},
+		{"too large", func(in *policy.Input) { in.Policy.MaxBytes, in.Facts.DataBytes = 1, 2 }, "size"},
+		{"the donor is a moment behind", func(in *policy.Input) { in.Facts.Donors[1].Missing = policy.Answer{Asked: true, Text: "uuid-db1:100"} }, ""},
+		{"the donor is errant", func(in *policy.Input) {
+			in.Facts.Donors = in.Facts.Donors[1:]
+			in.Facts.Donors[0].Errant = policy.Answer{Asked: true, Text: "uuid-db3:1"}
+		}, "donor"},
+		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Asked: true, Text: "uuid-db2:1"} }, "errant"},
+		{"no room", func(in *policy.Input) { in.Facts.Free = 1 }, "disk-space"},
+		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
+		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive donor"},
+	} {
+		in := healthy()
+		c.spoil(&in)
+		d := policy.Decide(in, Now)
+		got := strings.Fields(policy.IDsOf(model.Failing(d.Guards)))
+		want := strings.Fields(c.want)
+		for _, id := range want {
+			if !slices.Contains(got, id) {
+				t.Errorf("%s: guard %s passes", c.name, id)
+			}
+		}
+		if c.name != "primary not asked" && len(got) != len(want) {
+			t.Errorf("%s: failing %v, want %v", c.name, got, want)
+		}
+		if d.WouldAct != (len(want) == 0) {
+			t.Errorf("%s: would act %t", c.name, d.WouldAct)
+		}
+	}
+}
+
+// TestDrillIsNotCharged: neither budgets nor the cooldown of a rebuild know of
+// drills, however many failed, and a node that drills counts as serving.
+func TestDrillIsNotCharged(t *testing.T) {
+	in := Broken()
+	for i := range 5 {
+		at := Now.Add(-time.Duration(i+1) * time.Minute)
+		in.Lease.History = append(in.Lease.History, model.Record{Node: "db2", Trigger: state.TriggerDrill, Started: state.StampOf(at), Ended: state.StampOf(at), Outcome: model.Failed})
+	}
+	in.Lease.Attempts = AttemptsOf(in.Lease.History...)
+	in.Policy.KeepServing = 2
+	Change(in.View, "db3", func(n *state.NodeView) { n.Progress = &state.Progress{ID: "d", Trigger: state.TriggerBackup} })
+	failing := strings.Fields(policy.IDsOf(model.Failing(policy.Decide(in, Now).Guards)))
+	if !slices.Equal(failing, nil) && !slices.Equal(failing, []string{"donor"}) { // db3 itself is at work
+		t.Errorf("failing: %v", failing)
+	}
+	if last := model.LastDrill(in.Lease.History, "db2"); last == nil || !last.Started.Equal(Now.Add(-time.Minute)) {
+		t.Errorf("the last drill is %+v", last)
+	}
+	if last := model.LastDrill(in.Lease.History, "db3"); last != nil {
+		t.Errorf("db3 had a drill: %+v", last)
+	}
+}

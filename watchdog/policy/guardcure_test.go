@@ -1,0 +1,53 @@
+package policy_test
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+)
+
+func TestLinksBecomeNamesOfPages(t *testing.T) {
+	got := policy.Unlinked("see [a dead server](modes.md#a-dead-server), [errant.md](errant.md) and [it](#here)")
+	if want := "see a dead server (docs/modes.md), docs/errant.md and it (docs/guards.md)"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// TestNoRefusalWithoutAWayOut: whatever refuses names the command or the setting
+// that ends it, or that it passes by itself; or that it never does.
+func TestNoRefusalWithoutAWayOut(t *testing.T) {
+	way := regexp.MustCompile("`[^`]+`|^wait|resilver never")
+	for _, id := range policy.GuardIDs() {
+		if cure := policy.CureOf(id); !way.MatchString(cure) || strings.Contains(cure, "](") {
+			t.Errorf("%s: %q", id, cure)
+		}
+	}
+	for _, c := range Refusals() {
+		in := Broken()
+		c.Spoil(&in)
+		for _, g := range policy.Decide(in, Now).Guards {
+			if (g.Verdict == model.Pass) != (g.Cure == "") || g.Verdict != model.Pass && (!way.MatchString(g.Cure) || g.Reason == "") {
+				t.Errorf("%s: guard %s %ss for %q and names as the way out: %q", c.Name, g.ID, g.Verdict, g.Reason, g.Cure)
+			}
+		}
+	}
+}
+
+// Status shows these texts on other hosts, where "here" would send the operator to the wrong one.
+func TestRefusalsNameTheNode(t *testing.T) {
+	vague := regexp.MustCompile(`\bhere\b|this node|affected node|\{node\}`)
+	for _, c := range Refusals() {
+		in := Broken()
+		c.Spoil(&in)
+
+		for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
+			if vague.MatchString(g.Reason) || vague.MatchString(g.Cure) {
+				t.Errorf("%s: guard %s: reason %q, fix %q", c.Name, g.ID, g.Reason, g.Cure)
+			}
+		}
+	}
+}

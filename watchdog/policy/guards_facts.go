@@ -1,0 +1,193 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+func (g *guards) donors(cs []model.Candidate) {
+	g.retention(cs)
+	var why, waits []string
+	for _, c := range cs {
+		if c.Fit {
+			g.pass("donor", c.Name)
+			g.pass("donor-not-backuping", c.Name)
+			return
+		}
+		why = append(why, c.Name+": "+strings.Join(c.Reasons, "; "))
+		if c.Wait {
+			waits = append(waits, c.Name+": "+strings.Join(c.Reasons, "; "))
+		}
+	}
+	if wrong := WrongDonor(g.in.View, g.in.From); wrong != "" {
+		why = append(why, wrong)
+	}
+	donor := g.add("donor", false, "none", orText(strings.Join(why, " | ")))
+	if len(waits) > 0 {
+		donor.Cure = "wait for a donor to become eligible, or choose one with `resilver rebuild --from NODE` on " + g.node()
+	}
+	g.add("donor-not-backuping", len(waits) == 0, orNone(waits), strings.Join(waits, " | "))
+}
+
+// retention: the copy must have what the primary has purged, or the rebuilt
+// replica needs logs that are gone.
+func (g *guards) retention(cs []model.Candidate) {
+	if g.in.Facts == nil {
+		return
+	}
+	worst := Answer{Err: "no donor candidate responded"}
+	for _, f := range g.in.Facts.Donors {
+		if len(cs) > 0 && cs[0].Fit && f.Node == cs[0].Name {
+			worst = f.Purged
+			break
+		}
+		if f.Purged.Open() == "" {
+			worst = f.Purged
+			if worst.Text == "" && g.in.Policy.Donor.Primary != config.PrimaryNever {
+				break // one has it, and guard donor says why it cannot give it
+			}
+		}
+	}
+	g.answer("retention", worst)
+}
+
+// WrongDonor says why the donor that the operator chose can never be one,
+// whatever its state; empty where it can, or where none was chosen.
+func WrongDonor(v state.View, from string) string {
+	_, known := v.Nodes[from]
+	switch {
+	case from == "":
+		return ""
+	case from == v.Self:
+		return from + ": a node cannot be its own donor"
+	case !known:
+		return from + ": no such node in the cluster; `resilver status` lists the nodes"
+	}
+	return ""
+}
+
+// facts: the guards that only servers and disks can answer.
+func (g *guards) facts() {
+	f := g.in.Facts
+	if f == nil {
+		return
+	}
+	g.primaryAlive()
+	if !g.in.Provision { // guard provision covers both
+		g.errant()
+		g.local()
+	}
+	g.answer("staging-place", f.Staging)
+	g.answer("starts-read-only", f.Closed)
+	if guard := g.answer("encryption", f.Encrypted); guard.Verdict == model.Fail && f.Rejoin.Crash.Text != "" && f.Errant.Text == "" && f.Rejoin.Lacks.Text == "" {
+		guard.Cure = withNode(withoutCopy, g.node())
+	}
+	g.answer("engines", f.Engines)
+	g.answer("service", f.Service)
+	g.answer("source-account", f.Account)
+	if !g.in.Drill { // during which this node goes on serving and acknowledging
+		g.serverID()
+		g.closable()
+		g.semiSync()
+	}
+	g.space()
+	g.answer("memory", f.Memory)
+	g.versions()
+}
+
+func (g *guards) primaryAlive() {
+	const id = "primary-alive"
+	switch f := g.in.Facts; {
+	case f.PrimaryErr != "":
+		g.unknown(id, f.PrimaryErr)
+	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(state.HalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
+		c := state.Condition{ID: state.RepairAtPrimary, Node: g.ownRole.Primary, Quoted: f.Primary.Diagnosis.Detail}
+		g.put(id, model.Fail, string(state.HalfRepaired), c.Detail()).Cure = c.CureOn(g.ownRole.Primary)
+	case f.Primary != nil:
+		o := f.Primary.Observation
+		g.add(id, o.Writable(), fmt.Sprintf("reachable %t, writable %t", o.Reachable, o.Writable()), "the primary's sidecar reports that it is not writable")
+	default:
+		g.unknown(id, "the primary is unknown")
+	}
+}
+
+// errant: transactions that only this node has stop the rebuild, unless they
+// can be archived.
+func (g *guards) errant() {
+	const id = "errant"
+	f := g.in.Facts
+	set := f.errant()
+	if g.in.State.Chief().ID == state.OtherHistory && f.Errant.Open() == "" {
+		g.pass(id, orText(set)+", discarded by an operator")
+		return
+	}
+	if g.in.State.Has(state.Ahead) && !g.in.Manual && f.Errant.Text != "" && !state.WrittenBy(f.Errant.Text, f.Self.ServerUUID) {
+		g.add(id, false, set, g.node()+" has replicated transactions that its source lacks, so the source may have lost them: "+set).
+			Cure = fmt.Sprintf("run `resilver rejoin` on %[1]s to archive them and replicate from %[2]s without them, or promote %[1]s", g.node(), g.ownRole.Primary)
+		return
+	}
+	if !g.in.Policy.Archives() || f.Errant.Open() != "" || f.Errant.Text == "" {
+		g.onlyHere()
+		return
+	}
+	const orArchive = "no errant transactions, or all can be archived"
+	if why := f.Archive.Open(); why != "" {
+		g.unknown(id, fmt.Sprintf("cannot tell whether %s can be archived: %s", set, why)).Want = orArchive
+		return
+	}
+	guard := g.add(id, f.Archive.Text == "", set+", to be archived", fmt.Sprintf("%s cannot be archived: %s", set, f.Archive.Text))
+	if guard.Want = orArchive; guard.Verdict != model.Pass && f.Strays.WayOut != "" {
+		guard.Cure = f.Strays.WayOut
+	}
+}
+
+// local: objects made on this node alone are not in the copy. They are listed,
+// and no obstacle: the old datadir keeps them.
+// One that the primary has dropped since the replica broke looks the same, so that a refusal would often be wrong.
+func (g *guards) local() {
+	const id = "local-objects"
+	f := g.in.Facts
+	switch l := f.Local; {
+	case f.Down != nil:
+		g.pass(id, "unknown because mysqld is down; any local objects stay in the old datadir")
+	case !l.Asked || l.Err != "":
+		g.unknown(id, orText(l.Err))
+	default:
+		g.pass(id, firstOf(l.Objects))
+	}
+}
+
+// versions: a configured method fits this server; where the operator named a
+// method, that one. On a series that is new here a drill comes first.
+func (g *guards) versions() {
+	var why []string
+	for m, reason := range g.in.Facts.MethodWhy {
+		if g.in.Method == "" || g.in.Method == m {
+			why = append(why, m+": "+reason)
+		}
+	}
+	slices.Sort(why)
+	if len(why) == 0 {
+		why = append(why, "not in rebuild.methods")
+	}
+	value := orText(g.in.method())
+	if unproven, _ := g.in.Facts.Proven.Lacks(&g.in.Facts.Self); unproven != "" {
+		value += "; " + unproven
+	}
+	if unproven := g.in.wantsProof(); unproven != "" {
+		guard := g.add("versions", false, value, unproven+": no drill has passed on "+g.node())
+		guard.Cure = "run " + model.ProvesHow + " on " + g.node()
+		if g.in.State.Is(state.NeedsCopy) { // a drill wants a replica that replicates
+			guard.Cure = "run `resilver rebuild --follow` on " + g.node() + "; once that succeeds, later rebuilds are automatic"
+		}
+		return
+	}
+	guard := g.add("versions", g.in.method() != "", value, strings.Join(why, "; "))
+	guard.Want = cmp.Or(g.in.Method, guard.Want)
+}

@@ -1,0 +1,62 @@
+package policy_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+)
+
+// TestOldDataInTheWayAreNamed: where a copy has no room, the old data that take
+// it are named with size and age, and what removes them; all in units.
+func TestOldDataInTheWayAreNamed(t *testing.T) {
+	in := Broken()
+	in.Facts.Free, in.Facts.Need = 100<<30, 135<<30
+	in.Facts.Kept = []policy.OldData{
+		{Path: "/var/lib/mysql.resilver/old/r2", Since: Now.Add(-3 * 24 * time.Hour), Bytes: 101 << 30},
+		{Path: "/var/lib/mysql.resilver/old/r1", Since: Now.Add(-5 * time.Hour), Bytes: 2 << 30, More: true, Sole: "objects made there alone: table a.b"},
+	}
+	space := func() model.Guard {
+		for _, g := range policy.Decide(in, Now).Guards {
+			if g.ID == "disk-space" {
+				return g
+			}
+		}
+		t.Fatal("it was not asked")
+		return model.Guard{}
+	}
+	g := space()
+	for text, wants := range map[string][]string{
+		g.Value: {"100.0 GiB free"}, g.Want: {"at least 135.0 GiB"},
+		g.Reason: {"35.0 GiB more is needed", "/old/r2, kept for 3 days, uses 101.0 GiB", "/old/r1, kept for 5 hours, uses more than 2.0 GiB and may hold the only copy of some data: objects made there alone: table a.b"},
+		g.Cure: {"`rm -rf /var/lib/mysql.resilver/old/r2 /var/lib/mysql.resilver/old/r1`", "/old/r1 may hold the only copy of some data",
+			"quarantine.keep_last: false"},
+	} {
+		for _, want := range wants {
+			if !strings.Contains(text, want) {
+				t.Errorf("%q lacks %q", text, want)
+			}
+		}
+	}
+	in.Facts.Kept[0].Path, in.Facts.Kept[0].Sole = "/srv/my sql.resilver/old/r2", "transactions"
+	for _, want := range []string{"`rm -rf '/srv/my sql.resilver/old/r2' /var/", "/old/r2' may hold the only copy", "/old/r1 may hold the only copy"} {
+		if g := space(); !strings.Contains(g.Cure, want) {
+			t.Errorf("%q lacks %q", g.Cure, want)
+		}
+	}
+	in.Facts.Need, in.Facts.Kept[1].More = 400<<30, false
+	if g := space(); g.Cure != policy.CureOn("disk-space", "db2") || !strings.Contains(g.Reason, "/old/r2") {
+		t.Errorf("old data that are not enough: %+v", g)
+	}
+	in.Facts.Kept = nil
+	if g := space(); g.Verdict != model.Fail || g.Cure != policy.CureOn("disk-space", "db2") || strings.Contains(g.Reason, ";") {
+		t.Errorf("without old data: %+v", g)
+	}
+	in.Facts.Free = in.Facts.Need
+	if g := space(); g.Verdict != model.Pass || g.Reason != "" || g.Cure != "" {
+		t.Errorf("with room: %+v", g)
+	}
+}

@@ -1,0 +1,58 @@
+package policy_test
+
+import (
+	"slices"
+	"testing"
+
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+)
+
+// TestGuardTableIsComplete: every guard that Decide can produce has one row, no
+// row is without a guard, and `cheap` are those that need no facts, but for the
+// donors, of whom only the facts tell.
+func TestGuardTableIsComplete(t *testing.T) {
+	ids := policy.GuardIDs()
+	if sorted := slices.Sorted(slices.Values(ids)); len(slices.Compact(sorted)) != len(ids) {
+		t.Errorf("a guard has two rows: %v", ids)
+	}
+	weighed, looked := map[string]bool{}, map[string]bool{"donor": false, "donor-not-backuping": false}
+	for _, in := range []policy.Input{Broken(), healthy(), returning(), wiping(), provisioning()} {
+		in.Policy.MaxBytes = 1
+		for _, g := range policy.Decide(in, Now).Guards {
+			weighed[g.ID] = true
+			if g.Overridable != slices.Contains(policy.Overridable(), g.ID) {
+				t.Errorf("guard %s says overridable %t, the table says another", g.ID, g.Overridable)
+			}
+		}
+		in.Facts = nil
+		for _, g := range policy.Decide(in, Now).Guards {
+			if _, known := looked[g.ID]; !known {
+				looked[g.ID] = true
+			}
+		}
+	}
+	for id := range weighed {
+		if policy.SpecOf(id).CheckedAt&policy.AtPlanAndPreflight != policy.AtPlanAndPreflight {
+			t.Errorf("guard %s is in a plan, and its row does not say so", id)
+		}
+	}
+	for _, g := range policy.Ask(policy.BeforeClosing|policy.Closed, rechecked(Broken()), Now) {
+		weighed[g.ID] = true
+	}
+	for _, r := range policy.GuardTable {
+		if !weighed[r.ID] {
+			t.Errorf("guard %s is in the table, and no decision asks it", r.ID)
+		}
+		if r.PassesIf == "" || r.Hint == "" {
+			t.Errorf("the manual does not say when guard %s passes, or what ends its refusal", r.ID)
+		}
+		if r.Want == "" || r.Cheap != looked[r.ID] {
+			t.Errorf("guard %s: a look without facts asks it: %t; its row: %+v", r.ID, looked[r.ID], r)
+		}
+		delete(weighed, r.ID)
+	}
+	if len(weighed) > 0 {
+		t.Errorf("guards without a row: %v", weighed)
+	}
+}

@@ -1,0 +1,21 @@
+package policytest
+
+import (
+	"slices"
+
+	"resilver/watchdog/model"
+)
+
+// attemptsOf counts these rebuilds, newest first, as the lease machine would have done.
+func AttemptsOf(history ...model.Record) model.Attempts {
+	a := model.Attempts{Nodes: map[string]model.NodeAttempts{}}
+	for i, r := range slices.Backward(history) {
+		r.Token = uint64(len(history) - i)
+		a.Charge(model.Charge{Token: r.Token, Node: r.Node, At: r.Started.UnixMilli()}, r.Attempt())
+		if !r.Ended.IsZero() {
+			a.GiveBack(r)
+			a.Count(r, r.Ended.UnixMilli())
+		}
+	}
+	return a
+}

@@ -1,0 +1,77 @@
+package policytest
+
+import (
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+// inState is a replica that has been in a condition for two minutes, at the mildest of its cures;
+// without one it is well.
+func InState(id state.ID) state.State {
+	s := state.State{Role: state.RoleReplica, Direct: true, Since: state.StampOf(Now.Add(-2 * time.Minute))}
+	if id != "" {
+		s = s.With(state.Condition{ID: id, Since: s.Since, GTID: "uuid-db1:101"})
+	}
+	s.Turn.Cures = id.Cures()
+	if len(s.Turn.Cures) > 0 {
+		s.Turn.Rung = s.Turn.Cures[0]
+	} else if !s.InTime() {
+		s.Turn.Rung = state.RungWait
+	}
+	return s
+}
+
+// well is what a node answers that is, by that look at its server.
+func Well(obs state.Observation) *model.PeerState {
+	return &model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: model.Contents{Bytes: 1}}
+}
+
+// none is a question asked and no obstacle found.
+var None = policy.Answer{Asked: true}
+
+// broken is db2 with a row missing for long enough, all facts gathered and
+// good: it would act.
+func Broken() policy.Input {
+	v := Cluster()
+	Change(v, "db2", func(n *state.NodeView) {
+		n.Health, n.Class, n.Reason = state.HealthBroken, state.ClassDivergent, "row-missing"
+	})
+	primary := ReplicaObservation()
+	primary.ReadOnly, primary.SuperReadOnly, primary.Sources = false, false, nil
+	self := ReplicaObservation()
+	self.ServerID = 2
+	return policy.Input{
+		View:   v,
+		State:  InState(state.RowMissing),
+		Lease:  model.LeaseState{Quorum: true, ClusterID: "c"},
+		Policy: DefaultPolicy(),
+		Facts: &policy.Facts{
+			Self: self, Primary: Well(primary), Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
+			Errant: None, Local: policy.Local{Asked: true}, Staging: None, Memory: None, Closed: None, NextID: policy.NextID{ID: 2, By: policy.ByOptionFiles}, Closable: policy.Closable{Answer: None}, Account: None, Service: None, Encrypted: None, Engines: None,
+			Donors: []policy.DonorFacts{
+				{Node: "db1", State: Well(primary), Missing: None, Errant: None, Purged: None},
+				{Node: "db3", State: Well(ReplicaObservation()), Missing: None, Errant: None, Purged: None},
+			},
+		},
+	}
+}
+
+// dead is that server dead, and known.
+func Dead(in *policy.Input) {
+	in.Facts.Down = &policy.Down{Since: Now.Add(-time.Minute), Dead: None}
+	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
+	in.State = InState(state.ServerDown)
+	Change(in.View, "db2", func(n *state.NodeView) { n.Reachable = false })
+}
+
+// defaultPolicy is that of a file which sets nothing, but that it follows no primary by itself
+// and takes a difference in GTIDs at once.
+func DefaultPolicy() policy.Policy {
+	c := config.Default()
+	c.Policy.Follow, c.Policy.ErrantConfirm = config.FollowNever, 0
+	return policy.Policy{Policy: c.Policy, Donor: c.Donor, Fresh: 5 * time.Second}
+}

@@ -1,0 +1,62 @@
+package policy_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
+)
+
+// TestRowsAreRepairedFirst: by an automatic rebuild alone, for a fault that lies in rows;
+// what keeps it from that is said, and does not keep it from copying.
+func TestRowsAreRepairedFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*policy.Input)
+		yes    bool
+		why    string
+	}{
+		"a row is missing":                   {func(*policy.Input) {}, true, ""},
+		"an older release has left rows out": {func(in *policy.Input) { in.State = InState(state.HalfRepaired) }, false, ""},
+		"a table is missing":                 {func(in *policy.Input) { in.State = InState(state.TableMissing) }, false, ""},
+		"an operator asks":                   {func(in *policy.Input) { in.Manual = true }, false, ""},
+		"never asked":                        {func(in *policy.Input) { in.Facts.Repair = policy.Answer{} }, false, ""},
+		"an old account":                     {func(in *policy.Input) { in.Facts.Repair.Text = "it lacks INSERT" }, false, "it lacks INSERT"},
+		"not known":                          {func(in *policy.Input) { in.Facts.Repair.Err = "no answer" }, false, "no answer"},
+		"by positions":                       {func(in *policy.Input) { in.Facts.Self.Sources[0].AutoPosition = false }, false, "GTID auto-positioning"},
+		"statements":                         {func(in *policy.Input) { in.Facts.Primary.Observation.LogFormat = "MIXED" }, true, ""},
+		"transactions of its own":            {func(in *policy.Input) { in.Facts.Errant.Text = "u:1" }, false, "errant transactions"},
+		"such without data": {func(in *policy.Input) {
+			in.Facts.Strays = model.Strays{GTIDs: "u:1", What: []string{"FLUSH"}, Harmless: true}
+		}, true, ""},
+		"a delay": {func(in *policy.Input) { in.Facts.Self.Sources[0].Delay = 1 }, false, "delayed"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			in := Broken()
+			in.Facts.Repair, in.Facts.Need = None, in.Facts.Free+1
+			in.Facts.Self.Sources[0].AutoPosition = true
+			in.Facts.Primary.Observation.LogFormat = "ROW"
+			in.Facts.Engines = policy.Answer{Asked: true, Text: "s.memory"}
+			for i := range in.Facts.Donors {
+				in.Facts.Donors[i].Err = "connection refused"
+			}
+			c.change(&in)
+			d := policy.Decide(in, Now)
+			warned := slices.ContainsFunc(d.Warnings, func(w string) bool { return c.why != "" && strings.Contains(w, c.why) })
+			if d.Repairs != c.yes || (d.Copies != "") != (c.why != "") || warned != (c.why != "") {
+				t.Errorf("repairs: %t, warnings: %q", d.Repairs, d.Warnings)
+			}
+			if c.yes && d.Donor == "" {
+				t.Error("no lease is granted without a donor")
+			}
+			for _, id := range []string{"disk-space", "engines", "donor"} {
+				if g := d.Guards[slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == id })]; (g.Verdict == model.Pass) != c.yes {
+					t.Errorf("what a copy takes: %+v", g)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,111 @@
+package policy_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
+)
+
+// returning is db2 with an operator who wants its old datadir back.
+func returning() policy.Input {
+	in := Broken()
+	in.Manual, in.Rollback = true, true
+	in.Facts.Aside = policy.Aside{ID: "r1", Since: state.StampOf(Now), Fit: None, Purged: None, Behind: "uuid-db1:101"}
+	return in
+}
+
+// Each case spoils one thing; exactly the named guards must fail.
+func TestRollbackGuards(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		spoil func(*policy.Input)
+		want  string
+	}{
+		{"as it is", func(*policy.Input) {}, ""},
+		{"healthy", func(in *policy.Input) { in.State = InState("") }, ""},
+		{"breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, ""},
+		{"budgets", func(in *policy.Input) { in.Policy.Budget, in.Policy.Cooldown = config.Budget{}, 0 }, ""},
+		{"no donor, no room", func(in *policy.Input) { in.Facts.Donors, in.Facts.Free = nil, 0 }, ""},
+		{"it has what the primary lacks", func(in *policy.Input) { in.Facts.Aside.Own = "uuid-db2:1" }, ""},
+		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, ""},
+		{"excluded", func(in *policy.Input) { in.Policy.Exclude = true }, "node-excluded"},
+		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
+		{"no quorum", func(in *policy.Input) { in.Lease.Quorum = false }, "lease"},
+		{"held", func(in *policy.Input) { in.Lease.Lease = &model.Holding{ID: "other", Holder: "db3", Donor: "db1"} }, "lease"},
+		{"BACKUPING", func(in *policy.Input) { in.Lease.Lease = &model.Holding{ID: "other", Holder: "db3", Donor: "db2"} }, "lease"},
+		{"no report", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
+		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "no-replicas-attached"},
+		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
+		{"down", func(in *policy.Input) { in.Facts.Down = &policy.Down{Dead: None} }, "server"},
+		{"two sources", func(in *policy.Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, state.SourceStatus{}) }, "single-source"},
+		{"group", func(in *policy.Input) { in.Facts.Self.GroupMember = true }, "asynchronous"},
+		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
+		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Asked: true, Text: "uuid-db2:1"} }, "errant"},
+		{"errant, that could be archived", func(in *policy.Input) {
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, policy.Answer{Asked: true, Text: "uuid-db2:1"}
+		}, "errant"},
+		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Err: "no answer"} }, "errant"},
+		{"objects", func(in *policy.Input) { in.Facts.Local.Objects = []string{"table a.b"} }, "local-objects"},
+		{"objects unknown", func(in *policy.Input) { in.Facts.Local = policy.Local{} }, "local-objects"},
+		{"nothing aside", func(in *policy.Input) { in.Facts.Aside.Fit = policy.Answer{Asked: true, Text: "none"} }, "old-datadir"},
+		{"not looked for", func(in *policy.Input) { in.Facts.Aside = policy.Aside{} }, "old-datadir retention"},
+		{"purged", func(in *policy.Input) { in.Facts.Aside.Purged = policy.Answer{Asked: true, Text: "uuid-db1:5"} }, "retention"},
+		{"purged unknown", func(in *policy.Input) { in.Facts.Aside.Purged = policy.Answer{Err: "no answer"} }, "retention"},
+		{"service", func(in *policy.Input) { in.Facts.Service = policy.Answer{Asked: true, Text: "masked"} }, "service"},
+		{"acknowledging", func(in *policy.Input) {
+			in.Facts.Self.SemiSync.Replica = true
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
+		}, "semi-sync"},
+	} {
+		in := returning()
+		c.spoil(&in)
+		d := policy.Decide(in, Now)
+		got, want := strings.Fields(policy.IDsOf(model.Failing(d.Guards))), strings.Fields(c.want)
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
+			t.Errorf("%s: failing %v, want %v; would act %t", c.name, got, want, d.WouldAct)
+		}
+		for _, g := range d.Guards {
+			if !slices.Contains(policy.GuardIDs(), g.ID) || g.Overridable != slices.Contains(policy.Overridable(), g.ID) {
+				t.Errorf("%s: guard %+v is not as it is listed", c.name, g)
+			}
+		}
+	}
+}
+
+// TestRollbackIsTheOperatorsAlone: without facts nothing is done, and no override
+// lets go what the old server could not get back.
+func TestRollbackIsTheOperatorsAlone(t *testing.T) {
+	in := returning()
+	in.Facts = nil
+	if policy.Decide(in, Now).WouldAct {
+		t.Error("it would act without facts")
+	}
+	in = returning()
+	in.Override = policy.GuardIDs()
+	in.Facts.Errant = policy.Answer{Asked: true, Text: "uuid-db2:1"}
+	in.Facts.Aside.Purged = policy.Answer{Asked: true, Text: "uuid-db1:5"}
+	in.Facts.Local.Objects = []string{"table a.b"}
+	if got := policy.IDsOf(model.Failing(policy.Decide(in, Now).Guards)); got != "errant retention " {
+		t.Errorf("failing with every override: %s", got)
+	}
+}
+
+// TestRollbackHasNoDonor: so no refusal advises another one.
+func TestRollbackHasNoDonor(t *testing.T) {
+	for _, purged := range []policy.Answer{policy.AnswerOf("uuid-db1:5", nil), {Err: "no answer"}} {
+		in := returning()
+		in.Facts.Aside.Purged = purged
+		if failing := model.Failing(policy.Decide(in, Now).Guards); len(failing) != 1 || strings.Contains(failing[0].Cure, "donor") || !strings.Contains(failing[0].Cure, "`resilver r") {
+			t.Errorf("%+v", failing)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package policy
+
+import "fmt"
+
+// NextID is the server_id with which this node's server comes up the next time.
+type NextID struct {
+	ID uint32
+	// By is what gives it, and has to be changed for another one.
+	By  GivenBy
+	Err string // why it is not known; the zero NextID was never asked
+}
+
+// GivenBy is a place that a server has an option from.
+type GivenBy string
+
+// Each of these counts over those before it.
+const (
+	ByOptionFiles GivenBy = "its option files" // also where they say nothing
+	ByCommandLine GivenBy = "its command line"
+	ByPersisted   GivenBy = "mysqld-auto.cnf"
+)
+
+// serverID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
+// must stay; on MySQL any will do that is free.
+func (g *guards) serverID() {
+	const name = "server-id"
+	f := g.in.Facts
+	next, now := f.NextID, f.Self.ServerID
+	if next.By == "" {
+		g.unknown(name, Answer{Err: next.Err}.Open())
+		return
+	}
+	why := ""
+	switch other := g.hasID(next.ID); {
+	case next.ID == 0:
+		why = "which disables replication"
+	case g.primaryHas(next.ID), other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
+		why = "which is already used by " + other
+	case next.ID != now && f.Self.Flavor == "mariadb":
+		why = fmt.Sprintf("but its current server_id is %d", now)
+	}
+	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.By, g.node(), next.ID, why))
+	if why == "" {
+		return
+	}
+	id := fmt.Sprint(now)
+	free := now != 0 && g.hasID(now) == ""
+	if !free {
+		id = "N"
+	}
+	switch {
+	case next.By == ByPersisted && g.in.Rollback:
+		guard.Cure = "that server_id is persisted in the old datadir; run `resilver rebuild` on " + g.node() + " to clone from a donor instead"
+		return
+	case next.By == ByPersisted && f.Down != nil:
+		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file and remove server_id from mysqld-auto.cnf in the datadir"
+	case next.By == ByPersisted:
+		guard.Cure = "on " + g.node() + ", run `SET PERSIST server_id=" + id + "`"
+	case next.By == ByCommandLine:
+		guard.Cure = "on " + g.node() + ", add `--server_id=" + id + "` to mysqld's command line and restart it"
+	case free || f.Down != nil:
+		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line; no restart is needed"
+	default:
+		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line, and run `SET GLOBAL server_id=" + id + "`"
+	}
+	if !free {
+		guard.Cure += "; choose an N that no other server uses"
+	}
+	if next.ID != 0 && g.hasID(next.ID) == "" && f.Down == nil {
+		guard.Cure += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
+	}
+}
+
+func (g *guards) primaryHas(id uint32) bool {
+	p := g.in.Facts.Primary
+	return p != nil && p.Observation.Reachable && p.Observation.ServerID == id
+}
+
+// hasID names another node that has answered with that server_id; empty for none.
+func (g *guards) hasID(id uint32) string {
+	if g.primaryHas(id) {
+		return "the primary"
+	}
+	for _, d := range g.in.Facts.Donors {
+		if d.Node != g.in.View.Self && d.State != nil && d.State.Observation.Reachable && d.State.Observation.ServerID == id {
+			return d.Node
+		}
+	}
+	return ""
+}
