@@ -13,7 +13,7 @@
 //	reports.go                reports published, ordered and passed on
 //	start.go, seeds.go        the port is opened, and the configured nodes are joined
 //	key.go, keyrotation.go    the shared key, and how it changes
-//	reach.go                  a test of the ways to another node's port
+//	portcheck.go                  a test of the ways to another node's port
 //	delegate.go, meta.go      what memberlist calls, and carries with a member
 //	transport.go, log.go      memberlist's network and log
 package gossip

@@ -14,18 +14,18 @@
 // Where to look:
 //
 //	node.go, options.go, identity.go      starts and stops all of it
-//	leases.go, held.go                    what the sidecar asks for; a lease in this node's hand
+//	leases.go, heldlease.go                    what the sidecar asks for; a lease in this node's hand
 //	command.go, submit.go, handler.go     a command, and its way to the leader
-//	document.go, machine.go               what the group agrees on; this node's copy of it
-//	ledger.go                             the document as this release reads it
+//	document.go, fsm.go               what the group agrees on; this node's copy of it
+//	clusterstate.go                             the document as this release reads it
 //	grant.go, operations.go               what commands do: grant, budgets and history; renewal and release
 //	primary.go, settings.go, removed.go   the primary; keys for all nodes; nodes that were taken out
-//	remembered.go                         what a node knows of these three where it hears no leader
+//	recordcache.go                         what a node knows of these three where it hears no leader
 //	clock.go                              how long a lease lasts, by whose clock
-//	lead.go                               the leader's work, and handing it over
-//	formation.go, members.go              the group is formed, and kept
-//	lostmajority.go                       a new group, where the majority is lost for good
-//	earlier.go                            logs and members of earlier releases; the change-over
+//	leader.go                               the leader's work, and handing it over
+//	bootstrap.go, members.go              the group is formed, and kept
+//	quorumrecovery.go                       a new group, where the majority is lost for good
+//	legacy.go                            logs and members of earlier releases; the change-over
 //	raftinstance.go, store.go, stream.go  raft, on a disk and a network that may fail
 //
 // It knows nothing of MySQL, decides nothing about rebuilding, and listens on

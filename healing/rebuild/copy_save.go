@@ -26,7 +26,7 @@ import (
 // where the policy is to; else the errant guard has refused.
 //
 // Users know this step as "quarantine", so that name stays. But it runs before the
-// copy: the old datadir goes into quarantine after the swap (settle.go), whole in any case.
+// copy: the old datadir goes into quarantine after the swap (finalize.go), whole in any case.
 func (r *Rebuild) makeRoomAndSave(ctx context.Context) error {
 	if err := r.makeRoom(ctx); err != nil {
 		return err

@@ -8,21 +8,21 @@
 //	3 stage       copy_stage.go      the copy from the donor, and whose fault it is where it breaks
 //	4 prepare                        the log of a physical backup is applied
 //	5 own                            owner, mode and this server's own files
-//	6 rehearse    copy_rehearse.go   a private boot, held against the primary
+//	6 rehearse    copy_teststart.go   a private boot, held against the primary
 //
 // Put it in place begins from the label, and ends when the server replicates or the old one is back
-// (place_back.go). From stop to start the start guard keeps mysqld down.
+// (swap_revert.go). From stop to start the start guard keeps mysqld down.
 //
-//	 7 stop        place_stop.go      the live server is closed, checked and ended
-//	 8 swap        place_start.go     copy and live data change places, by package healing/node/swap
+//	 7 stop        swap_stop.go      the live server is closed, checked and ended
+//	 8 swap        swap_start.go     copy and live data change places, by package healing/node/swap
 //	 9 start                          mysqld starts on the copy
 //	10 attach                         it is given its source
-//	11 verify      place_verify.go    it replicates, and is opened to clients
+//	11 verify      swap_verify.go    it replicates, and is opened to clients
 //
-// Take back, in takeback.go, has an old primary undo its own transactions, and goes on with attach.
+// Take back, in flashback.go, has an old primary undo its own transactions, and goes on with attach.
 //
-// Each ends with settle.go: what is left behind goes, and the lease is released with the record. No
-// job waits for long: a finished copy that cannot be placed stays on disk, and waiting.go is how the
+// Each ends with finalize.go: what is left behind goes, and the lease is released with the record. No
+// job waits for long: a finished copy that cannot be placed stays on disk, and pendingcopy.go is how the
 // loop comes back to it.
 //
 // jobs.go says which of them a rebuild has, runs their steps with the journal written before and after

@@ -16,17 +16,17 @@
 //   - dialect.go: what the engines differ in; mysql.go and mariadb.go: the
 //     statements that differ in their words only. Longer parts of MariaDB's are in
 //     mariadb_*.go, those of MySQL beside the method that they belong to.
-//   - observe.go: observations; observe_sources.go: replication threads and their errors. gtid.go, reissue.go: GTID sets.
-//   - source.go, attach.go, filters.go, threads.go, login.go, toposition.go: the source
+//   - observe.go: observations; observe_sources.go: replication threads and their errors. gtid.go, gtid_reuse.go: GTID sets.
+//   - source.go, attach.go, filters.go, threads.go, login.go, replicate_until.go: the source
 //     of a replica, and replication from it.
-//   - closed.go, closed_lock.go, starts_closed.go, close_writers.go, events.go: keeping
+//   - offline.go, offline_lock.go, persist_offline.go, readonly.go, events.go: keeping
 //     clients, writers and events out; blockers.go: who would be in the way of that.
 //   - contents.go, paths.go, donor.go, clone.go: what matters to a copy.
-//   - objects.go, userobjects.go, structure.go, extensions.go: what was made by SQL.
+//   - objects.go, userobjects.go, schema.go, extensions.go: what was made by SQL.
 //   - checksum.go, checksum_table.go, snapshot.go: comparing tables.
-//   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, fill.go:
+//   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, missingrows.go:
 //     writing those that a comparison has found. undo.go: taking back transactions.
-//   - grants*.go, rights.go, install.go, passwords.go: the accounts of resilver, and
+//   - grants*.go, privilege_check.go, install.go, passwords.go: the accounts of resilver, and
 //     what a session may do.
 //
 // It judges nothing (that is package watchdog), starts and stops no process,

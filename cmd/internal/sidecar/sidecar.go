@@ -3,7 +3,7 @@
 // It decides about no cure, and knows no mechanics.
 //
 // Where to look:
-//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, doubts.go, role.go, fence.go, crash.go: those of healing.
+//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, datachecks.go, role.go, fence.go, crash.go: those of healing.
 //   - settings.go: the configuration in force, whose policy the watchdog gets whole;
 //     settings_cluster.go: what `resilver config` shows and sets for all nodes.
 //   - admin.go answers the admin socket, with status.go, history.go, nodes.go and doctor.go for

@@ -11,7 +11,7 @@
 //
 //	renames.go      the list, and how one rename is done once
 //	swap.go         how the list is made, the way back, the locks, and what is left afterwards
-//	part.go         a directory whose entries are moved, and its area
+//	manageddir.go         a directory whose entries are moved, and its area
 //	tablespaces.go  tablespaces at paths of their own, which are such entries
 //	placeholder.go  what stands in for data that were wiped
 package swap

@@ -5,9 +5,9 @@
 // Where to look:
 //
 //	journal.go   what is noted, and the swap as that tells it
-//	label.go     what it says of a copy, and all that is left of it while that waits
-//	next.go      what is left to do after a crash, and whether mysqld may start
+//	copyinfo.go     what it says of a copy, and all that is left of it while that waits
+//	recovery.go      what is left to do after a crash, and whether mysqld may start
 //	file.go      journal.json
-//	released.go  the journals of earlier releases, translated as they are read
+//	legacy.go  the journals of earlier releases, translated as they are read
 //	reserve.go   room to write it on a full disk
 package journal

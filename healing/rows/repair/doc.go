@@ -4,6 +4,6 @@
 // of the fault hold more that differs is for package healing/rows/scan to find out, and it has the
 // rows replaced here: replace_live.go.
 //
-// A note in the datadir says what is still to be compared: note.go. Whether a repair is
+// A note in the datadir says what is still to be compared: marker.go. Whether a repair is
 // tried, and what follows one that comes to no end, is package healing/rebuild's.
 package repair

@@ -12,9 +12,9 @@
 // Where to look:
 //   - holder.go: renewing, closing and killing at the primary.
 //   - shutdown.go: when a server that is shutting down counts as fenced.
-//   - witness.go: the promises, and what is known of the primary, at the other nodes.
-//   - sights.go: what the primary tells of its transactions.
-//   - files.go: what the two processes share.
+//   - voter.go: the promises, and what is known of the primary, at the other nodes.
+//   - observations.go: what the primary tells of its transactions.
+//   - store.go: what the two processes share.
 package fence
 
 import (

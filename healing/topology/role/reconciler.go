@@ -7,14 +7,14 @@
 // the lease of package healing/topology/fence.
 //
 // Where to look:
-//   - keeper.go: what is due, and following; open.go: opening.
+//   - reconciler.go: what is due, and following; writable.go: opening.
 //   - candidates.go: what package healing/topology/promotion, which chooses the next primary, is told of the nodes.
-//   - plan.go: the guards of a switch; switch.go: its steps at the old primary.
+//   - switchover_plan.go: the guards of a switch; switchover.go: its steps at the old primary.
 //   - lease.go: the terms on which a primary is failed over.
-//   - inquest.go: the guards of a failover; failover.go: its steps, at any replica.
+//   - failover_plan.go: the guards of a failover; failover.go: its steps, at any replica.
 //   - repoint.go: how replicas move to the next primary; readiness.go: whether a failover would succeed.
 //   - restart.go: the check of a restarted primary; stale.go: replicas that stopped receiving long ago.
-//   - program.go: node.on_role.
+//   - hook.go: node.on_role.
 package role
 
 import (
